@@ -7,7 +7,7 @@
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { Browser } from "./browser.mjs";
+import { Browser, chooseFromMenu, chooseRowAction } from "./browser.mjs";
 import { audit } from "./audit.mjs";
 import { check, expect, finish } from "./checks.mjs";
 
@@ -41,13 +41,13 @@ async function capture(name, fullPage = true) {
 
 await check("sets up root over TLS", async () => {
   await page.goto(link);
-  await heading("Create root user").waitFor();
+  await heading("Create the administrator").waitFor();
   await field("New password").fill("vier gelbe Kähne");
   await field("Confirm password").fill("vier gelbe Kähne");
   await button("Save and sign in").click();
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
-  const cookie = (await page.context().cookies()).find(({ name }) => /kvorum(-session)?$/.test(name));
+  const cookie = (await page.context().cookies()).find(({ name }) => /kvorum(-session)?-[0-9a-f]+$/.test(name));
   expect(cookie.name.startsWith("__Host-kvorum-") && cookie.secure && cookie.httpOnly, JSON.stringify(cookie));
 });
 
@@ -71,11 +71,11 @@ await check("creates and revokes a join token", async () => {
   await tokens.getByRole("row", { name: /voter any/ }).waitFor();
   const notes = await capture("token");
   const id = text.split(".")[1];
-  await button(`Revoke: token ${id}`).click();
+  await chooseRowAction(page, "Revoke", `token ${id}`);
   await dialog.getByText(`kvorum token revoke ${id}`).waitFor();
   await page.keyboard.press("Escape");
   await dialog.waitFor({ state: "hidden" });
-  await button(`Revoke: token ${id}`).click();
+  await chooseRowAction(page, "Revoke", `token ${id}`);
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
   await tokens.waitFor({ state: "detached" });
   expect(!(await page.content()).includes(text), "the token is still on the page");
@@ -94,12 +94,14 @@ await check("offers an administrator certificate", async () => {
 
 await check("revokes and reinstates a certificate", async () => {
   const row = card("Certificates").getByRole("row", { name: /root administrator/ }).first();
+  await row.getByRole("button", { name: /^More actions/ }).click();
   await row.getByRole("button", { name: /^Revoke/ }).click();
   await dialog.getByText("kvorum cert revoke").waitFor();
   const notes = await capture("revoke", false);
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
   await row.getByText("Revoked").waitFor();
   await capture("revoked");
+  await card("Revocations").getByRole("button", { name: /^More actions/ }).click();
   await page.getByRole("button", { name: /^Reinstate: certificate/ }).click();
   await dialog.getByRole("button", { name: "Reinstate" }).click();
   await row.getByText("Revoked").waitFor({ state: "detached" });
@@ -126,7 +128,7 @@ await check("rotates the root CA after typed confirmation", async () => {
 });
 
 await check("records CA operations in the audit log", async () => {
-  await page.goto(`${base}/events`);
+  await page.goto(`${base}/events?kind=all`);
   const events = card("Timeline");
   for (const what of ["join token created", "join token revoked", "certificate revoked", "root CA rotation started"]) {
     await events.getByText(what).first().waitFor();
@@ -151,10 +153,10 @@ await check("signs in with an administrator certificate", async () => {
   const other = await context.newPage();
   await other.goto(base);
   await other.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
-  await other.goto(`${base}/events`);
+  await other.goto(`${base}/events?kind=all`);
   await other.getByRole("row", { name: /user signed in by certificate/ }).first().waitFor();
   // After an explicit sign-out, the certificate must not sign the user in automatically.
-  await other.getByRole("button", { name: "Sign out", exact: true }).click();
+  await chooseFromMenu(other, "Account menu", "Sign out");
   await other.getByRole("button", { name: "Sign in as root with certificate" }).waitFor();
   await context.close();
 });

@@ -1,4 +1,5 @@
-// Chromium with a fresh profile that records console errors, failed requests and CSP violations.
+// Chromium with a fresh profile that records console errors, failed requests and CSP violations, and
+// helpers for the parts that all pages share.
 
 import { chromium } from "playwright-core";
 
@@ -77,4 +78,27 @@ export class Browser {
       if (reason !== "net::ERR_ABORTED") record(`request: ${request.url()} ${reason}`);
     });
   }
+}
+
+/** Locates the heading of a page. A tab's name follows that of its menu entry, and Overview's precedes the verdict. */
+export function pageHeading(page, name) {
+  return page.getByRole("heading", { level: 1, name: new RegExp(name === "Overview" ? "^Overview:" : `(^|: )${name}$`) });
+}
+
+/** Opens the popover menu with this label, and returns it. */
+export async function openMenu(page, label) {
+  await page.getByRole("button", { name: label, exact: true }).click();
+  return page.locator(".menu:popover-open");
+}
+
+/** Clicks a button or link in a popover menu, which closes the menu. */
+export async function chooseFromMenu(page, label, name) {
+  const menu = await openMenu(page, label);
+  const item = (role) => menu.getByRole(role, { name, exact: true });
+  await item("button").or(item("link")).click();
+}
+
+/** Clicks a destructive action of a table row. */
+export function chooseRowAction(page, action, id) {
+  return chooseFromMenu(page, `More actions: ${id}`, `${action}: ${id}`);
 }

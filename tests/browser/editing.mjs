@@ -1,5 +1,6 @@
-// Creates, edits, masks, compares, restores and deletes keys. Requires a signed-in administrator.
+// Creates, edits, masks, compares, restores, reverts and deletes keys. Requires a signed-in administrator.
 
+import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
 const KEY = "shop/config";
@@ -81,16 +82,79 @@ export async function checkEditing(browser, base, capture) {
   });
 
   await check("compares versions and restores an old one", async () => {
-    const history = page.getByRole("region", { name: "History" });
-    await history.getByRole("link", { name: /^Compare with/ }).last().click();
+    const expandFirstVersion = async () => {
+      await link("History").click();
+      await page.getByRole("region", { name: "History" }).getByRole("button", { name: /created/ }).click();
+    };
+    await expandFirstVersion();
+    await link("Compare with latest").click();
     const difference = page.getByRole("region", { name: "Diff" });
     await difference.locator("del").getByText("10").waitFor();
     const auditResult = await capture("key-compare");
-    await history.getByRole("link", { name: /created/ }).click();
+    await expandFirstVersion();
+    await link("View").click();
     await link("Restore…").click();
     await button("Save").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("10"), "the first version was not restored");
+    return auditResult;
+  });
+
+  await check("reverts the latest change", async () => {
+    await link("History").click();
+    await panel.getByRole("button", { expanded: true }).getByText("root").waitFor();
+    await panel.locator("del").getByText("30").waitFor();
+    const auditResult = await capture("key-history");
+    await link("Revert this change").click();
+    await button("Save").click();
+    await link("Edit").waitFor();
+    expect(text(await read(KEY)).includes("30"), "the change was not reverted");
+    return auditResult;
+  });
+
+  await check("shows a JSON error while typing, and saves with Ctrl-Enter", async () => {
+    const error = panel.getByRole("status").getByText("no longer valid JSON");
+    await link("Edit").click();
+    await value.fill('{"limit": 40}');
+    await page.keyboard.press("Backspace");
+    await error.waitFor();
+    await page.keyboard.type("}");
+    await error.waitFor({ state: "detached" });
+    await page.keyboard.press("Control+Enter");
+    await link("Edit").waitFor();
+    expect(text(await read(KEY)) === '{"limit": 40}', "nothing was saved");
+  });
+
+  const row = (name) => page.getByRole("row").filter({ has: link(name) });
+
+  await check("follows a put and a deleted folder without a reload", async () => {
+    await write("follow/old/key", "1");
+    await write("follow/kept", "1");
+    await page.goto(`${base}/keys?prefix=follow/`);
+    await row("old/").getByText("1 key").waitFor();
+
+    await write("follow/new", "fresh");
+    await row("new").getByText("fresh").waitFor();
+    await row("new").locator("time").getByText(/just now| ago/).waitFor();
+    await row("new").getByText("root", { exact: true }).waitFor();
+
+    const response = await page.request.post(`${base}/admin/v1/keys/delete`, {
+      headers: { origin: base, "x-kvorum": "1" },
+      data: { prefix: encode("follow/old/"), revision: (await read("follow/new")).summary.mod_revision },
+    });
+    expect(response.ok(), await response.text());
+    await row("old/").waitFor({ state: "detached" });
+    await page.getByText("2 keys under this prefix").waitFor();
+  });
+
+  await check("deletes the selected keys", async () => {
+    await write("follow/other", "1");
+    for (const key of ["follow/new", "follow/other"]) await page.getByLabel(`Select ${key}`).check();
+    const auditResult = await capture("key-selection");
+    await button("Delete selected").click();
+    await page.getByRole("dialog", { name: "Delete 2 keys?" }).getByRole("button", { name: "Delete" }).click();
+    await page.getByText("1 key under this prefix").waitFor();
+    expect((await read("follow/kept")) !== null, "a key that was not selected was deleted");
     return auditResult;
   });
 
@@ -139,7 +203,7 @@ export async function checkEditing(browser, base, capture) {
     const key = "shop/vault/password";
     await write(key, "hunter2");
     await page.goto(`${base}/keys?prefix=shop/vault/&key=${key}`);
-    await button("Masked prefixes").click();
+    await chooseFromMenu(page, "More actions", "Masked prefixes");
     await page.getByLabel("Prefixes", { exact: true }).fill("shop/vault/");
     await button("Save").click();
     await button("Reveal").waitFor();
@@ -177,12 +241,13 @@ export async function checkEditing(browser, base, capture) {
 
   await check("deletes a key and keeps its history", async () => {
     await page.goto(`${base}/keys?key=${KEY}`);
-    await button("Delete").click();
+    await chooseFromMenu(page, "More actions for this key", "Delete");
     const dialog = page.getByRole("dialog");
     await dialog.getByText(`etcdctl del ${KEY}`).waitFor();
     await dialog.getByRole("button", { name: "Delete", exact: true }).click();
     await panel.getByText("This key does not exist.").waitFor();
     expect((await read(KEY)) === null, "the key still exists");
+    await link("History").click();
     await panel.getByText("deleted", { exact: true }).waitFor();
   });
 

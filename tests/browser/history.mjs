@@ -2,21 +2,23 @@
 
 import { join } from "node:path";
 import { audit } from "./audit.mjs";
+import { chooseFromMenu, pageHeading } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
+import { tile } from "./overview.mjs";
 
 const EVENTS = "**/admin/v1/overview/stream";
 const PAGES = [
-  ["/", "Overview", 4],
+  ["/", "Overview", 2],
   ["/metrics", "Metrics", 13],
   ["/metrics/latency", "Commit latency", 7],
-  ["/storage/disks", "Disk metrics", 4],
+  ["/storage/disks", "Disk metrics", 6],
 ];
 const MIB = 2 ** 20;
 
 /** Checks Overview, Metrics, Latency and Disk. */
 export async function checkHistory(browser, base, out) {
   const { page } = browser;
-  const heading = (name) => page.getByRole("heading", { level: 1, name });
+  const heading = (name) => pageHeading(page, name);
   const line = page.locator('.plot .stroke[d^="M"]');
   // A flat line has zero height, so Playwright does not consider it visible.
   const charts = () => line.first().waitFor({ state: "attached" });
@@ -33,35 +35,45 @@ export async function checkHistory(browser, base, out) {
 
   await check("keeps the time range across pages and reloads", async () => {
     await page.goto(base);
-    await page.getByRole("group", { name: "Time range" }).getByRole("link", { name: "1 h" }).click();
-    await page.waitForURL(/span=1h/);
+    await page.getByRole("group", { name: "Time range" }).getByRole("link", { name: "6 h" }).click();
+    await page.waitForURL(/span=6h/);
     await page.keyboard.press("g");
     await page.keyboard.press("r");
     await heading("Metrics").waitFor();
     await page.getByRole("link", { name: "Commit latency" }).click();
     await heading("Commit latency").waitFor();
     await page.reload();
-    await page.locator('.switch [aria-current="true"]', { hasText: "1 h" }).waitFor();
+    await page.locator('.switch [aria-current="true"]', { hasText: "6 h" }).waitFor();
   });
 
   const cluster = await mockCluster(page, base);
 
   await check("shows a leader change and its cause within six updates", async () => {
     await page.goto(base);
-    const timeline = page.locator(".changes li");
-    await timeline.first().waitFor();
-    expect((await timeline.count()) === 1, "expected one initial leader change");
+    await tile(page, "Leader").click();
+    const changes = page.getByRole("region", { name: "Leader changes" }).locator("tbody tr");
+    await changes.first().waitFor();
+    expect((await changes.count()) === 1, "expected one initial leader change");
     cluster.changeLeader();
-    await page
-      .getByText("b took over from a: a was unresponsive for 1.2 s. No leader for 1.4 s.", { exact: true })
-      .waitFor();
+    await page.getByRole("row", { name: "Lost host b took over from a a was unresponsive for 1.2 s 1.4 s" }).waitFor();
     const updates = cluster.updatesSinceChange();
     expect(updates <= 6, `the page had ${updates} updates`);
-    await page.locator(".event-mark title", { hasText: "keys deleted" }).first().waitFor({ state: "attached" });
+    return audit(page);
   });
 
-  await check("names an unreachable member on each page", async () => {
-    for (const [path, name] of PAGES) {
+  await check("marks alerts in the charts, but not routine events", async () => {
+    await page.goto(base);
+    const marks = page.locator(".plot").first().locator(".event-mark");
+    await marks.first().waitFor({ state: "attached" });
+    expect((await marks.count()) === 1, "the deletion is marked too");
+    const { x, y } = await marks.boundingBox();
+    await page.mouse.move(x, y + 40);
+    await page.locator(".tooltip").getByText("Slow disk").waitFor();
+  });
+
+  await check("names an unreachable member on each metrics page", async () => {
+    // Overview has a table of the members instead.
+    for (const [path, name] of PAGES.slice(1)) {
       await page.goto(`${base}${path}`);
       await heading(name).waitFor();
       await page.getByText("No data from c: no response.").first().waitFor();
@@ -81,17 +93,22 @@ export async function checkHistory(browser, base, out) {
     await page.goto(`${base}/metrics/latency`);
     await charts();
     await page.locator(".plot").first().hover();
-    const times = await page.locator(".times b").allInnerTexts();
-    expect(times.length === 7 && new Set(times).size === 1 && /^\d\d:\d\d:\d\d$/.test(times[0]), times.join(", "));
+    await page.locator(".tooltip").getByText(/ ms$/).first().waitFor();
+    expect((await page.locator(".tooltip").count()) === 1, "a chart that is not under the pointer has a tooltip");
+    const cursors = await page.locator(".plot .cursor[d]").evaluateAll((all) => all.map((line) => line.getAttribute("d")));
+    expect(cursors.length === 7 && new Set(cursors).size === 1, cursors.join(", "));
+
     await page.mouse.move(0, 0);
     await page.getByLabel("Chart cursor").press("ArrowLeft");
-    expect((await page.locator(".times b").count()) === 7, "the keyboard does not move the cursor");
+    await page.locator(".tooltip").nth(6).waitFor();
+    const times = await page.locator(".tooltip > :first-child").allInnerTexts();
+    expect(new Set(times).size === 1 && /^\d\d:\d\d:\d\d$/.test(times[0]), times.join(", "));
 
     await page.locator(".legend").first().hover();
     await page.locator(".stroke.dimmed").first().waitFor({ state: "attached" });
   });
 
-  await check("zooms by dragging, by keyboard and to a custom range", async () => {
+  await check("zooms by dragging and to a custom range", async () => {
     const seconds = (url) => url.searchParams.get("to") - url.searchParams.get("from");
     await page.goto(`${base}/metrics`);
     await page.getByRole("img", { name: /^Errors by code.* PermissionDenied: latest 90,/ }).waitFor();
@@ -102,20 +119,18 @@ export async function checkHistory(browser, base, out) {
     await page.mouse.down();
     await page.mouse.move(box.x + box.width * 0.7, box.y + 20);
     await page.mouse.up();
-    await page.getByText("Resolution 1 s").waitFor();
+    await page.getByText("Zoomed to").waitFor();
     const dragged = seconds(new URL(page.url()));
-    expect(Math.abs(dragged - 120) <= 4, page.url());
-    await page.getByRole("button", { name: "Zoom out" }).press("Enter");
-    await page.waitForURL((url) => seconds(url) === 2 * dragged);
+    expect(Math.abs(dragged - 720) <= 24, page.url());
 
-    await page.getByRole("button", { name: "UTC", exact: true }).click();
+    await chooseFromMenu(page, "Account menu", "UTC");
     await page.getByRole("button", { name: "Custom range" }).click();
     await page.getByLabel("From", { exact: true }).fill("2025-10-26T01:00:10");
     await page.getByLabel("To", { exact: true }).fill("2025-10-26T01:01:10");
     await page.getByRole("button", { name: "Apply" }).click();
     await page.waitForURL(/from=1761440410&to=1761440470/);
     await page.getByText("Sun 26 Oct 01:00:10 – 01:01:10 UTC").waitFor();
-    await page.getByRole("button", { name: /^Local/ }).click();
+    await chooseFromMenu(page, "Account menu", "Local");
     await page.getByRole("button", { name: "Reset zoom" }).click();
     await page.waitForURL(`${base}/metrics`);
   });
@@ -125,7 +140,7 @@ export async function checkHistory(browser, base, out) {
       const notes = [];
       for (const [path, name] of PAGES) {
         await page.goto(`${base}${path}`);
-        await page.getByRole("button", { name: `${theme} theme` }).click();
+        await chooseFromMenu(page, "Account menu", theme === "light" ? "Light theme" : "Dark theme");
         await charts();
         await page.waitForFunction(() => !document.querySelector(".skeleton, .stale"));
         notes.push(await audit(page));
@@ -149,7 +164,8 @@ export async function checkHistory(browser, base, out) {
   });
 
   await check("stale charts show the time of the last update", async () => {
-    await page.goto(`${base}/storage/disks`);
+    // The shortest range is polled most often.
+    await page.goto(`${base}/storage/disks?span=10m`);
     await charts();
     await browser.expectingErrors(async () => {
       cluster.stop();
@@ -176,7 +192,7 @@ async function mockCluster(page, base) {
     const [{ leader, term }] = changes;
     const now = { ...own.now, unix_ms: Date.now() };
     const raft = { ...own.raft, leader_id: `id-${leader}`, leader_name: leader, term };
-    const state = { full: { overview: { ...own, raft, now }, samples: [now] } };
+    const state = { full: { overview: { ...own, raft, now } } };
     // The response ends here, and the browser reconnects after 500 ms.
     return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(state)}\n\n` };
   };
@@ -184,7 +200,10 @@ async function mockCluster(page, base) {
     "metrics/history": (query) => recordHistory(Number(query.get("span_s")), Number(query.get("end_unix_s"))),
     "leader-changes": () => changes,
     events: () => ({
-      events: [{ id: "1", unix_ms: started, kind: "deletion", title: "keys deleted", detail: "", user: "", source: "" }],
+      events: [
+        { id: "2", unix_ms: started, kind: "alert", severity: "warning", title: "Slow disk" },
+        { id: "1", unix_ms: started - 600_000, kind: "deletion", title: "keys deleted" },
+      ].map((event) => ({ detail: "", user: "", source: "", ...event })),
       is_truncated: false,
       is_restricted: false,
     }),
@@ -255,7 +274,8 @@ function historyPoint(unix_s, load, fraction) {
     puts_per_s: 900 * wave,
     gets_per_s: 4000 / wave,
     watchers: 12,
-    revision: 100_000,
+    watch_events_per_s: 30 * wave,
+    keys: 100_000,
     commit: quantiles(2 * wave),
     stages: {
       waiting: quantiles(0.1 * wave),
@@ -265,6 +285,7 @@ function historyPoint(unix_s, load, fraction) {
     },
     commit_counts: buckets,
     sync: quantiles(1.1 * wave),
+    syncs_per_s: 200 * wave,
     written_bytes_per_s: 3 * MIB * wave,
     db_size: Math.round((1800 - 100 * fraction) * MIB),
     db_size_in_use: 1500 * MIB,

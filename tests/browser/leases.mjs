@@ -1,5 +1,6 @@
 // Grants, renews and revokes leases, and releases a lock. Requires a signed-in administrator.
 
+import { chooseRowAction, pageHeading } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 import { Client, toBase64 } from "./watches.mjs";
 
@@ -59,7 +60,7 @@ export async function checkLeases(browser, base, capture) {
     await dialog.getByText(`etcdctl lease keep-alive --once ${hexId(SESSION)}`).waitFor();
     await dialog.getByRole("button", { name: "Renew", exact: true }).click();
     await row(SESSION).getByText("console").waitFor();
-    await button(`Revoke: ${hexId(SESSION)}`).click();
+    await chooseRowAction(page, "Revoke", hexId(SESSION));
     await dialog.getByText("This deletes the key sessions/ada.").waitFor();
     await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
     await page.getByText("Lease not found").waitFor();
@@ -78,7 +79,7 @@ export async function checkLeases(browser, base, capture) {
     await row(HOLDER).getByText("Holder").waitFor();
     await row(WAITER).getByText("Waiting (#1)").waitFor();
     const notes = [await capture("locks"), await narrow("locks")];
-    await button(`Release: deploy/${HOLDER.toString(16)}`).click();
+    await chooseRowAction(page, "Release", `deploy/${HOLDER.toString(16)}`);
     await dialog.getByText("Release lock deploy?").waitFor();
     await dialog.getByRole("button", { name: "Release", exact: true }).click();
     expect((await waiting).includes(toBase64(`deploy/${WAITER.toString(16)}`)), "another key holds the lock");
@@ -88,5 +89,5 @@ export async function checkLeases(browser, base, capture) {
 
   for (const id of [WAITER, 0xcafe]) await call("/v3/lease/revoke", { ID: String(id) });
   await page.goto(base);
-  await heading(1, "Overview").waitFor();
+  await pageHeading(page, "Overview").waitFor();
 }

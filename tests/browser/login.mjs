@@ -8,7 +8,7 @@ import { createServer } from "node:http";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
-import { Browser } from "./browser.mjs";
+import { Browser, chooseFromMenu } from "./browser.mjs";
 import { audit } from "./audit.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { checkEditing } from "./editing.mjs";
@@ -39,7 +39,7 @@ const FIRST = "vier gelbe Kähne";
 const SECOND = "fünf rote Fähren";
 let password = FIRST;
 
-/** Selects a theme. Dispatches the event directly, because the switch is hidden on narrow screens. */
+/** Selects a theme. Dispatches the event directly, because a dialog may cover the account menu. */
 const choose = (theme) => page.locator(`[aria-label="${theme} theme"]`).first().dispatchEvent("click");
 
 /** Audits the page in both themes and takes screenshots. */
@@ -84,7 +84,7 @@ async function delayResponse(path) {
   await page.route(`${base}/admin/v1/${path}`, handler, { times: 1 });
 }
 
-const sessionCookie = async () => (await context.cookies(base)).find(({ name }) => /kvorum(-session)?$/.test(name));
+const sessionCookie = async () => (await context.cookies(base)).find(({ name }) => /kvorum(-session)?-[0-9a-f]+$/.test(name));
 
 await check("shows setup instructions on first run", async () => {
   await page.goto(base);
@@ -105,7 +105,7 @@ await check("API requires a session", async () => {
 await check("opens setup from a pasted link", async () => {
   await field("Setup link or code").fill(link);
   await button("Continue").click();
-  await heading("Create root user").waitFor();
+  await heading("Create the administrator").waitFor();
   expect(!page.url().includes("#"), "the code remains in the URL");
   return capture("setup");
 });
@@ -153,7 +153,7 @@ await checkLogs(browser, base, capture);
 await checkStorage(browser, base, capture);
 
 await check("shows the account", async () => {
-  await page.getByTitle("Account", { exact: true }).click();
+  await chooseFromMenu(page, "Account menu", "root Account");
   await page.getByText("Signed in as").waitFor();
   return capture("security");
 });
@@ -186,7 +186,7 @@ await check("password change requires the current password", async () => {
 await check("sign-out invalidates the session and drafts", async () => {
   const before = await sessionCookie();
   await delayResponse("logout");
-  await button("Sign out").click();
+  await chooseFromMenu(page, "Account menu", "Sign out");
   await heading("Sign in").waitFor();
   expect(!(await sessionCookie()), "the cookie was not removed");
   const kept = await page.evaluate(() => Object.keys(sessionStorage).join());
@@ -307,7 +307,7 @@ await check("fits a narrow window", async () => {
   await page.goto(base);
   // The overview's first requests may still be in flight.
   await browser.expectingErrors(async () => {
-    await button("Sign out").click();
+    await chooseFromMenu(page, "Account menu", "Sign out");
     await heading("Sign in").waitFor();
   }, /status of 401/);
   const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);

@@ -87,6 +87,9 @@ export async function checkLogs(browser, base, capture) {
     await page.goto(`${base}/events`);
     const used = page.getByRole("cell", { name: /setup link used/ });
     const granted = page.getByRole("cell", { name: /lease granted/ }).first();
+    await page.getByRole("cell", { name: /setting changed/ }).first().waitFor();
+    expect((await granted.count()) === 0, "routine audit rows are shown by default");
+    await link("All types").click();
     await granted.waitFor();
     const notes = [await capture("audit"), await narrow("audit")];
     await field("Filter").fill("LINK used");

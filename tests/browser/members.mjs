@@ -2,7 +2,9 @@
 
 import { join } from "node:path";
 import { audit } from "./audit.mjs";
+import { chooseFromMenu, openMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
+import { alertBanner, expectFirstScreen, memberRow, openAttention } from "./overview.mjs";
 
 const EVENTS = "**/admin/v1/overview/stream";
 
@@ -35,7 +37,7 @@ function state(own, members) {
     since_unix_ms: unreachable_since_unix_ms,
     is_dismissed: false,
   }));
-  const event = { full: { overview: { ...own, identity, raft, members, checks, now }, samples: [now] } };
+  const event = { full: { overview: { ...own, identity, raft, members, checks, now } } };
   return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(event)}\n\n` };
 }
 
@@ -56,7 +58,7 @@ export async function checkMembers(browser, base, out) {
     if (isDown) return route.abort();
     return route.fulfill(state(own, members));
   };
-  const row = (name) => page.getByRole("listitem").filter({ has: page.getByText(name, { exact: true }) });
+  const row = (name) => memberRow(page, name);
 
   await check("reports an unreachable member and its downtime", async () => {
     await page.route(EVENTS, handler);
@@ -64,24 +66,38 @@ export async function checkMembers(browser, base, out) {
     const downtime = row("b").getByText(/Unreachable for 1 min \d+ s/);
     const before = await downtime.innerText();
     await page.waitForFunction((before) => !document.body.innerText.includes(before), before);
-    await page.getByRole("region", { name: "Needs attention" }).getByText("Member down · b").waitFor();
+    await page.getByRole("heading", { level: 1, name: "Degraded" }).waitFor();
+    await alertBanner(page).getByText("Member down · b").waitFor();
     expect((await page.title()).startsWith("Member down"), await page.title());
     expect((await page.getByLabel("Health").innerText()).includes("Member down"), "unexpected health in the top bar");
+  });
+
+  await check("five members and an alert fit the first screen", () =>
+    expectFirstScreen(page, ["a", "b", "c", "d", "member id-new"]),
+  );
+
+  await check("lists the failing checks in a dialog", async () => {
+    const attention = await openAttention(page);
+    await attention.getByText("Member down · b").waitFor();
+    const note = await audit(page);
+    await page.keyboard.press("Escape");
+    await attention.waitFor({ state: "hidden" });
+    return note;
   });
 
   await check("shows each member's state", async () => {
     for (const [name, state] of [
       ["a", "Leader"],
-      ["a", "this member"],
-      ["c", "Follower, 1,203 entries behind"],
-      ["d", "Learner, up to date"],
+      ["c", "Follower"],
+      ["c", "1,203"],
+      ["d", "Learner"],
       ["member id-new", "Not started"],
     ]) {
       await row(name).getByText(state, { exact: true }).waitFor();
     }
     const notes = [];
     for (const theme of ["Dark", "Light"]) {
-      await page.getByRole("button", { name: `${theme} theme` }).click();
+      await chooseFromMenu(page, "Account menu", `${theme} theme`);
       notes.push(await audit(page));
       await page.screenshot({ path: join(out, `members-${theme.toLowerCase()}.png`) });
     }
@@ -137,7 +153,7 @@ export async function checkMemberChanges(browser, base, capture) {
 
   await check("transfers leadership after confirmation", async () => {
     await page.goto(base);
-    await page.getByRole("link", { name: "b", exact: true }).click();
+    await chooseFromMenu(page, "More actions: b", "Manage");
     await page.getByRole("heading", { level: 1, name: "Members" }).waitFor();
     await page.getByText("3 of 3 voters online; one failure is tolerated.").waitFor();
     await card("c").getByText("9.8.7").waitFor();
@@ -204,7 +220,9 @@ export async function checkMemberChanges(browser, base, capture) {
     b.role = "follower";
     a.role = "leader";
     await card("d").getByText("Without d there would be no quorum: restart b first.").waitFor();
+    await openMenu(page, "More actions: d");
     expect(await button("Remove: d").isDisabled(), "the quorum can be lost");
+    await page.keyboard.press("Escape");
     expect(await button("Transfer leadership: b").isDisabled(), "an unreachable member can become leader");
   });
 

@@ -13,9 +13,10 @@ import { createServer } from "node:http";
 import { join, resolve } from "node:path";
 import { json } from "node:stream/consumers";
 import { audit } from "./audit.mjs";
-import { Browser } from "./browser.mjs";
+import { Browser, pageHeading } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { Cluster, run } from "./cluster.mjs";
+import { alertBanner, openAttention } from "./overview.mjs";
 
 const [binary, out] = process.argv.slice(2);
 if (!binary || !out) {
@@ -54,7 +55,7 @@ const dialog = page.getByRole("dialog");
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name, scope = page) => scope.getByRole("button", { name, exact: true });
 const follow = (name, scope = page) => scope.getByRole("link", { name, exact: true }).first().click();
-const attention = page.getByRole("region", { name: "Needs attention" });
+const banner = alertBanner(page);
 
 function step(name, screenshot, body) {
   return check(name, async () => {
@@ -68,7 +69,7 @@ function step(name, screenshot, body) {
 
 async function open(name, path) {
   await page.goto(base + path);
-  await page.getByRole("heading", { level: 1, name, exact: true }).waitFor();
+  await pageHeading(page, name).waitFor();
 }
 
 async function submit(label) {
@@ -155,7 +156,7 @@ await step("upgrades all members, including the one that serves the page", "upgr
 
   cluster.install(binary);
   await follow("Overview");
-  await follow("Upgrade", attention);
+  await follow("Upgrade", await openAttention(page));
   await members("Restart pending").nth(2).waitFor();
   await button("Start upgrade").click();
   await browser.expectingErrors(async () => {
@@ -224,6 +225,7 @@ await step("undeletes an application's prefix after a compaction", "undeleted", 
   await button("Done").click();
   expect((await asApplication("etcdctl get /billing/customers/7")).includes("name-7"), "the key is missing");
   await follow("Events");
+  await follow("All types");
   await page.getByRole("row", { name: /keys restored from backup/ }).first().waitFor();
 });
 
@@ -234,12 +236,12 @@ await step("notifies within a minute at 85 % of the quota", "quota", async () =>
   const filled = Date.now();
   await open("Overview", "/");
   await notification(reports("quota", "firing"));
-  await attention.getByText("Quota nearly full").waitFor();
+  await banner.getByText("Quota nearly full").waitFor();
   return `${Date.now() - filled} ms, ${await audit(page)}`;
 });
 
 await step("resolves the warning with the offered button", "resolved", async () => {
-  await attention.getByRole("button", { name: /^Raise quota/ }).click();
+  await banner.getByRole("button", { name: /^Raise quota/ }).click();
   await submit("Raise quota");
   const fixed = Date.now();
   await notification(reports("quota", "resolved"));
@@ -249,8 +251,8 @@ await step("resolves the warning with the offered button", "resolved", async () 
 
 await step("explains a latency spike, from the chart to the client", "clients", async () => {
   await asApplication("for i in $(seq 8); do etcdctl get --prefix /billing/invoices/ --limit=3 >/dev/null; done");
-  await open("Overview", "/");
-  await zoom(page.getByRole("img", { name: /^Read latency/ }), 0.7, 1);
+  await open("Metrics", "/metrics");
+  await zoom(page.getByRole("img", { name: /^Read latency \(p99\)/ }), 0.3, 1);
   await follow("Events, clients and logs");
   await page.getByRole("row", { name: /setting changed.*quota/ }).first().waitFor();
   await page.getByRole("region", { name: "Log" }).waitFor();
@@ -262,7 +264,7 @@ await step("finds what fills the store", "full", async () => {
   const megabyte = join(cluster.dir, "megabyte");
   await asApplication(`cat >${megabyte}; i=0; while etcdctl put /billing/uploads/$i <${megabyte}; do i=$((i + 1)); done`, "x".repeat(1_200_000));
   await follow("Overview");
-  await follow("View storage", attention);
+  await follow("View storage", banner);
   await page.getByRole("table", { name: "Largest keys" }).getByRole("row", { name: /uploads.*1\.1\d* MiB/ }).first().waitFor();
   await page.getByRole("row", { name: /^Delete keys/ }).waitFor();
   return audit(page);
@@ -311,7 +313,7 @@ await browser.expectingErrors(async () => {
   await step("sends one notification without a quorum, and offers recovery", "recovery", async () => {
     await notification(reports("quorum", "firing"));
     await open("Overview", "/");
-    await attention.getByRole("link", { name: /recovery/i }).click();
+    await banner.getByRole("link", { name: /recovery/i }).click();
     await page.getByRole("group", { name: "Options" }).getByRole("button", { name: /^Recover/ }).click();
     await page.getByText(/recover force-single/).waitFor();
 
@@ -328,14 +330,14 @@ await browser.expectingErrors(async () => {
     await cluster.start("c");
 
     await open("Overview", "/");
-    await attention.getByText("1 of its former 3 voters").waitFor();
-    await page.locator(".changes").getByText("forced recovery").waitFor();
+    await banner.getByText("1 of its former 3 voters").waitFor();
+    await page.locator(".feed").getByText(/^c .*: forced recovery/).waitFor();
   });
 
   await step("grows back to three members", "regrown", async () => {
     for (const name of ["a", "b"]) {
       renameSync(join(cluster.dir, name), join(cluster.dir, `${name}.old`));
-      await follow("Add member", attention);
+      await follow("Add member", await openAttention(page));
       await addMember(name);
       await follow("Overview");
     }

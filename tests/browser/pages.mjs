@@ -8,7 +8,7 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { audit } from "./audit.mjs";
-import { Browser } from "./browser.mjs";
+import { Browser, chooseFromMenu, openMenu, pageHeading } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
 
 const [link, out] = process.argv.slice(2);
@@ -28,6 +28,7 @@ const PAGES = {
   "Commit latency": "/metrics/latency",
   Clients: "/clients",
   Events: "/events",
+  "Leader changes": "/events?kind=leader",
   Storage: "/storage",
   "Disk metrics": "/storage/disks",
   Members: "/members",
@@ -48,7 +49,7 @@ const ROOT_PAGES = {
 
 const browser = await Browser.launch(base);
 const { page } = browser;
-const heading = (name) => page.getByRole("heading", { level: 1, name, exact: true });
+const heading = (name) => pageHeading(page, name === "Leader changes" ? "Events" : name);
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
 
@@ -108,6 +109,15 @@ await check("navigation fits a laptop screen and collapses on a phone", async ()
   await heading("Members").waitFor();
   await members.waitFor({ state: "hidden" });
   await page.setViewportSize({ width: 1440, height: 900 });
+  return note;
+});
+
+await check("account menu is accessible and closes on Esc", async () => {
+  const menu = await openMenu(page, "Account menu");
+  await menu.waitFor();
+  const note = await audit(page);
+  await page.keyboard.press("Escape");
+  await menu.waitFor({ state: "detached" });
   return note;
 });
 
@@ -190,6 +200,8 @@ await check("creates, edits and deletes a key by keyboard", async () => {
   await keyboard.press("Enter");
   await page.getByRole("link", { name: "Edit", exact: true }).waitFor();
   await shown("second");
+  await tabTo("More actions for this key");
+  await keyboard.press("Enter");
   await tabTo("Delete");
   await keyboard.press("Enter");
   const dialog = page.getByRole("dialog");
@@ -224,23 +236,31 @@ await check("leaks no DOM nodes over 20 navigations", async () => {
   return `${more} more nodes`;
 });
 
-await check("restricts a user with one prefix", async () => {
-  await change("/admin/v1/users/change", { add_role: { name: "checkout" } });
+/** Adds a user with access to `app/config/`, and a role of the same name. */
+async function addUser(name, access) {
   const keys = { key: { base64: btoa("app/config/") }, range_end: { base64: btoa("app/config0") } };
-  await change("/admin/v1/users/change", {
-    grant_permission: { role: "checkout", permission: { keys, access: "read_write" } },
-  });
-  await change("/admin/v1/users/change", { add_user: { name: "bob", password: PASSWORD } });
-  await change("/admin/v1/users/change", { grant_role: { user: "bob", role: "checkout" } });
+  await change("/admin/v1/users/change", { add_role: { name } });
+  await change("/admin/v1/users/change", { grant_permission: { role: name, permission: { keys, access } } });
+  await change("/admin/v1/users/change", { add_user: { name, password: PASSWORD } });
+  await change("/admin/v1/users/change", { grant_role: { user: name, role: name } });
+}
+
+async function switchUser(name) {
   // The page may be polling when the session ends.
   await browser.expectingErrors(async () => {
-    await button("Sign out").click();
+    await chooseFromMenu(page, "Account menu", "Sign out");
     await heading("Sign in").waitFor();
   }, /status of 401/);
-  await field("User").fill("bob");
+  await field("User").fill(name);
   await field("Password").fill(PASSWORD);
   await button("Sign in").click();
-  await button("Sign out").waitFor();
+  await button("Account menu").waitFor();
+}
+
+await check("restricts a user with one prefix", async () => {
+  await addUser("bob", "read_write");
+  await addUser("rita", "read");
+  await switchUser("bob");
   for (const [name, path] of Object.entries(PAGES)) {
     await page.goto(base + path);
     await heading(name).waitFor();
@@ -257,6 +277,33 @@ await check("restricts a user with one prefix", async () => {
   // Redirects to the only readable prefix.
   await page.goto(`${base}/keys`);
   await page.getByRole("link", { name: "checkout", exact: true }).waitFor();
+});
+
+await check("offers modifications only to a user with write access", async () => {
+  const anchor = (name) => page.getByRole("link", { name, exact: true });
+  const controls = {
+    "New key": anchor("New key"),
+    Edit: anchor("Edit"),
+    Delete: page.getByRole("button", { name: "Delete", exact: true, includeHidden: true }),
+    selection: field("Select all keys"),
+  };
+  const offered = async () => {
+    await page.goto(base + PAGES.Keys);
+    await page.locator(".panel .strip").waitFor();
+    await anchor("checkout").waitFor();
+    const names = [];
+    for (const [name, control] of Object.entries(controls)) if (await control.count()) names.push(name);
+    return names.join(", ");
+  };
+  const toWriter = await offered();
+  expect(toWriter === Object.keys(controls).join(", "), `a writer is offered only ${toWriter}`);
+
+  await switchUser("rita");
+  const toReader = await offered();
+  expect(toReader === "", `a reader is offered ${toReader}`);
+  await anchor("History").click();
+  await page.locator(".history ins").first().waitFor();
+  expect((await anchor("Revert this change").count()) === 0, "a reader is offered a revert");
 });
 
 await check("no browser errors", async () => {

@@ -1,6 +1,7 @@
 // Bulk operations: import, search, pagination, export, delete and undo. Requires a signed-in administrator.
 
 import { readFile } from "node:fs/promises";
+import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
 const PREFIX = "many/";
@@ -30,7 +31,7 @@ export async function checkPrefixes(browser, base, capture) {
 
   await check("previews and imports a file", async () => {
     await page.goto(`${base}/keys?prefix=${PREFIX}`);
-    await link("Bulk actions").click();
+    await chooseFromMenu(page, "More actions", "Bulk actions");
     await panel.getByText("No keys.", { exact: true }).waitFor();
     await field("Import from file").setInputFiles({
       name: "keys.jsonl",
@@ -46,15 +47,16 @@ export async function checkPrefixes(browser, base, capture) {
     return auditResult;
   });
 
-  await check("searches keys and values", async () => {
-    await field("Search").fill("NY/0999");
-    await field("Search").press("Enter");
+  await check("searches names while typing and values on Enter, and marks the matches", async () => {
+    const search = field("Search names and values");
+    await search.fill("NY/0999");
     await firstRow(key(999));
-    await field("Search").fill("a needle");
-    await field("Search").press("Enter");
+    await rows.locator("mark").getByText("ny/0999", { exact: true }).waitFor();
+    await search.fill("a needle");
     await page.getByText("0 matches in 1,200 keys").waitFor();
-    await field("Search values").check();
+    await search.press("Enter");
     await firstRow(key(777));
+    await rows.locator("mark").getByText("A Needle", { exact: true }).waitFor();
     const auditResult = await capture("search");
     await rows.first().getByRole("link").click();
     await panel.getByText('"A Needle"').first().waitFor();
@@ -106,7 +108,10 @@ export async function checkPrefixes(browser, base, capture) {
   await check("replaces a value with a large file", async () => {
     await page.goto(`${base}/keys?prefix=${PREFIX}&key=${key(0)}`);
     const buffer = Buffer.alloc(1_400_000, "\x01large");
-    const [chooser] = await Promise.all([page.waitForEvent("filechooser"), button("Upload").click()]);
+    const [chooser] = await Promise.all([
+      page.waitForEvent("filechooser"),
+      chooseFromMenu(page, "More actions for this key", "Upload"),
+    ]);
     await chooser.setFiles({ name: "large.bin", mimeType: "application/octet-stream", buffer });
     await button("Replace").click();
     await page.getByRole("dialog").waitFor({ state: "hidden" });

@@ -8,11 +8,12 @@
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import { Browser } from "./browser.mjs";
+import { Browser, chooseFromMenu, pageHeading } from "./browser.mjs";
 import { audit } from "./audit.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { checkHistory } from "./history.mjs";
 import { checkMembers } from "./members.mjs";
+import { memberRow, tile } from "./overview.mjs";
 
 const [base, out, ...flags] = process.argv.slice(2);
 if (!base || !out) {
@@ -26,15 +27,16 @@ mkdirSync(out, { recursive: true });
 
 const browser = await Browser.launch(base);
 const { page } = browser;
-const heading = (name) => page.getByRole("heading", { level: 1, name });
+const heading = (name) => pageHeading(page, name);
 const hasFocus = (locator) => locator.evaluate((element) => element === document.activeElement);
 const text = (selector) => page.locator(selector).first().innerText();
+const chooseTheme = (theme) => chooseFromMenu(page, "Account menu", theme === "light" ? "Light theme" : "Dark theme");
 
 await check("shows live metrics", async () => {
   await page.goto(base, { waitUntil: "commit" });
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
-  expect(/\d/.test(await text(".tile .stat")), "the revision is not a number");
+  expect(/\d/.test(await text(".tile .stat")), "the key count is not a number");
   // The charts must update, which happens every few seconds.
   const path = () => page.locator(".plot .stroke").first().getAttribute("d");
   const before = await path();
@@ -46,12 +48,17 @@ await check("shows live metrics", async () => {
   return (await text(".health-summary")).replace(/\s+/g, " ");
 });
 
-await check("overview matches the API", async () => {
+await check("overview and members match the API", async () => {
   const overview = await (await page.request.get(`${base}/admin/v1/overview`)).json();
-  const shown = await page.locator(".overview").innerText();
   const { member_id, cluster_id, version, member_name } = overview.identity;
-  for (const word of [member_id, cluster_id, version, `${member_name}\nthis member`]) {
-    expect(word && shown.includes(word), `${JSON.stringify(word)} is not on the page`);
+  await tile(page, "Keys").getByText(String(overview.now.store.keys), { exact: true }).waitFor();
+  await tile(page, "Leader").locator(".stat").getByText(member_name).waitFor();
+  await memberRow(page, member_name).getByText("Leader", { exact: true }).waitFor();
+
+  await chooseFromMenu(page, `More actions: ${member_name}`, "Manage");
+  await heading("Members").waitFor();
+  for (const word of [member_id, cluster_id, version, "this member"]) {
+    await page.getByRole("main").getByText(word).first().waitFor();
   }
 });
 
@@ -64,7 +71,7 @@ await check("navigates by keyboard", async () => {
   await heading("Keys").waitFor();
   expect(await hasFocus(heading("Keys")), "the heading has no focus");
   await page.keyboard.press("/");
-  expect(await hasFocus(page.locator("#prefix")), "/ does not focus the prefix field");
+  expect(await hasFocus(page.getByRole("searchbox")), "/ does not focus the search box");
   await page.keyboard.press("Escape");
   await page.keyboard.press("?");
   await page.getByRole("dialog").waitFor();
@@ -84,11 +91,13 @@ await check("opens and closes a key by keyboard", async () => {
   await page.keyboard.press("g");
   await page.keyboard.press("k");
   await heading("Keys").waitFor();
-  await page.keyboard.press("/");
-  await page.keyboard.type(prefix);
-  await page.keyboard.press("Enter");
-  if (prefix) await page.waitForURL(/prefix=/);
-  await page.locator(".listing tbody tr").first().waitFor();
+  if (prefix) {
+    await page.keyboard.press("Control+k");
+    await page.keyboard.type(prefix);
+    await page.getByRole("link", { name: `Keys with prefix ${prefix}` }).press("Enter");
+    await page.waitForURL(/prefix=/);
+  }
+  await page.locator(".listing:not(.stale) tbody tr").first().waitFor();
   for (let depth = 0; depth < 8 && !(await page.locator(".listing tbody tr:not(.folder)").count()); depth++) {
     const before = page.url();
     await page.locator(".listing tbody tr.folder .row").first().press("Enter");
@@ -102,7 +111,6 @@ await check("opens and closes a key by keyboard", async () => {
   await row.press("Enter");
   await page.waitForURL(/key(64)?=/);
   await page.locator(".panel .strip").waitFor();
-  await page.locator(".timeline li").first().waitFor();
   keysUrl = page.url();
   await page.keyboard.press("Escape");
   await page.locator(".panel").waitFor({ state: "detached" });
@@ -134,7 +142,10 @@ await check("renders a value in every supported format", async () => {
 });
 
 await check("switches between old and latest versions", async () => {
-  await page.locator(".timeline li[data-kind=put] .row").last().click();
+  await page.getByRole("link", { name: "History", exact: true }).click();
+  const oldest = page.locator(".history li[data-kind=put]").last();
+  await oldest.getByRole("button", { expanded: false }).click();
+  await oldest.getByRole("link", { name: "View", exact: true }).click();
   await page.waitForURL(/at=/);
   await page.locator(".banner").waitFor();
   await page.getByRole("link", { name: "Go to latest" }).click();
@@ -143,7 +154,7 @@ await check("switches between old and latest versions", async () => {
 
 await check("shows an empty state for an unused prefix", async () => {
   await page.goto(`${base}/keys?prefix=no/such/place/`);
-  await page.getByText("No keys with prefix no/such/place/ exist at this revision.").waitFor();
+  await page.getByText("There are no keys with prefix no/such/place/.").waitFor();
 });
 
 await check("reports an unreadable revision", async () => {
@@ -155,10 +166,11 @@ await check("reports an unreadable revision", async () => {
 
 for (const theme of themes) {
   await page.goto(base);
-  await page.getByRole("button", { name: theme === "light" ? "Light theme" : "Dark theme" }).click();
+  await chooseTheme(theme);
   for (const [name, url] of [
     ["overview", base],
     ["keys", keysUrl],
+    ["history", `${keysUrl}&tab=history`],
     ["folders", `${base}/keys`],
     ["storage", `${base}/storage`],
   ]) {
@@ -166,7 +178,8 @@ for (const theme of themes) {
       await page.goto(url);
       await page.locator("h1").waitFor();
       await page.locator('.link[data-state="live"]').waitFor();
-      if (name === "keys") await page.locator(".timeline li").first().waitFor();
+      if (name === "keys") await page.locator(".panel .strip").waitFor();
+      if (name === "history") await page.locator(".history ins").first().waitFor();
       if (name === "folders") await page.locator(".listing tbody tr").first().waitFor();
       await page.waitForFunction(() => !document.querySelector(".skeleton, .listing.stale"));
       const note = await audit(page);
@@ -175,7 +188,7 @@ for (const theme of themes) {
     });
   }
   await check(`shortcuts, ${theme}: accessible`, async () => {
-    await page.keyboard.press("?");
+    await chooseFromMenu(page, "Account menu", "Keyboard shortcuts");
     await page.getByRole("dialog").waitFor();
     return await audit(page);
   });
@@ -185,7 +198,7 @@ await check("manual is linked and accessible", async () => {
   const notes = [];
   for (const theme of themes.toReversed()) {
     await page.goto(base);
-    await page.getByRole("button", { name: `${theme} theme` }).click();
+    await chooseTheme(theme);
     await page.getByRole("link", { name: "Manual" }).click();
     await heading("kvorum manual").waitFor();
     notes.push(await audit(page));

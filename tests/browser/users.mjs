@@ -1,5 +1,6 @@
 // Users page: grants a permission to a role and the role to a user, then checks the user's access.
 
+import { chooseRowAction, pageHeading } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
 /** Requires a signed-in administrator. `capture(name)` audits the page in both themes and takes screenshots. */
@@ -19,7 +20,7 @@ export async function checkUsers(browser, base, capture) {
 
   await check("adds a role and grants a permission", async () => {
     await page.goto(base);
-    await heading("Overview").waitFor();
+    await pageHeading(page, "Overview").waitFor();
     await page.keyboard.press("g");
     await page.keyboard.press("a");
     await link("Users").click();
@@ -67,7 +68,7 @@ export async function checkUsers(browser, base, capture) {
     await page.locator('th[aria-sort="descending"]').waitFor();
     expect(`${await names()}` === "root,eve", `${await names()}`);
     await field("Filter Users").fill("TOUR");
-    await button("Delete: root").waitFor({ state: "detached" });
+    await button("Edit roles: root").waitFor({ state: "detached" });
     expect(`${await names()}` === "eve", `${await names()}`);
     await field("Filter Users").fill("");
   });
@@ -104,16 +105,16 @@ export async function checkUsers(browser, base, capture) {
   });
 
   await check("revokes a role, and deletes a user and a role", async () => {
-    await page.getByRole("group", { name: "View" }).getByRole("link", { name: "Users" }).click();
+    await page.getByRole("navigation", { name: "Tabs" }).getByRole("link", { name: "Users" }).click();
     await button("Edit roles: eve").click();
     await dialog.getByLabel("tour:").uncheck();
     await confirm("Save", "etcdctl user revoke-role eve tour");
     await page.getByRole("row", { name: /^eve .* none/ }).waitFor();
-    await button("Delete: eve").click();
+    await chooseRowAction(page, "Delete", "eve");
     await confirm("Delete", "etcdctl user delete eve");
-    await button("Delete: eve").waitFor({ state: "detached" });
+    await button("More actions: eve").waitFor({ state: "detached" });
     await link("Roles").click();
-    await button("Delete: tour").click();
+    await chooseRowAction(page, "Delete", "tour");
     await confirm("Delete", "etcdctl role delete tour");
     await link("tour").waitFor({ state: "detached" });
   });

@@ -8,9 +8,10 @@
 
 import { mkdirSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { Browser } from "./browser.mjs";
+import { Browser, pageHeading } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { Cluster, run } from "./cluster.mjs";
+import { alertBanner, expectFirstScreen, memberRow, tile } from "./overview.mjs";
 
 const [binary, out] = process.argv.slice(2);
 if (!binary || !out) {
@@ -33,16 +34,15 @@ const reports = await cluster.client("reports");
 const browser = await Browser.launch(base);
 const { page } = browser;
 
-const heading = (name) => page.getByRole("heading", { level: 1, name, exact: true });
+const heading = (name) => pageHeading(page, name);
 const field = (name) => page.getByLabel(name, { exact: true });
 const button = (name) => page.getByRole("button", { name, exact: true });
 const anchor = (name) => page.getByRole("link", { name, exact: true });
 const dialog = page.getByRole("dialog");
-/** A member's entry on the Overview or Members page. */
+/** A member's entry on the Members page. */
 const member = (name) => page.getByRole("listitem").filter({ has: page.getByText(name, { exact: true }) });
-const leaderChanges = page.locator(".changes li");
-const revisionShown = (revision) =>
-  page.locator(".tile").filter({ hasText: "Revision" }).getByText(`${revision}`, { exact: true });
+const leaderChanges = page.getByRole("region", { name: "Leader changes" }).locator("tbody tr");
+const servedBy = (name) => page.locator(".nav-member").getByText(name, { exact: true });
 const healthy = page.getByText(/^3 of 3 voters online; one failure is tolerated/);
 
 /** Runs a check and takes a screenshot of the page afterward. */
@@ -61,6 +61,16 @@ function step(name, screenshot, body) {
 async function open(name, path) {
   await page.goto(base + path);
   await heading(name).waitFor();
+}
+
+/** Creates a key, and waits for the update of Overview that counts it. Returns the time of the write. */
+async function addKey() {
+  const count = tile(page, "Keys").locator(".stat");
+  const keys = Number(await count.innerText()) + 1;
+  await reports.put(`shop/item-${keys}`, "1");
+  const written = Date.now();
+  await count.filter({ hasText: new RegExp(`^${keys}\\s*$`) }).waitFor();
+  return written;
 }
 
 await step("creates root from the setup link", "1-first", async () => {
@@ -110,26 +120,27 @@ await step("shows both sides of a conflict and the original value", "3-conflict"
 
 await step("restores an old value from the history", "4-restore", async () => {
   await anchor("Discard").click();
-  const history = page.getByRole("region", { name: "History" });
-  await history.getByRole("link", { name: /created/ }).click();
-  await anchor("Restore…").click();
+  await anchor("History").click();
+  await page.getByRole("region", { name: "History" }).getByRole("button", { name: /created/ }).click();
+  await anchor("Restore this version").click();
   await button("Save").click();
-  await history.getByText("version 3").waitFor();
+  await page.locator(".strip div", { hasText: /^Version3$/ }).waitFor();
   await page.locator("article").getByText("open: true").first().waitFor();
 });
 
 const slow = billing.watch("shop/");
 const quick = reports.watch("shop/");
 await step("identifies the client with a lagging watch", "5-watches", async () => {
-  await open("Watches", "/watches");
-  await page.getByText("2 watches from 2 clients, all up to date").waitFor();
+  await open("Watches", "/watches?by=client");
+  await page.locator(".tile", { hasText: /^Watchers2\s*from 2 clients/ }).waitFor();
+  await page.getByText("all up to date").waitFor();
   slow.kill("SIGSTOP");
   // Write more than the buffers between the member and the client can hold.
   for (let written = 0; written < 8; written++) await reports.put("shop/stock", "x".repeat(MIB));
-  await page.getByText("2 watches from 2 clients, 1 lagging").waitFor();
+  await page.locator(".tile", { hasText: /^Watchers behind1\s/ }).waitFor();
   const [first] = await page.locator(".listing tbody tr").allInnerTexts();
-  expect(/billing.*revisions/s.test(first), first);
-  await page.getByRole("link", { name: /^billing/ }).click();
+  expect(/billing.*behind by \d revision/s.test(first), first);
+  await button("billing").click();
   await page.getByText(/^\d revisions? behind, .* MiB queued/).waitFor();
   return first.replace(/\s+/g, " ");
 });
@@ -159,7 +170,9 @@ await step("reports an exceeded quota on every page", "7-full", async () => {
 });
 
 await step("clears the alarm and accepts writes again", "8-compacted", async () => {
-  await page.getByRole("button", { name: /^Compact: / }).click();
+  const compaction = page.getByRole("row", { name: /^Compact old versions/ });
+  await compaction.getByRole("button", { name: /^More actions/ }).click();
+  await compaction.getByRole("button", { name: /^Compact: / }).click();
   await dialog.getByRole("button", { name: "Compact", exact: true }).click();
   await page.getByRole("heading", { name: "Alarms" }).waitFor({ state: "detached" });
   await page.getByLabel("Health").getByText("Healthy").waitFor();
@@ -178,33 +191,40 @@ await step("etcdutl accepts a downloaded snapshot", "9-snapshot", async () => {
 });
 
 await step("shows a leader failure and its cause within three updates", "10-killed", async () => {
+  await open("Events", "/events?kind=leader");
+  await leaderChanges.filter({ hasText: /Transfer.*b took over from a.*transfer requested by root/ }).waitFor();
   await open("Overview", "/");
-  await leaderChanges.getByText("b took over from a: transfer requested by root.").waitFor();
+  await addKey();
   const killed = Date.now();
   await cluster.stop("b", "SIGKILL");
-  const change = leaderChanges.filter({ hasText: /[ac] took over from b: b crashed or refused connections\./ });
   let elected;
-  for (let updates = 0; !(await change.isVisible()); updates++) {
+  for (let updates = 0; !(await tile(page, "Leader").getByText("b: crash").isVisible()); updates++) {
     expect(updates < 3, "no leader change after three updates");
-    // The page updates once a second, and shows the new revision in the first update after the election.
-    const { revision } = JSON.parse(await reports.put(KEY, "limit: 40\n")).header;
-    elected ??= Date.now();
-    await revisionShown(revision).waitFor();
+    // The page updates once a second, and counts the new key in the first update after the election.
+    const written = await addKey();
+    elected ??= written;
   }
   const elapsed = Date.now() - killed;
-  expect((await member("b").innerText()).includes("Unreachable for"), "the killed member is shown as online");
+  elected ??= Date.now();
+  expect((await memberRow(page, "b").innerText()).includes("Unreachable for"), "the killed member is shown as online");
+  const change = page.locator(".feed li", { hasText: /[ac] took over from b: b crashed or refused connections\./ });
   const moment = Date.parse(await change.locator("time").getAttribute("datetime"));
-  expect(moment > killed - 1000 && moment <= (elected ?? Date.now()), `killed at ${killed}, shown as ${moment}`);
+  expect(moment > killed - 1000 && moment <= elected, `killed at ${killed}, shown as ${moment}`);
   return `${elapsed} ms`;
 });
 
-await step("keeps updating with the remaining members", "11-degraded", async () => {
-  await page.getByText(/^b has been unreachable for \d+ s; one more failure stops writes/).waitFor();
+await step("keeps updating with the remaining members, all on the first screen", "11-degraded", async () => {
+  await alertBanner(page).getByText(/b has been unreachable for \d+ s; one more failure stops writes/).waitFor();
+  await page.getByRole("heading", { level: 1, name: "Degraded" }).waitFor();
   const leaders = await page.locator(".members").getByText("Leader", { exact: true }).count();
   expect(leaders === 1, `expected one leader, found ${leaders}`);
+  await addKey();
+  return expectFirstScreen(page, MEMBERS);
+});
+
+await step("names the member whose metrics are missing", "11-metrics", async () => {
+  await anchor("Metrics").click();
   await page.getByText(/^No data from b.*: the member is unreachable\./).waitFor();
-  const { revision } = JSON.parse(await reports.put(KEY, "limit: 50\n")).header;
-  await revisionShown(revision).waitFor();
 });
 
 await check("no browser errors", async () => {
@@ -221,23 +241,26 @@ await browser.expectingErrors(async () => {
     await field("User").fill("root");
     await field("Password").fill(PASSWORD);
     await button("Sign in").click();
-    await member("a").getByText("this member").waitFor();
+    await servedBy("a").waitFor();
     await healthy.waitFor();
     const killed = Date.now();
     await cluster.stop("a", "SIGKILL");
-    await member("b").getByText("this member").waitFor();
+    await servedBy("b").waitFor();
     const elapsed = Date.now() - killed;
-    await member("a").getByText(/^Unreachable for/).waitFor();
+    await memberRow(page, "a").getByText(/^Unreachable for/).waitFor();
     return `${elapsed} ms`;
   });
 
   await step("metrics and leader changes survive a full restart", "13-restarted", async () => {
-    const throughput = page.getByRole("img", { name: /^Throughput/ });
+    const throughput = page.getByRole("img", { name: /^Requests per second/ });
     const shown = async () => {
       await healthy.waitFor();
+      const [, puts] = (await throughput.getAttribute("aria-label")).match(/writes: .*? max (.*?)\.(?: |$)/);
+      await tile(page, "Leader").click();
       await leaderChanges.first().waitFor();
-      const [, puts] = (await throughput.getAttribute("aria-label")).match(/put: .*? max (.*?)\.(?: |$)/);
-      return { puts, changes: await leaderChanges.allInnerTexts() };
+      const changes = await leaderChanges.allInnerTexts();
+      await anchor("Overview").click();
+      return { puts, changes };
     };
     await cluster.start("a");
     const before = await shown();

@@ -1,10 +1,12 @@
-// Lists watches by client, cancels one, and tests the live tail. Requires a signed-in administrator.
+// Lists watches by key and by client, cancels one, and tests the live tail. Requires a signed-in administrator.
 
+import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
 const LIST = "**/admin/v1/watches";
 /** Number of watches to open and close, above the page's threshold for high churn. */
 const LOOP = 35;
+const IDENTICAL = 200;
 
 export const toBase64 = (text) => Buffer.from(text).toString("base64");
 
@@ -49,6 +51,8 @@ export async function checkWatches(browser, base, capture) {
   const { page } = browser;
   const heading = (name) => page.getByRole("heading", { level: 1, name });
   const button = (name) => page.getByRole("button", { name, exact: true });
+  const link = (name) => page.getByRole("link", { name, exact: true });
+  const rows = page.locator(".watch-table tbody tr");
   const overview = await (await page.request.get(`${base}/admin/v1/overview`)).json();
   const client = new Client(overview.members.find((member) => member.is_self).client_urls[0]);
   const narrow = async (name) => {
@@ -64,7 +68,7 @@ export async function checkWatches(browser, base, capture) {
     await page.keyboard.press("g");
     await page.keyboard.press("w");
     await heading("Watches").waitFor();
-    await page.getByText("Clients that watch keys appear here.").waitFor();
+    await page.getByText("No active watches").waitFor();
     return capture("watches-none");
   });
 
@@ -89,7 +93,8 @@ export async function checkWatches(browser, base, capture) {
     const started = Date.now();
     const watch = (id, client, key, end, changes = {}) => ({
       id,
-      client,
+      client: clients[client].client,
+      addresses: 1,
       port: 40_000 + client,
       key: { base64: toBase64(key), text: key },
       range_end: end && { base64: toBase64(end), text: end },
@@ -97,16 +102,19 @@ export async function checkWatches(browser, base, capture) {
       start_revision: 1200,
       behind_revisions: 0,
       buffered_bytes: 0,
-      is_lagging: false,
-      events: Math.round((Date.now() - started) / 50),
+      single_keys: 0,
+      watches: 1,
+      lagging: 0,
+      changes: Math.round((Date.now() - started) / 50),
       age_ms: 3_600_000 + Date.now() - started,
       ...changes,
     });
     await page.route(LIST, (route) => {
       const watches = [
-        watch("1-0-1", 0, "billing/", "billing0", { is_lagging: true, ...lag }),
+        watch("1-0-1", 0, "billing/", "billing0", lag),
         watch("1-0-2", 0, "rates/eur", null),
-        watch("1-0-3", 2, "/registry/pods/", "/registry/pods0"),
+        watch("1-0-3", 1, "jobs/", "jobs0", { watches: 3 }),
+        watch("1-0-4", 2, "/registry/pods/", null, { watches: 180, single_keys: 180 }),
       ];
       const report = { total: 185, lagging: 1, clients, watches };
       const json = [
@@ -115,19 +123,24 @@ export async function checkWatches(browser, base, capture) {
       ];
       return route.fulfill({ json });
     });
-    await page.getByText("185 watches from 3 clients, 1 lagging").waitFor();
+    await page.locator(".tile", { hasText: /^Watchers185\s*from 3 clients/ }).waitFor();
+    await page.locator(".tile", { hasText: /^Watchers behind1\s/ }).waitFor();
     await page.getByText("No data from b: no response").waitFor();
-    await page.getByText("412 opened in the last minute").waitFor();
-    const rows = await page.locator(".listing tbody tr").allInnerTexts();
-    expect(rows[0].includes("billing") && rows[0].includes("48,211 revisions"), rows[0]);
-    expect(rows[1].includes("10.0.0.9"), rows[1]);
-    await page.getByRole("link", { name: /^billing/ }).click();
+    // Rows with a problem come first, although others are larger.
+    const [churning, lagging] = await rows.allInnerTexts();
+    expect(/jobs\/\*.*10\.0\.0\.9.*412 opened in the last minute/s.test(churning), churning);
+    expect(/billing\/\*.*1 behind by 48,211 revisions/s.test(lagging), lagging);
+    await button("billing/*").click();
     await page.getByText("48,211 revisions behind, 1.05 MiB queued").waitFor();
-    await page.getByText(/ events\/s$/).first().waitFor();
+    await rows.locator(".rate").getByText(/^\d/).first().waitFor();
     const notes = [await capture("watches"), await narrow("watches")];
-    await page.keyboard.press("Escape");
-    await page.locator(".panel").waitFor({ state: "detached" });
+
+    await link("By client").click();
+    await rows.filter({ has: button("billing") }).getByText("billing/*, rates/eur").waitFor();
     notes.push(await narrow("watches-clients"));
+    await page.getByLabel("Filter", { exact: true }).fill("kube");
+    await button("billing").waitFor({ state: "detached" });
+    await button("kube-apiserver").waitFor();
     await page.unroute(LIST);
     return notes.join("; ");
   });
@@ -135,21 +148,33 @@ export async function checkWatches(browser, base, capture) {
   await check("flags a client with high churn and cancels its watch", async () => {
     for (let opened = 0; opened < LOOP; opened++) (await client.watch("churn/", "churn0")).close();
     const watch = await client.watch("app/", "app0");
+    await page.goto(`${base}/watches?by=client`);
     await page.getByText(/^\d+ opened in the last minute$/).waitFor();
-    await page.getByRole("link", { name: /node/ }).click();
     // Wait for the closed watches to disappear from the list.
-    await page.waitForFunction(() => document.querySelectorAll(".watch-list li").length === 1);
-    await button("Cancel watch on keys under app/").click();
-    const dialog = page.getByRole("dialog");
+    await rows.getByText("app/*", { exact: true }).waitFor();
+    await button("127.0.0.1").click();
+    await chooseFromMenu(page, "More actions: app/*", "Cancel watch");
+    const dialog = page.getByRole("dialog", { name: "Cancel watch on app/*?" });
     await dialog.getByRole("button", { name: "Cancel watch", exact: true }).click();
     await watch.until("an administrator has canceled this watch");
-    await page.getByText("This client has no active watches").waitFor();
+    await rows.getByText("app/*").first().waitFor({ state: "detached" });
     watch.close();
+  });
+
+  await check("shows identical watches as one row", async () => {
+    const watches = await Promise.all(Array.from({ length: IDENTICAL }, () => client.watch("same/", "same0")));
+    try {
+      await link("By key").click();
+      await rows.filter({ has: button("same/*") }).getByRole("cell", { name: `${IDENTICAL}`, exact: true }).waitFor();
+      expect((await rows.count()) === 1, `${await rows.count()} rows`);
+    } finally {
+      for (const watch of watches) watch.close();
+    }
   });
 
   await check("streams events with diffs", async () => {
     await client.put("live/config", "limit: 10\nopen: true\n");
-    await page.getByRole("link", { name: "Live tail" }).click();
+    await link("Live tail").click();
     await page.getByLabel("Prefix", { exact: true }).fill("live/");
     await page.keyboard.press("Enter");
     await page.waitForURL(/tail=live\//);
