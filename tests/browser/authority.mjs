@@ -101,7 +101,6 @@ await check("revokes and reinstates a certificate", async () => {
   await dialog.getByRole("button", { name: "Revoke", exact: true }).click();
   await row.getByText("Revoked").waitFor();
   await capture("revoked");
-  await card("Revocations").getByRole("button", { name: /^More actions/ }).click();
   await page.getByRole("button", { name: /^Reinstate: certificate/ }).click();
   await dialog.getByRole("button", { name: "Reinstate" }).click();
   await row.getByText("Revoked").waitFor({ state: "detached" });

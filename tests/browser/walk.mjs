@@ -171,7 +171,6 @@ await step("reports an exceeded quota on every page", "7-full", async () => {
 
 await step("clears the alarm and accepts writes again", "8-compacted", async () => {
   const compaction = page.getByRole("row", { name: /^Compact old versions/ });
-  await compaction.getByRole("button", { name: /^More actions/ }).click();
   await compaction.getByRole("button", { name: /^Compact: / }).click();
   await dialog.getByRole("button", { name: "Compact", exact: true }).click();
   await page.getByRole("heading", { name: "Alarms" }).waitFor({ state: "detached" });

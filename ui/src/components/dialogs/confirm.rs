@@ -46,7 +46,9 @@ pub(crate) struct Confirmation {
     /// Text that the user must type to confirm, and a hint about it.
     pub(crate) challenge: Option<(String, String)>,
     /// Whether the confirm button is red.
-    pub(crate) is_destructive: bool,
+    is_destructive: bool,
+    /// Whether the action resolves what its row reports, and so stays in sight even if it is destructive.
+    is_remedy: bool,
     body: Body,
 }
 
@@ -69,6 +71,7 @@ impl Confirmation {
             command,
             challenge: None,
             is_destructive: true,
+            is_remedy: false,
             body: Body::Buttons(Arc::new(move || Box::pin(run()))),
         }
     }
@@ -86,8 +89,22 @@ impl Confirmation {
             command: String::new(),
             challenge: None,
             is_destructive: false,
+            is_remedy: false,
             body,
         }
+    }
+
+    /// Marks the action as the remedy of its table row.
+    pub(crate) fn remedy(self) -> Self {
+        Self {
+            is_remedy: true,
+            ..self
+        }
+    }
+
+    /// Returns `true` if a table offers the action only in a row's menu, in red.
+    pub(crate) fn belongs_in_menu(&self) -> bool {
+        self.is_destructive && !self.is_remedy
     }
 
     /// Marks the action as non-destructive.

@@ -259,7 +259,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) ->
         let actions = row.map(|row| row.actions).unwrap_or_default();
         actions
             .into_iter()
-            .map(|(label, dialog)| (label, dialog.is_destructive))
+            .map(|(label, dialog)| (label, dialog.belongs_in_menu()))
             .collect::<Vec<_>>()
     });
 

@@ -7,7 +7,7 @@ use kvorum_admin_api::{
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
-use crate::components::{Cell, DataTable, TableRow, TablesFuture};
+use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
 use crate::live_context::use_live;
 use crate::{api, time_zone};
 
@@ -151,7 +151,7 @@ fn revocation_row(revocation: &Revocation) -> TableRow {
         ],
         actions: vec![(
             "Reinstate",
-            CaAction::Allow(revocation.target.clone(), name).into(),
+            Confirmation::from(CaAction::Allow(revocation.target.clone(), name)).remedy(),
         )],
     }
 }

@@ -71,7 +71,9 @@ fn recommended_actions(
                 Cell::Badge(level, effect.to_owned(), String::new()),
                 Cell::text(advice.text),
             ],
-            actions: Vec::from_iter(plan.map(|plan| ("Compact", confirm_compact(plan, is_raised)))),
+            actions: Vec::from_iter(
+                plan.map(|plan| ("Compact", confirm_compact(plan, is_raised).remedy())),
+            ),
         })
     };
 
@@ -106,7 +108,7 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
         let clear = (!is_blocked).then(|| {
             (
                 "Clear",
-                confirm_clear(alarm.clone(), &member, overview.alarms.len() == 1),
+                confirm_clear(alarm.clone(), &member, overview.alarms.len() == 1).remedy(),
             )
         });
 
@@ -170,7 +172,7 @@ async fn preview_compaction(values: FormValues) -> Result<FormOutcome, ApiError>
 
     let overview = api::get(endpoints::GetOverview).await?;
     let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
-    Ok(FormOutcome::Next(confirm_compact(plan, is_raised)))
+    Ok(FormOutcome::Next(confirm_compact(plan, is_raised).remedy()))
 }
 
 fn describe_retention(retention: HistoryRetention) -> String {
