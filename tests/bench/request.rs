@@ -95,7 +95,7 @@ pub(crate) fn watch_key(key: KeyNumber) -> pb::WatchRequest {
 pub(crate) fn count() -> pb::RangeRequest {
     pb::RangeRequest {
         key: PREFIX.to_vec().into(),
-        range_end: vec![0].into(),
+        range_end: prefix_end(),
         count_only: true,
         ..Default::default()
     }

@@ -42,7 +42,7 @@ const ELECTIONS: Key = (Edge, "Disk stalls: elections (term changes)");
 const README: Selection = &[
     ("Default setup: writes per second", (Everyday, "Default setup, 256 clients: puts/s")),
     ("Default setup: write latency (p99), ms", (Everyday, "Default setup, 256 clients: put latency (p99), ms")),
-    ("Failover after the leader's process crashes (longest of 5), s", FAILOVER),
+    ("Failover after the leader's process crashes (longest of 5), s", (Everyday, FAILOVER.1)),
     ("Disk writes at 7 puts per second, GB per day", FLASH),
     ("Memory with one million keys, MiB", (Footprint, "RSS after load, MiB")),
     ("Memory with 256 writers on 100,000 keys, MiB", (OneMember, "put 256: RSS, MiB")),

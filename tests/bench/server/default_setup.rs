@@ -13,7 +13,7 @@ use kvorum_tests::{process::write_private, until::within};
 
 use super::{IDLE_POLL, MemberSlot, START_TIMEOUT, Server, ServerBinary};
 use crate::{
-    keyspace::PREFIX,
+    keyspace::{PREFIX, SplitMix64},
     load::call_once,
     request,
     test_certificates::{TestCertificates, USER},
@@ -56,7 +56,10 @@ impl Server {
 
     fn start_fleet(binary: ServerBinary, dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir)?;
-        write_private(&dir.join(SECRET), "0123456789abcdef".repeat(4).as_bytes());
+        // kvorum rejects a secret with an obvious pattern. This one need not be secret, because the fleet is on loopback.
+        let mut random = SplitMix64::new(1);
+        let secret = [(); 4].map(|()| format!("{:016x}", random.next())).concat();
+        write_private(&dir.join(SECRET), secret.as_bytes());
 
         // A fleet uses the default ports, so each member gets a loopback address. A free port makes those unique.
         let mut slots = MemberSlot::free(MEMBERS, dir, None)?;
