@@ -13,9 +13,11 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { Browser } from "../browser.mjs";
 
 /** How long the demo's traffic fills the charts. */
-const TRAFFIC_MS = 120_000;
+const TRAFFIC_MS = 150_000;
+/** How long the sparklines of the watches are left to grow. */
+const SPARKLINE_MS = 40_000;
 /** Limit for all images together, because the binary embeds them. */
-const BYTES_MAX = 500_000;
+const BYTES_MAX = 600_000;
 const PASSWORD = "a password for the tour";
 
 const [binary, out] = process.argv.slice(2);
@@ -47,8 +49,8 @@ function killMember(demo, name) {
 }
 
 /** Captures the top of the page, `height` pixels high. Fails if the page shows a path of this host. */
-async function capture(page, file, height = 760) {
-  await page.setViewportSize({ width: 1280, height });
+async function capture(page, file, height = 800) {
+  await page.setViewportSize({ width: 1360, height });
   await page.locator('.link[data-state="live"]').waitFor();
   await page.waitForFunction(() => !document.querySelector(".skeleton, .listing.stale"));
   await page.mouse.move(0, 0);
@@ -76,46 +78,48 @@ async function tour(page, link, demo) {
   await field("Confirm password").fill(PASSWORD);
   await button("Save and sign in").click();
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
-  for (const title of ["No notifications", "disk"]) {
-    const advice = page.getByRole("region", { name: "Needs attention" }).getByRole("listitem").filter({ hasText: title });
-    await advice.getByRole("button", { name: "Dismiss" }).click();
-    await advice.waitFor({ state: "hidden" });
-  }
 
-  await open("/keys?prefix=/config/&key=/config/database");
+  await open("/keys?prefix=/config/&key=/config/checkout");
   await page.getByRole("link", { name: "Edit", exact: true }).click();
-  await field("Value").fill((await field("Value").inputValue()).replace("20", "50"));
+  await field("Value").fill((await field("Value").inputValue()).replace('"retries": 3', '"retries": 5'));
   await button("Review").click();
   await button("Save").click();
-  await page.locator(".timeline li[data-kind=put]").nth(1).waitFor();
+  await page.getByRole("link", { name: "History" }).click();
+  await page.locator(".history ins").waitFor();
   await capture(page, "images/keys.png");
 
   await open("/watches");
+  await page.getByRole("button", { name: "/flags/*", exact: true }).click();
+  await sleep(SPARKLINE_MS);
+  await capture(page, "images/watches.png");
+
   await page.getByRole("link", { name: "Live tail" }).click();
-  await field("Prefix").fill("/stats/");
+  await field("Prefix").fill("/inventory/");
   await page.keyboard.press("Enter");
-  await page.waitForURL(/tail=.*stats/);
+  await page.waitForURL(/tail=.*inventory/);
   await page.getByRole("list", { name: "Events, newest first" }).getByRole("button").nth(12).waitFor();
   await capture(page, "images/live-tail.png");
 
   await open("/leases");
-  await page.getByRole("link", { name: "/services/search" }).waitFor();
+  await page.getByRole("link", { name: "/services/till/till-1" }).waitFor();
   await capture(page, "images/leases.png");
 
   await open("/members");
   await page.getByText("3 of 3 voters online").first().waitFor();
-  await capture(page, "images/members.png", 920);
+  await capture(page, "images/members.png", 640);
 
   await trafficDone;
-  const now = Math.floor(Date.now() / 1000);
-  await open(`/?from=${now - TRAFFIC_MS / 1000}&to=${now}`);
+  await open("/");
   await page.locator(".plot .stroke").first().waitFor({ state: "attached" });
   await capture(page, "console.png", 800);
 
-  await open("/");
-  killMember(demo, "demo-3");
+  killMember(demo, "demo-2");
   await page.getByText(/Unreachable for [1-5]\d s/).first().waitFor();
-  await capture(page, "images/member-down.png", 920);
+  await capture(page, "images/member-down.png");
+
+  await open("/events?kind=leader");
+  await page.locator(".election b").first().waitFor();
+  await capture(page, "images/leader-changes.png", 700);
 }
 
 const demo = spawn(binary, ["demo"], { stdio: ["ignore", "pipe", "inherit"] });
