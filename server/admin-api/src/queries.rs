@@ -150,6 +150,12 @@ pub struct HistoryQuery {
     pub since_unix_s: u64,
     /// Groups of values to send, separated by commas: `requests`, `commit`, `commit-details`, `read`, `disk`, `space`,
     /// `watches`, `process` and `network`. The default is all of them.
+    #[cfg_attr(
+        feature = "openapi",
+        param(
+            pattern = "^(requests|commit|commit-details|read|disk|space|watches|process|network)(,(requests|commit|commit-details|read|disk|space|watches|process|network))*$"
+        )
+    )]
     pub series: Option<String>,
 }
 
