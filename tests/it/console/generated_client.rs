@@ -16,7 +16,7 @@ fn reads_the_status_of_a_member() {
     };
 
     let dir = TestDir::new("generated-client");
-    let member = Member::plain(&dir).named("generated").started();
+    let member = Member::plain(&dir).named("alpha").started();
     let document = member.admin("GET /admin/v1/openapi.json", None).text;
     std::fs::write(dir.path().join("openapi.json"), document)
         .expect("the test directory is writable");
@@ -40,6 +40,6 @@ fn reads_the_status_of_a_member() {
     let script = clients("openapi").join("read_status.py");
     assert_eq!(
         run(Command::new(&python).arg(script).arg(socket)).trim(),
-        "generated"
+        "alpha"
     );
 }

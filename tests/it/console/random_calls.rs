@@ -171,7 +171,8 @@ fn send(browser: &mut Browser, [method, target, body]: &[String; 3], writes: boo
     let is_bulk = method == "POST" && target.starts_with("/admin/v1/keys/");
     while is_bulk && browser.get("/admin/v1/keys/bulk").body["state"] == "running" {}
     let is_route = |name: &&str| target.split('?').next() == Some(&format!("/admin/v1/{name}"));
-    if METRIC_ROUTES.iter().any(is_route) {
+    // The OpenAPI document names the session cookie, which differs between clusters.
+    if METRIC_ROUTES.iter().any(is_route) || is_route(&"openapi.json") {
         body_json = HIDDEN
             .iter()
             .any(|name| response.text.contains(name))
