@@ -280,6 +280,7 @@ pub struct RestoreKeysRequest {
     pub view: String,
     /// Revision in the store's own history, to restore from instead of a backup.
     #[serde(default)]
+    #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub revision: Option<i64>,
     /// The key, or the prefix of the keys.
     pub key: ByteString,
