@@ -15,4 +15,4 @@ transport = httpx.HTTPTransport(uds=sys.argv[1])
 client = Client(base_url="http://localhost", httpx_args={"transport": transport})
 
 assert isinstance(list_health_checks.sync(client=client), list)
-print(get_status.sync(client=client).overview.members[0].name)
+print(get_status.sync(client=client).members[0].name)

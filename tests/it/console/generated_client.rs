@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 
@@ -22,14 +22,28 @@ fn reads_the_status_of_a_member() {
         .expect("the test directory is writable");
 
     // The generator runs its formatter, which is installed beside Python.
-    let run = |command: &mut Command| {
-        let command = command
+    let generate =
+        "-m openapi_python_client generate --path openapi.json --meta none --output-path generated";
+    let generated = output(
+        Command::new(&python)
+            .args(generate.split(' '))
             .current_dir(dir.path())
-            .env("PATH", python.with_file_name(""));
-        succeeded(&output(command)).unwrap_or_else(|printed| panic!("{printed}"))
+            .env("PATH", python.with_file_name("")),
+    );
+    let printed = text(&generated);
+    assert!(
+        generated.status.success() && !printed.contains("Unable to"),
+        "{printed}"
+    );
+
+    // The generator cannot express the three endpoints that transfer files of any content.
+    let is_file = |line: &str| {
+        ["/keys/export ", "/keys/import ", "/snapshot/verify "]
+            .iter()
+            .any(|path| line.contains(path))
     };
-    let generate = "-m openapi_python_client generate --path openapi.json --meta none --output-path generated --fail-on-warning";
-    run(Command::new(&python).args(generate.split(' ')));
+    let mut warnings = printed.lines().filter(|line| line.starts_with("WARNING"));
+    assert!(warnings.all(is_file), "{printed}");
 
     // The path of a socket has a low limit of length.
     let socket = member
@@ -38,8 +52,11 @@ fn reads_the_status_of_a_member() {
         .expect("it is in the test directory")
         .join("admin.sock");
     let script = clients("openapi").join("read_status.py");
-    assert_eq!(
-        run(Command::new(&python).arg(script).arg(socket)).trim(),
-        "alpha"
+    let read = output(
+        Command::new(&python)
+            .arg(script)
+            .arg(socket)
+            .current_dir(dir.path()),
     );
+    assert_eq!(succeeded(&read).as_deref().map(str::trim), Ok("alpha"));
 }

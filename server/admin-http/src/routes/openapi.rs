@@ -7,10 +7,10 @@ use utoipa::openapi::path::{
 };
 use utoipa::openapi::request_body::RequestBodyBuilder;
 use utoipa::openapi::response::ResponseBuilder;
-use utoipa::openapi::schema::{ComponentsBuilder, ObjectBuilder, Type};
+use utoipa::openapi::schema::{ComponentsBuilder, ObjectBuilder, Schema, Type};
 use utoipa::openapi::security::{ApiKey, ApiKeyValue, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{
-    Content, InfoBuilder, OpenApi, OpenApiBuilder, PathItem, PathsBuilder, Required,
+    Content, InfoBuilder, OpenApi, OpenApiBuilder, PathItem, PathsBuilder, Ref, RefOr, Required,
 };
 use utoipa::{PartialSchema, ToSchema};
 
@@ -55,6 +55,7 @@ pub(super) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
 
     // utoipa inlines the argument of a generic type, but also lists it, under the same name for every `Vec<T>`.
     schemas.retain(|(name, _)| name != "Vec");
+    name_variants(&mut schemas);
 
     let certificate = SecurityScheme::MutualTls {
         description: Some("Administrator certificate from `kvorum admin add`".to_owned()),
@@ -83,6 +84,48 @@ pub(super) fn document(rules: &[RouteRule], cookie: Option<&str>) -> OpenApi {
         .paths(paths.build())
         .components(Some(components.build()))
         .build()
+}
+
+/// Gives the fields of each enum variant a schema of their own, such as `CheckRemedyRaiseQuota`.
+///
+/// utoipa nests them as an anonymous object within the variant, and `openapi-python-client` drops such a variant.
+fn name_variants(schemas: &mut Schemas) {
+    let mut named = Vec::new();
+    for (name, schema) in schemas.iter_mut() {
+        let RefOr::T(Schema::OneOf(variants)) = schema else {
+            continue;
+        };
+        for variant in &mut variants.items {
+            let RefOr::T(Schema::Object(variant)) = variant else {
+                continue;
+            };
+            for (tag, fields) in &mut variant.properties {
+                if matches!(fields, RefOr::T(Schema::Object(object)) if !object.properties.is_empty())
+                {
+                    let name = format!("{name}{}", pascal_case(tag));
+                    let fields = std::mem::replace(fields, Ref::from_schema_name(&name).into());
+                    named.push((name, fields));
+                }
+            }
+        }
+    }
+
+    // A type of the API must not be replaced by a variant that happens to get its name.
+    assert!(
+        named
+            .iter()
+            .all(|(name, _)| schemas.iter().all(|(other, _)| name != other)),
+        "a variant has the name of a type"
+    );
+    schemas.append(&mut named);
+}
+
+fn pascal_case(snake_case: &str) -> String {
+    let capitalize = |word: &str| {
+        let (first, rest) = word.split_at_checked(1).unwrap_or_default();
+        first.to_ascii_uppercase() + rest
+    };
+    snake_case.split('_').map(capitalize).collect()
 }
 
 /// Returns the headers that protect against cross-site request forgery.
@@ -136,7 +179,7 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, has_login: bool) -> PathItem
     let (media_type, response) = docs.response;
     let ok = ResponseBuilder::new().description("Success");
     let error = ResponseBuilder::new().description("Error");
-    let error_body = utoipa::openapi::Ref::from_schema_name(ErrorBody::name());
+    let error_body = Ref::from_schema_name(ErrorBody::name());
     let error = error.content("application/json", Content::new(Some(error_body)));
 
     // Like every body, an upload must be declared as JSON, which cross-site forms cannot do.
