@@ -95,7 +95,7 @@ fn guard(parent: &OsStr, command: &[OsString]) -> io::Result<u8> {
 
         let running = async {
             let status = supervise(&mut stage(EXEC, command)).await?;
-            // A wrapper script dies of a signal at once, while the program that it has started may still be shutting down.
+            // A signal ends a wrapper script immediately, while the process that it has started may still be shutting down.
             if status.signal().is_some() {
                 wait_for_descendants().await?;
             }
