@@ -54,6 +54,11 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
     } = started;
     let runtime = runtime().map_err(|error| system_error("start the async runtime", &error))?;
 
+    // Before the first client is served: whoever has seen a response may stop the member, and expects a clean exit.
+    let (signals, hangup) = runtime
+        .block_on(async { Ok((Signals::register()?, signal(SignalKind::hangup())?)) })
+        .map_err(|error: io::Error| system_error("register signal handlers", &error))?;
+
     let admin_api = AdminApi {
         router: Arc::default(),
         runtime: runtime.handle().clone(),
@@ -83,9 +88,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
     runtime.block_on(async {
         tokio::spawn(allocator::release_unused_memory());
         let traces = start_traces(&settings)?;
-        let signal_error = |error| system_error("register signal handlers", &error);
-        let signals = Signals::register().map_err(signal_error)?;
-        let hangup = signal(SignalKind::hangup()).map_err(signal_error)?;
+
         let (backups, backup_service) = start_backups(&member, &settings)?;
         let console_url =
             console_server::console_url(&settings, &urls, console_certificate.as_ref());
