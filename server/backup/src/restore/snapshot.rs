@@ -500,8 +500,8 @@ fn notes(summary: &SnapshotSummary) -> Vec<String> {
     let mut notes = Vec::new();
     if !summary.tables.alarms.is_empty() {
         notes.push(format!(
-            "{} alarms were not restored: they belong to members that are not in this cluster",
-            summary.tables.alarms.len()
+            "skipped {} of members that are not in this cluster",
+            kvorum_admin_api::format::plural(summary.tables.alarms.len() as u64, "alarm", "alarms")
         ));
     }
     notes
