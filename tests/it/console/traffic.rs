@@ -69,7 +69,13 @@ fn restore_from_the_history_counts_under_its_prefix() {
     member.run_ok(&["put", "shop/prices", "other"]);
     member.run_ok(&["del", "shop/", "--prefix"]);
 
-    member.run_ok(&["keys", "restore", "shop/price", "--revision", "3", "--yes"]);
+    let restore = ["keys", "restore", "shop/price", "--revision", "3", "--json"];
+    let unconfirmed = member.run_cli(&restore);
+    assert_eq!(unconfirmed.status.code(), Some(7), "{unconfirmed:?}");
+
+    let report = member.run_ok(&[&restore[..], &["--yes"]].concat());
+    let report: serde_json::Value = serde_json::from_str(&report).expect("only JSON is printed");
+    assert_eq!(report["created"], 1, "{report}");
     assert_eq!(
         member.run_ok(&["get", "shop/", "--prefix"]),
         "shop/price\n10\n"

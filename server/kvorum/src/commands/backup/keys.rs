@@ -16,6 +16,7 @@ use kvorum_admin_api::{
 };
 use kvorum_backup::parse_time;
 use kvorum_settings::BACKUP_TARGET;
+use serde::Serialize;
 
 use super::POLL_INTERVAL;
 use crate::commands::client::{AdminClient, ClientError, EndpointArgs};
@@ -27,9 +28,9 @@ const RESTORE_HELP: &str = "\
 With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
 from the backups. Without either, reads the latest backup.
 
-Shows a preview and asks for confirmation. Without a terminal, nothing is written unless --yes is
-given. A key that changes after the preview is never overwritten. Keys that did not exist then
-are kept, and keys that had a lease are skipped.";
+Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless
+--yes is given. A key that changes after the preview is never overwritten. Keys that did not exist
+then are kept, and keys that had a lease are skipped.";
 
 /// Point in the past.
 #[derive(Debug, Args)]
@@ -178,7 +179,19 @@ pub(crate) struct RestoreKeysArgs {
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
     point: PointArgs,
+}
+
+/// Output of `kvorum keys restore --json`.
+#[derive(Serialize)]
+struct RestoreReport {
+    /// Revision that the keys were read from.
+    revision: i64,
+    created: u64,
+    overwritten: u64,
+    preview: RestorePreview,
 }
 
 impl RestoreKeysArgs {
@@ -238,26 +251,37 @@ impl RestoreKeysArgs {
             expected_revision: 0,
         };
         let preview = client.call(endpoints::PreviewRestore, &request)?;
-        print(&describe_preview(&preview, revision, self.overwrite)?);
-
-        if preview.create == 0 && preview.overwrite > 0 && !self.overwrite {
-            return Ok(
-                "No key is missing. To replace the current values, add --overwrite.\n".to_owned(),
-            );
-        }
-        if preview.create + preview.overwrite == 0 {
-            return Ok(
-                "Nothing to restore. To go back to an earlier state, use --at or --revision.\n"
-                    .to_owned(),
-            );
-        }
-        if !self.yes && !crate::commands::confirm("Restore these keys?")? {
-            return Ok(
-                "Nothing was written. To restore without confirmation, add --yes.\n".to_owned(),
-            );
+        let plan = describe_preview(&preview, revision, self.overwrite)?;
+        if !self.json.is_set {
+            print(&plan);
         }
 
-        request.expected_revision = preview.expected_revision;
+        let mut report = RestoreReport {
+            revision,
+            created: 0,
+            overwritten: 0,
+            preview,
+        };
+        let RestorePreview {
+            create, overwrite, ..
+        } = report.preview;
+        if create == 0 && (overwrite == 0 || !self.overwrite) {
+            let advice = match overwrite {
+                0 => {
+                    "Nothing to restore. To go back to an earlier state, use --at or --revision.\n"
+                }
+                _ => "No key is missing. To replace the current values, add --overwrite.\n",
+            };
+            return self.json.render(&report, |_| advice.to_owned());
+        }
+
+        // With --json, the user has seen no preview to confirm.
+        ensure!(
+            self.yes || (!self.json.is_set && crate::commands::confirm("Restore these keys?")?),
+            "nothing was restored\nTo restore without confirmation, add --yes."
+        );
+
+        request.expected_revision = report.preview.expected_revision;
         let started = client.call(endpoints::RestoreKeys, &request)?;
         loop {
             let change = client.get(endpoints::GetBulkChange)?;
@@ -268,7 +292,9 @@ impl RestoreKeysArgs {
             });
             let change = change.context("the restore has ended; the audit log has its result")?;
             if change.state != BulkChangeState::Running {
-                return describe_result(&change);
+                let text = describe_result(&change)?;
+                (report.created, report.overwritten) = (change.created, change.replaced);
+                return self.json.render(&report, |_| text);
             }
             std::thread::sleep(POLL_INTERVAL);
         }
