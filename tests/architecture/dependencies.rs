@@ -18,6 +18,7 @@ struct Rule {
 }
 
 const SERVER: &[&str] = &[
+    "kvorum-ids",
     "kvorum-settings",
     "kvorum-admin-api",
     "kvorum-proto",
@@ -58,8 +59,15 @@ const TELEMETRY: &[&str] = &["log", "metrics", "prometheus", "tracing"];
 
 const RULES: &[Rule] = &[
     Rule {
-        krate: "kvorum-admin-api",
+        krate: "kvorum-ids",
         workspace: &[],
+        only: Some(&["serde", "utoipa"]),
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
+        krate: "kvorum-admin-api",
+        workspace: &["kvorum-ids"],
         // utoipa is optional, and only the server enables it.
         only: Some(&["base64", "serde", "serde_urlencoded", "utoipa"]),
         deny_direct: &[],
@@ -95,7 +103,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-core",
-        workspace: &["kvorum-proto"],
+        workspace: &["kvorum-ids", "kvorum-proto"],
         only: Some(&[
             "bytes",
             "data-encoding",

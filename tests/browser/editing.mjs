@@ -191,7 +191,7 @@ export async function checkEditing(browser, base, capture) {
     await link("Edit").waitFor();
     const saved = await read(key);
     expect(text(saved) === '{"limit":1.50,"open":false}', text(saved));
-    expect(saved.summary.lease !== "", "no lease is attached");
+    expect(saved.summary.lease !== null, "no lease is attached");
     await page.request.post(`${base}/admin/v1/leases/revoke`, {
       headers: { origin: base, "x-kvorum": "1" },
       data: { id: saved.summary.lease },

@@ -191,7 +191,7 @@ async function mockCluster(page, base) {
     updates += 1;
     const [{ leader, term }] = changes;
     const now = { ...own.now, unix_ms: Date.now() };
-    const raft = { ...own.raft, leader_id: `id-${leader}`, leader_name: leader, term };
+    const raft = { ...own.raft, leader_id: leader, leader_name: leader, term };
     const state = { full: { overview: { ...own, raft, now } } };
     // The response ends here, and the browser reconnects after 500 ms.
     return { contentType: "text/event-stream", body: `retry: 500\ndata: ${JSON.stringify(state)}\n\n` };
@@ -241,7 +241,7 @@ async function mockCluster(page, base) {
 
 /** Reports from members a and b; c is unreachable. */
 function reports(a, b) {
-  const member = (name, result) => ({ member_id: `id-${name}`, member_name: name, is_self: name === "a", ...result });
+  const member = (name, result) => ({ member_id: name, member_name: name, is_self: name === "a", ...result });
   return [member("a", { report: a }), member("b", { report: b }), member("c", { missing: "no response" })];
 }
 
@@ -260,7 +260,7 @@ function recordHistory(span_s, requested_end_unix_s) {
     points(1, () => false),
     points(1.6, (fraction) => fraction > 0.4 && fraction < 0.5),
   );
-  return { end_unix_s, step_s, members, unreachable: [{ member_id: "id-c", reason: "no response", last_unix_s: null }] };
+  return { end_unix_s, step_s, members, unreachable: [{ member_id: "c", reason: "no response", last_unix_s: null }] };
 }
 
 function historyPoint(unix_s, load, fraction) {

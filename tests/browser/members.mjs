@@ -9,7 +9,7 @@ import { alertBanner, expectFirstScreen, memberRow, openAttention } from "./over
 const EVENTS = "**/admin/v1/overview/stream";
 
 const member = (name, role, changes = {}) => ({
-  id: `id-${name}`,
+  id: `1${name}`,
   name,
   role,
   is_arbiter: false,
@@ -51,7 +51,7 @@ export async function checkMembers(browser, base, out) {
     member("b", "follower", { unreachable_since_unix_ms: started - 60_000, entries_behind: null }),
     member("c", "follower", { entries_behind: 1203 }),
     member("d", "learner"),
-    member("", "learner", { id: "id-new" }),
+    member("", "learner", { id: "1f" }),
   ];
   let isDown = false;
   const handler = (route) => {
@@ -73,7 +73,7 @@ export async function checkMembers(browser, base, out) {
   });
 
   await check("five members and an alert fit the first screen", () =>
-    expectFirstScreen(page, ["a", "b", "c", "d", "member id-new"]),
+    expectFirstScreen(page, ["a", "b", "c", "d", "member 1f"]),
   );
 
   await check("lists the failing checks in a dialog", async () => {
@@ -91,7 +91,7 @@ export async function checkMembers(browser, base, out) {
       ["c", "Follower"],
       ["c", "1,203"],
       ["d", "Learner"],
-      ["member id-new", "Not started"],
+      ["member 1f", "Not started"],
     ]) {
       await row(name).getByText(state, { exact: true }).waitFor();
     }
@@ -160,7 +160,7 @@ export async function checkMemberChanges(browser, base, capture) {
     const auditResult = await capture("members-page");
     await button("Transfer leadership: b").press("Enter");
     await dialog.getByText(/leadership transfer does not affect the quorum/).waitFor();
-    await dialog.getByText("etcdctl --endpoints=https://a.example:2379 move-leader id-b").waitFor();
+    await dialog.getByText("etcdctl --endpoints=https://a.example:2379 move-leader 1b").waitFor();
     await dialog.getByRole("button", { name: "Transfer leadership", exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
     await card("b").getByText("Leader", { exact: true }).waitFor();
@@ -189,7 +189,7 @@ export async function checkMemberChanges(browser, base, capture) {
     const notes = [await capture("members-replace")];
     await page.reload();
     await button("Remove failed member").click();
-    await dialog.getByText("kvorum member remove id-c").waitFor();
+    await dialog.getByText("kvorum member remove 1c").waitFor();
     await dialog.getByRole("button", { name: "Remove", exact: true }).click();
     await button("Generate join command").click();
     await page.getByText("kvorum join kv1.mock@a.example:2380").waitFor();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{LeaderChange, endpoints};
+use kvorum_admin_api::{LeaderChange, MemberId, endpoints};
 use leptos::prelude::*;
 
 use crate::api;
@@ -35,10 +35,10 @@ impl LeaderChanges {
         let leadership = Memo::new(move |_| {
             live.with(|live| {
                 let raft = live.overview.as_ref().map(|overview| &overview.raft);
-                raft.map(|raft| (raft.term, raft.leader_id.clone()))
+                raft.map(|raft| (raft.term, raft.leader_id))
             })
         });
-        Effect::new(move |previous: Option<Option<(u64, String)>>| {
+        Effect::new(move |previous: Option<Option<(u64, Option<MemberId>)>>| {
             let leadership = leadership.get();
             if previous
                 .flatten()

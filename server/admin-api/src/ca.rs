@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::Secret;
@@ -40,7 +41,7 @@ pub struct ClusterCaStatus {
     /// True if the next rotation drops the oldest of those.
     pub is_cross_signing_full: bool,
     /// IDs of the members that do not trust all roots.
-    pub members_missing_roots: Vec<String>,
+    pub members_missing_roots: Vec<MemberId>,
     /// True if the member has no quorum, and reports its last known state.
     pub is_stale: bool,
 }
@@ -121,7 +122,7 @@ pub struct CertificateSummary {
     /// Name of the user or member.
     pub subject: String,
     /// Member ID; `None` for users.
-    pub member_id: Option<String>,
+    pub member_id: Option<MemberId>,
     /// Expiry time.
     pub not_after_unix_s: i64,
     /// Time until which its key is accepted, with this or an earlier certificate, unless it is renewed or revoked.
@@ -279,7 +280,7 @@ pub struct JoinTokenSummary {
     /// Time at which the token was used.
     pub used_unix_s: Option<i64>,
     /// ID of the member that has used the token, or that may rejoin with it.
-    pub member_id: Option<String>,
+    pub member_id: Option<MemberId>,
     /// Expiry time.
     pub expires_unix_s: i64,
 }
@@ -468,7 +469,7 @@ pub struct CreateJoinTokenRequest {
     pub ttl_s: i64,
     /// ID of the member, for the role `rejoin`.
     #[serde(default)]
-    pub member_id: Option<String>,
+    pub member_id: Option<MemberId>,
 }
 
 /// Newly created join token.

@@ -8,9 +8,12 @@ use crate::{MetricsSample, Overview};
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
-#[expect(
-    clippy::large_enum_variant,
-    reason = "one event per second, which is serialized immediately"
+#[cfg_attr(
+    target_pointer_width = "64",
+    expect(
+        clippy::large_enum_variant,
+        reason = "one event per second, which is serialized immediately"
+    )
 )]
 pub enum OverviewEvent {
     /// Complete state. Sent first, when the status (leader, term, alarms, …) has changed, and after a client fell behind.

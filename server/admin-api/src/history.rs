@@ -7,6 +7,7 @@ mod traffic;
 pub use series::Series;
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, MemberReport};
@@ -30,8 +31,8 @@ pub struct HistoryResponse {
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UnreachableMember {
-    /// Member ID, in hexadecimal.
-    pub member_id: String,
+    /// Member ID.
+    pub member_id: MemberId,
     /// Why it did not respond.
     pub reason: String,
     /// Time of the last point that any other member received from it, in Unix seconds.
@@ -278,10 +279,10 @@ pub struct RoundTrip {
 }
 
 impl RoundTrip {
-    /// Returns `true` if the peer is the member with this hexadecimal ID.
+    /// Returns `true` if the peer is the member with this ID.
     #[must_use]
-    pub fn is_to(self, member_id: &str) -> bool {
-        u64::from_str_radix(member_id, 16).is_ok_and(|id| id & 0xffff == u64::from(self.peer))
+    pub fn is_to(self, member_id: MemberId) -> bool {
+        member_id.0 & 0xffff == u64::from(self.peer)
     }
 }
 

@@ -1,5 +1,6 @@
 //! Leases, and the locks and elections built on them.
 
+use kvorum_ids::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, ClientOrigin};
@@ -27,8 +28,8 @@ pub struct LeaseReport {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LeaseSummary {
-    /// ID, 16 hexadecimal digits.
-    pub id: String,
+    /// ID of the lease.
+    pub id: LeaseId,
     /// Granted TTL, in seconds.
     pub ttl_s: u64,
     /// Remaining TTL, in milliseconds.
@@ -63,13 +64,9 @@ pub struct GrantLeaseRequest {
     /// TTL in seconds. Very short TTLs are raised to the cluster's minimum.
     #[cfg_attr(feature = "openapi", schema(minimum = 1, maximum = 9_000_000_000i64))]
     pub ttl_s: i64,
-    /// ID, in hexadecimal. If it is empty, the member chooses one.
-    #[cfg_attr(
-        feature = "openapi",
-        schema(pattern = "^(0*[1-9a-fA-F][0-9a-fA-F]{0,15})?$")
-    )]
+    /// ID of the lease. By default, the member chooses one.
     #[serde(default)]
-    pub id: String,
+    pub id: Option<LeaseId>,
 }
 
 /// Reference to a lease: the result of a grant, or the target of a renewal or revocation.
@@ -77,12 +74,8 @@ pub struct GrantLeaseRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct LeaseRef {
-    /// ID, in hexadecimal.
-    #[cfg_attr(
-        feature = "openapi",
-        schema(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")
-    )]
-    pub id: String,
+    /// ID of the lease.
+    pub id: LeaseId,
 }
 
 /// Locks and elections of the cluster.
@@ -123,45 +116,8 @@ pub struct LockEntry {
     pub is_masked: bool,
     /// Time since the key was created, in seconds; `None` if it is unknown.
     pub age_s: Option<u64>,
-    /// Lease of the key, 16 hexadecimal digits.
-    pub lease_id: String,
+    /// Lease of the key.
+    pub lease_id: LeaseId,
     /// The lease; `None` if it has just expired or has keys that the user may not read.
     pub lease: Option<LeaseSummary>,
-}
-
-/// Formats a lease ID as etcdctl does.
-#[must_use]
-pub fn lease_id_text(id: i64) -> String {
-    format!("{id:016x}")
-}
-
-/// Parses the ID of a member or a lease; `None` if it is not hexadecimal, or too long.
-#[must_use]
-pub fn parse_hex_id(text: &str) -> Option<u64> {
-    // A sign would be accepted otherwise.
-    let is_hex = text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    u64::from_str_radix(text, 16).ok().filter(|_| is_hex)
-}
-
-/// Parses a lease ID; `None` if it is not hexadecimal, too long, or 0, which means no lease.
-#[must_use]
-pub fn parse_lease_id(text: &str) -> Option<i64> {
-    let id = parse_hex_id(text.trim())?.cast_signed();
-    (id != 0).then_some(id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn lease_id_round_trips() {
-        for id in [1, 0x694d_7c85_52fa_d10f, -5] {
-            assert_eq!(parse_lease_id(&lease_id_text(id)), Some(id));
-        }
-        assert_eq!(parse_lease_id(" 7a1B "), Some(0x7a1b));
-        for invalid in ["", "0", "+7", "-7", "x", "1694d7c8552fad10f"] {
-            assert_eq!(parse_lease_id(invalid), None, "{invalid}");
-        }
-    }
 }

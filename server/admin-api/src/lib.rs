@@ -75,9 +75,10 @@ pub use keys::{
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
     RecentChange, RevisionTime,
 };
+pub use kvorum_ids::{ClusterId, LeaseId, MemberId};
 pub use leases::{
     GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockEntry, LockReport,
-    LockSummary, lease_id_text, parse_hex_id, parse_lease_id,
+    LockSummary,
 };
 pub use log::{LogLevel, LogLine, LogPage, LogRequest};
 pub use login::{

@@ -1,5 +1,6 @@
 //! Lockout of a stolen host: the review of all that has access, its confirmation, and the remaining tasks.
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::AuditEvent;
@@ -11,8 +12,8 @@ pub const REVIEW_DAYS: u32 = 30;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LockoutReview {
-    /// ID of the compromised member, in hexadecimal.
-    pub member_id: String,
+    /// ID of the compromised member.
+    pub member_id: MemberId,
     /// Its name.
     pub member_name: String,
     /// False if that member was removed earlier.
@@ -121,7 +122,7 @@ impl LockoutReview {
             .iter()
             .filter(|item| item.group != AccessGroup::Stolen && !rejected.contains(&item.id));
         LockoutRequest {
-            member: self.member_id.clone(),
+            member: self.member_id.to_string(),
             confirmed: kept.map(|item| item.fingerprint.clone()).collect(),
         }
     }

@@ -1,5 +1,6 @@
 //! Store maintenance: compaction and snapshot verification.
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// History that a compaction keeps.
@@ -61,7 +62,6 @@ pub struct Alarm {
     /// etcd's name of the alarm: `NOSPACE` or `CORRUPT`.
     #[cfg_attr(feature = "openapi", schema(pattern = "^(NOSPACE|CORRUPT)$"))]
     pub kind: String,
-    /// ID of the member that raised the alarm, 16 hexadecimal digits.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
-    pub member_id: String,
+    /// ID of the member that raised the alarm.
+    pub member_id: MemberId,
 }

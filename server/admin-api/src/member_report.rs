@@ -1,5 +1,6 @@
 //! Per-member responses to a cluster-wide query.
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// One member's response to a query.
@@ -7,8 +8,8 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(from = "FlatReport<T>")]
 pub struct MemberReport<T> {
-    /// Member ID, 16 hexadecimal digits.
-    pub member_id: String,
+    /// Member ID.
+    pub member_id: MemberId,
     /// Name of the member; empty until its first start.
     pub member_name: String,
     /// True for the member that serves this console.
@@ -34,7 +35,7 @@ pub enum MemberResponse<T> {
 #[derive(Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 struct FlatReport<T> {
-    member_id: String,
+    member_id: MemberId,
     member_name: String,
     is_self: bool,
     report: Option<T>,

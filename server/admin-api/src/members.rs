@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::assessment::health::member_label;
@@ -25,9 +26,8 @@ pub struct MemberProcess {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct ChangeMemberRequest {
-    /// ID of the member to promote, to remove, or to make the leader, in hexadecimal.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
-    pub member_id: String,
+    /// ID of the member to promote, to remove, or to make the leader.
+    pub member_id: MemberId,
 }
 
 /// Response of `ListMembers`.
@@ -71,9 +71,8 @@ pub enum NewMemberRole {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberUrlsRequest {
-    /// ID of the member to update or to replace, in hexadecimal.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
-    pub member_id: String,
+    /// ID of the member to update or to replace.
+    pub member_id: MemberId,
     /// New peer URLs of the member, or those of its replacement.
     pub peer_urls: Vec<String>,
 }
@@ -83,7 +82,7 @@ pub struct MemberUrlsRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct AddedMember {
     /// ID of the new member.
-    pub id: String,
+    pub id: MemberId,
     /// All members, including the new one.
     pub members: Vec<MemberAddress>,
 }
@@ -92,8 +91,8 @@ pub struct AddedMember {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberAddress {
-    /// Member ID, in hexadecimal.
-    pub id: String,
+    /// Member ID.
+    pub id: MemberId,
     /// Name of the member; empty until its first start.
     pub name: String,
     /// Peer URLs.
@@ -195,7 +194,7 @@ impl MemberAction {
             ));
         }
 
-        if overview.raft.leader_id.is_empty() {
+        if overview.raft.leader_id.is_none() {
             return Some("Leader election in progress: wait a moment.".to_owned());
         }
 
@@ -342,7 +341,7 @@ mod tests {
         };
         Overview {
             raft: RaftStatus {
-                leader_id: "a".into(),
+                leader_id: Some(MemberId(0xa)),
                 ..RaftStatus::default()
             },
             members: names.chars().map(member).collect(),
@@ -502,7 +501,7 @@ mod tests {
             assert_eq!(obstacle.as_deref(), expected);
         }
 
-        overview.raft.leader_id.clear();
+        overview.raft.leader_id = None;
         let obstacle = Remove.blocker(&overview, find(&overview, "b"));
         assert!(obstacle.is_some_and(|text| text.contains("election")));
     }

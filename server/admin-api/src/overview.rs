@@ -1,5 +1,6 @@
 //! Status of one member: identity, Raft state, storage and load.
 
+use kvorum_ids::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use crate::health_check::HealthCheck;
@@ -33,10 +34,10 @@ pub struct MemberIdentity {
     pub cluster_name: String,
     /// True if the configuration lists the hosts of a fleet, so that an empty host replaces its member by itself.
     pub is_in_fleet: bool,
-    /// Cluster ID, 16 hexadecimal digits.
-    pub cluster_id: String,
-    /// Member ID, 16 hexadecimal digits.
-    pub member_id: String,
+    /// Cluster ID.
+    pub cluster_id: ClusterId,
+    /// Member ID.
+    pub member_id: MemberId,
     /// Configured name of the member.
     pub member_name: String,
     /// Version of the server.
@@ -49,8 +50,8 @@ pub struct MemberIdentity {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RaftStatus {
-    /// ID of the leader, 16 hexadecimal digits; empty if there is none.
-    pub leader_id: String,
+    /// ID of the leader; `None` if there is none.
+    pub leader_id: Option<MemberId>,
     /// Name of the leader; empty if there is none.
     pub leader_name: String,
     /// True if the responding member is the leader.
@@ -71,8 +72,8 @@ pub struct RaftStatus {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberStatus {
-    /// Member ID, 16 hexadecimal digits.
-    pub id: String,
+    /// Member ID.
+    pub id: MemberId,
     /// Name of the member; empty until its first start.
     pub name: String,
     /// Role in the cluster.

@@ -2,6 +2,7 @@
 //!
 //! A key or prefix is given either as text, or as base64 in the parameter whose name ends in `64`.
 
+use kvorum_ids::{LeaseId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use crate::history::events::EventKind;
@@ -107,12 +108,8 @@ impl RevisionQuery {
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub struct LeasesQuery {
-    /// Returns only the lease with this hexadecimal ID.
-    #[cfg_attr(
-        feature = "openapi",
-        param(pattern = "^0*[1-9a-fA-F][0-9a-fA-F]{0,15}$")
-    )]
-    pub id: Option<String>,
+    /// Returns only the lease with this ID.
+    pub id: Option<LeaseId>,
 }
 
 /// Parameters of [`PlanCompactions`](crate::endpoints::PlanCompactions).
@@ -209,9 +206,8 @@ pub struct LogQuery {
     pub component: String,
     /// Text that the lines contain; empty for all.
     pub text: String,
-    /// Hexadecimal ID of the only member to query; empty for all.
-    #[cfg_attr(feature = "openapi", param(pattern = "^(0*[0-9a-fA-F]{1,16})?$"))]
-    pub member: String,
+    /// ID of the only member to query; all members by default.
+    pub member: Option<MemberId>,
     /// `LogPage::last` from each member's previous response, as `ID:NUMBER,…`.
     #[cfg_attr(
         feature = "openapi",

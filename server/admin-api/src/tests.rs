@@ -52,7 +52,7 @@ fn overview_event_round_trips() {
     let overview = Overview {
         alarms: vec![Alarm {
             kind: "NOSPACE".into(),
-            member_id: "00ff".into(),
+            member_id: MemberId(0xff),
         }],
         ..Overview::default()
     };

@@ -1,5 +1,6 @@
 //! Watches of all clients, and the live tail of a key or prefix.
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, ClientOrigin};
@@ -81,9 +82,8 @@ pub struct WatchSummary {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct CancelWatchRequest {
-    /// Member that serves the watch, 16 hexadecimal digits.
-    #[cfg_attr(feature = "openapi", schema(pattern = "^0*[0-9a-fA-F]{1,16}$"))]
-    pub member_id: String,
+    /// Member that serves the watch.
+    pub member_id: MemberId,
     /// ID of the watch.
     pub id: String,
 }

@@ -12,10 +12,9 @@ use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
-    ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport,
-    LockReport, MemberReport, MemberResponse, lease_id_text, parse_lease_id,
+    ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
+    LockReport, MemberReport, MemberResponse,
 };
-use kvorum_core::MemberId;
 use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error, RequestType};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
@@ -36,10 +35,8 @@ pub(crate) async fn list(
     }: Call,
     query: LeasesQuery,
 ) -> Result<LeaseReport, ApiError> {
-    let id = query.id;
-    let ids = id.map(|id| Ok::<_, ApiError>(vec![parse(&id)?]));
-    let report = report(&console, &caller.auth_info(), ids.transpose()?).await?;
-    Ok(report)
+    let ids = query.id.map(|id| vec![id.0]);
+    report(&console, &caller.auth_info(), ids).await
 }
 
 /// Returns the locks and elections with their leases.
@@ -57,7 +54,7 @@ pub(crate) async fn locks(
     let mut locks = locks.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
 
     let queue = locks.locks.iter().flat_map(|lock| &lock.queue);
-    let ids = queue.filter_map(|entry| parse_lease_id(&entry.lease_id));
+    let ids = queue.map(|entry| entry.lease_id.0);
     let leases = report(&console, &auth_info, Some(ids.collect())).await?;
     let mask = key_mask(&console.member);
     for entry in locks.locks.iter_mut().flat_map(|lock| &mut lock.queue) {
@@ -80,24 +77,20 @@ async fn report(
     ids: Option<Vec<i64>>,
 ) -> Result<LeaseReport, ApiError> {
     let leader = console.admin.overview().raft.leader_id;
-    let leader = u64::from_str_radix(&leader, 16).map_err(|_| api_error(Error::NoLeader))?;
+    let leader = leader.ok_or_else(|| api_error(Error::NoLeader))?;
     let user = auth_info.user_name().unwrap_or_default();
     let query = MemberQuery::Leases {
         user: (!auth_info.is_internal()).then(|| user.to_owned()),
         ids,
     };
-    let response = console
-        .admin
-        .queries
-        .query_one(MemberId(leader), query)
-        .await;
+    let response = console.admin.queries.query_one(leader, query).await;
     let response: Result<LeaseReport, u32> = response.map_err(|reason| {
         let text = format!("failed to get leases from the leader: {reason}");
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
     let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
     let ids = report.leases.iter();
-    let ids = ids.filter_map(|lease| parse_lease_id(&lease.id)).collect();
+    let ids = ids.map(|lease| lease.id.0).collect();
 
     // Renewals and cluster-wide totals reveal other clients, so they require read access to all keys.
     let renewals = match console.store.check_read_all(auth_info.clone()) {
@@ -154,10 +147,7 @@ pub(crate) async fn grant(
     }: Call,
     request: GrantLeaseRequest,
 ) -> Result<LeaseRef, ApiError> {
-    let id = match request.id.trim() {
-        "" => 0,
-        id => parse(id)?,
-    };
+    let id = request.id.unwrap_or_default().0;
     let ttl_s = request.ttl_s;
     if ttl_s < 1 {
         let text = format!("invalid ttl_s {ttl_s}: must be at least 1 second");
@@ -170,7 +160,7 @@ pub(crate) async fn grant(
         let response = member
             .lease_grant(&auth_info, pb::LeaseGrantRequest { ttl: ttl_s, id })
             .await?;
-        Ok(lease_id_text(response.id))
+        Ok((LeaseId(response.id), LeaseId(response.id).to_string()))
     };
     let attempt = AuditRecord {
         operation: AuditOperation::LeaseGranted,
@@ -189,7 +179,7 @@ pub(crate) async fn keep_alive(
     }: Call,
     request: LeaseRef,
 ) -> Result<(), ApiError> {
-    let id = parse(&request.id)?;
+    let LeaseId(id) = request.id;
     let client = ClientOrigin {
         address: Some(peer.address),
         port: 0,
@@ -207,12 +197,12 @@ pub(crate) async fn keep_alive(
             .ttl
         {
             0 => Err(Error::LeaseNotFound),
-            _ => Ok(String::new()),
+            _ => Ok(((), String::new())),
         }
     };
     let attempt = AuditRecord {
         operation: AuditOperation::LeaseRenewed,
-        detail: lease_id_text(id),
+        detail: request.id.to_string(),
     };
     change(console, caller, peer, attempt, renewed).await?;
     Ok(())
@@ -227,7 +217,7 @@ pub(crate) async fn revoke(
     }: Call,
     request: LeaseRef,
 ) -> Result<(), ApiError> {
-    let id = parse(&request.id)?;
+    let LeaseId(id) = request.id;
     let member = console.member.clone();
     let auth_info = console.store.current(caller.auth_info());
     let revoked = async move {
@@ -237,26 +227,25 @@ pub(crate) async fn revoke(
         member
             .lease_revoke(&auth_info, pb::LeaseRevokeRequest { id })
             .await?;
-        Ok(describe_keys(
-            &lease.map(|lease| lease.keys).unwrap_or_default(),
-        ))
+        let keys = lease.map(|lease| lease.keys).unwrap_or_default();
+        Ok(((), describe_keys(&keys)))
     };
     let attempt = AuditRecord {
         operation: AuditOperation::LeaseRevoked,
-        detail: lease_id_text(id),
+        detail: request.id.to_string(),
     };
     change(console, caller, peer, attempt, revoked).await?;
     Ok(())
 }
 
-/// Runs and audits a change. Its output is appended to the audit detail and returned.
-async fn change(
+/// Runs and audits a change. It yields its result, and a text to append to the audit detail.
+async fn change<T: Send + Sync + 'static>(
     console: Arc<ConsoleState>,
     caller: Caller,
     peer: ConnectionInfo,
     mut attempt: AuditRecord,
-    change: impl Future<Output = Result<String, Error>> + Send + 'static,
-) -> Result<String, ApiError> {
+    change: impl Future<Output = Result<(T, String), Error>> + Send + 'static,
+) -> Result<T, ApiError> {
     run_to_completion(async move {
         let changed = change.await.map_err(api_error);
         let write = CountedWrite {
@@ -272,13 +261,13 @@ async fn change(
         };
         console.store.count_write(&caller.actor(&peer)?, &write);
 
-        if let Ok(result) = &changed
+        if let Ok((_, result)) = &changed
             && !result.is_empty()
         {
             attempt.detail = format!("{}, {result}", attempt.detail);
         }
         record(&console.gate, &caller, &peer, attempt, &changed).await?;
-        changed
+        changed.map(|(value, _)| value)
     })
     .await
 }
@@ -299,14 +288,6 @@ fn describe_keys(keys: &[impl AsRef<[u8]>]) -> String {
     } else {
         format!("with the keys {text}")
     }
-}
-
-fn parse(id: &str) -> Result<i64, ApiError> {
-    parse_lease_id(id).ok_or_else(|| {
-        let text =
-            format!("invalid lease ID {id:?}: expected 1 to 16 hexadecimal digits, not all 0");
-        ApiError::invalid(text)
-    })
 }
 
 /// Converts a lease error to an API error with advice.

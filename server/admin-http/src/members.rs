@@ -40,7 +40,7 @@ pub(crate) async fn promote(
     actor: Actor,
     request: ChangeMemberRequest,
 ) -> Result<(), ApiError> {
-    Ok(members::change(admin, actor, MemberAction::Promote, &request.member_id).await?)
+    Ok(members::change(admin, actor, MemberAction::Promote, request.member_id).await?)
 }
 
 pub(crate) async fn remove(
@@ -48,7 +48,7 @@ pub(crate) async fn remove(
     actor: Actor,
     request: ChangeMemberRequest,
 ) -> Result<(), ApiError> {
-    Ok(members::change(admin, actor, MemberAction::Remove, &request.member_id).await?)
+    Ok(members::change(admin, actor, MemberAction::Remove, request.member_id).await?)
 }
 
 pub(crate) async fn lockout_review(
@@ -71,7 +71,7 @@ pub(crate) async fn transfer_leadership(
         admin,
         actor,
         MemberAction::TransferLeadership,
-        &request.member_id,
+        request.member_id,
     )
     .await?)
 }

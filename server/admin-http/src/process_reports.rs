@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::LogQuery;
-use kvorum_admin_api::{
-    BackupReport, Empty, LogPage, LogRequest, MemberReport, SettingReport, parse_hex_id,
-};
+use kvorum_admin_api::{BackupReport, Empty, LogPage, LogRequest, MemberReport, SettingReport};
 use kvorum_core::MemberId;
 
 use crate::call::Call;
@@ -41,10 +39,6 @@ pub(crate) async fn log(
     Call { console, .. }: Call,
     query: LogQuery,
 ) -> Result<Vec<MemberReport<LogPage>>, ApiError> {
-    let only = match &*query.member {
-        "" => None,
-        id => Some(member_id(id).ok_or_else(|| ApiError::invalid("member is not hexadecimal"))?),
-    };
     let after = positions(&query.after)
         .ok_or_else(|| ApiError::invalid("after is not a list of ID:NUMBER"))?;
 
@@ -57,7 +51,9 @@ pub(crate) async fn log(
             text: query.text.clone(),
             after: after.get(&id).copied().unwrap_or_default(),
         };
-        only.is_none_or(|only| only == id)
+        query
+            .member
+            .is_none_or(|only| only == id)
             .then_some(MemberQuery::Log(request))
     };
     Ok(console
@@ -67,15 +63,11 @@ pub(crate) async fn log(
         .await)
 }
 
-fn member_id(text: &str) -> Option<MemberId> {
-    parse_hex_id(text).map(MemberId)
-}
-
 fn positions(text: &str) -> Option<BTreeMap<MemberId, u64>> {
     let pairs = text.split(',').filter(|pair| !pair.is_empty());
     let position = |pair: &str| {
         let (id, number) = pair.split_once(':')?;
-        Some((member_id(id)?, number.parse().ok()?))
+        Some((id.parse().ok()?, number.parse().ok()?))
     };
     pairs.map(position).collect()
 }

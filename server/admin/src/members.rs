@@ -5,7 +5,7 @@ use kvorum_admin_api::members::{
     AddMemberRequest, AddedMember, MemberAddress, MemberUrlsRequest, Membership, NewMemberRole,
     RelocateRequest,
 };
-use kvorum_admin_api::{ErrorCode, MemberAction, MemberRole, MemberStatus, Overview, parse_hex_id};
+use kvorum_admin_api::{ErrorCode, MemberAction, MemberRole, MemberStatus, Overview};
 use kvorum_core::MemberId;
 use kvorum_member::{
     AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
@@ -62,15 +62,14 @@ pub async fn replace(
     actor: Actor,
     request: MemberUrlsRequest,
 ) -> Result<AddedMember, AdminError> {
-    let old = parse_id(&request.member_id)?;
+    let old = request.member_id;
     let create = token_command(admin.member.is_arbiter(old));
     let alternative = format!(
-        "run `kvorum member remove {:x}`, then `{create}`, which prints the command to run on the new host",
-        old.0
+        "run `kvorum member remove {old}`, then `{create}`, which prints the command to run on the new host"
     );
     reject_with_cluster_ca(&admin, &alternative).await?;
 
-    let detail = format!("id {:x} by {}", old.0, request.peer_urls.join(","));
+    let detail = format!("id {old} by {}", request.peer_urls.join(","));
     let replacement = Replacement {
         is_automatic: false,
         old,
@@ -93,8 +92,8 @@ pub async fn update(
     actor: Actor,
     request: MemberUrlsRequest,
 ) -> Result<(), AdminError> {
-    let id = parse_id(&request.member_id)?;
-    let detail = format!("id {:x} to {}", id.0, request.peer_urls.join(","));
+    let id = request.member_id;
+    let detail = format!("id {id} to {}", request.peer_urls.join(","));
     let updated = audited(
         admin,
         actor,
@@ -200,14 +199,14 @@ const fn token_command(is_arbiter: bool) -> &'static str {
 
 fn describe_added(added: kvorum_member::AddedMember) -> AddedMember {
     AddedMember {
-        id: MemberId(added.member.id).to_string(),
+        id: MemberId(added.member.id),
         members: added.members.into_iter().map(address).collect(),
     }
 }
 
 fn address(member: Member) -> MemberAddress {
     MemberAddress {
-        id: MemberId(member.id).to_string(),
+        id: MemberId(member.id),
         name: member.name,
         peer_urls: member.peer_ur_ls,
     }
@@ -221,9 +220,8 @@ pub async fn change(
     admin: Admin,
     actor: Actor,
     action: MemberAction,
-    member_id: &str,
+    id: MemberId,
 ) -> Result<(), AdminError> {
-    let id = parse_id(member_id)?;
     let operation = match action {
         MemberAction::TransferLeadership => AuditOperation::LeadershipTransferred,
         MemberAction::Promote => AuditOperation::MemberPromoted,
@@ -234,13 +232,12 @@ pub async fn change(
         // Without a quorum, `blocker` says what to do.
         admin.catch_up().await;
         let overview = admin.overview();
-        let hex = id.to_string();
-        let member = overview.members.iter().find(|member| member.id == hex);
+        let member = overview.members.iter().find(|member| member.id == id);
         let attempt = |operation| AuditRecord {
             operation,
             detail: member.map_or_else(
-                || format!("id {hex}"),
-                |member| format!("{}, id {hex}", member_label(member)),
+                || format!("id {id}"),
+                |member| format!("{}, id {id}", member_label(member)),
             ),
         };
         let checked = check(action, &overview, member);
@@ -269,11 +266,6 @@ pub async fn change(
     .await
 }
 
-pub(crate) fn parse_id(hex: &str) -> Result<MemberId, AdminError> {
-    let invalid = || AdminError::new(ErrorCode::InvalidArgument, "member_id is not hexadecimal");
-    parse_hex_id(hex).map(MemberId).ok_or_else(invalid)
-}
-
 /// Returns the member if it exists and nothing blocks `action`.
 fn check<'a>(
     action: MemberAction,
@@ -294,7 +286,7 @@ async fn apply(
     overview: &Overview,
     member: &MemberStatus,
 ) -> Result<(), AdminError> {
-    let id = parse_id(&member.id)?;
+    let id = member.id;
     let revision = admin.member.auth().store().revision();
     let by = actor.auth_info.clone().at_revision(revision);
     admin
@@ -357,7 +349,7 @@ fn find_successor(overview: &Overview, member: &MemberStatus) -> Option<MemberId
     });
     let most_current = voters.min_by_key(|voter| voter.entries_behind.unwrap_or(u64::MAX))?;
     let is_leader = member.role == MemberRole::Leader;
-    is_leader.then(|| parse_hex_id(&most_current.id).map(MemberId))?
+    is_leader.then_some(most_current.id)
 }
 
 /// Converts the cluster's rejection of a membership change to an error with advice.

@@ -46,10 +46,10 @@ impl OverviewReader {
                 .settings()
                 .get(CLUSTER_NAME)
                 .or_else(|| self.cluster_name.clone())
-                .unwrap_or_else(|| format!("cluster-{:.4}", identity.cluster_id.to_string())),
+                .unwrap_or_else(|| format!("cluster-{:.4}", identity.cluster_id)),
             is_in_fleet: self.handle.ca().is_in_fleet(),
-            cluster_id: identity.cluster_id.to_string(),
-            member_id: identity.member_id.to_string(),
+            cluster_id: identity.cluster_id,
+            member_id: identity.member_id,
             member_name: identity.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             started_unix_ms: self.started_unix_ms,
@@ -82,10 +82,7 @@ impl OverviewReader {
         let peers = self.handle.peers();
         let status = |member: pb::Member| {
             let peer = peers.iter().find(|peer| peer.id.0 == member.id);
-            let offline = self
-                .handle
-                .cluster()
-                .offline(kvorum_core::MemberId(member.id));
+            let offline = self.handle.cluster().offline(MemberId(member.id));
             let build = if member.id == local_id {
                 Some(kvorum_member::own_build())
             } else {
@@ -96,7 +93,7 @@ impl OverviewReader {
                     .as_ref()
                     .map(|build| build.kvorum_version().to_owned()),
                 feature_level_max: build.map(|build| build.levels.max.0),
-                id: MemberId(member.id).to_string(),
+                id: MemberId(member.id),
                 role: if member.is_learner {
                     MemberRole::Learner
                 } else if member.id == leader {
@@ -104,7 +101,7 @@ impl OverviewReader {
                 } else {
                     MemberRole::Follower
                 },
-                is_arbiter: self.handle.is_arbiter(kvorum_core::MemberId(member.id)),
+                is_arbiter: self.handle.is_arbiter(MemberId(member.id)),
                 is_self: member.id == local_id,
                 unreachable_since_unix_ms: offline.map(|offline| self.unix_ms_at(offline.since())),
                 is_disk_stalled: matches!(offline, Some(Offline::DiskStalled(_))),
@@ -140,11 +137,7 @@ impl OverviewReader {
         Overview {
             identity: self.identity(),
             raft: RaftStatus {
-                leader_id: if status.leader == 0 {
-                    String::new()
-                } else {
-                    MemberId(status.leader).to_string()
-                },
+                leader_id: (status.leader != 0).then_some(MemberId(status.leader)),
                 leader_name: leader.map(|member| member.name.clone()).unwrap_or_default(),
                 is_leader: status.leader == local_id,
                 term: status.term,
@@ -190,7 +183,7 @@ fn alarm(raised: &pb::AlarmMember) -> Alarm {
     );
     Alarm {
         kind,
-        member_id: MemberId(raised.member_id).to_string(),
+        member_id: MemberId(raised.member_id),
     }
 }
 

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use kvorum_admin_api::upgrade::{
     BinaryState, FinalizedUpgrade, RestartMemberRequest, UpgradeMember, UpgradePlan,
 };
-use kvorum_admin_api::{ErrorCode, MemberStatus, parse_hex_id};
+use kvorum_admin_api::{ErrorCode, MemberStatus};
 use kvorum_core::MemberId;
 use kvorum_member::Error;
 use kvorum_proto::AuditOperation;
@@ -14,7 +14,6 @@ use kvorum_proto::AuditOperation;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::members::parse_id;
 use crate::process::executable::UpgradeReport;
 use crate::queries::MemberQuery;
 
@@ -24,19 +23,16 @@ pub async fn restart(
     actor: Actor,
     request: RestartMemberRequest,
 ) -> Result<(), AdminError> {
-    let MemberId(id) = parse_id(&request.member_id)?;
+    let id = request.member_id;
 
     run_to_completion(async move {
         let plan = plan(&admin).await;
-        let member = plan
-            .members
-            .iter()
-            .find(|member| parse_hex_id(&member.id) == Some(id));
+        let member = plan.members.iter().find(|member| member.id == id);
         let attempt = AuditRecord {
             operation: AuditOperation::MemberRestartRequested,
             detail: match member {
-                Some(member) => format!("{}, id {id:x}", member.name),
-                None => format!("id {id:x}"),
+                Some(member) => format!("{}, id {id}", member.name),
+                None => format!("id {id}"),
             },
         };
 
@@ -47,7 +43,7 @@ pub async fn restart(
 
         let sent = admin
             .queries
-            .query_one::<()>(MemberId(id), MemberQuery::Restart)
+            .query_one::<()>(id, MemberQuery::Restart)
             .await;
         if sent.is_err() {
             actor.record(&admin.member, attempt, &sent).await;
@@ -84,8 +80,8 @@ pub async fn finalize(admin: Admin, actor: Actor) -> Result<FinalizedUpgrade, Ad
 }
 
 /// Allows only the plan's next member, so that concurrent upgrades agree on which member restarts.
-fn check(plan: &UpgradePlan, id: u64, allow_downtime: bool) -> Result<(), AdminError> {
-    let next = plan.next_member().and_then(|next| parse_hex_id(&next.id));
+fn check(plan: &UpgradePlan, id: MemberId, allow_downtime: bool) -> Result<(), AdminError> {
+    let next = plan.next_member().map(|next| next.id);
     match plan.blocker(allow_downtime) {
         Some(blocker) => Err(AdminError::new(ErrorCode::Conflict, blocker)),
         None if next == Some(id) => Ok(()),
@@ -115,10 +111,9 @@ pub async fn plan(admin: &Admin) -> UpgradePlan {
 }
 
 async fn describe(admin: &Admin, member: &MemberStatus) -> UpgradeMember {
-    let id = MemberId(parse_hex_id(&member.id).unwrap_or_default());
     match admin
         .queries
-        .query_one::<UpgradeReport>(id, MemberQuery::Upgrade)
+        .query_one::<UpgradeReport>(member.id, MemberQuery::Upgrade)
         .await
     {
         Ok(report) => UpgradeMember {

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+pub use kvorum_ids::{ClusterId, LeaseId, MemberId};
+
 /// Position of one change in the history of the store.
 ///
 /// `main` counts write transactions from 2 on (an empty store is at revision 1); `sub` counts the changes inside one
@@ -33,16 +35,13 @@ impl Revision {
 
 macro_rules! number {
     ($(#[$doc:meta])* $name:ident, $repr:ty) => {
-        number!($(#[$doc])* $name, $repr, Display);
-    };
-    ($(#[$doc:meta])* $name:ident, $repr:ty, $format:ident) => {
         $(#[$doc])*
         #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
         pub struct $name(pub $repr);
 
         impl std::fmt::Display for $name {
             fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                fmt::$format::fmt(&self.0, f)
+                self.0.fmt(f)
             }
         }
     };
@@ -55,18 +54,6 @@ number!(
 number!(
     /// Position in the Raft log. The first entry has index 1.
     Index, u64
-);
-number!(
-    /// Member ID: the first 8 bytes of a SHA-1 digest. Displayed in hexadecimal, as etcd does.
-    MemberId, u64, LowerHex
-);
-number!(
-    /// Cluster ID: the first 8 bytes of a SHA-1 digest over the initial members. Displayed in hexadecimal.
-    ClusterId, u64, LowerHex
-);
-number!(
-    /// Lease ID. 0 means none.
-    LeaseId, i64
 );
 number!(
     /// ID of a watcher within its watch stream.

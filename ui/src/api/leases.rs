@@ -1,27 +1,35 @@
 //! Lease, lock and election requests.
 
 use kvorum_admin_api::queries::LeasesQuery;
-use kvorum_admin_api::{Empty, GrantLeaseRequest, LeaseRef, LeaseReport, endpoints};
+use kvorum_admin_api::{Empty, GrantLeaseRequest, LeaseId, LeaseRef, LeaseReport, endpoints};
 
 use super::{ApiError, call};
 
+/// Parses an ID that the user has typed, or left empty.
+fn parse_optional_id(text: &str) -> Result<Option<LeaseId>, ApiError> {
+    let text = text.trim();
+    let id = (!text.is_empty()).then(|| text.parse()).transpose();
+    id.map_err(|_| ApiError::invalid_input("invalid lease ID: expected 1 to 16 hexadecimal digits"))
+}
+
 /// Returns the leases that expire soonest or, if `id` is not empty, the lease with that ID.
 pub(crate) async fn leases(id: &str) -> Result<LeaseReport, ApiError> {
-    let id = (!id.is_empty()).then(|| id.to_owned());
+    let id = parse_optional_id(id)?;
     call(endpoints::ListLeases, &LeasesQuery { id }).await
 }
 
 /// Grants a lease. If `id` is empty, the member generates one.
-pub(crate) async fn grant_lease(ttl_s: i64, id: String) -> Result<LeaseRef, ApiError> {
+pub(crate) async fn grant_lease(ttl_s: i64, id: &str) -> Result<LeaseRef, ApiError> {
+    let id = parse_optional_id(id)?;
     call(endpoints::GrantLease, &GrantLeaseRequest { ttl_s, id }).await
 }
 
 /// Renews a lease once.
-pub(crate) async fn renew_lease(id: String) -> Result<Empty, ApiError> {
+pub(crate) async fn renew_lease(id: LeaseId) -> Result<Empty, ApiError> {
     call(endpoints::RenewLease, &LeaseRef { id }).await
 }
 
 /// Revokes a lease, which deletes its keys.
-pub(crate) async fn revoke_lease(id: String) -> Result<Empty, ApiError> {
+pub(crate) async fn revoke_lease(id: LeaseId) -> Result<Empty, ApiError> {
     call(endpoints::RevokeLease, &LeaseRef { id }).await
 }

@@ -2,17 +2,17 @@
 
 use kvorum_admin_api::lockout::LockoutReview;
 use kvorum_admin_api::queries::ReviewQuery;
-use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, endpoints};
+use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberId, endpoints};
 
 use super::{ApiError, call};
 
 /// Returns all that has access, for the lockout of a member. Changes from `since_unix_ms` on are marked.
 pub(crate) async fn lockout_review(
-    member_id: &str,
+    member_id: MemberId,
     since_unix_ms: u64,
 ) -> Result<LockoutReview, ApiError> {
     let query = ReviewQuery {
-        member: member_id.to_owned(),
+        member: member_id.to_string(),
         since_unix_ms: since_unix_ms.cast_signed(),
     };
     call(endpoints::ReviewLockout, &query).await
@@ -26,7 +26,7 @@ pub(crate) async fn dismiss_lockout() -> Result<Empty, ApiError> {
 /// Transfers leadership to a member, promotes it, or removes it.
 pub(crate) async fn change_member(
     action: MemberAction,
-    member_id: String,
+    member_id: MemberId,
 ) -> Result<Empty, ApiError> {
     let request = ChangeMemberRequest { member_id };
     match action {

@@ -1,13 +1,13 @@
 //! Watch requests, and error retrieval for rejected event streams.
 
 use gloo_net::http::Request;
-use kvorum_admin_api::{CancelWatchRequest, Empty, endpoints};
+use kvorum_admin_api::{CancelWatchRequest, Empty, MemberId, endpoints};
 use web_sys::AbortController;
 
 use super::{ApiError, call, read_body};
 
 /// Cancels a watch that a member serves.
-pub(crate) async fn cancel_watch(member_id: String, id: String) -> Result<Empty, ApiError> {
+pub(crate) async fn cancel_watch(member_id: MemberId, id: String) -> Result<Empty, ApiError> {
     let request = CancelWatchRequest { member_id, id };
     call(endpoints::CancelWatch, &request).await
 }

@@ -356,7 +356,9 @@ pub(super) mod tests {
             ..HistoryPoint::default()
         };
         MemberReport {
-            member_id: if name.is_empty() { "1f" } else { name }.into(),
+            member_id: if name.is_empty() { "1f" } else { name }
+                .parse()
+                .expect("the ID is hexadecimal"),
             member_name: name.into(),
             is_self: false,
             response: MemberResponse::Report(times.iter().map(point).collect()),
@@ -406,7 +408,7 @@ pub(super) mod tests {
         new.end_unix_s = 102;
         new.members[1].response = MemberResponse::Missing("no response".into());
         new.unreachable = vec![UnreachableMember {
-            member_id: "b".into(),
+            member_id: "b".parse().expect("the ID is hexadecimal"),
             ..UnreachableMember::default()
         }];
         assert!(cached.extend(100, &mut new));

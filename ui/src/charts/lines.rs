@@ -240,7 +240,7 @@ impl<'a> Members<'a> {
                 let mut round_trips = point.round_trips.iter();
                 Some(
                     round_trips
-                        .find(|round_trip| round_trip.is_to(&peer.member_id))?
+                        .find(|round_trip| round_trip.is_to(peer.member_id))?
                         .ms,
                 )
             })

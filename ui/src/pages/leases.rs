@@ -121,7 +121,7 @@ fn grant_form() -> Form {
         let ttl_s = values.get("ttl").trim().parse();
         let ttl_s = ttl_s
             .map_err(|_| ApiError::invalid_input("the TTL must be a whole number of seconds"))?;
-        api::grant_lease(ttl_s, values.get("id").to_owned()).await?;
+        api::grant_lease(ttl_s, values.get("id")).await?;
         Ok(FormOutcome::Close)
     };
     Form::new("Grant lease", "Grant", fields, grant)

@@ -114,7 +114,10 @@ pub(crate) fn LogsPage() -> impl IntoView {
     let query = use_query();
     let parameters = Memo::new(move |_| {
         query.with(|query| {
-            let given = |name: &&str| Some(format!("{name}={}", escape(&query.get(name)?)));
+            let given = |name: &&str| {
+                let value = query.get(name).filter(|value| !value.is_empty())?;
+                Some(format!("{name}={}", escape(&value)))
+            };
             let given: Vec<String> = FILTER.iter().filter_map(given).collect();
             given.join("&")
         })
@@ -172,7 +175,7 @@ fn members() -> Signal<Vec<(String, String)>> {
         let mut options = vec![(String::new(), "All members".to_owned())];
         live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
-            options.extend(members.map(|member| (member.id.clone(), member_label(member))));
+            options.extend(members.map(|member| (member.id.to_string(), member_label(member))));
         });
         options
     });

@@ -7,7 +7,7 @@ mod lockout;
 mod replace;
 
 use kvorum_admin_api::quorum::Quorum;
-use kvorum_admin_api::{MemberStatus, endpoints, format};
+use kvorum_admin_api::{MemberId, MemberStatus, endpoints, format};
 use leptos::prelude::*;
 
 use super::certificates::tokens;
@@ -16,7 +16,6 @@ use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, Icon, IconName, PageHeader, Skeleton,
 };
-use crate::keys_url::escape;
 use crate::last_response::{self, use_polled_value};
 use crate::live::LiveState;
 use crate::live_context::use_live;
@@ -40,15 +39,15 @@ const LOCK_OUT: &str = "lock-out";
 enum Guide {
     Add,
     /// Replaces the member with this ID.
-    Replace(String),
+    Replace(MemberId),
     /// Locks out the stolen host of the member with this ID.
-    LockOut(String),
+    LockOut(MemberId),
 }
 
 impl Guide {
     fn parse(get: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        let old = get(REPLACE).filter(|id| !id.is_empty());
-        let stolen = get(LOCK_OUT).filter(|id| !id.is_empty());
+        let old = get(REPLACE).and_then(|id| id.parse().ok());
+        let stolen = get(LOCK_OUT).and_then(|id| id.parse().ok());
         old.map(Self::Replace)
             .or(stolen.map(Self::LockOut))
             .or_else(|| get(ADD).map(|_| Self::Add))
@@ -57,8 +56,8 @@ impl Guide {
     fn href(&self) -> String {
         match self {
             Self::Add => format!("{HREF}?{ADD}=1"),
-            Self::LockOut(id) => format!("{HREF}?{LOCK_OUT}={}", escape(id)),
-            Self::Replace(id) => format!("{HREF}?{REPLACE}={}", escape(id)),
+            Self::LockOut(id) => format!("{HREF}?{LOCK_OUT}={id}"),
+            Self::Replace(id) => format!("{HREF}?{REPLACE}={id}"),
         }
     }
 }
@@ -178,7 +177,7 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
         context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
             let online = members.filter(|member| member.unreachable_since_unix_ms.is_none());
-            let names = online.map(|member| (member.id.clone(), member.name.clone()));
+            let names = online.map(|member| (member.id, member.name.clone()));
             names.collect::<Vec<_>>()
         })
     });
@@ -220,7 +219,7 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
     let ids = Memo::new(move |_| {
         context.live.with(|live| {
             let members = live.overview.iter().flat_map(|overview| &overview.members);
-            members.map(|member| member.id.clone()).collect::<Vec<_>>()
+            members.map(|member| member.id).collect::<Vec<_>>()
         })
     });
 
@@ -245,7 +244,7 @@ fn ClusterFacts() -> impl IntoView {
     let facts = use_live().select(|overview| {
         let now = &overview.now;
         vec![
-            ("Cluster ID", overview.identity.cluster_id.clone()),
+            ("Cluster ID", overview.identity.cluster_id.to_string()),
             ("Raft term", format::count(overview.raft.term)),
             ("Committed index", format::count(now.commit_index)),
             ("Revision", format::signed(now.store.revision)),
@@ -257,7 +256,7 @@ fn ClusterFacts() -> impl IntoView {
 }
 
 /// Looks up a member by ID.
-fn find_member<'a>(live: &'a LiveState, id: &str) -> Option<&'a MemberStatus> {
+fn find_member(live: &LiveState, id: MemberId) -> Option<&MemberStatus> {
     let mut members = live.overview.iter().flat_map(|overview| &overview.members);
     members.find(|member| member.id == id)
 }
@@ -270,8 +269,8 @@ mod tests {
     fn url_round_trips() {
         for guide in [
             Guide::Add,
-            Guide::Replace("8e9e05c52164694d".into()),
-            Guide::LockOut("1".into()),
+            Guide::Replace(MemberId(0x8e9e_05c5_2164_694d)),
+            Guide::LockOut(MemberId(1)),
         ] {
             let href = guide.href();
             let query = href.split_once('?').map_or("", |(_, query)| query);

@@ -185,7 +185,7 @@ fn members_table(plan: &UpgradePlan) -> DataTable {
         };
 
         TableRow {
-            id: member.id.clone(),
+            id: member.id.to_string(),
             cells: vec![
                 Cell::text(&member.name),
                 Cell::text(role),

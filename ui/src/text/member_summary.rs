@@ -1,6 +1,6 @@
 //! Display status of a member, derived from the live state.
 
-use kvorum_admin_api::{MemberRole, MemberStatus, Overview, format, health};
+use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, Overview, format, health};
 
 use crate::live::LiveState;
 
@@ -43,7 +43,7 @@ pub(crate) struct MemberSummary {
 }
 
 /// Returns a member's summary, or `None` if it is no longer in the cluster.
-pub(crate) fn summarize(live: &LiveState, id: &str, now_ms: u64) -> Option<MemberSummary> {
+pub(crate) fn summarize(live: &LiveState, id: MemberId, now_ms: u64) -> Option<MemberSummary> {
     let overview = live.overview.as_ref()?;
     let member = overview.members.iter().find(|member| member.id == id)?;
     let (state, status) = if !live.is_outdated(now_ms) {
@@ -102,7 +102,7 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
         }
         MemberRole::Leader => (MemberState::Leader, "Leader".to_owned()),
         MemberRole::Learner => (MemberState::Learner, format!("Learner{behind}")),
-        MemberRole::Follower if overview.raft.leader_id.is_empty() => {
+        MemberRole::Follower if overview.raft.leader_id.is_none() => {
             (MemberState::Follower, "Waiting for leader".to_owned())
         }
         MemberRole::Follower if member.is_arbiter => {
@@ -133,7 +133,7 @@ mod tests {
 
     fn member(id: &str, role: MemberRole) -> MemberStatus {
         MemberStatus {
-            id: id.into(),
+            id: id.parse().expect("the ID is hexadecimal"),
             name: id.into(),
             role,
             entries_behind: Some(0),
@@ -145,7 +145,7 @@ mod tests {
     fn live(members: Vec<MemberStatus>) -> LiveState {
         let overview = Overview {
             raft: RaftStatus {
-                leader_id: "a".into(),
+                leader_id: Some(MemberId(0xa)),
                 ..RaftStatus::default()
             },
             members,
@@ -162,6 +162,7 @@ mod tests {
     }
 
     fn text(live: &LiveState, id: &str, now_ms: u64) -> (MemberState, String) {
+        let id = id.parse().expect("the ID is hexadecimal");
         let summary = summarize(live, id, now_ms).expect("the member is in the cluster");
         (summary.state, summary.status)
     }
@@ -193,7 +194,7 @@ mod tests {
             assert_eq!(text(&live, id, 100_000), (state, status.to_owned()));
         }
 
-        assert_eq!(summarize(&live, "f", 100_000), None);
+        assert_eq!(summarize(&live, MemberId(0xf), 100_000), None);
     }
 
     #[test]

@@ -232,7 +232,7 @@ mod tests {
             ..disk
         };
         let report = |name: &str, response| MemberReport {
-            member_id: name.into(),
+            member_id: name.parse().expect("the name is hexadecimal"),
             member_name: name.into(),
             is_self: false,
             response,

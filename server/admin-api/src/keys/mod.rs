@@ -2,6 +2,7 @@
 
 pub(crate) mod mask;
 
+use kvorum_ids::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;
@@ -57,8 +58,8 @@ pub struct KeySummary {
     pub mod_revision: i64,
     /// Number of changes since the creation, starting at 1.
     pub version: i64,
-    /// ID of the attached lease, 16 hexadecimal digits; empty if there is none.
-    pub lease: String,
+    /// ID of the attached lease; `None` if there is none.
+    pub lease: Option<LeaseId>,
     /// Time of the last change in Unix milliseconds; `None` if it is unknown. A history has it in the version instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unix_ms: Option<u64>,
@@ -152,13 +153,9 @@ pub struct PutKeyRequest {
     /// Expected modification revision; 0 if the key must not exist yet.
     #[cfg_attr(feature = "openapi", schema(minimum = 0))]
     pub expected_revision: i64,
-    /// ID of the lease to attach, in hexadecimal, or empty for none. By default, the key keeps its lease.
-    #[cfg_attr(
-        feature = "openapi",
-        schema(pattern = "^(0*[1-9a-fA-F][0-9a-fA-F]{0,15})?$")
-    )]
+    /// ID of the lease to attach, or 0 for none. By default, the key keeps its lease.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub lease: Option<String>,
+    pub lease: Option<LeaseId>,
     /// Must be true to replace a masked value, so that a client cannot write back the empty value that it has read.
     #[serde(default)]
     pub replace_masked: bool,

@@ -1,5 +1,6 @@
 //! Recovery plan for a cluster without a quorum.
 
+use kvorum_ids::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use crate::format;
@@ -8,8 +9,8 @@ use crate::format;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct RecoveryPlan {
-    /// Cluster ID in hexadecimal. A recovery or restore changes it.
-    pub cluster_id: String,
+    /// Cluster ID. A recovery or restore changes it.
+    pub cluster_id: ClusterId,
     /// State of the quorum, in a few words.
     pub title: String,
     /// What to do, and why.

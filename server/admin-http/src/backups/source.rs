@@ -7,7 +7,7 @@ use futures_util::{Stream, StreamExt as _, stream};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin::queries::backups::{BackupRequest, FilePart, PlannedFiles, restore_point};
 use kvorum_admin_api::backups::{BackupState, OpenBackupRequest};
-use kvorum_admin_api::{ErrorCode, MemberResponse, base64, parse_hex_id};
+use kvorum_admin_api::{ErrorCode, MemberResponse, base64};
 use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
 use kvorum_core::MemberId;
 use serde::de::DeserializeOwned;
@@ -48,7 +48,7 @@ impl BackupSource {
             };
             let source = Self {
                 console: Arc::clone(console),
-                id: MemberId(parse_hex_id(&report.member_id)?),
+                id: report.member_id,
                 name: report.member_name,
             };
             Some((source, state, report.is_self))

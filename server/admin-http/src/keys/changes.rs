@@ -6,9 +6,7 @@ use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::keys::input::{decode_bytes, not_empty};
 use kvorum_admin::keys::store::KeyChange;
 use kvorum_admin::text::quote;
-use kvorum_admin_api::{
-    DeleteKeyRequest, KeyChangeResponse, PutKeyRequest, lease_id_text, parse_lease_id,
-};
+use kvorum_admin_api::{DeleteKeyRequest, KeyChangeResponse, LeaseId, PutKeyRequest};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
@@ -40,7 +38,7 @@ pub(crate) async fn put(
         value: Some(decode_bytes("value", &request.value)?),
         expected_revision: check_expected_revision(request.expected_revision, 0)?,
     };
-    let lease = request.lease.as_deref().map(parse_lease).transpose()?;
+    let lease = request.lease.map(|lease| lease.0);
 
     let is_replacement = change.expected_revision != 0;
     if is_replacement && !request.replace_masked && key_mask(&console.member).is_masked(&change.key)
@@ -94,7 +92,7 @@ async fn apply(
             (Ok(revision), None) => format!("{key} at revision {revision}"),
             (Ok(revision), Some(0)) => format!("{key} at revision {revision}, without a lease"),
             (Ok(revision), Some(id)) => {
-                format!("{key} at revision {revision}, lease {}", lease_id_text(id))
+                format!("{key} at revision {revision}, lease {}", LeaseId(id))
             }
             (Err(_), _) => key,
         };
@@ -104,17 +102,6 @@ async fn apply(
     })
     .await?;
     Ok(KeyChangeResponse { revision })
-}
-
-/// Returns the ID of a lease, or 0 for an empty text.
-fn parse_lease(text: &str) -> Result<i64, ApiError> {
-    match parse_lease_id(text) {
-        Some(id) => Ok(id),
-        None if text.is_empty() => Ok(0),
-        None => Err(ApiError::invalid(format!(
-            "invalid lease {text:?}: expected 1 to 16 hexadecimal digits, or an empty string for none"
-        ))),
-    }
 }
 
 fn check_expected_revision(revision: i64, min: i64) -> Result<i64, ApiError> {

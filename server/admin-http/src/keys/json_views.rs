@@ -5,7 +5,7 @@ use kvorum_admin::keys::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
 use kvorum_admin::text::truncate_utf8;
 use kvorum_admin_api::{
     ByteString, ChangeAuthor, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask,
-    KeyOutline, KeySearchPage, KeySummary, KeyVersion, RecentChange, base64,
+    KeyOutline, KeySearchPage, KeySummary, KeyVersion, LeaseId, RecentChange, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
 use kvorum_member::LatestChange;
@@ -213,11 +213,7 @@ fn row(
         create_revision: kv.create_revision,
         mod_revision: kv.mod_revision,
         version: kv.version,
-        lease: if kv.lease == 0 {
-            String::new()
-        } else {
-            format!("{:016x}", kv.lease)
-        },
+        lease: (kv.lease != 0).then_some(LeaseId(kv.lease)),
         unix_ms: None,
         author: None,
     }

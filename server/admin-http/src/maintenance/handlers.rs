@@ -9,7 +9,7 @@ use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
 use kvorum_admin_api::{
     Alarm, CompactRequest, CompactionPlan, DiskReport, ErrorCode, HistoryRetention, MemberReport,
-    format, parse_hex_id,
+    format,
 };
 use kvorum_member::{ConnectionInfo, Error};
 use kvorum_proto::AuditOperation;
@@ -151,11 +151,10 @@ async fn clear(
 ) -> Result<(), ApiError> {
     let kind = AlarmType::from_str_name(&alarm.kind).filter(|kind| *kind != AlarmType::None);
     let kind = kind.ok_or_else(|| ApiError::invalid("kind is not NOSPACE or CORRUPT"))?;
-    let member_id = parse_hex_id(&alarm.member_id);
-    let member_id = member_id.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
+    let member_id = alarm.member_id;
     let request = AlarmRequest {
         action: AlarmAction::Deactivate.into(),
-        member_id,
+        member_id: member_id.0,
         alarm: kind.into(),
     };
 
@@ -172,7 +171,7 @@ async fn clear(
     };
     let attempt = AuditRecord {
         operation: AuditOperation::AlarmCleared,
-        detail: format!("{} of member {member_id:x}", alarm.kind),
+        detail: format!("{} of member {member_id}", alarm.kind),
     };
     record(&console.gate, caller, peer, attempt, &cleared).await?;
     cleared

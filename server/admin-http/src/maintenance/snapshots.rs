@@ -101,8 +101,8 @@ async fn start(
 /// Returns a file name made of the cluster name, the revision and the time.
 fn file_name(identity: &MemberIdentity, revision: i64, unix_ms: u64) -> String {
     let cluster = match identity.cluster_name.as_str() {
-        "" => &identity.cluster_id,
-        name => name,
+        "" => identity.cluster_id.to_string(),
+        name => name.to_owned(),
     };
     let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-".contains(c);
     let cluster: String = cluster

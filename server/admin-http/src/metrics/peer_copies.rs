@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use kvorum_admin::queries::{ClusterQueries, MemberQuery};
 use kvorum_admin_api::{
-    HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember, parse_hex_id,
+    HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember,
 };
 use kvorum_core::MemberId;
 use kvorum_member::PeerHistory;
@@ -20,9 +20,7 @@ pub(super) async fn fetch(
         .members
         .iter()
         .filter(|member| member.report().is_some());
-    let reachable: Vec<u64> = reports
-        .filter_map(|member| parse_hex_id(&member.member_id))
-        .collect();
+    let reachable: Vec<u64> = reports.map(|member| member.member_id.0).collect();
     // Copies add only to the past of a reachable member, so an incremental update needs none.
     if since_unix_s > 0 && reachable.len() == response.members.len() {
         return Vec::new();
@@ -53,7 +51,7 @@ pub(super) fn merge(response: &mut HistoryResponse, mut copies: Vec<PeerHistory>
         if let MemberResponse::Missing(reason) = &member.response {
             let own = copies.iter().filter(|copy| is_copy_of(copy, member));
             response.unreachable.push(UnreachableMember {
-                member_id: member.member_id.clone(),
+                member_id: member.member_id,
                 reason: reason.clone(),
                 last_unix_s: own.map(|copy| copy.last_unix_s).max(),
             });
@@ -73,7 +71,7 @@ pub(super) fn merge(response: &mut HistoryResponse, mut copies: Vec<PeerHistory>
                 member.response = MemberResponse::Report(finest(known, copy.points));
             }
             None => response.members.push(MemberReport {
-                member_id: MemberId(copy.id).to_string(),
+                member_id: MemberId(copy.id),
                 member_name: format!("{} (removed)", copy.name),
                 is_self: false,
                 response: MemberResponse::Report(copy.points),
@@ -83,7 +81,7 @@ pub(super) fn merge(response: &mut HistoryResponse, mut copies: Vec<PeerHistory>
 }
 
 fn is_copy_of(copy: &PeerHistory, member: &MemberReport<Vec<HistoryPoint>>) -> bool {
-    parse_hex_id(&member.member_id) == Some(copy.id)
+    member.member_id == MemberId(copy.id)
 }
 
 /// Returns the finest point for each time, preferring `known`.

@@ -1,7 +1,9 @@
 //! Puts and deletes of single keys.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{AuditPage, ByteString, ErrorCode, KeyChangeResponse, KeyDetail, base64};
+use kvorum_admin_api::{
+    AuditPage, ByteString, ErrorCode, KeyChangeResponse, KeyDetail, LeaseId, base64,
+};
 use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole};
@@ -70,8 +72,8 @@ async fn put_attaches_keeps_and_detaches_a_lease() {
     console.member.grant_lease(0xa, 600).await;
 
     let mut seen = 0;
-    let attached = "000000000000000a";
-    for (lease, expected) in [(Some("a"), attached), (None, attached), (Some(""), "")] {
+    let attached = Some(LeaseId(0xa));
+    for (lease, expected) in [(Some("a"), attached), (None, attached), (Some("0"), None)] {
         let mut body = change_body(b"k", Some(b"x"), seen);
         body["lease"] = json!(lease);
         seen = browser

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{AuditPage, ErrorCode, LeaseRef, LeaseReport, LockReport, parse_lease_id};
+use kvorum_admin_api::{AuditPage, ErrorCode, LeaseId, LeaseRef, LeaseReport, LockReport};
 use kvorum_member::{AuthInfo, ClientOrigin};
 use kvorum_proto::etcdserverpb::LeaseKeepAliveRequest;
 use serde_json::json;
@@ -50,12 +50,9 @@ async fn lists_leases_with_renewals_overdue_first() {
     let found: Vec<_> = all
         .leases
         .iter()
-        .map(|lease| (&*lease.id, lease.is_overdue))
+        .map(|lease| (lease.id, lease.is_overdue))
         .collect();
-    assert_eq!(
-        found,
-        [("000000000000002b", true), ("000000000000001a", false)]
-    );
+    assert_eq!(found, [(LeaseId(0x2b), true), (LeaseId(0x1a), false)]);
     assert_eq!(all.leases[0].renewal, None);
 
     let renewal = all.leases[1].renewal.as_ref().expect("eve renewed it");
@@ -64,9 +61,9 @@ async fn lists_leases_with_renewals_overdue_first() {
     assert_eq!(all.unreachable_members, ["b"]);
 
     let one: LeaseReport = list("?id=1A").await.json();
-    let ids: Vec<_> = one.leases.iter().map(|lease| &*lease.id).collect();
-    assert_eq!(ids, ["000000000000001a"]);
-    for invalid in ["?id=", "?id=x", "?id=0", "?name=7"] {
+    let ids: Vec<_> = one.leases.iter().map(|lease| lease.id).collect();
+    assert_eq!(ids, [LeaseId(0x1a)]);
+    for invalid in ["?id=", "?id=x", "?name=7"] {
         assert_eq!(
             list(invalid).await.status,
             StatusCode::BAD_REQUEST,
@@ -116,10 +113,7 @@ async fn audits_lease_changes() {
     browser.sign_in("ada", PASSWORD).await;
     let granted = browser.post(GRANT, json!({"ttl_s": 60})).await;
     let granted = granted.json::<LeaseRef>().id;
-    assert!(
-        granted.len() == 16 && parse_lease_id(&granted).is_some(),
-        "{granted}"
-    );
+    assert_ne!(granted, LeaseId(0));
 
     for path in [RENEW, REVOKE] {
         let response = browser.post(path, json!({"id": "1a"})).await;
@@ -151,7 +145,7 @@ async fn audits_lease_changes() {
             REVOKE,
             json!({"id": "+1"}),
             ErrorCode::InvalidArgument,
-            "hexadecimal",
+            "not valid",
         ),
         (RENEW, json!({"id": "9"}), ErrorCode::NotFound, "not found"),
     ] {

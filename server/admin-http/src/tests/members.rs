@@ -51,7 +51,7 @@ async fn changes_members_or_explains_obstacle() {
         (REMOVE, &*c, ErrorCode::Conflict, "restart b"),
         (REMOVE, &*a, ErrorCode::Conflict, "restart b"),
         (REMOVE, "9", ErrorCode::NotFound, "no longer in the cluster"),
-        (REMOVE, "x", ErrorCode::InvalidArgument, "hexadecimal"),
+        (REMOVE, "x", ErrorCode::InvalidArgument, "not valid"),
         (LEADER, &*b, ErrorCode::Conflict, "is unreachable"),
         (LEADER, &*learner, ErrorCode::Conflict, "has not started"),
         (PROMOTE, &*learner, ErrorCode::Conflict, "has not started"),

@@ -117,7 +117,7 @@ async fn lists_and_cancels_watches() {
     for (request, code, word) in [
         (cancel(&a), ErrorCode::NotFound, "already ended"),
         (cancel(&b), ErrorCode::Unavailable, "unreachable"),
-        (cancel("x"), ErrorCode::InvalidArgument, "hexadecimal"),
+        (cancel("x"), ErrorCode::InvalidArgument, "not valid"),
     ] {
         assert_error(&browser.post(CANCEL, request).await, code, word);
     }

@@ -3,10 +3,7 @@
 use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::queries::MemberQuery;
-use kvorum_admin_api::{
-    CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport, parse_hex_id,
-};
-use kvorum_core::MemberId;
+use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport};
 use kvorum_proto::AuditOperation;
 
 use crate::call::{Call, record, run_to_completion};
@@ -44,8 +41,7 @@ pub(crate) async fn cancel(
     }: Call,
     request: CancelWatchRequest,
 ) -> Result<(), ApiError> {
-    let member = parse_hex_id(&request.member_id).map(MemberId);
-    let member = member.ok_or_else(|| ApiError::invalid("member_id is not hexadecimal"))?;
+    let member = request.member_id;
     run_to_completion(async move {
         let query = MemberQuery::CancelWatch {
             id: request.id.clone(),

@@ -21,7 +21,6 @@ use kvorum_proto::kvorumpb::{
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::members::parse_id;
 
 pub use status::status;
 pub(crate) use status::{issuer, origin};
@@ -32,12 +31,11 @@ pub async fn create_token(
     actor: Actor,
     request: CreateJoinTokenRequest,
 ) -> Result<CreateJoinTokenResponse, AdminError> {
-    let member_id = request.member_id.as_deref().map(parse_id).transpose()?;
     let request = TokenCreateRequest {
         role: status::token_role(request.role).into(),
         name: request.name,
         ttl_s: request.ttl_s,
-        member_id: member_id.map_or(0, |id| id.0),
+        member_id: request.member_id.map_or(0, |id| id.0),
     };
 
     let created = change(admin, actor, CaChange::CreateToken(request)).await?;

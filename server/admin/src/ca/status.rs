@@ -78,7 +78,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
         rotation: rotation(handle, ca_state, &members),
         certificates,
         members_missing_roots: missing_roots
-            .map(|status| MemberId(status.member_id).to_string())
+            .map(|status| MemberId(status.member_id))
             .collect(),
         cross_signed_roots,
         is_cross_signing_full: cross_signed_roots >= ca::CROSS_SIGNED_MAX,
@@ -90,7 +90,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
 fn member_name(members: &[Member], id: u64) -> String {
     let mut members = members.iter();
     let member = members.find(|member| member.id == id && !member.name.is_empty());
-    member.map_or_else(|| format!("{id:x}"), |member| member.name.clone())
+    member.map_or_else(|| MemberId(id).to_string(), |member| member.name.clone())
 }
 
 fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
@@ -135,7 +135,7 @@ fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<Certi
             series: hex(&status.serial),
             kind: CertificateKind::Member,
             subject: member_name(members, status.member_id),
-            member_id: Some(MemberId(status.member_id).to_string()),
+            member_id: Some(MemberId(status.member_id)),
             not_after_unix_s: status.not_after_unix_s,
             access_ends_unix_s: status.not_after_unix_s,
             state,
@@ -227,7 +227,7 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
         created_by: token.created_by.clone(),
         state,
         used_unix_s: Some(token.used_unix_s).filter(|time| *time > 0),
-        member_id: (token.member_id != 0).then(|| MemberId(token.member_id).to_string()),
+        member_id: (token.member_id != 0).then_some(MemberId(token.member_id)),
         expires_unix_s: token.expires_unix_s,
     }
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
-use kvorum_admin_api::{MemberRole, MemberStatus, Overview, format};
+use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, Overview, format};
 
 use super::cluster_input::ClusterInput;
 use super::tracker::{Tracker, link};
@@ -41,13 +41,13 @@ pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
 }
 
 pub(super) fn no_leader(overview: &Overview) -> Option<HealthCheck> {
-    let leader_id = &overview.raft.leader_id;
-    let detail = match unreachable(overview).find(|member| member.id == *leader_id) {
+    let leader_id = overview.raft.leader_id;
+    let detail = match unreachable(overview).find(|member| Some(member.id) == leader_id) {
         Some(leader) => format!(
             "The leader, {}, is not online: writes and linearizable reads are blocked until a new one is elected.",
             member_label(leader)
         ),
-        None if leader_id.is_empty() => {
+        None if leader_id.is_none() => {
             "Leader election in progress; writes and linearizable reads are blocked.".to_owned()
         }
         None => return None,
@@ -122,7 +122,7 @@ pub(super) fn links_down(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
 /// `silent_since` keeps the start of each silence between evaluations, in Unix milliseconds by member ID.
 pub(super) fn silent_voters(
     input: &ClusterInput<'_>,
-    silent_since: &mut BTreeMap<String, u64>,
+    silent_since: &mut BTreeMap<MemberId, u64>,
 ) -> Vec<HealthCheck> {
     let now_ms = input.overview.now.unix_ms;
     let previous = std::mem::take(silent_since);
@@ -137,7 +137,7 @@ pub(super) fn silent_voters(
         }
 
         let since_ms = previous.get(&member.id).copied().unwrap_or(now_ms);
-        silent_since.insert(member.id.clone(), since_ms);
+        silent_since.insert(member.id, since_ms);
         if now_ms.saturating_sub(since_ms) >= SILENCE_MAX_MS {
             let subject = member_label(member);
             let detail = format!(

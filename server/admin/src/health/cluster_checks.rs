@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_admin_api::MemberId;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
@@ -39,7 +40,7 @@ pub(super) struct ClusterChecks {
     /// Names of the members at the previous evaluation.
     members: Vec<String>,
     /// See [`availability::silent_voters`].
-    silent_since: BTreeMap<String, u64>,
+    silent_since: BTreeMap<MemberId, u64>,
 }
 
 impl ClusterChecks {

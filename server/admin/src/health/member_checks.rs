@@ -5,7 +5,8 @@ use std::time::{Duration, Instant};
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{
-    CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, format,
+    CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
+    format,
 };
 use kvorum_member::{MemberHandle, NoticeKind};
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
@@ -187,11 +188,11 @@ impl MemberChecks {
         is_replaced.then(|| check.with_remedy(link("Upgrade", "/upgrade")))
     }
 
-    fn unreachable(&self) -> Vec<String> {
+    fn unreachable(&self) -> Vec<MemberId> {
         let peers = self.handle.peers().into_iter();
         let lost =
             peers.filter(|peer| !peer.is_connected && peer.since.elapsed() >= LINK_DOWN_AFTER);
-        lost.map(|peer| peer.id.to_string()).collect()
+        lost.map(|peer| peer.id).collect()
     }
 
     /// Evaluates the errors since the last outage, which other checks report.

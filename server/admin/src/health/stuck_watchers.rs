@@ -87,7 +87,7 @@ fn report(handle: &MemberHandle, watch: &ClientWatch, has_others: bool) -> Healt
     );
 
     let request = CancelWatchRequest {
-        member_id: identity.member_id.to_string(),
+        member_id: identity.member_id,
         id: watch.id.to_string(),
     };
     let name = CheckName::StuckWatcher;

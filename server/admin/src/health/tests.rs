@@ -7,7 +7,8 @@ use kvorum_admin_api::health::{
 };
 use kvorum_admin_api::{
     Alarm, BackupReport, ErrorRate, HistoryPoint, LatencyQuantiles, LeaderChange,
-    LeaderChangeCause, MemberReport, MemberResponse, MemberStatus, Overview, RequestRates,
+    LeaderChangeCause, MemberId, MemberReport, MemberResponse, MemberStatus, Overview,
+    RequestRates,
 };
 
 use super::cluster_checks::ClusterChecks;
@@ -26,10 +27,15 @@ struct Cluster {
     checks: ClusterChecks,
 }
 
+/// Returns the ID of a member whose name is a hexadecimal digit.
+fn id(name: &str) -> MemberId {
+    name.parse().expect("the name is hexadecimal")
+}
+
 impl Cluster {
     fn new() -> Self {
         let member = |name: &str| MemberStatus {
-            id: name.into(),
+            id: id(name),
             name: name.into(),
             entries_behind: Some(0),
             version: Some("1.0.0".into()),
@@ -39,7 +45,7 @@ impl Cluster {
             members: ["a", "b", "c"].map(member).into(),
             ..Overview::default()
         };
-        overview.raft.leader_id = "a".into();
+        overview.raft.leader_id = Some(id("a"));
         overview.now.unix_ms = 100 * MINUTE_MS;
 
         let report = MemberHealth {
@@ -65,7 +71,7 @@ impl Cluster {
         let reports = self.overview.members.iter().zip(&self.reports);
         let reports: Vec<_> = reports
             .map(|(member, report)| MemberReport {
-                member_id: member.id.clone(),
+                member_id: member.id,
                 member_name: member.name.clone(),
                 is_self: false,
                 response: MemberResponse::Report(report.clone()),
@@ -158,7 +164,7 @@ fn lost_quorum_is_one_alert_and_resolves_nothing() {
     assert_eq!(cluster.evaluate(), ["Member down", "Quota nearly full"]);
 
     cluster.set_reachable(2, false);
-    cluster.overview.raft.leader_id.clear();
+    cluster.overview.raft.leader_id = None;
     assert_eq!(cluster.evaluate(), ["No quorum", "Quota nearly full"]);
 
     let checks = &cluster.overview.checks;
@@ -190,7 +196,7 @@ fn offers_only_remedies_that_work() {
     let mut cluster = Cluster::new();
     cluster.overview.alarms.push(Alarm {
         kind: "NOSPACE".into(),
-        member_id: "a".into(),
+        member_id: id("a"),
     });
     let mut remedy = |name, report: MemberHealth| {
         cluster.reports[1] = report;
@@ -352,7 +358,7 @@ fn manual_has_a_section_for_each_check() {
 #[test]
 fn link_between_two_other_members_is_reported() {
     let mut cluster = Cluster::new();
-    cluster.reports[1].unreachable = vec!["c".into()];
+    cluster.reports[1].unreachable = vec![id("c")];
     assert!(cluster.evaluate().concat().contains("Link down"));
 
     // Then it is only one problem.
@@ -363,7 +369,7 @@ fn link_between_two_other_members_is_reported() {
 #[test]
 fn stalled_disk_or_missing_link_lowers_the_tolerance() {
     let mut cluster = Cluster::new();
-    cluster.reports[1].unreachable = vec!["c".into()];
+    cluster.reports[1].unreachable = vec![id("c")];
     assert_eq!(cluster.evaluate(), ["Link down"]);
     assert_eq!(
         describe_tolerance(&cluster.overview),

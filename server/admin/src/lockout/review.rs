@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
-use kvorum_admin_api::{AuditEvent, ErrorCode, format, parse_hex_id};
+use kvorum_admin_api::{AuditEvent, ErrorCode, format};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, key_fingerprint, self_issuer, was_on_host};
@@ -96,10 +96,10 @@ pub async fn review(
     }
 
     let fingerprints: String = items.iter().map(|item| &*item.fingerprint).collect();
-    let reviewed = format!("{:x}/{fingerprints}", stolen.id);
+    let reviewed = format!("{}/{fingerprints}", MemberId(stolen.id));
     Ok(LockoutReview {
         is_member: members.iter().any(|member| stolen.id == member.id),
-        member_id: MemberId(stolen.id).to_string(),
+        member_id: MemberId(stolen.id),
         member_name: stolen.name,
         since_unix_ms,
         code: HEXLOWER.encode(&digest(reviewed.as_bytes())[..8]),
@@ -118,14 +118,15 @@ fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<Stole
     let known = current.chain(holders.map(|holder| (holder.member_id, &holder.member_name)));
     let found: BTreeMap<u64, &String> = known
         .filter(|(id, name)| {
-            Some(*id) == parse_hex_id(name_or_id) || (*name == name_or_id && !name.is_empty())
+            name_or_id.parse() == Ok(MemberId(*id)) || (*name == name_or_id && !name.is_empty())
         })
         .collect();
     if found.len() > 1 {
         let describe = |id: &u64| {
             let is_current = members.iter().any(|member| member.id == *id);
             format!(
-                "{id:x} ({})",
+                "{} ({})",
+                MemberId(*id),
                 if is_current { "current" } else { "removed" }
             )
         };
@@ -137,20 +138,22 @@ fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<Stole
         return Err(AdminError::new(ErrorCode::Conflict, message));
     }
 
-    let removed =
-        parse_hex_id(name_or_id).filter(|id| ca.removed_members().contains(&MemberId(*id)));
+    let removed = name_or_id
+        .parse()
+        .ok()
+        .filter(|id: &MemberId| ca.removed_members().contains(id));
     let found = found
         .into_iter()
         .next()
         .map(|(id, name)| (id, name.clone()))
-        .or(removed.map(|id| (id, String::new())));
+        .or(removed.map(|id| (id.0, String::new())));
     let (id, name) = found.ok_or_else(|| {
         let message = "no current or former member has this name or ID; `kvorum member list` and `kvorum events` show them";
         AdminError::new(ErrorCode::NotFound, message)
     })?;
     Ok(StolenHost {
         name: if name.is_empty() {
-            format!("{id:x}")
+            MemberId(id).to_string()
         } else {
             name
         },
@@ -197,7 +200,7 @@ fn member_item(
         AccessGroup::Member
     };
     item(
-        format!("member/{:x}", member.id),
+        format!("member/{}", MemberId(member.id)),
         &ca.member_fingerprint(MemberId(member.id)),
         format!("{} at {}, {key}", member.name, member.peer_ur_ls.join(",")),
         group,

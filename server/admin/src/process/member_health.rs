@@ -1,7 +1,7 @@
 //! What a member contributes to the health checks of the cluster.
 
-use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::{BackupReport, MemberId};
 use serde::{Deserialize, Serialize};
 
 /// Checks that each member evaluates for itself.
@@ -38,7 +38,7 @@ pub(crate) struct MemberHealth {
     /// Revision of the smallest compaction that resolves the `quota` check; `None` if none does, or none is needed.
     pub(crate) compact_revision: Option<i64>,
     /// IDs of the members that this one has not reached for some seconds, in hexadecimal.
-    pub(crate) unreachable: Vec<String>,
+    pub(crate) unreachable: Vec<MemberId>,
     /// Number of recent leader changes that a failure caused.
     pub(crate) failovers: usize,
     /// True if a backup target is configured.

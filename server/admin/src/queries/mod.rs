@@ -268,7 +268,7 @@ impl ClusterQueries {
             reports.push(async move {
                 let result = self.query_one(member.id, query).await;
                 MemberReport {
-                    member_id: member.id.to_string(),
+                    member_id: member.id,
                     member_name: member.name,
                     is_self: member.is_self,
                     response: result.map_or_else(MemberResponse::Missing, MemberResponse::Report),

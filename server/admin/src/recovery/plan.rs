@@ -18,7 +18,7 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
     let quorum = situation.quorum();
     let members = situation.members.iter();
     let mut plan = RecoveryPlan {
-        cluster_id: situation.cluster_id.clone(),
+        cluster_id: situation.cluster_id,
         members: members.map(|member| row(situation, member)).collect(),
         backup: describe_backup(situation),
         ..RecoveryPlan::default()
@@ -85,7 +85,7 @@ fn row(situation: &Situation, member: &Participant) -> RecoveryMember {
     };
 
     RecoveryMember {
-        name: member.name().to_owned(),
+        name: member.name(),
         role: role.to_owned(),
         state: state.to_owned(),
         last_contact_unix_ms: member.status.unreachable_since_unix_ms,

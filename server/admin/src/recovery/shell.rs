@@ -1,5 +1,6 @@
 //! Shell commands that manage one member, depending on how it was started.
 
+use kvorum_admin_api::ClusterId;
 use kvorum_pki::shell_quote;
 
 use crate::process::host::{Launch, Supervisor};
@@ -130,7 +131,7 @@ impl HostShell<'_> {
     }
 
     /// Returns the path to which the data of the old cluster is moved.
-    pub(super) fn old_dir(self, cluster_id: &str) -> String {
+    pub(super) fn old_dir(self, cluster_id: ClusterId) -> String {
         format!("{}.old-{cluster_id}", self.0.data_dir)
     }
 

@@ -1,14 +1,14 @@
 //! What is known about the members and backups, and which of them hold the most recent data.
 
 use kvorum_admin_api::quorum::Quorum;
-use kvorum_admin_api::{BackupReport, MemberRole, MemberStatus};
+use kvorum_admin_api::{BackupReport, ClusterId, MemberRole, MemberStatus};
 
 use crate::queries::recovery::RecoveryReport;
 
 /// State of the cluster as seen by the responding member.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Situation {
-    pub(super) cluster_id: String,
+    pub(super) cluster_id: ClusterId,
     pub(super) now_ms: u64,
     /// Members join with tokens of the cluster CA.
     pub(super) has_ca: bool,
@@ -33,11 +33,10 @@ pub(super) struct Survivor<'a> {
 }
 
 impl Participant {
-    pub(super) fn name(&self) -> &str {
-        if self.status.name.is_empty() {
-            &self.status.id
-        } else {
-            &self.status.name
+    pub(super) fn name(&self) -> String {
+        match self.status.name.as_str() {
+            "" => self.status.id.to_string(),
+            name => name.to_owned(),
         }
     }
 
@@ -147,7 +146,7 @@ impl Situation {
 
 /// Joins the names of members, as in "a, b and c".
 pub(super) fn names<'a>(members: impl Iterator<Item = &'a Participant>) -> String {
-    let names: Vec<&str> = members.map(Participant::name).collect();
+    let names: Vec<_> = members.map(Participant::name).collect();
     match names.split_last() {
         Some((last, [])) => (*last).to_owned(),
         Some((last, others)) => format!("{} and {last}", others.join(", ")),

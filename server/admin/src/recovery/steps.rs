@@ -23,7 +23,7 @@ impl<'a> Survivor<'a> {
 
     fn step(self, text: impl Into<String>, commands: Vec<String>) -> RecoveryStep {
         RecoveryStep {
-            host: self.shell().location(self.member.name()),
+            host: self.shell().location(&self.member.name()),
             text: text.into(),
             commands,
         }
@@ -122,7 +122,7 @@ fn restore_step(situation: &Situation, host: Survivor<'_>, backup: &BackupReport
         return host.step(text, Vec::new());
     };
 
-    let old_dir = shell.old_dir(&situation.cluster_id);
+    let old_dir = shell.old_dir(situation.cluster_id);
     let variables: &[&str] = if is_s3 { &S3_VARIABLES } else { &[] };
     let mut commands = shell.move_data(&old_dir);
     commands.push(shell.kvorum_with(variables, &format!("{args} {flags}")));
@@ -230,7 +230,7 @@ fn join_with_token(
     };
 
     let shell = survivor.shell();
-    let mut commands = shell.move_data(&shell.old_dir(&situation.cluster_id));
+    let mut commands = shell.move_data(&shell.old_dir(situation.cluster_id));
     commands.push(shell.kvorum(&format!("join TOKEN {flags}")));
     for command in shell.start().1 {
         if !commands.contains(&command) {
@@ -251,7 +251,7 @@ fn join_without_ca(first: Survivor<'_>, member: &Participant) -> [RecoveryStep; 
     let name = member.name();
     let add = format!(
         "member add {}{role} --peer-urls {} --data-dir {}",
-        shell_quote(name),
+        shell_quote(&name),
         shell_quote(&member.status.peer_urls.join(",")),
         first.shell().data_dir()
     );

@@ -1,6 +1,6 @@
 use kvorum_admin_api::recovery::RecoveryAction::{self, Recover, Restore, Wait};
 use kvorum_admin_api::recovery::{LogStatus, RecoveryPlan};
-use kvorum_admin_api::{BackupReport, MemberStatus};
+use kvorum_admin_api::{BackupReport, ClusterId, MemberId, MemberStatus};
 
 use super::plan::plan;
 use super::situation::{Participant, Situation};
@@ -11,7 +11,7 @@ const HOUR_MS: u64 = 3_600_000;
 
 fn lost(name: &str, since_ms: u64) -> Participant {
     let status = MemberStatus {
-        id: name.into(),
+        id: MemberId(name.bytes().fold(0, |id, byte| id << 8 | u64::from(byte))),
         name: name.into(),
         unreachable_since_unix_ms: Some(since_ms),
         ..MemberStatus::default()
@@ -65,7 +65,7 @@ fn with_backup(member: Participant, archived_revision: i64) -> Participant {
 
 fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
     plan(&Situation {
-        cluster_id: "c1".into(),
+        cluster_id: ClusterId(0xc1),
         now_ms: HOUR_MS,
         has_ca: true,
         is_in_fleet: false,

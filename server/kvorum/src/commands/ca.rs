@@ -199,7 +199,7 @@ fn format_status(status: &ClusterCaStatus) -> String {
 
     let members = status.certificates.iter();
     for member in members.filter(|certificate| certificate.kind == CertificateKind::Member) {
-        let id = member.member_id.clone().unwrap_or_default();
+        let id = member.member_id.unwrap_or_default();
         let problem = match (status.members_missing_roots.contains(&id), &status.rotation) {
             (false, _) => String::new(),
             // No rotation will deliver the missing root, and the member cannot connect to request it.

@@ -11,8 +11,7 @@ use kvorum_admin_api::members::{
     NewMemberRole, RelocateRequest,
 };
 use kvorum_admin_api::{
-    ChangeMemberRequest, Empty, Endpoint, MemberRole, MemberStatus, Overview, endpoints,
-    parse_hex_id,
+    ChangeMemberRequest, Empty, Endpoint, MemberId, MemberRole, MemberStatus, Overview, endpoints,
 };
 use kvorum_pki::shell_quote;
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
@@ -148,22 +147,22 @@ fn parse_move(text: &str) -> Result<(String, String)> {
 }
 
 /// Returns the hexadecimal ID of the member with this name or ID.
-pub(super) fn resolve_id(client: &AdminClient, name_or_id: &str) -> Result<String> {
+pub(super) fn resolve_id(client: &AdminClient, name_or_id: &str) -> Result<MemberId> {
     // The member's own view is also available without a quorum.
     let Overview { members, .. } = client.get(endpoints::GetOverview)?;
     find_id(&members, name_or_id)
 }
 
-fn find_id(members: &[MemberStatus], name_or_id: &str) -> Result<String> {
-    let id = parse_hex_id(name_or_id).map(|id| format!("{id:x}"));
+fn find_id(members: &[MemberStatus], name_or_id: &str) -> Result<MemberId> {
+    let id = name_or_id.parse().ok();
     // A member that has not started yet has an empty name.
     let has_name = |member: &MemberStatus| !member.name.is_empty() && member.name == name_or_id;
     let mut found = members
         .iter()
-        .filter(|member| has_name(member) || Some(&member.id) == id.as_ref());
+        .filter(|member| has_name(member) || Some(member.id) == id);
 
     match (found.next(), found.next()) {
-        (Some(member), None) => Ok(member.id.clone()),
+        (Some(member), None) => Ok(member.id),
         (Some(first), Some(second)) => bail!(
             "{name_or_id:?} matches members {} and {}; specify the ID",
             first.id,
@@ -248,7 +247,7 @@ impl Target {
     fn change(
         &self,
         endpoint: impl Endpoint<Request = ChangeMemberRequest, Response = Empty>,
-    ) -> Result<String> {
+    ) -> Result<MemberId> {
         let client = self.cluster.client()?;
         let request = ChangeMemberRequest {
             member_id: resolve_id(&client, &self.member)?,
@@ -262,7 +261,7 @@ impl Target {
         &self,
         endpoint: impl Endpoint<Request = MemberUrlsRequest, Response = T>,
         peer_urls: &str,
-    ) -> Result<(String, T)> {
+    ) -> Result<(MemberId, T)> {
         let client = self.cluster.client()?;
         let request = MemberUrlsRequest {
             member_id: resolve_id(&client, &self.member)?,
@@ -285,7 +284,7 @@ fn remove(target: &Target) -> Result<String> {
     let id = target.change(endpoints::RemoveMember)?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
-    if backup_member.as_ref() == Some(&id) {
+    if backup_member == Some(id) {
         text += "warning: it took the backups, so they have stopped. Join a member with the same name, or run:\n  \
                  kvorum config set backup-member=NAME\n";
     }
@@ -348,7 +347,7 @@ fn format_table(members: &[MemberStatus]) -> String {
             (true, true) => "arbiter (learner)",
         };
         [
-            member.id.clone(),
+            member.id.to_string(),
             member.name.clone(),
             status.to_owned(),
             member.peer_urls.join(","),
@@ -394,7 +393,7 @@ fn start_instructions(name: &str, AddedMember { id, members }: &AddedMember) -> 
     let name_of = |member: &MemberAddress| match (member.id == *id, member.name.is_empty()) {
         (true, _) => name.to_owned(),
         // The member has not started yet and is identified by its URLs, so any name works.
-        (_, true) => member.id.clone(),
+        (_, true) => member.id.to_string(),
         _ => member.name.clone(),
     };
     let entries = members.iter().flat_map(|member| {
@@ -421,12 +420,12 @@ mod tests {
     #[test]
     fn prints_start_settings() {
         let member = |id: &str, name: &str| MemberAddress {
-            id: id.into(),
+            id: id.parse().expect("the ID is hexadecimal"),
             name: name.into(),
             peer_urls: vec![format!("https://{id}:2380")],
         };
         let added = AddedMember {
-            id: "b".into(),
+            id: MemberId(0xb),
             members: vec![member("a", "a"), member("b", ""), member("c", "")],
         };
         let output = start_instructions("b", &added);
@@ -438,7 +437,7 @@ mod tests {
 
     fn member(id: &str, name: &str) -> MemberStatus {
         MemberStatus {
-            id: id.into(),
+            id: id.parse().expect("the ID is hexadecimal"),
             name: name.into(),
             peer_urls: vec![format!("https://{id}:2380")],
             ..MemberStatus::default()
@@ -475,7 +474,8 @@ mod tests {
             ("xyz", None),
             ("", None),
         ] {
-            assert_eq!(find_id(&members, text).ok().as_deref(), expected, "{text}");
+            let found = find_id(&members, text).ok().map(|id| id.to_string());
+            assert_eq!(found.as_deref(), expected, "{text}");
         }
     }
 }

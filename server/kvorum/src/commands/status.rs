@@ -137,7 +137,7 @@ fn find_split(views: &[(String, Overview)]) -> Option<String> {
         .flat_map(|(at, first)| views[at + 1..].iter().map(move |second| (first, second)));
     pairs.find_map(|((a, first), (b, second))| {
         let lists = |view: &Overview, other: &Overview| {
-            let id = other.identity.member_id.trim_start_matches('0');
+            let id = other.identity.member_id;
             view.members.iter().any(|member| member.id == id)
         };
         let is_one_cluster = if first.identity.member_id == second.identity.member_id {

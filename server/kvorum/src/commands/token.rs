@@ -144,7 +144,7 @@ fn row(token: &JoinTokenSummary) -> [String; 7] {
         state,
         time::format_utc(token.expires_unix_s),
         token.created_by.clone(),
-        token.member_id.clone().unwrap_or_default(),
+        token.member_id.map(|id| id.to_string()).unwrap_or_default(),
     ]
 }
 

@@ -118,9 +118,8 @@ fn samples(client: &AdminClient) -> Result<Vec<Sample>, ClientError> {
     )?;
 
     let sample = |member: MemberStatus| {
-        let is_same = |id: &str| id.trim_start_matches('0') == member.id.trim_start_matches('0');
         let mut reports = history.members.iter();
-        let report = reports.find(|report| is_same(&report.member_id));
+        let report = reports.find(|report| report.member_id == member.id);
         let metrics = report.and_then(|report| report.report()?.last()).cloned();
         Sample { member, metrics }
     };

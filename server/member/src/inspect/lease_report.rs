@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_admin_api::{ByteString, LeaseRenewal, LeaseReport, LeaseSummary, lease_id_text};
+use kvorum_admin_api::{ByteString, LeaseRenewal, LeaseReport, LeaseSummary};
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::lease::{self, LeaseStatus};
 use kvorum_core::{Error, LeaseId};
@@ -94,7 +94,7 @@ fn describe(report: lease::LeaseReport) -> LeaseReport {
 
 fn summary(lease: LeaseStatus) -> LeaseSummary {
     LeaseSummary {
-        id: lease_id_text(lease.id.0),
+        id: lease.id,
         ttl_s: u64::try_from(lease.granted_s).unwrap_or_default(),
         remaining_ms: lease.remaining_ms,
         is_overdue: lease.is_overdue,

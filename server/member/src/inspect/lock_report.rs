@@ -4,7 +4,8 @@
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_admin_api::{ByteString, LockEntry, LockReport, LockSummary, lease_id_text};
+use kvorum_admin_api::{ByteString, LockEntry, LockReport, LockSummary};
+use kvorum_core::LeaseId;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
 use kvorum_core::{Error, Revision};
@@ -142,7 +143,7 @@ impl Inspector {
             value: ByteString::new(&value),
             is_masked: false,
             age_s: created.map(|unix_s| now_unix_s.saturating_sub(unix_s)),
-            lease_id: lease_id_text(entry.lease),
+            lease_id: LeaseId(entry.lease),
             lease: None,
         });
 

@@ -600,7 +600,7 @@ async fn lease_and_lock_reports_respect_key_permissions() {
 
         let place = &report.locks[0].queue[0];
         assert_eq!(place.key.text.as_deref(), Some("r/lock/7"));
-        assert_eq!(place.lease_id, "0000000000000007");
+        assert_eq!(place.lease_id.0, 7);
     }
 
     let anonymous = AuthInfo::anonymous();

@@ -1,8 +1,8 @@
 //! Text and JSON of a notification.
 
-use kvorum_admin_api::format;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
+use kvorum_admin_api::{ClusterId, format};
 use serde_json::{Value, json};
 
 /// The cluster that a notification is about.
@@ -11,7 +11,7 @@ pub struct Origin {
     /// Name of the cluster.
     pub cluster_name: String,
     /// Cluster ID in hexadecimal.
-    pub cluster_id: String,
+    pub cluster_id: ClusterId,
     /// Console of the sending member, if it has one.
     pub console_url: Option<String>,
 }

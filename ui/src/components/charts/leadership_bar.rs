@@ -1,6 +1,6 @@
 //! Bars of the leadership timeline. They need the contexts [`HistoryContext`] and [`LeaderChanges`].
 
-use kvorum_admin_api::{LeaderChange, explain, format};
+use kvorum_admin_api::{LeaderChange, MemberId, explain, format};
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
@@ -16,13 +16,12 @@ const LABELED_PERCENT_MIN: f64 = 22.0;
 
 /// One member's lane: when it led, why that ended, and when it was down.
 #[component]
-pub(crate) fn LeadershipBar(member_id: String) -> impl IntoView {
+pub(crate) fn LeadershipBar(member_id: MemberId) -> impl IntoView {
     let history: HistoryContext = expect_context();
     let terms = use_terms();
-    let id = member_id.clone();
     let member = use_live().select(move |overview| {
         let mut members = overview.members.iter();
-        let member = members.find(|member| member.id == id)?;
+        let member = members.find(|member| member.id == member_id)?;
         Some((member.name.clone(), member.unreachable_since_unix_ms))
     });
 
@@ -96,7 +95,7 @@ pub(crate) fn LeaderTerms() -> impl IntoView {
 fn use_terms() -> Memo<Vec<(LeaderChange, Period)>> {
     let history: HistoryContext = expect_context();
     let changes = last_response::response(expect_context::<LeaderChanges>().state);
-    let has_leader = use_live().select(|overview| !overview.raft.leader_id.is_empty());
+    let has_leader = use_live().select(|overview| overview.raft.leader_id.is_some());
 
     Memo::new(move |_| {
         let (Some(changes), Some(latest)) = (changes.get(), history.latest.get()) else {

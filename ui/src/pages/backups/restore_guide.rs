@@ -84,14 +84,14 @@ mod tests {
     #[test]
     fn generates_command_per_member() {
         let member = |id: &str, name: &str| MemberStatus {
-            id: id.into(),
+            id: id.parse().expect("the ID is hexadecimal"),
             name: name.into(),
             ..MemberStatus::default()
         };
         let members = [member("1", "a"), member("2", "my b"), member("3", "")];
 
         let disks = [MemberReport {
-            member_id: "1".into(),
+            member_id: "1".parse().expect("the ID is hexadecimal"),
             member_name: "a".into(),
             is_self: true,
             response: MemberResponse::Report(DiskReport {

@@ -59,7 +59,7 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     });
 
     let leader = use_live().select(|overview| match &overview.raft {
-        raft if raft.leader_id.is_empty() => Stat::new("None", "writes are blocked").warn_if(true),
+        raft if raft.leader_id.is_none() => Stat::new("None", "writes are blocked").warn_if(true),
         raft => Stat::new(
             &raft.leader_name,
             format!("term {}", format::count(raft.term)),
@@ -111,7 +111,7 @@ fn Lanes() -> impl IntoView {
     let members = use_live().select(|overview| {
         let members = overview.members.iter();
         members
-            .map(|member| (member.id.clone(), health::member_label(member)))
+            .map(|member| (member.id, health::member_label(member)))
             .collect::<Vec<_>>()
     });
     let phase = |phase: &'static str, name: &'static str| view! { <span class="legend"><i data-phase=phase></i>{name}</span> };

@@ -387,7 +387,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     let name = state.is_new().then(|| {
         view! { <Field id="new-key" label="Key" value=state.new_key autocomplete="off" focus=true/> }
     });
-    let current_lease = state.base.with_untracked(|base| base.lease.clone());
+    let current_lease = state.base.with_untracked(|base| base.lease);
     let draft_notice = state.is_kept.then(|| {
         view! { <p class="callout">"Unsaved draft restored. Discard it to see the stored value."</p> }
     });

@@ -1,6 +1,6 @@
 //! Choice of the lease that the editor attaches to a key.
 
-use kvorum_admin_api::{LeaseSummary, format};
+use kvorum_admin_api::{LeaseId, LeaseSummary, format};
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -19,38 +19,38 @@ pub(super) enum LeaseChoice {
     Keep,
     Detach,
     /// The lease with this ID.
-    Existing(String),
+    Existing(LeaseId),
     /// A new lease with this TTL in seconds.
     New(i64),
 }
 
 impl LeaseChoice {
     /// Returns the value of the `option` element.
-    fn option(&self) -> &str {
+    fn option(&self) -> String {
         match self {
-            Self::Keep => "keep",
-            Self::Detach => "none",
-            Self::Existing(id) => id,
-            Self::New(_) => "new",
+            Self::Keep => "keep".to_owned(),
+            Self::Detach => "none".to_owned(),
+            Self::Existing(id) => id.to_string(),
+            Self::New(_) => "new".to_owned(),
         }
     }
 
-    fn from_option(option: String) -> Self {
-        match &*option {
+    fn from_option(option: &str) -> Self {
+        match option {
             "keep" => Self::Keep,
             "none" => Self::Detach,
             "new" => Self::New(DEFAULT_TTL_S),
-            _ => Self::Existing(option),
+            id => id.parse().map(Self::Existing).unwrap_or_default(),
         }
     }
 
     /// Returns the `lease` field of the put request. Grants the lease if it is new.
-    pub(super) async fn resolve(self) -> Result<Option<String>, ApiError> {
+    pub(super) async fn resolve(self) -> Result<Option<LeaseId>, ApiError> {
         Ok(match self {
             Self::Keep => None,
-            Self::Detach => Some(String::new()),
+            Self::Detach => Some(LeaseId(0)),
             Self::Existing(id) => Some(id),
-            Self::New(ttl_s) => Some(api::grant_lease(ttl_s, String::new()).await?.id),
+            Self::New(ttl_s) => Some(api::grant_lease(ttl_s, "").await?.id),
         })
     }
 
@@ -84,9 +84,9 @@ impl LeaseChoice {
     }
 }
 
-/// Lease picker. `current` is the ID of the key's lease, or empty.
+/// Lease picker. `current` is the ID of the key's lease.
 #[component]
-pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: String) -> impl IntoView {
+pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: Option<LeaseId>) -> impl IntoView {
     let leases = use_async_value(Memo::new(|_| ()), RwSignal::new(0), |()| api::leases(""));
     let options = move || {
         let listed = leases
@@ -95,9 +95,9 @@ pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: String) -> impl
         let chosen = choice.get_untracked();
         let option = |(choice, label): (LeaseChoice, String)| {
             let is_selected = choice.option() == chosen.option();
-            view! { <option value=choice.option().to_owned() selected=is_selected>{label}</option> }
+            view! { <option value=choice.option() selected=is_selected>{label}</option> }
         };
-        options(&current, &chosen, &listed.leases)
+        options(current, &chosen, &listed.leases)
             .into_iter()
             .map(option)
             .collect_view()
@@ -116,7 +116,7 @@ pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: String) -> impl
                 <label for="key-lease">"Lease"</label>
                 <select
                     id="key-lease"
-                    on:change=move |event| choice.set(LeaseChoice::from_option(event_target_value(&event)))
+                    on:change=move |event| choice.set(LeaseChoice::from_option(&event_target_value(&event)))
                 >
                     {options}
                 </select>
@@ -149,31 +149,31 @@ fn ttl_field(choice: RwSignal<LeaseChoice>) -> AnyView {
 
 /// Returns the choices with their labels.
 fn options(
-    current: &str,
+    current: Option<LeaseId>,
     chosen: &LeaseChoice,
     leases: &[LeaseSummary],
 ) -> Vec<(LeaseChoice, String)> {
     let mut options = match current {
-        "" => vec![(LeaseChoice::Keep, "No lease".to_owned())],
-        id => vec![
+        None => vec![(LeaseChoice::Keep, "No lease".to_owned())],
+        Some(id) => vec![
             (LeaseChoice::Keep, format!("Keep {id}")),
             (LeaseChoice::Detach, "No lease".to_owned()),
         ],
     };
     options.push((LeaseChoice::New(DEFAULT_TTL_S), "New lease".to_owned()));
 
-    for lease in leases.iter().filter(|lease| lease.id != current) {
+    for lease in leases.iter().filter(|lease| Some(lease.id) != current) {
         let remaining = format::duration(lease.remaining_ms);
         let keys = format::plural(lease.key_count, "key", "keys");
         let label = format!("{} · {remaining} left · {keys}", lease.id);
-        options.push((LeaseChoice::Existing(lease.id.clone()), label));
+        options.push((LeaseChoice::Existing(lease.id), label));
     }
 
     // The lease of a draft may have expired.
     if let LeaseChoice::Existing(id) = chosen
         && options.iter().all(|(choice, _)| choice != chosen)
     {
-        options.push((chosen.clone(), id.clone()));
+        options.push((chosen.clone(), id.to_string()));
     }
     options
 }

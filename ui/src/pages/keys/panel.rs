@@ -278,9 +278,9 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
 #[component]
 fn Metadata(view: KeyDetail) -> impl IntoView {
     let row = view.summary;
-    let lease = match &*row.lease {
-        "" => "none".into_any(),
-        id => view! { <a href=format!("/leases?id={id}")>{id.to_owned()}</a> }.into_any(),
+    let lease = match row.lease {
+        None => "none".into_any(),
+        Some(id) => view! { <a href=format!("/leases?id={id}")>{id.to_string()}</a> }.into_any(),
     };
     let fact =
         |name: &'static str, value: String| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };

@@ -1,6 +1,6 @@
 //! Diff between the displayed version of a key and another version.
 
-use kvorum_admin_api::{ErrorCode, KeyDetail, format};
+use kvorum_admin_api::{ErrorCode, KeyDetail, LeaseId, format};
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
@@ -24,7 +24,7 @@ pub(super) struct Version {
     /// Modification revision; 0 if the key does not exist.
     pub(super) revision: i64,
     /// ID of the attached lease, or empty.
-    pub(super) lease: String,
+    pub(super) lease: Option<LeaseId>,
     /// Whether the key is masked, and this value was revealed.
     pub(super) is_revealed: bool,
 }

@@ -12,7 +12,7 @@ use crate::text::client_name::describe_client;
 /// Fetches the leases that expire soonest or, if `id` is not empty, the lease with that ID.
 pub(super) fn fetch(id: String) -> TablesFuture {
     Box::pin(async move {
-        let report = api::leases(id.trim()).await?;
+        let report = api::leases(&id).await?;
         Ok(vec![table(&report, !id.trim().is_empty())])
     })
 }
@@ -73,9 +73,9 @@ pub(super) fn unreachable_note(names: &[String]) -> Option<String> {
 
 fn row(lease: &LeaseSummary) -> TableRow {
     TableRow {
-        id: lease.id.clone(),
+        id: lease.id.to_string(),
         cells: vec![
-            Cell::Link(lease.id.clone(), lease_href(&lease.id)),
+            Cell::Link(lease.id.to_string(), lease_href(&lease.id.to_string())),
             remaining_ttl(lease),
             client(lease),
             keys(lease),
@@ -171,16 +171,16 @@ pub(super) fn revoke(
     text: String,
     confirm_label: &'static str,
 ) -> Confirmation {
-    let id = lease.id.clone();
+    let id = lease.id;
     let command = format!("etcdctl lease revoke {id}");
     Confirmation::new(title, text, confirm_label, command, move || {
-        let revoked = api::revoke_lease(id.clone());
+        let revoked = api::revoke_lease(id);
         async move { revoked.await.map(drop) }
     })
 }
 
 fn confirm_renew(lease: &LeaseSummary) -> Confirmation {
-    let id = lease.id.clone();
+    let id = lease.id;
     let time = format::duration(lease.ttl_s.saturating_mul(1000));
     Confirmation::new(
         format!("Renew lease {id}?"),
@@ -190,7 +190,7 @@ fn confirm_renew(lease: &LeaseSummary) -> Confirmation {
         "Renew",
         format!("etcdctl lease keep-alive --once {id}"),
         move || {
-            let renewed = api::renew_lease(id.clone());
+            let renewed = api::renew_lease(id);
             async move { renewed.await.map(drop) }
         },
     )
@@ -205,7 +205,7 @@ mod tests {
 
     fn lease(left_s: u64, keys: &[&str], key_count: u64) -> LeaseSummary {
         LeaseSummary {
-            id: "7a".into(),
+            id: "7a".parse().expect("the ID is hexadecimal"),
             ttl_s: 60,
             remaining_ms: left_s * 1000,
             is_overdue: left_s < 30,
@@ -252,7 +252,10 @@ mod tests {
             confirmation.text,
             "This deletes 1,002 keys: a, b and 1,000 more."
         );
-        assert_eq!(confirmation.command, "etcdctl lease revoke 7a");
+        assert_eq!(
+            confirmation.command,
+            "etcdctl lease revoke 000000000000007a"
+        );
         assert_eq!(
             describe_deleted_keys(&lease(50, &["a"], 1)),
             "This deletes the key a."

@@ -64,7 +64,10 @@ fn rows(lock: &LockSummary) -> Vec<TableRow> {
                 position(lock, index),
                 lease.map_or_else(unknown, client),
                 lease.map_or_else(unknown, remaining_ttl),
-                Cell::Link(entry.lease_id.clone(), lease_href(&entry.lease_id)),
+                Cell::Link(
+                    entry.lease_id.to_string(),
+                    lease_href(&entry.lease_id.to_string()),
+                ),
             ];
             if lock.is_election {
                 let masked = entry.is_masked.then(|| bytes::MASKED.to_owned());
@@ -161,9 +164,9 @@ mod tests {
         LockEntry {
             key: key.clone(),
             age_s: Some(65),
-            lease_id: lease.into(),
+            lease_id: lease.parse().expect("the ID is hexadecimal"),
             lease: Some(LeaseSummary {
-                id: lease.into(),
+                id: lease.parse().expect("the ID is hexadecimal"),
                 key_count: 1,
                 keys: vec![key],
                 renewal: Some(LeaseRenewal {

@@ -1,6 +1,6 @@
 //! Recent log lines from all members, merged by time.
 
-use kvorum_admin_api::{LogPage, MemberReport, MemberResponse};
+use kvorum_admin_api::{LogPage, MemberId, MemberReport, MemberResponse};
 
 use crate::charts::history::{member_name, missing};
 
@@ -22,7 +22,7 @@ pub(super) struct LogLines {
     /// Filter, as a query string.
     filter: String,
     /// Member ID and the sequence number of the last line read from that member.
-    positions: Vec<(String, u64)>,
+    positions: Vec<(MemberId, u64)>,
     /// Lines, oldest first.
     pub(super) lines: Vec<LogEntry>,
     /// Name of each member that did not respond, with the reason.
@@ -131,7 +131,7 @@ mod tests {
             text: (*text).into(),
         };
         MemberReport {
-            member_id: member.into(),
+            member_id: member.parse().expect("the ID is hexadecimal"),
             member_name: member.into(),
             is_self: false,
             response: MemberResponse::Report(LogPage {

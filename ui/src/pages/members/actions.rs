@@ -1,7 +1,7 @@
 //! Member actions: their buttons, the reasons why they are disabled, and their confirmations.
 
 use kvorum_admin_api::health::member_label;
-use kvorum_admin_api::{MemberAction, MemberRole, Overview, endpoints};
+use kvorum_admin_api::{MemberAction, MemberId, MemberRole, Overview, endpoints};
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -37,13 +37,12 @@ const fn label(action: MemberAction) -> &'static str {
 
 /// Action buttons, followed by the reason for each disabled one.
 #[component]
-pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
+pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
     let can_modify = use_auth().is_root();
-    let id = StoredValue::new(id);
     let member = Memo::new(move |_| {
         context.live.with(|live| {
-            let member = id.with_value(|id| find_member(live, id))?;
+            let member = find_member(live, id)?;
             let is_unreachable = member.unreachable_since_unix_ms.is_some();
             let actions = available_actions(member.role, member.is_arbiter);
             Some((member_label(member), actions, is_unreachable))
@@ -57,7 +56,7 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     });
     let blocker = move |action: MemberAction| {
         context.live.with(|live| {
-            let member = id.with_value(|id| find_member(live, id))?;
+            let member = find_member(live, id)?;
             action.console_blocker(live.overview.as_ref()?, member)
         })
     };
@@ -71,9 +70,9 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
     let button = move |action: MemberAction| {
         let is_blocked = Memo::new(move |_| blocker(action).is_some());
         let on_click = move |_| {
-            let confirmation = context.live.with_untracked(|live| {
-                id.with_value(|id| confirm_action(live.overview.as_ref()?, id, action))
-            });
+            let confirmation = context
+                .live
+                .with_untracked(|live| confirm_action(live.overview.as_ref()?, id, action));
             let (Some(mut confirmation), Some(name)) = (confirmation, name()) else {
                 return;
             };
@@ -102,21 +101,20 @@ pub(super) fn Actions(id: String, confirm: ConfirmContext) -> impl IntoView {
         Memo::new(move |_| member.with(|member| matches!(member, Some((_, _, true)))));
     let replace = move || {
         is_unreachable.get().then(|| {
-            let href = Guide::Replace(id.get_value()).href();
+            let href = Guide::Replace(id).href();
             let label = name().map(|name| format!("Replace: {name}"));
             view! { <a class="button" href=href data-noscroll="" aria-label=label>"Replace"</a> }
         })
     };
 
     let is_other = Memo::new(move |_| {
-        context.live.with(|live| {
-            id.with_value(|id| find_member(live, id))
-                .is_some_and(|member| !member.is_self)
-        })
+        context
+            .live
+            .with(|live| find_member(live, id).is_some_and(|member| !member.is_self))
     });
     let lock_out = move || {
         (is_other.get() && can_modify.get()).then(|| {
-            let href = Guide::LockOut(id.get_value()).href();
+            let href = Guide::LockOut(id).href();
             let label = name().map(|name| format!("Lock out: {name}"));
             view! { <a class="destructive" href=href data-noscroll="" aria-label=label title="For a stolen or breached host">"Lock out"</a> }
         })
@@ -155,7 +153,7 @@ async fn is_backup_member(name: &str) -> bool {
 /// Builds the confirmation for an action, including its effect on the quorum. Returns `None` for an unknown member.
 pub(super) fn confirm_action(
     overview: &Overview,
-    id: &str,
+    id: MemberId,
     action: MemberAction,
 ) -> Option<Confirmation> {
     let mut members = overview.members.iter();
@@ -187,9 +185,8 @@ pub(super) fn confirm_action(
         }
     };
 
-    let id = id.to_owned();
     let run = move || {
-        let changed = api::change_member(action, id.clone());
+        let changed = api::change_member(action, id);
         async move { changed.await.map(drop) }
     };
     let confirmation = Confirmation::new(title, text, label(action), command, run);
@@ -200,7 +197,7 @@ pub(super) fn confirm_action(
 }
 
 /// Returns the `move-leader` command, which must be sent to the current leader.
-fn move_leader_command(overview: &Overview, to: &str) -> String {
+fn move_leader_command(overview: &Overview, to: MemberId) -> String {
     let mut members = overview.members.iter();
     let leader = members.find(|member| member.role == MemberRole::Leader);
     let url = leader.and_then(|leader| leader.client_urls.first());
@@ -217,7 +214,7 @@ mod tests {
     #[test]
     fn confirmation_includes_quorum_and_command() {
         let member = |id: &str, role| MemberStatus {
-            id: id.into(),
+            id: id.parse().expect("the ID is hexadecimal"),
             name: format!("m{id}"),
             role,
             client_urls: vec![format!("https://m{id}:2379")],
@@ -232,17 +229,17 @@ mod tests {
             ],
             ..Overview::default()
         };
-        let build = |id, action| confirm_action(&overview, id, action);
-        let remove = build("3", MemberAction::Remove).expect("member exists");
+        let build = |id, action| confirm_action(&overview, MemberId(id), action);
+        let remove = build(3, MemberAction::Remove).expect("member exists");
         assert_eq!(remove.title, "Remove m3?");
         assert!(remove.text.contains("2 voters remain"), "{}", remove.text);
         assert_eq!(remove.command, "kvorum member remove 3");
 
-        let lead = build("2", MemberAction::TransferLeadership).expect("member exists");
+        let lead = build(2, MemberAction::TransferLeadership).expect("member exists");
         assert_eq!(
             lead.command,
             "etcdctl --endpoints=https://m1:2379 move-leader 2"
         );
-        assert!(build("4", MemberAction::Promote).is_none());
+        assert!(build(4, MemberAction::Promote).is_none());
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_admin_api::{MemberProcess, MemberReport, MemberRole, MemberStatus, format};
+use kvorum_admin_api::{MemberId, MemberProcess, MemberReport, MemberRole, MemberStatus, format};
 use leptos::prelude::*;
 
 use super::actions::Actions;
@@ -16,16 +16,15 @@ type Processes = Memo<Option<Arc<Vec<MemberReport<MemberProcess>>>>>;
 
 #[component]
 pub(super) fn MemberCard(
-    id: String,
+    id: MemberId,
     processes: Processes,
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let context = use_live();
-    let member_id = id.clone();
     let summary = Memo::new(move |_| {
         context
             .live
-            .with(|live| summarize(live, &member_id, context.clock_ms.get()))
+            .with(|live| summarize(live, id, context.clock_ms.get()))
     });
     let text = move |pick: fn(&MemberSummary) -> String| {
         move || summary.with(|summary| summary.as_ref().map(pick))
@@ -48,7 +47,7 @@ pub(super) fn MemberCard(
                 <Show when=is_self><span class="badge">"this member"</span></Show>
             </h2>
             <p class="member-status">{text(|summary| summary.status.clone())}{since}</p>
-            <Facts id=id.clone() processes/>
+            <Facts id processes/>
             <Actions id confirm/>
         </li>
     }
@@ -56,16 +55,10 @@ pub(super) fn MemberCard(
 }
 
 #[component]
-fn Facts(id: String, processes: Processes) -> impl IntoView {
+fn Facts(id: MemberId, processes: Processes) -> impl IntoView {
     let context = use_live();
-    let member_id = id.clone();
     let member_fact = move |value: fn(&MemberStatus) -> String| {
-        let member_id = member_id.clone();
-        Memo::new(move |_| {
-            context
-                .live
-                .with(|live| find_member(live, &member_id).map(value))
-        })
+        Memo::new(move |_| context.live.with(|live| find_member(live, id).map(value)))
     };
     let vote = member_fact(|member| match member.role {
         MemberRole::Learner => "no".to_owned(),
@@ -75,19 +68,15 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
     let clients = member_fact(|member| format_urls(&member.client_urls));
     let peers = member_fact(|member| format_urls(&member.peer_urls));
 
-    let member_id = id.clone();
     let process = Memo::new(move |_| {
         processes.with(|all| {
             let mut all = all.iter().flat_map(|all| all.iter());
-            all.find(|member| member.member_id == member_id)?
-                .report()
-                .cloned()
+            all.find(|member| member.member_id == id)?.report().cloned()
         })
     });
     let process_fact = move |value: fn(&MemberProcess) -> String| {
         move || process.with(|process| process.as_ref().map_or_else(|| "unknown".to_owned(), value))
     };
-    let copied = id.clone();
 
     view! {
         <dl class="facts">
@@ -98,7 +87,7 @@ fn Facts(id: String, processes: Processes) -> impl IntoView {
             <div><dt>"Uptime"</dt><dd>{process_fact(|process| format::duration(process.uptime_s * 1000))}</dd></div>
             <div>
                 <dt>"ID"</dt>
-                <dd><code>{id}</code><CopyButton text=Signal::derive(move || copied.clone()) subject="member ID"/></dd>
+                <dd><code>{id.to_string()}</code><CopyButton text=Signal::derive(move || id.to_string()) subject="member ID"/></dd>
             </div>
         </dl>
     }

@@ -2,7 +2,8 @@
 
 use kvorum_admin_api::members::describe_addition;
 use kvorum_admin_api::{
-    CreateJoinTokenRequest, CreateJoinTokenResponse, JoinTokenRole, MemberStatus, endpoints,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, JoinTokenRole, MemberId, MemberStatus,
+    endpoints,
 };
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
@@ -92,8 +93,8 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
 
         busy.set(true);
         failure.set(None);
-        let ids = members
-            .with_untracked(|members| members.iter().map(|member| member.id.clone()).collect());
+        let ids =
+            members.with_untracked(|members| members.iter().map(|member| member.id).collect());
         known_ids.set_value(ids);
 
         let role = if is_arbiter.get_untracked() {
@@ -166,8 +167,8 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
 fn watch_for_new_member(
     members: Memo<Vec<MemberStatus>>,
     created: RwSignal<Option<CreateJoinTokenResponse>>,
-) -> (StoredValue<Vec<String>>, impl IntoView) {
-    let known_ids = StoredValue::new(Vec::<String>::new());
+) -> (StoredValue<Vec<MemberId>>, impl IntoView) {
+    let known_ids = StoredValue::new(Vec::new());
     let joined = RwSignal::new(None::<String>);
     Effect::new(move || {
         let members = members.get();
@@ -258,9 +259,9 @@ fn manual_commands(
     let entries = members.iter().flat_map(|member| {
         // Members are matched by URL, so any name works for a member that has never started.
         let name = if member.name.is_empty() {
-            &member.id
+            member.id.to_string()
         } else {
-            &member.name
+            member.name.clone()
         };
         member
             .peer_urls
@@ -288,7 +289,7 @@ mod tests {
     #[test]
     fn manual_commands_include_all_members() {
         let member = |id: &str, name: &str| MemberStatus {
-            id: id.into(),
+            id: id.parse().expect("the ID is hexadecimal"),
             name: name.into(),
             peer_urls: vec![format!("http://10.0.0.{id}:2380")],
             ..MemberStatus::default()

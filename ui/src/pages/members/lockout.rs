@@ -1,7 +1,7 @@
 //! Guide for a stolen host: review all that has access, and lock out whatever is not confirmed.
 
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview, REVIEW_DAYS};
-use kvorum_admin_api::{endpoints, format};
+use kvorum_admin_api::{MemberId, endpoints, format};
 use leptos::prelude::*;
 
 use crate::api;
@@ -15,7 +15,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 const PERIODS: [u32; 4] = [1, 7, REVIEW_DAYS, 365];
 
 #[component]
-pub(super) fn LockoutSteps(id: String, confirm: ConfirmContext) -> impl IntoView {
+pub(super) fn LockoutSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let now_ms = use_live().live.with_untracked(|live| {
         live.overview
             .as_ref()
@@ -25,14 +25,9 @@ pub(super) fn LockoutSteps(id: String, confirm: ConfirmContext) -> impl IntoView
     // IDs of the items whose box differs from its default.
     let toggled = RwSignal::new(Vec::new());
     let refresh = RwSignal::new(0);
-    let since = Memo::new(move |_| {
-        (
-            id.clone(),
-            now_ms.saturating_sub(u64::from(days.get()) * DAY_MS),
-        )
-    });
+    let since = Memo::new(move |_| (id, now_ms.saturating_sub(u64::from(days.get()) * DAY_MS)));
     let state = use_async_value(since, refresh, |(id, since_ms)| async move {
-        api::lockout_review(&id, since_ms).await
+        api::lockout_review(id, since_ms).await
     });
 
     let option = move |period: u32| {

@@ -1,8 +1,8 @@
 //! Guide for replacing a failed member. In a fleet, an empty host does that by itself; elsewhere, the member is removed
 //! and a new one is added.
 
-use kvorum_admin_api::MemberAction;
 use kvorum_admin_api::members::describe_replacement;
+use kvorum_admin_api::{MemberAction, MemberId};
 use leptos::prelude::*;
 
 use super::actions::confirm_action;
@@ -13,22 +13,17 @@ use crate::components::ConfirmContext;
 use crate::live_context::use_live;
 
 #[component]
-pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView {
+pub(super) fn ReplaceSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
     let is_in_fleet = context.select(|overview| overview.identity.is_in_fleet);
     if is_in_fleet.get_untracked() {
         return view! { <FleetSteps id/> }.into_any();
     }
 
-    let member_id = id.clone();
-    let is_member = Memo::new(move |_| {
-        context
-            .live
-            .with(|live| find_member(live, &member_id).is_some())
-    });
+    let is_member = Memo::new(move |_| context.live.with(|live| find_member(live, id).is_some()));
     let is_arbiter = context
         .live
-        .with_untracked(|live| find_member(live, &id).is_some_and(|member| member.is_arbiter));
+        .with_untracked(|live| find_member(live, id).is_some_and(|member| member.is_arbiter));
 
     // The current step is derived from the membership, so it survives a reload.
     let state = move |step| match (step, is_member.get()) {
@@ -43,7 +38,7 @@ pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView
             <li data-state=move || state(2)>"Add replacement"</li>
         </ol>
         {move || if is_member.get() {
-            view! { <Removal id=id.clone() confirm/> }.into_any()
+            view! { <Removal id confirm/> }.into_any()
         } else {
             view! { <JoinSteps is_arbiter/> }.into_any()
         }}
@@ -53,12 +48,12 @@ pub(super) fn ReplaceSteps(id: String, confirm: ConfirmContext) -> impl IntoView
 
 /// Steps for a host of a fleet, none of which is done in the console.
 #[component]
-fn FleetSteps(id: String) -> impl IntoView {
+fn FleetSteps(id: MemberId) -> impl IntoView {
     let context = use_live();
     let name = context
         .live
-        .with_untracked(|live| find_member(live, &id).map(|member| member.name.clone()));
-    let is_replaced = move || context.live.with(|live| find_member(live, &id).is_none());
+        .with_untracked(|live| find_member(live, id).map(|member| member.name.clone()));
+    let is_replaced = move || context.live.with(|live| find_member(live, id).is_none());
 
     view! {
         <p>
@@ -76,15 +71,14 @@ fn FleetSteps(id: String) -> impl IntoView {
 
 /// First step: explains the effect on the quorum and removes the member.
 #[component]
-fn Removal(id: String, confirm: ConfirmContext) -> impl IntoView {
+fn Removal(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
     let is_root = use_auth().is_root();
-    let id = StoredValue::new(id);
 
     // Effect on the quorum, the reason why removal is blocked, and whether the member is online again.
     let plan = Memo::new(move |_| {
         context.live.with(|live| {
-            let member = id.with_value(|id| find_member(live, id))?;
+            let member = find_member(live, id)?;
             let overview = live.overview.as_ref()?;
             Some((
                 describe_replacement(&overview.members, member),
@@ -99,7 +93,7 @@ fn Removal(id: String, confirm: ConfirmContext) -> impl IntoView {
     let is_online = move || plan.with(|plan| plan.as_ref().is_some_and(|plan| plan.2));
     let on_click = move |_| {
         let confirmation = context.live.with_untracked(|live| {
-            id.with_value(|id| confirm_action(live.overview.as_ref()?, id, MemberAction::Remove))
+            confirm_action(live.overview.as_ref()?, id, MemberAction::Remove)
         });
         if let Some(confirmation) = confirmation {
             confirm.open(confirmation);

@@ -193,7 +193,7 @@ mod tests {
     #[test]
     fn merges_members_by_time() {
         let member = |name: &str, times: &[u64]| MemberReport {
-            member_id: String::new(),
+            member_id: kvorum_admin_api::MemberId(1),
             member_name: name.into(),
             is_self: false,
             response: MemberResponse::Report(times.iter().copied().map(request).collect()),

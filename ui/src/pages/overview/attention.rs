@@ -316,7 +316,7 @@ fn remedy_view(state: Attention, remedy: CheckRemedy) -> Option<AnyView> {
             "Cancel watch",
             String::new(),
             move || {
-                let canceled = api::cancel_watch(request.member_id.clone(), request.id.clone());
+                let canceled = api::cancel_watch(request.member_id, request.id.clone());
                 async move { canceled.await.map(drop) }
             },
         ),

@@ -1,6 +1,6 @@
 //! Table of the members: their role, when each led or was down, and their disks.
 
-use kvorum_admin_api::{HistoryPoint, format};
+use kvorum_admin_api::{HistoryPoint, MemberId, format};
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
@@ -15,7 +15,7 @@ pub(super) fn MemberTable() -> impl IntoView {
         overview
             .members
             .iter()
-            .map(|member| member.id.clone())
+            .map(|member| member.id)
             .collect::<Vec<_>>()
     });
     let time = expect_context::<HistoryContext>().time;
@@ -44,15 +44,14 @@ pub(super) fn MemberTable() -> impl IntoView {
 }
 
 #[component]
-fn Member(id: String) -> impl IntoView {
+fn Member(id: MemberId) -> impl IntoView {
     let context = use_live();
     let history: HistoryContext = expect_context();
-    let id = StoredValue::new(id);
 
     let summary = Memo::new(move |_| {
         context
             .live
-            .with(|live| summarize(live, &id.get_value(), context.clock_ms.get()))
+            .with(|live| summarize(live, id, context.clock_ms.get()))
     });
     let state = Memo::new(move |_| {
         summary
@@ -89,7 +88,7 @@ fn Member(id: String) -> impl IntoView {
     let behind = context.select(move |overview| {
         let mut members = overview.members.iter();
         members
-            .find(|member| member.id == id.get_value())?
+            .find(|member| member.id == id)?
             .entries_behind
             .map(format::count)
     });
@@ -97,9 +96,7 @@ fn Member(id: String) -> impl IntoView {
         Memo::new(move |_| {
             let latest = history.latest.get()?;
             let mut members = latest.response.members.iter();
-            let points = members
-                .find(|member| member.member_id == id.get_value())?
-                .report()?;
+            let points = members.find(|member| member.member_id == id)?.report()?;
             points.iter().rev().find_map(value)
         })
     };
@@ -108,7 +105,7 @@ fn Member(id: String) -> impl IntoView {
         <tr data-state=move || state.get().as_str()>
             <th scope="row"><span class="member-name"><i class="member-mark"></i><strong>{name}</strong></span></th>
             <td><span class="badge member-status" data-level=level>{role}</span></td>
-            <td class="leadership"><LeadershipBar member_id=id.get_value()/></td>
+            <td class="leadership"><LeadershipBar member_id=id/></td>
             {cell(behind)}
             {cell(latest(|point| Some(format::millis(point.sync?.p99_ms))))}
             {cell(latest(|point| Some(format::bytes(point.disk_free_bytes))))}
@@ -118,7 +115,7 @@ fn Member(id: String) -> impl IntoView {
                     <a href="/members">"Manage"</a>
                     <a href=move || format!("/metrics?member={}", escape(&name.get()))>"Show metrics"</a>
                     <Show when=move || state.get() == MemberState::Unreachable>
-                        <a href=format!("/members?replace={}", id.get_value())>"Replace"</a>
+                        <a href=format!("/members?replace={}", id)>"Replace"</a>
                     </Show>
                 </Menu>
             </td>

@@ -122,7 +122,7 @@ fn watches(overview: &Overview, events_per_s: Option<f64>) -> Stat {
 /// Names the leader, with its time in office and either a recent failure or the number of changes.
 fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Stat {
     let raft = &overview.raft;
-    if raft.leader_id.is_empty() {
+    if raft.leader_id.is_none() {
         return Stat {
             severity: Some(Severity::Critical),
             ..Stat::new("None", "writes are blocked")
@@ -187,7 +187,7 @@ mod tests {
     fn points_out_only_a_recent_failure_of_the_leader() {
         let note = |unix_ms, cause| {
             let mut overview = Overview::default();
-            overview.raft.leader_id = "2".into();
+            overview.raft.leader_id = Some(kvorum_admin_api::MemberId(2));
             overview.now.unix_ms = HOUR.end_ms;
             let change = LeaderChange {
                 unix_ms,

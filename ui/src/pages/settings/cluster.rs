@@ -146,7 +146,7 @@ mod tests {
                 (LOG_LEVEL.to_owned(), setting)
             });
             MemberReport {
-                member_id: name.into(),
+                member_id: name.parse().expect("the ID is hexadecimal"),
                 member_name: name.into(),
                 is_self: false,
                 response: MemberResponse::Report(MemberConfig {

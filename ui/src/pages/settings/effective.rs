@@ -175,7 +175,7 @@ mod tests {
 
     fn member(name: &str, txn_ops: &str, source: &str) -> MemberReport<Vec<SettingReport>> {
         MemberReport {
-            member_id: name.into(),
+            member_id: name.parse().expect("the ID is hexadecimal"),
             member_name: name.into(),
             is_self: name == "a",
             response: MemberResponse::Report(vec![

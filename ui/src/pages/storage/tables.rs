@@ -103,7 +103,7 @@ fn alarms(overview: &Overview, disks: &[MemberReport<DiskReport>]) -> DataTable 
     let row = |alarm: &Alarm| {
         let mut members = overview.members.iter();
         let member = members.find(|member| member.id == alarm.member_id);
-        let member = member.map_or_else(|| alarm.member_id.clone(), member_label);
+        let member = member.map_or_else(|| alarm.member_id.to_string(), member_label);
         let is_blocked = alarm.kind == NO_SPACE && blocker.is_some();
         let clear = (!is_blocked).then(|| {
             (
@@ -221,7 +221,7 @@ mod tests {
             ..DiskReport::default()
         };
         vec![MemberReport {
-            member_id: "1".into(),
+            member_id: kvorum_admin_api::MemberId(1),
             member_name: "a".into(),
             is_self: true,
             response: MemberResponse::Report(disk),
@@ -232,12 +232,12 @@ mod tests {
     fn alarm_is_clearable_below_quota() {
         let alarm = |kind: &str| Alarm {
             kind: kind.into(),
-            member_id: "1".into(),
+            member_id: kvorum_admin_api::MemberId(1),
         };
         let overview = Overview {
             alarms: vec![alarm(NO_SPACE), alarm("CORRUPT")],
             members: vec![MemberStatus {
-                id: "1".into(),
+                id: kvorum_admin_api::MemberId(1),
                 name: "a".into(),
                 ..MemberStatus::default()
             }],

@@ -436,7 +436,7 @@ mod tests {
         };
 
         let report = |id: &str, clients| MemberReport {
-            member_id: id.into(),
+            member_id: id.parse().expect("the ID is hexadecimal"),
             member_name: id.into(),
             is_self: false,
             response: MemberResponse::Report(WatchReport {

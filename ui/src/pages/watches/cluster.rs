@@ -2,7 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_admin_api::{ByteString, ClientOrigin, MemberReport, WatchReport, WatchSummary, format};
+use kvorum_admin_api::{
+    ByteString, ClientOrigin, MemberId, MemberReport, WatchReport, WatchSummary, format,
+};
 
 use crate::charts::history::{member_name, missing};
 use crate::text::bytes;
@@ -35,7 +37,7 @@ pub(super) struct ClusterWatches {
 pub(super) struct WatchLine {
     /// Identifies the line across polls.
     pub(super) id: String,
-    pub(super) member_id: String,
+    pub(super) member_id: MemberId,
     pub(super) member_name: String,
     /// What is watched, for a person to read.
     pub(super) range: String,
@@ -104,14 +106,14 @@ impl WatchLine {
         };
         Self {
             id: [
-                &*member.member_id,
+                member.member_id.to_string().as_str(),
                 &range,
                 &client.user,
                 &client.user_agent,
                 address,
             ]
             .join("\n"),
-            member_id: member.member_id.clone(),
+            member_id: member.member_id,
             member_name: member_name(member),
             range,
             watch: watch.clone(),
@@ -187,7 +189,7 @@ pub(super) mod tests {
 
     pub(crate) fn report(member: &str, watches: Vec<WatchSummary>) -> MemberReport<WatchReport> {
         MemberReport {
-            member_id: member.into(),
+            member_id: member.parse().expect("the ID is hexadecimal"),
             member_name: member.into(),
             is_self: false,
             response: MemberResponse::Report(WatchReport {

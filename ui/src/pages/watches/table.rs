@@ -243,10 +243,10 @@ fn confirm_cancel(line: &WatchLine) -> Confirmation {
         line.watch.port,
     );
 
-    let (member_id, id) = (line.member_id.clone(), line.watch.id.clone());
+    let (member_id, id) = (line.member_id, line.watch.id.clone());
     let title = format!("Cancel watch on {}?", line.range);
     Confirmation::new(title, text, "Cancel watch", String::new(), move || {
-        let canceled = api::cancel_watch(member_id.clone(), id.clone());
+        let canceled = api::cancel_watch(member_id, id.clone());
         async move { canceled.await.map(drop) }
     })
 }

@@ -1,5 +1,6 @@
 //! The order of the restarts, and the conditions that block the next one.
 
+use kvorum_ids::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::health::member_label;
@@ -37,8 +38,8 @@ pub enum BinaryState {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct UpgradeMember {
-    /// Member ID, in hexadecimal.
-    pub id: String,
+    /// Member ID.
+    pub id: MemberId,
     /// Name of the member.
     pub name: String,
     /// Role in the cluster.
@@ -63,7 +64,7 @@ impl UpgradeMember {
                 .entries_behind
                 .is_none_or(|behind| behind <= BEHIND_MAX);
         Self {
-            id: member.id.clone(),
+            id: member.id,
             name: member_label(member),
             role: member.role,
             peer_urls: member.peer_urls.clone(),
@@ -191,8 +192,8 @@ impl UpgradePlan {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestartMemberRequest {
-    /// ID of the plan's next member, in hexadecimal.
-    pub member_id: String,
+    /// ID of the plan's next member.
+    pub member_id: MemberId,
     /// Accepts that a cluster of one or two voters is unavailable during the restart.
     #[serde(default)]
     pub allow_downtime: bool,

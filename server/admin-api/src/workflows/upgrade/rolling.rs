@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use kvorum_ids::MemberId;
+
 use super::plan::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
 use crate::MemberRole;
 
@@ -139,7 +141,7 @@ impl RollingUpgrade {
         client.report(&format!("{name}: {action} into version {version}..."));
 
         let request = RestartMemberRequest {
-            member_id: member.id.clone(),
+            member_id: member.id,
             allow_downtime: self.allow_downtime,
         };
         let mut attempts = 1;
@@ -173,7 +175,7 @@ impl RollingUpgrade {
         client: &impl UpgradeClient,
         member: &UpgradeMember,
     ) -> Result<UpgradePlan, String> {
-        let obstacle = |plan: &UpgradePlan| unfinished(plan, &member.id);
+        let obstacle = |plan: &UpgradePlan| unfinished(plan, member.id);
         let remaining = self.timeout.saturating_sub(SLOW_RESTART);
         if remaining.is_zero() {
             return wait_for(client, self.timeout, obstacle).await;
@@ -233,7 +235,7 @@ async fn wait_for(
 }
 
 /// Explains why the restart of the member `id` is not complete; `None` if it is.
-fn unfinished(plan: &UpgradePlan, id: &str) -> Option<String> {
+fn unfinished(plan: &UpgradePlan, id: MemberId) -> Option<String> {
     plan.members.iter().find_map(|member| {
         let name = &member.name;
         if !member.is_healthy {
@@ -275,7 +277,7 @@ mod tests {
             };
 
             Ok(UpgradePlan::new(vec![UpgradeMember {
-                id: "1".into(),
+                id: MemberId(1),
                 name: "a".into(),
                 role: MemberRole::Leader,
                 peer_urls: Vec::new(),

@@ -6,7 +6,7 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use super::*;
-use crate::MemberRole;
+use crate::{MemberId, MemberRole};
 
 const UPGRADE: RollingUpgrade = RollingUpgrade {
     allow_downtime: false,
@@ -22,7 +22,7 @@ struct Cluster {
     /// Names of the restarted members, and `backup`, in order.
     history: RefCell<Vec<String>>,
     /// Member that does not come back after its restart.
-    crashes: Cell<Option<&'static str>>,
+    crashes: Cell<Option<MemberId>>,
     backup_fails: bool,
     /// Length of the history at which the user pauses.
     pause_at: Cell<Option<usize>>,
@@ -31,7 +31,7 @@ struct Cluster {
 impl Cluster {
     fn of(voters: usize) -> Self {
         let member = |index: usize| UpgradeMember {
-            id: index.to_string(),
+            id: MemberId(index as u64),
             name: index.to_string(),
             role: if index == 0 {
                 MemberRole::Leader
@@ -76,7 +76,9 @@ impl UpgradeClient for Cluster {
                 member.binary = BinaryState::Unknown;
             }
         }
-        self.history.borrow_mut().push(request.member_id);
+        self.history
+            .borrow_mut()
+            .push(request.member_id.to_string());
         Ok(())
     }
 
@@ -91,7 +93,7 @@ impl UpgradeClient for Cluster {
     async fn next_poll(&self) {
         self.seconds.set(self.seconds.get() + 1);
         for member in self.members.borrow_mut().iter_mut() {
-            if !member.is_healthy && self.crashes.get() != Some(member.id.as_str()) {
+            if !member.is_healthy && self.crashes.get() != Some(member.id) {
                 member.is_healthy = true;
                 member.binary = BinaryState::Current;
             }
@@ -112,7 +114,7 @@ impl UpgradeClient for Cluster {
 #[test]
 fn stops_at_the_first_failure_and_resumes() {
     let cluster = Cluster::of(5);
-    cluster.crashes.set(Some("2"));
+    cluster.crashes.set(Some(MemberId(2)));
     let stopped = cluster.run(UPGRADE);
     assert!(
         matches!(&stopped, Err(UpgradeError::Stopped { member, .. }) if member == "2"),

@@ -8,7 +8,7 @@ use anyhow::Result;
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use kvorum_admin_api::queries::LogQuery;
-use kvorum_admin_api::{LogLevel, LogPage, MemberReport, MemberResponse, endpoints};
+use kvorum_admin_api::{LogLevel, LogPage, MemberId, MemberReport, MemberResponse, endpoints};
 use serde_json::json;
 
 use crate::commands::client::EndpointArgs;
@@ -75,9 +75,9 @@ impl LogsArgs {
 #[derive(Debug, Default)]
 struct Reader {
     /// Number of the last line read, by member ID.
-    positions: BTreeMap<String, u64>,
+    positions: BTreeMap<MemberId, u64>,
     /// IDs of the members whose failure to respond has been reported.
-    missing: BTreeSet<String>,
+    missing: BTreeSet<MemberId>,
     is_json: bool,
 }
 

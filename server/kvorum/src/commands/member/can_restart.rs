@@ -2,7 +2,7 @@
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
-use kvorum_admin_api::{Overview, endpoints};
+use kvorum_admin_api::{MemberId, Overview, endpoints};
 use serde_json::json;
 
 use crate::commands::client::{AdminClient, EndpointArgs};
@@ -57,7 +57,7 @@ impl CanRestartArgs {
         Ok(exit)
     }
 
-    fn find_member(&self) -> Result<(AdminClient, String)> {
+    fn find_member(&self) -> Result<(AdminClient, MemberId)> {
         if let Some(member) = &self.member {
             let client = self.cluster.client()?;
             let id = super::resolve_id(&client, member)?;
