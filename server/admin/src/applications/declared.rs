@@ -45,6 +45,7 @@ pub async fn reconcile_declared(admin: Admin) {
     let member = &admin.member;
     let mut declared = admin.process.applications.clone();
     let mut failed_rounds = 0;
+    let mut differing_rounds = 0;
     member.ready().await;
 
     loop {
@@ -71,6 +72,12 @@ pub async fn reconcile_declared(admin: Admin) {
                 failures.join("; ")
             )
         });
+
+        // The leader needs a moment to apply a change, so a follower reports only a difference that lasts.
+        let difference =
+            describe_difference(&member.auth().store(), &applications).filter(|_| can_change);
+        differing_rounds = difference.as_ref().map_or(0, |_| differing_rounds + 1);
+        let notice = notice.or(difference.filter(|_| differing_rounds >= FAILURES_MIN));
         member
             .notices()
             .set(NoticeKind::DeclaredApplications, notice);
@@ -83,6 +90,22 @@ pub async fn reconcile_declared(admin: Admin) {
             () = tokio::time::sleep(INTERVAL * (1 << exponent)), if !applications.is_empty() => {}
         }
     }
+}
+
+/// Describes the first application whose access would change if this member became the leader.
+fn describe_difference(store: &AuthStore, applications: &[DeclaredApplication]) -> Option<String> {
+    applications.iter().find_map(|DeclaredApplication { access, source, .. }| {
+        let role = role_name(&access.name);
+        let wanted = permissions(&access.keys, access.read_only).ok()?;
+        permission_step(&role, &store.role(&role)?.key_permission, &wanted)?;
+
+        Some(format!(
+            "The application {} ({source}) is declared to {}, which differs from the leader's file. Its access changes \
+             when this member becomes the leader. Give all hosts the same file, and reload the service.",
+            access.name,
+            describe_access(&access.keys, access.read_only)
+        ))
+    })
 }
 
 async fn reconcile(
@@ -118,7 +141,7 @@ async fn reconcile(
         record(
             operation,
             format!(
-                "application {name}, declared to {}",
+                "application {name}, which is now declared to {}",
                 describe_access(&access.keys, access.read_only)
             ),
         )
