@@ -12,7 +12,7 @@ use kvorum_admin_api::backups::{
 };
 use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery, RevisionQuery};
 use kvorum_admin_api::{
-    BulkChange, BulkChangeState, ByteString, ErrorCode, base64, endpoints, format,
+    BulkChange, BulkChangeState, ByteString, ErrorCode, PrefixDeletion, base64, endpoints, format,
 };
 use kvorum_backup::parse_time;
 use kvorum_settings::BACKUP_TARGET;
@@ -26,7 +26,7 @@ use crate::commands::print;
 
 const RESTORE_HELP: &str = "\
 With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
-from the backups. Without either, reads the latest backup.
+from the backups. Without either, undoes the latest deletion of 100 or more keys that included KEY.
 
 Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless
 --yes is given. A key that changes after the preview is never overwritten. Keys that did not exist
@@ -35,7 +35,7 @@ then are kept, and keys that had a lease are skipped.";
 /// Point in the past.
 #[derive(Debug, Args)]
 struct PointArgs {
-    /// Time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
+    /// Time, such as "2026-12-01 14:05"; append Z for UTC
     #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
     at: Option<i64>,
     /// Revision
@@ -203,22 +203,20 @@ impl RestoreKeysArgs {
             return Ok(None);
         }
 
-        let query = match (point.at, point.revision) {
-            (Some(unix_ms), _) => Some(RevisionQuery::at_time(unix_ms)),
-            (None, revision @ Some(_)) => Some(RevisionQuery {
-                revision,
+        let query = match point.at {
+            Some(unix_ms) => RevisionQuery::at_time(unix_ms),
+            None => RevisionQuery {
+                revision: point.revision,
                 unix_s: None,
-            }),
-            (None, None) => None,
+            },
         };
-        let reason = match query.map(|query| client.call(endpoints::FindRevision, &query)) {
-            Some(Ok(found)) => return Ok(Some(found.revision)),
-            Some(Err(ClientError::Rejected {
+        let reason = match client.call(endpoints::FindRevision, &query) {
+            Ok(found) => return Ok(Some(found.revision)),
+            Err(ClientError::Rejected {
                 code: ErrorCode::Compacted | ErrorCode::NotFound | ErrorCode::FutureRevision,
                 message,
-            })) => message,
-            Some(Err(error)) => return Err(error.into()),
-            None => "specify when the keys existed, with --at or --revision; `kvorum keys history KEY` shows that".to_owned(),
+            }) => message,
+            Err(error) => return Err(error.into()),
         };
 
         let backups = client.get(endpoints::GetBackupOverview)?;
@@ -229,8 +227,20 @@ impl RestoreKeysArgs {
         Ok(None)
     }
 
-    pub(crate) fn run(self) -> Result<String> {
+    pub(crate) fn run(mut self) -> Result<String> {
         let client = self.point.cluster.client()?;
+
+        // The latest backup is no default: it has either the deletion, or a state of up to 10 seconds before it.
+        if self.point.at.is_none() && self.point.revision.is_none() && self.point.timeline.is_none()
+        {
+            let deletions = client.get(endpoints::ListDeletions)?;
+            let revision = before_deletion(&deletions, self.key.as_bytes(), self.prefix).context(
+                "no large deletion of these keys is recorded\nSpecify when they existed, with --at or --revision; \
+                 `kvorum keys history KEY` shows that.",
+            )?;
+            self.point.revision = Some(revision);
+        }
+
         let (revision, view) = match self.revision_in_history(&client)? {
             Some(revision) => (revision, None),
             None => {
@@ -299,6 +309,18 @@ impl RestoreKeysArgs {
             std::thread::sleep(POLL_INTERVAL);
         }
     }
+}
+
+/// Returns the revision before the newest deletion that affected this key or prefix. `deletions` are newest first.
+fn before_deletion(deletions: &[PrefixDeletion], key: &[u8], is_prefix: bool) -> Option<i64> {
+    let overlaps = |deletion: &&PrefixDeletion| {
+        let deleted = deletion.prefix.bytes();
+        key.starts_with(&deleted) || (is_prefix && deleted.starts_with(key))
+    };
+    deletions
+        .iter()
+        .find(overlaps)
+        .map(|deletion| deletion.revision)
 }
 
 fn describe_preview(
@@ -370,4 +392,27 @@ fn describe_result(change: &BulkChange) -> Result<String> {
         keys.join("\n  ")
     );
     Ok(format!("Restored: {counts}.\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_is_the_newest_deletion_that_affected_the_keys() {
+        let deletions =
+            [("jobs/", 30), ("shop/a/", 20), ("shop/", 10)].map(|(prefix, revision)| {
+                PrefixDeletion {
+                    prefix: ByteString::new(prefix.as_bytes()),
+                    revision,
+                    unix_ms: 0,
+                    user: String::new(),
+                }
+            });
+
+        assert_eq!(before_deletion(&deletions, b"shop/", true), Some(20));
+        assert_eq!(before_deletion(&deletions, b"shop/", false), Some(10));
+        assert_eq!(before_deletion(&deletions, b"shop/b", false), Some(10));
+        assert_eq!(before_deletion(&deletions, b"web/", true), None);
+    }
 }
