@@ -233,6 +233,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
          kept: all data up to revision {}, including {} entries not known to be committed\n\
          {lost}{unknown}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
          removed members: {}\n\
+         keep the removed members stopped: if a majority of them runs again, both clusters accept writes\n\
          next steps:\n\
          1. start this member: {start}\n\
          2. verify the data with your clients, and save a snapshot\n\

@@ -252,7 +252,8 @@ pub(super) fn create_first_member(
     let settings = read_settings(flags)?;
     let output = create(&settings)?;
     Ok(format!(
-        "{output}Start this member with the same settings, then add the others:\n{}",
+        "{output}This is a new cluster: if a majority of the original one runs, both accept writes.\n\
+         Start this member with the same settings, then add the others:\n{}",
         instructions(&settings)
     ))
 }
