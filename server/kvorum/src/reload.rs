@@ -177,7 +177,7 @@ impl<'a> LiveSettings<'a> {
                 for problem in problems {
                     error!(%problem, "failed to reload the configuration; keeping the previous one");
                 }
-                self.problems = vec!["the last reload failed, so the previous files and secrets are in use; see the log".to_owned()];
+                self.problems = vec!["the last reload failed, so the previous files and secrets are in use; `kvorum doctor` on that host shows the cause".to_owned()];
                 self.merge_cluster_settings(cluster);
             }
         }

@@ -37,7 +37,7 @@ pub(crate) struct MemberHealth {
     pub(crate) disk_free_bytes: Option<u64>,
     /// Revision of the smallest compaction that resolves the `quota` check; `None` if none does, or none is needed.
     pub(crate) compact_revision: Option<i64>,
-    /// IDs of the members that this one has not reached for some seconds, in hexadecimal.
+    /// IDs of the members that this one has not reached for some seconds.
     pub(crate) unreachable: Vec<MemberId>,
     /// Number of recent leader changes that a failure caused.
     pub(crate) failovers: usize,

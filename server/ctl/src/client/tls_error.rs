@@ -75,7 +75,7 @@ fn describe(error: &Error, ca: Option<&Path>) -> String {
             CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
         ) => {
             format!(
-                "{error}: use a name or address listed in the certificate, or add this one to the member's --advertise"
+                "{error}: use a name or address listed in the certificate, or add this one to the member's setting tls-san"
             )
         }
         Error::InvalidCertificate(
@@ -116,7 +116,7 @@ mod tests {
         };
         for (message, part) in [
             (bad(CertificateError::UnknownIssuer), "/x/ca.pem"),
-            (bad(CertificateError::NotValidForName), "--advertise"),
+            (bad(CertificateError::NotValidForName), "tls-san"),
             (bad(CertificateError::Expired), "renews it automatically"),
             (bad(CertificateError::NotValidYet), "set it with NTP"),
             (

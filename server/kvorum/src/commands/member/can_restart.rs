@@ -13,7 +13,7 @@ use crate::exit::ProcessExit;
 
 const AFTER_HELP: &str = "\
 A member can be restarted if all others are healthy and keep a quorum. Nothing is reserved, so
-check and restart one host at a time.
+check and restart one host at a time. To check an edited configuration file, use `kvorum doctor`.
 
 Exit code: 0 if it can be restarted, 1 if not, 7 if the check failed.";
 

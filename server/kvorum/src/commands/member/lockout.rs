@@ -88,7 +88,7 @@ impl LockoutArgs {
         }
 
         let report = client.call(endpoints::LockOut, &review.confirm(&rejected))?;
-        describe_report(&review.member_name, &report)
+        describe_report(&review, &report)
     }
 
     /// Returns the IDs of the items that lose their access.
@@ -166,10 +166,11 @@ fn describe_review(review: &LockoutReview, rejected: &[String]) -> Result<String
     Ok(text)
 }
 
-fn describe_report(name: &str, report: &LockoutReport) -> Result<String> {
-    let name = escape_for_terminal(name);
+fn describe_report(review: &LockoutReview, report: &LockoutReport) -> Result<String> {
+    // A replacement may have the same name.
+    let (name, id) = (escape_for_terminal(&review.member_name), review.member_id);
     let mut text = format!(
-        "{name} is locked out: the CA, the cluster key and all sessions and tokens are replaced.\n"
+        "{name} (member {id}) is locked out: the CA, the cluster key and all sessions and tokens are replaced.\n"
     );
     for item in &report.withdrawn {
         writeln!(text, "  locked out: {}", escape_for_terminal(item))?;
@@ -179,10 +180,9 @@ fn describe_report(name: &str, report: &LockoutReport) -> Result<String> {
     for (number, task) in (1..).zip(&report.tasks) {
         writeln!(text, "{number}. {}", escape_for_terminal(task))?;
     }
-    let name = kvorum_pki::shell_quote(&name);
     writeln!(
         text,
-        "`kvorum status` warns until you run: kvorum member remove {name} --compromised --done"
+        "`kvorum status` warns until you run: kvorum member remove {id} --compromised --done"
     )?;
     Ok(text)
 }
