@@ -23,8 +23,9 @@ const NAME_CHARS_MAX: usize = 64;
 pub(in crate::ca) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
     if incoming.request.csr_der.is_empty() {
         let sender = MemberId(incoming.request.member_id);
+        let has_removed_sender = handle.shared.view.read().removed.contains(&sender);
         let state = MemberHost {
-            has_removed_sender: handle.shared.view.read().removed.contains(&sender),
+            has_removed_sender,
             ..own_state(&handle)
         };
         return incoming.respond(FormationResult::Member(state));
