@@ -33,6 +33,7 @@ mod options;
 pub mod peer;
 mod random;
 mod runtime;
+mod rw_lock;
 pub mod self_replacement;
 pub mod settings;
 mod snapshot;

@@ -12,7 +12,7 @@ use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOp
 use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
 use kvorum_storage::DataDir;
 use kvorum_storage::data_dir::{OpenLog, OpenState};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::auth::authenticator::Authenticator;
@@ -40,6 +40,7 @@ use crate::runtime::state::{
 };
 use crate::runtime::store_thread::StoreThread;
 use crate::runtime::{peer_bridge, store_recovery};
+use crate::rw_lock::RwLock;
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;

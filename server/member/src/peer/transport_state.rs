@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kvorum_core::MemberId;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::kvorumpb::HandshakeRequest;
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
@@ -22,6 +22,7 @@ use super::send_queue::SendQueue;
 use super::snapshot::{IncomingSnapshot, SnapshotStaging};
 use super::tls::PeerTls;
 use super::{HostRequest, IncomingRequest, PeerEvent, PeerOptions, outbound};
+use crate::rw_lock::RwLock;
 
 /// How long a peer may report another leader before it counts as offline. Pongs that cross an election do so briefly.
 const APART_MAX: Duration = Duration::from_secs(3);

@@ -10,10 +10,10 @@ use kvorum_core::mvcc::MvccStore;
 use kvorum_core::replica::{ApplyObserver, ReplicaOutput, ReplicaResponse, StoreAccess};
 use kvorum_core::{ApplyResult, RequestId, StateMachine};
 use kvorum_proto::kvorumpb::{Command, command::Op};
-use parking_lot::RwLock;
 
 use crate::runtime::replica_channel::{INITIAL_CAPACITY, channel_of};
 use crate::runtime::state::{MemberState, ReplicatedView};
+use crate::rw_lock::RwLock;
 
 /// Store shared with readers.
 pub(crate) struct SharedStore<'a>(pub(crate) &'a RwLock<MvccStore>);

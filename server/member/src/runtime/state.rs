@@ -17,7 +17,7 @@ use kvorum_core::{Index, MemberId, StateMachine, Term};
 use kvorum_pki::Validity;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{StagedDatabase, StateStore, StoredMember};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use crate::auth::authenticator::Authenticator;
@@ -46,6 +46,7 @@ use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};
+use crate::rw_lock::RwLock;
 use crate::settings::state::SettingsState;
 
 /// Input of the replica thread.
@@ -196,7 +197,7 @@ pub(crate) struct MemberState {
     /// Keys of the cluster CA, if there is one.
     pub(crate) ca_keys: OnceLock<Arc<CaKeyStore>>,
     /// Public half of the recovery key, to which snapshots encrypt the cluster key.
-    pub(crate) recovery_recipient: parking_lot::RwLock<Option<kvorum_pki::age_keys::PublicKey>>,
+    pub(crate) recovery_recipient: RwLock<Option<kvorum_pki::age_keys::PublicKey>>,
     /// Validity of the certificate of the client listener, if it has one.
     pub(crate) server_certificate: Mutex<Option<Validity>>,
     /// User authentication.

@@ -11,10 +11,11 @@ use kvorum_core::console::SettingsTable;
 use kvorum_settings::{
     AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES, SettingTopic,
 };
-use parking_lot::{Mutex, RwLock};
+use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::options::{CompactionPolicy, MemberOptions};
+use crate::rw_lock::RwLock;
 use crate::settings::values::{self, InvalidValue};
 use crate::settings::view::SettingsView;
 
