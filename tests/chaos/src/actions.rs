@@ -564,7 +564,12 @@ fn lock_out(site: &mut Site, host: HostId) -> Outcome {
         client_url(through)
     );
     let remove = format!("kvorum member remove {id} --compromised");
-    let confirmed = format!("{remove} --confirm $({remove} 2>&1 | tail -1 | awk '{{print $NF}}')");
+    // If the clients' key was generated on this host, it is locked out too, unless the operator keeps it.
+    let confirmed = format!(
+        "review=$({remove} 2>&1); \
+         keep=$(echo \"$review\" | grep -A1 'unless you keep them' | grep -o 'certificate/[0-9a-f]*'); \
+         {remove} ${{keep:+--keep $keep}} --confirm ${{review##* }}"
+    );
     operator::run(site, through, &confirmed)?;
     if site.shell(through, &thief).is_ok() {
         return Err(Invariant::TruthfulStatus
