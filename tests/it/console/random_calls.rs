@@ -88,10 +88,13 @@ fn generate_value(document: &Value, schema: &Value, rng: &mut Rng) -> Value {
     match kind {
         _ if rng.below(40) == 0 => Value::Null,
         Some("object") => {
+            let is_grant = schema["properties"]["ttl_s"].is_object();
             let fields = schema["properties"].as_object().into_iter().flatten();
             let fields = fields.map(|(name, schema)| match &**name {
                 // A lease must not expire during the test, since the two members would see that at different times.
                 "ttl_s" => (name.clone(), json!(99_999)),
+                // Without an ID, each member would choose a different one for a new lease.
+                "id" if is_grant => (name.clone(), json!(rng.choose(&[LEASE, "1"]))),
                 _ => (name.clone(), generate_value(document, schema, rng)),
             });
             fields.collect::<Map<_, _>>().into()
