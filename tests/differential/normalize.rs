@@ -1,6 +1,8 @@
 //! Normalization of fields that depend on clocks, disks or the order of hash maps, each with its reason. All other
 //! fields are compared literally.
 
+use std::time::Duration;
+
 use kvorum_proto::etcdserverpb as pb;
 
 use bytes::Bytes;
@@ -12,10 +14,11 @@ use crate::{
     unstable_sort,
 };
 
-/// Allowed difference between two servers in the remaining TTL of a lease.
-const CLOCK_SLACK_S: i64 = 3;
+/// Allowed difference between two servers in the remaining TTL of a lease, if neither is delayed.
+const TTL_SLACK: Duration = Duration::from_secs(3);
 
-/// Normalizes both responses so that they can be compared. `terms` holds the Raft term of each server.
+/// Normalizes both responses so that they can be compared. `terms` holds the Raft term of each server, and
+/// `skew_max` is the longest time by which one can have executed a request later than the other.
 ///
 /// Fails if a response is invalid regardless of timing and storage.
 pub(crate) fn normalize(
@@ -23,6 +26,7 @@ pub(crate) fn normalize(
     kvorum: &mut RpcResponse,
     etcd: &mut RpcResponse,
     terms: [u64; 2],
+    skew_max: Duration,
 ) -> Result<(), String> {
     for (response, term) in [(&mut *kvorum, terms[0]), (&mut *etcd, terms[1])] {
         // The term depends on how many elections a server needed, but it must not change during the scenario.
@@ -37,7 +41,8 @@ pub(crate) fn normalize(
         normalize_one(response, term)?;
     }
 
-    equalize_ttls(kvorum, etcd);
+    // A stalled disk can delay both the grant of a lease and the query for its TTL.
+    equalize_ttls(kvorum, etcd, TTL_SLACK + 2 * skew_max);
     match request_kind {
         RequestKind::Call(Rpc::LeaseGrant, request) => equalize_generated_id(request, kvorum, etcd),
         RequestKind::Call(rpc, request) => {
@@ -108,13 +113,13 @@ fn status(reply: &mut pb::StatusResponse, term: u64) -> Result<(), String> {
     Ok(())
 }
 
-/// Equalizes remaining TTLs that differ by at most `CLOCK_SLACK_S`.
-fn equalize_ttls(kvorum: &mut RpcResponse, etcd: &mut RpcResponse) {
+/// Equalizes remaining TTLs that differ by at most `slack`.
+fn equalize_ttls(kvorum: &mut RpcResponse, etcd: &mut RpcResponse, slack: Duration) {
     if let (RpcResponse::LeaseTimeToLive(ours), RpcResponse::LeaseTimeToLive(theirs)) =
         (kvorum, etcd)
         && ours.ttl >= 0
         && theirs.ttl >= 0
-        && (ours.ttl - theirs.ttl).abs() <= CLOCK_SLACK_S
+        && ours.ttl.abs_diff(theirs.ttl) <= slack.as_secs()
     {
         ours.ttl = theirs.ttl;
     }

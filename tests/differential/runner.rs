@@ -1,6 +1,9 @@
 //! Runs the steps of a scenario on both servers and compares the responses.
 
-use std::collections::BTreeMap;
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use kvorum_oracle::model::{Limits, Model};
@@ -79,6 +82,9 @@ pub(crate) struct ScenarioRunner {
     pub(crate) model: Model,
     pub(crate) streams: Vec<WatchPair>,
     keep_alives: KeepAlivePair,
+    step_started: Instant,
+    /// Duration of the longest step before the current one.
+    longest_step: Duration,
     pub(crate) stats: RunStats,
 }
 
@@ -100,12 +106,17 @@ impl ScenarioRunner {
             pair,
             model: Model::new(limits),
             streams,
+            step_started: Instant::now(),
+            longest_step: Duration::ZERO,
             stats: RunStats::default(),
         }
     }
 
     /// Executes one step. Fails if the servers differ in a way that is not allowed.
     pub(crate) async fn step(&mut self, step: &Step) -> Result<StepOutcome, Difference> {
+        self.longest_step = self.skew_max();
+        self.step_started = Instant::now();
+
         *self.stats.kinds.entry(step.kind()).or_default() += 1;
         if step.may_encode_empty_range_end() {
             self.allowed(allowed_differences::NOT_SENT);
@@ -131,6 +142,11 @@ impl ScenarioRunner {
             Step::Expire { lease, keys } => self.expire(*lease, keys).await,
             Step::Raw { head, body } => self.raw_call(head, body).await,
         }
+    }
+
+    /// Returns the longest time by which one server can have executed a request later than the other.
+    fn skew_max(&self) -> Duration {
+        self.longest_step.max(self.step_started.elapsed())
     }
 
     async fn call_both(&mut self, head: &Head, body: Bytes) -> [Reply; 2] {
@@ -220,7 +236,7 @@ impl ScenarioRunner {
     ) -> Result<StepOutcome, Difference> {
         let terms = self.pair.sides().map(|side| side.term);
         if let (Outcome::Response(kvorum), Outcome::Response(etcd)) = (&mut kvorum, &mut etcd) {
-            normalize::normalize(request_kind, kvorum, etcd, terms)?;
+            normalize::normalize(request_kind, kvorum, etcd, terms, self.skew_max())?;
         }
 
         self.count_outcome(request_kind, &etcd);
