@@ -82,9 +82,8 @@ pub(crate) struct ScenarioRunner {
     pub(crate) model: Model,
     pub(crate) streams: Vec<WatchPair>,
     keep_alives: KeepAlivePair,
-    step_started: Instant,
-    /// Duration of the longest step before the current one.
-    longest_step: Duration,
+    /// Duration of the longest call so far. Neither server has executed a call later than the other by more than this.
+    longest_call: Duration,
     pub(crate) stats: RunStats,
 }
 
@@ -106,17 +105,13 @@ impl ScenarioRunner {
             pair,
             model: Model::new(limits),
             streams,
-            step_started: Instant::now(),
-            longest_step: Duration::ZERO,
+            longest_call: Duration::ZERO,
             stats: RunStats::default(),
         }
     }
 
     /// Executes one step. Fails if the servers differ in a way that is not allowed.
     pub(crate) async fn step(&mut self, step: &Step) -> Result<StepOutcome, Difference> {
-        self.longest_step = self.skew_max();
-        self.step_started = Instant::now();
-
         *self.stats.kinds.entry(step.kind()).or_default() += 1;
         if step.may_encode_empty_range_end() {
             self.allowed(allowed_differences::NOT_SENT);
@@ -144,15 +139,14 @@ impl ScenarioRunner {
         }
     }
 
-    /// Returns the longest time by which one server can have executed a request later than the other.
-    fn skew_max(&self) -> Duration {
-        self.longest_step.max(self.step_started.elapsed())
-    }
-
     async fn call_both(&mut self, head: &Head, body: Bytes) -> [Reply; 2] {
         self.stats.requests += 1;
         let [kvorum, etcd] = self.pair.sides().map(|side| &side.connection);
+
+        let started = Instant::now();
         let (kvorum, etcd) = tokio::join!(kvorum.call(head, body.clone()), etcd.call(head, body));
+        self.longest_call = self.longest_call.max(started.elapsed());
+
         [kvorum, etcd]
     }
 
@@ -236,7 +230,7 @@ impl ScenarioRunner {
     ) -> Result<StepOutcome, Difference> {
         let terms = self.pair.sides().map(|side| side.term);
         if let (Outcome::Response(kvorum), Outcome::Response(etcd)) = (&mut kvorum, &mut etcd) {
-            normalize::normalize(request_kind, kvorum, etcd, terms, self.skew_max())?;
+            normalize::normalize(request_kind, kvorum, etcd, terms, self.longest_call)?;
         }
 
         self.count_outcome(request_kind, &etcd);
