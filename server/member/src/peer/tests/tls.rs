@@ -12,7 +12,7 @@ use rcgen::{
 
 use super::super::tls::{PeerTlsConfig, TrustedPeers};
 use super::super::{CertificateFileError, CertificateFiles, PeerTls};
-use super::harness::{FaultyProxy, TestMember, TestMemberConfig, eventually};
+use super::harness::{FaultyProxy, TIMEOUT, TestMember, TestMemberConfig, eventually};
 use crate::clocks::monotonic::system_unix_ms;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
@@ -178,8 +178,12 @@ impl ClusterCa {
     }
 }
 
+/// A renewal moves each stream to a connection with the new certificate. Every message still arrives once, in order.
 #[test]
 fn delivers_messages_across_certificate_renewals() {
+    const FIRST_CONTROL: u64 = 1 << 32;
+    const FIRST_APPEND: u64 = 2 << 32;
+
     let ca = ClusterCa::new();
     let tls = [1, 2].map(|id| {
         let member = PeerTls::default();
@@ -190,24 +194,43 @@ fn delivers_messages_across_certificate_renewals() {
     let [one, two] = [1, 2].map(|id| {
         let mut config = TestMemberConfig::new(id);
         config.tls = Some(tls[id as usize - 1].clone());
+        // On a busy host, a short timeout would close a stream and lose its messages.
+        config.election_timeout = TIMEOUT;
         config.start()
     });
     let proxy = FaultyProxy::new(two.address);
     one.set_members(&[(2, proxy.url().replace("http", "https"))]);
 
+    // Messages are dropped until their stream has connected for the first time.
     let mut number = 0;
-    for _ in 0..20 {
-        // Renew continuously, so that a renewal hits every step of connection setup.
-        eventually("a connection", || {
-            ca.renew(1, &tls[0]);
-            one.is_connected(2)
-        });
-        for channel in [PeerChannel::Control, PeerChannel::Append] {
-            one.send_until_received(&two, channel, &mut number);
-        }
+    for channel in [PeerChannel::Control, PeerChannel::Append] {
+        one.send_until_received(&two, channel, &mut number);
+    }
 
-        proxy.cut();
-        one.wait_unreachable(2);
+    // Renew continuously, so that a renewal hits every step of connection setup.
+    let mut sent = 0;
+    for _ in 0..40 {
+        let connections = proxy.passed().len();
+        eventually("a stream moves to a new connection", || {
+            ca.renew(1, &tls[0]);
+            one.send(2, PeerChannel::Control, FIRST_CONTROL + sent, 10);
+            one.send(2, PeerChannel::Append, FIRST_APPEND + sent, 10);
+            sent += 1;
+            proxy.passed().len() > connections
+        });
+    }
+
+    let mut next_control = FIRST_CONTROL;
+    let mut next_append = FIRST_APPEND;
+    while next_control < FIRST_CONTROL + sent || next_append < FIRST_APPEND + sent {
+        let received = two.wait_number();
+        let expected = match received {
+            ..FIRST_CONTROL => continue,
+            FIRST_CONTROL..FIRST_APPEND => &mut next_control,
+            FIRST_APPEND.. => &mut next_append,
+        };
+        assert_eq!(received, *expected, "a message was lost or repeated");
+        *expected += 1;
     }
 }
 
