@@ -432,7 +432,10 @@ impl Drop for Peers {
     /// Briefly waits for the send queues to drain, because the last message is often a leadership transfer.
     fn drop(&mut self) {
         self.state.is_stopping.store(true, Ordering::SeqCst);
-        let peers = std::mem::take(&mut *self.state.peers.write());
+
+        // The peers stay known. Otherwise one that connects now would be dialed again, and the new stream would replace
+        // the one that is draining.
+        let peers = self.state.peers.read().clone();
         for peer in peers.values() {
             peer.control.set_input(None);
             peer.append.set_input(None);

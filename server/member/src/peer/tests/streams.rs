@@ -1,5 +1,7 @@
 //! Tests of message delivery: order, loss, and no duplicates.
 
+use std::sync::atomic::Ordering;
+
 use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
 
@@ -200,13 +202,32 @@ fn drains_queue_on_shutdown() {
         election_timeout: TIMEOUT * 5,
         ..TestMemberConfig::new(id)
     };
-    let (one, two, _network) = pair_with(config(1), config(2));
+    let (one, two, proxy) = pair_with(config(1), config(2));
     let mut next = 0;
-    one.send_until_received(&two, PeerChannel::Control, &mut next);
-    two.take_events();
+    for channel in [PeerChannel::Control, PeerChannel::Append] {
+        one.send_until_received(&two, channel, &mut next);
+    }
+
+    let url = one.url();
+    let state = one.peers.state.clone();
+    proxy.set_frozen(true);
     one.send(2, PeerChannel::Control, 1 << 40, 10);
-    drop(one);
+    let stopping = std::thread::spawn(move || drop(one));
+    eventually("the member stops", || {
+        state.is_stopping.load(Ordering::SeqCst)
+    });
+
+    // The peer reconnects during the drain. If the stopping member connected back, the new stream would replace the
+    // one that still holds the message.
+    two.set_members(&[]);
+    two.take_events();
+    two.set_members(&[(1, url)]);
+    two.wait_connected(1);
+    assert!(state.peers.read().values().all(|peer| !peer.is_learned));
+
+    proxy.set_frozen(false);
     while two.wait_number() != 1 << 40 {}
+    stopping.join().expect("no panic");
 }
 
 #[test]
