@@ -109,10 +109,13 @@ fn reconnects_after_corrupt_frame() {
     let (one, two, proxy) = pair();
     let mut next = 0;
     let mut last = one.send_until_received(&two, PeerChannel::Append, &mut next);
+
+    // The messages are large, so that the bit flips in a body. With a corrupt length prefix, the receiver would wait for
+    // that many bytes before it verifies the checksum.
     proxy.corrupt_at(5000);
     eventually("the corruption is detected", || {
         next += 1;
-        one.send(2, PeerChannel::Append, next, 100);
+        one.send(2, PeerChannel::Append, next, 10_000);
         two.metric("etcd_network_peer_received_failures_total") > 0.0
     });
     one.wait_unreachable(2);
