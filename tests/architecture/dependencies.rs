@@ -279,8 +279,16 @@ const RULES: &[Rule] = &[
         deny_transitive: &[],
     },
     Rule {
-        krate: "kvorum-ui",
+        krate: "kvorum-ui-logic",
         workspace: &["kvorum-admin-api", "kvorum-settings"],
+        // No browser crates: its tests run on the host.
+        only: Some(&["serde", "serde_json", "similar", "thiserror"]),
+        deny_direct: &[],
+        deny_transitive: &["redb", "raft"],
+    },
+    Rule {
+        krate: "kvorum-ui",
+        workspace: &["kvorum-admin-api", "kvorum-settings", "kvorum-ui-logic"],
         only: None,
         deny_direct: &[],
         deny_transitive: &["redb", "raft"],

@@ -19,7 +19,7 @@ pub(super) fn check(files: &[(String, String)], known: &[KnownCycle]) -> Vec<Str
     let mut crates: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
     for (path, text) in files {
         if let Some((name, _)) = path.split_once("/src/")
-            && (name.starts_with("server/") || name == "ui")
+            && (name.starts_with("server/") || name == "ui" || name == "ui/logic")
         {
             crates.entry(name).or_default().push((path, text));
         }
@@ -400,7 +400,12 @@ mod tests {
     #[test]
     fn checks_only_product_crates() {
         let file = |name: &str, text: &str| (name.to_owned(), text.to_owned());
-        for (name, findings) in [("ui", 1), ("server/core", 1), ("tests/sim", 0)] {
+        for (name, findings) in [
+            ("ui", 1),
+            ("ui/logic", 1),
+            ("server/core", 1),
+            ("tests/sim", 0),
+        ] {
             let cyclic = [
                 file(&format!("{name}/src/a.rs"), "pub struct A(crate::b::B);"),
                 file(&format!("{name}/src/b.rs"), "pub struct B(crate::a::A);"),

@@ -23,14 +23,15 @@ use kvorum_admin_api::{
     OverviewEvent, RevokeJoinTokenRequest, Secret, SessionState, SetupLinkCheckRequest,
     SetupLinkCheckResponse, SetupRequest, base64, endpoints,
 };
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
+use kvorum_ui_logic::live::LiveState;
 use leptos::prelude::*;
 use serde::de::DeserializeOwned;
 use wasm_bindgen::closure::Closure;
 use wasm_bindgen::{JsCast, JsValue};
 use web_sys::{EventSource, File, MessageEvent};
 
-use crate::keys_url::{DELIMITER, KeysUrl};
-use crate::live::LiveState;
 use crate::polling::use_hidden;
 
 pub(crate) use health::{dismiss_advice, set_quota};
@@ -50,35 +51,6 @@ const REOPEN_AFTER: Duration = Duration::from_secs(2);
 /// Polling interval while the browser tab is hidden.
 const HIDDEN_POLL_INTERVAL: Duration = Duration::from_secs(60);
 const EVENTS: &str = endpoints::StreamOverview::ROUTE.path;
-
-/// Error of a failed API request.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ApiError {
-    /// Error code of the server; `None` if the server was not reached.
-    pub(crate) code: Option<ErrorCode>,
-    pub(crate) message: String,
-    pub(crate) request_id: Option<String>,
-}
-
-impl ApiError {
-    /// Creates an error for input that is rejected before any request is sent.
-    pub(crate) fn invalid_input(message: &str) -> Self {
-        Self {
-            code: None,
-            message: message.to_owned(),
-            request_id: None,
-        }
-    }
-
-    /// Browsers do not reveal why a request failed, so their error is of no use to a person.
-    fn unreachable() -> Self {
-        Self {
-            code: None,
-            message: "The member is not responding. Check that it is running and that your network is connected.".to_owned(),
-            request_id: None,
-        }
-    }
-}
 
 /// Returns one page of the key listing described by `page`.
 pub(crate) async fn keys(page: &KeysUrl) -> Result<KeyListing, ApiError> {

@@ -1,6 +1,8 @@
 //! Root component: routing, shared contexts, and the layout around every page.
 
 use kvorum_admin_api::health::Severity;
+use kvorum_ui_logic::live::LiveState;
+use kvorum_ui_logic::page_list;
 use leptos::prelude::*;
 use leptos_router::components::Router;
 use leptos_router::hooks::use_location;
@@ -8,8 +10,8 @@ use leptos_router::location::{BrowserUrl, LocationProvider};
 use wasm_bindgen::JsCast;
 use web_sys::HtmlElement;
 
+use crate::api;
 use crate::auth::{AuthContext, use_auth};
-use crate::live::LiveState;
 use crate::live_context::{LiveContext, use_live};
 use crate::pages::{
     AccountPage, ApplicationsPage, BackupsPage, CertificatesPage, ClientsPage, DiskPage,
@@ -20,7 +22,6 @@ use crate::pages::{
 use crate::settings::Settings;
 use crate::shell::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::shortcuts::{self, EscapeTarget};
-use crate::{api, page_list};
 
 /// Replaces the loading screen with the app.
 pub(crate) fn mount() {

@@ -1,11 +1,13 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
 use kvorum_admin_api::{ByteString, ErrorCode, KeyRange, SessionState, endpoints};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::auth::{AuthStatus, is_authorized, user_of};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::{settings, tab_storage};
 
 /// Minimum interval between session keep-alives, which are triggered by user input.
@@ -13,17 +15,6 @@ const KEEP_ALIVE_INTERVAL_MS: u64 = 4 * 60 * 1000;
 
 /// Local storage key for the signed-in user's name. Other tabs watch it for changes.
 const USER: &str = "kvorum.user";
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) enum AuthStatus {
-    /// Request in progress.
-    #[default]
-    Loading,
-    /// The request failed.
-    Failed(ApiError),
-    /// State returned by the server.
-    Known(SessionState),
-}
 
 /// Authentication state, provided as a context.
 #[derive(Clone, Copy)]
@@ -240,49 +231,4 @@ impl AuthContext {
 
 pub(crate) fn use_auth() -> AuthContext {
     expect_context()
-}
-
-fn is_authorized(status: &AuthStatus) -> bool {
-    matches!(
-        status,
-        AuthStatus::Known(SessionState::LoginDisabled | SessionState::SignedIn { .. })
-    )
-}
-
-fn user_of(status: &AuthStatus) -> Option<String> {
-    match status {
-        AuthStatus::Known(SessionState::SignedIn { user, .. }) => Some(user.clone()),
-        _ => None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn authorization_follows_session_state() {
-        let signed_in = SessionState::SignedIn {
-            writable: Vec::new(),
-            user: "ada".into(),
-            is_root: true,
-            readable: Vec::new(),
-            has_password: true,
-            expires_unix_ms: 0,
-        };
-
-        let signed_out = SessionState::SignedOut {
-            first_run: false,
-            certificate: None,
-        };
-        assert!(!is_authorized(&AuthStatus::Loading));
-        assert!(!is_authorized(&AuthStatus::Known(signed_out)));
-        assert!(is_authorized(&AuthStatus::Known(
-            SessionState::LoginDisabled
-        )));
-
-        let status = AuthStatus::Known(signed_in);
-        assert!(is_authorized(&status));
-        assert_eq!(user_of(&status).as_deref(), Some("ada"));
-    }
 }

@@ -31,13 +31,10 @@ pub(crate) use charts::{
 };
 pub(crate) use code_block::{CodeBlock, with_code};
 pub(crate) use copy_button::CopyButton;
-pub(crate) use dialogs::{
-    ChangeFuture, ConfirmContext, ConfirmDialog, Confirmation, Dialog, Form, FormField,
-    FormOutcome, FormValues,
-};
+pub(crate) use dialogs::{ConfirmContext, ConfirmDialog, Dialog, result_view};
 pub(crate) use diff::Diff;
 pub(crate) use filter_box::FilterBox;
-pub(crate) use form::{Field, FormError, SubmitButton, sentence};
+pub(crate) use form::{Field, FormError, SubmitButton};
 pub(crate) use icon::{Icon, Logo};
 pub(crate) use link_tabs::{LinkTab, LinkTabs, QueryTabs, fixed_options};
 pub(crate) use menu::Menu;
@@ -45,9 +42,7 @@ pub(crate) use page_header::{PageHeader, PrimaryLink};
 pub(crate) use placeholders::{CommandLine, EmptyView, ErrorView, Skeleton};
 pub(crate) use polled_view::{MissingMembers, PolledView};
 pub(crate) use relative_time::RelativeTime;
-pub(crate) use tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};
-pub(crate) use tile::{Stat, Tile, scaled_sparkline, sparkline};
+pub(crate) use tables::{DataTables, TablesFuture, table_card};
+pub(crate) use tile::{Tile, scaled_sparkline, sparkline};
 pub(crate) use timestamp::Timestamp;
 pub(crate) use usage_bar::UsageBar;
-
-pub(crate) use crate::icons::IconName;

@@ -3,30 +3,13 @@
 use std::future::Future;
 use std::sync::Arc;
 
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::async_value::AsyncValue;
+use kvorum_ui_logic::last_response::{LastResponse, replace};
 use leptos::prelude::*;
 
-use crate::api::{self, ApiError};
-use crate::async_value::{AsyncValue, use_async_value};
-
-/// Last successful response to a polled request.
-#[derive(Debug)]
-pub(crate) struct LastResponse<T> {
-    pub(crate) value: Arc<T>,
-    /// Time the request was sent, by the browser's clock.
-    requested_ms: u64,
-    /// Error of the latest request, if it failed. In that case `value` is stale.
-    failure: Option<ApiError>,
-}
-
-impl<T> Clone for LastResponse<T> {
-    fn clone(&self) -> Self {
-        Self {
-            value: Arc::clone(&self.value),
-            requested_ms: self.requested_ms,
-            failure: self.failure.clone(),
-        }
-    }
-}
+use crate::api;
+use crate::async_value::use_async_value;
 
 /// Reactive state of a polled request.
 pub(crate) type PolledValue<T> = RwSignal<AsyncValue<LastResponse<T>>>;
@@ -63,27 +46,6 @@ where
     })
 }
 
-/// Returns the new response. On failure, returns the previous one with the error attached if the parameters match.
-fn replace<Q: PartialEq, T>(
-    previous: Option<(Q, LastResponse<T>)>,
-    params: &Q,
-    result: Result<T, ApiError>,
-    requested_ms: u64,
-) -> Result<LastResponse<T>, ApiError> {
-    match (result, previous) {
-        (Ok(value), _) => Ok(LastResponse {
-            value: Arc::new(value),
-            requested_ms,
-            failure: None,
-        }),
-        (Err(failure), Some((last_params, last))) if last_params == *params => Ok(LastResponse {
-            failure: Some(failure),
-            ..last
-        }),
-        (Err(failure), _) => Err(failure),
-    }
-}
-
 /// Returns the last successful response. Subscribers are notified only when a new one arrives.
 pub(crate) fn response<T: Send + Sync + 'static>(state: PolledValue<T>) -> Memo<Option<Arc<T>>> {
     Memo::new_with_compare(
@@ -109,30 +71,4 @@ pub(crate) fn status<T: Send + Sync + 'static>(state: PolledValue<T>) -> Memo<Re
             },
         })
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn keeps_last_response_on_error_until_params_change() {
-        let failure = ApiError {
-            code: None,
-            message: "unreachable".into(),
-            request_id: None,
-        };
-        let first = replace(None, &'a', Ok(1), 100).expect("a response");
-        let outdated = replace(Some(('a', first.clone())), &'a', Err(failure.clone()), 200);
-        let outdated = outdated.expect("the first response");
-        assert_eq!(
-            (*outdated.value, outdated.requested_ms, &outdated.failure),
-            (1, 100, &Some(failure.clone()))
-        );
-
-        let other = replace(Some(('a', first)), &'b', Err(failure.clone()), 300);
-        assert_eq!(other.map(|last| *last.value), Err(failure));
-        let new = replace(Some(('a', outdated)), &'a', Ok(2), 400).expect("a response");
-        assert_eq!((*new.value, new.requested_ms, new.failure), (2, 400, None));
-    }
 }

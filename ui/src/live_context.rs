@@ -2,9 +2,8 @@
 
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::HealthSummary;
+use kvorum_ui_logic::live::{ConnectionStatus, LiveState};
 use leptos::prelude::*;
-
-use crate::live::{ConnectionStatus, LiveState};
 
 /// Live state and the browser's clock, provided as a context.
 #[derive(Clone, Copy)]

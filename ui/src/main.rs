@@ -1,8 +1,8 @@
 //! Web console: a client-side Leptos app for monitoring and administering a kvorum cluster.
 //!
-//! Start reading at `app`, which routes to `pages`. All requests go through `api`. Logic lives in plain functions
-//! (`text`, `charts`, `live`, `keys_url`, and `health` and `format` in `kvorum_admin_api`), so that it can be tested
-//! without a browser.
+//! Start reading at `app`, which routes to `pages`. All requests go through `api`. This crate is only compiled for
+//! wasm32 and has no tests: logic that is tested lives in `kvorum_ui_logic`, and in `health` and `format` of
+//! `kvorum_admin_api`.
 
 // `#[component]` always generates a `pub` function, regardless of the declared visibility.
 #![allow(unreachable_pub)]
@@ -13,13 +13,9 @@ mod async_value;
 mod auth;
 mod charts;
 mod components;
-mod icons;
-mod keys_url;
 mod last_response;
 mod leader_changes;
-mod live;
 mod live_context;
-mod page_list;
 mod pages;
 mod polling;
 mod query;
@@ -27,9 +23,7 @@ mod settings;
 mod shell;
 mod shortcuts;
 mod tab_storage;
-mod text;
 mod time_zone;
-mod undelete_url;
 
 fn main() {
     console_error_panic_hook::set_once();

@@ -1,37 +1,12 @@
 //! User preferences (theme, time zone and keyboard shortcuts), persisted in local storage.
 
+use kvorum_ui_logic::settings::Theme;
 use leptos::prelude::*;
 
 /// Storage key of the theme. `assets/theme.js` reads it before the first paint.
 const THEME: &str = "kvorum.theme";
 const SHORTCUTS: &str = "kvorum.shortcuts";
 const TIME_ZONE: &str = "kvorum.time-zone";
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Theme {
-    System,
-    Light,
-    Dark,
-}
-
-impl Theme {
-    pub(crate) const ALL: [Self; 3] = [Self::System, Self::Light, Self::Dark];
-
-    pub(crate) fn name(self) -> &'static str {
-        match self {
-            Self::System => "system",
-            Self::Light => "light",
-            Self::Dark => "dark",
-        }
-    }
-
-    pub(crate) fn named(name: &str) -> Self {
-        Self::ALL
-            .into_iter()
-            .find(|theme| theme.name() == name)
-            .unwrap_or(Self::System)
-    }
-}
 
 /// User preferences, provided as a context.
 #[derive(Clone, Copy)]
@@ -94,16 +69,5 @@ pub(crate) fn load(name: &str) -> Option<String> {
 pub(crate) fn save(name: &str, value: &str) {
     if let Ok(Some(storage)) = window().local_storage() {
         let _ = storage.set_item(name, value);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::Theme;
-
-    #[test]
-    fn unknown_theme_falls_back_to_system() {
-        assert_eq!(Theme::named("dark"), Theme::Dark);
-        assert_eq!(Theme::named("sepia"), Theme::System);
     }
 }

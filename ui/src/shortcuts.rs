@@ -1,6 +1,8 @@
 //! Keyboard shortcuts: `/`, `g` followed by a letter, `?`, Esc and Ctrl+K. Except for Ctrl+K, they are ignored in text
 //! fields and when a modifier key is held.
 
+use kvorum_ui_logic::charts::chart_span::keep_span;
+use kvorum_ui_logic::shortcuts::{Keyboard, ShortcutAction};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -8,54 +10,10 @@ use leptos_router::hooks::{use_location, use_navigate};
 use wasm_bindgen::JsCast;
 use web_sys::{Element, HtmlElement, HtmlInputElement, KeyboardEvent};
 
-use crate::charts::chart_span::keep_span;
-use crate::page_list;
 use crate::settings;
 
 /// Element ID of the search field that `/` focuses.
 pub(crate) const SEARCH_ID: &str = "prefix";
-
-/// Action triggered by a key press.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ShortcutAction {
-    /// No action, or the first of two keys.
-    None,
-    Go(&'static str),
-    Search,
-    Help,
-    Dismiss,
-    NextRow,
-    PreviousRow,
-}
-
-/// State machine for two-key shortcuts.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Keyboard {
-    /// Whether the previous key was `g`.
-    awaiting_page_key: bool,
-}
-
-impl Keyboard {
-    /// Handles a key press outside of text fields.
-    pub(crate) fn press(&mut self, key: &str) -> ShortcutAction {
-        if std::mem::take(&mut self.awaiting_page_key) {
-            let page = page_list::menu().find(|(.., letter)| *letter == key);
-            return page.map_or(ShortcutAction::None, |(page, ..)| {
-                ShortcutAction::Go(page.path)
-            });
-        }
-
-        self.awaiting_page_key = key == "g";
-        match key {
-            "/" => ShortcutAction::Search,
-            "?" => ShortcutAction::Help,
-            "ArrowDown" => ShortcutAction::NextRow,
-            "ArrowUp" => ShortcutAction::PreviousRow,
-            "Escape" => ShortcutAction::Dismiss,
-            _ => ShortcutAction::None,
-        }
-    }
-}
 
 /// URL to navigate to on Esc. Set by pages that have an open panel.
 #[derive(Clone, Copy)]
@@ -159,52 +117,4 @@ fn focus_row(event: &KeyboardEvent, neighbor: fn(&Element) -> Option<Element>) -
 
     let link: HtmlElement = row.query_selector("a").ok()??.dyn_into().ok()?;
     link.focus().ok()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn pressed(keys: &[&str]) -> Vec<ShortcutAction> {
-        let mut keyboard = Keyboard::default();
-        keys.iter().map(|key| keyboard.press(key)).collect()
-    }
-
-    #[test]
-    fn g_and_letter_navigates() {
-        assert_eq!(
-            pressed(&["g", "k"]),
-            [ShortcutAction::None, ShortcutAction::Go("/keys")]
-        );
-        assert_eq!(pressed(&["g", "o"])[1], ShortcutAction::Go("/"));
-    }
-
-    #[test]
-    fn g_applies_to_next_key_only() {
-        assert_eq!(
-            pressed(&["g", "x", "k"]),
-            [
-                ShortcutAction::None,
-                ShortcutAction::None,
-                ShortcutAction::None
-            ]
-        );
-        assert_eq!(
-            pressed(&["g", "?", "?"])[1..],
-            [ShortcutAction::None, ShortcutAction::Help]
-        );
-    }
-
-    #[test]
-    fn single_keys_trigger_immediately() {
-        assert_eq!(
-            pressed(&["/", "?", "Escape", "k"]),
-            [
-                ShortcutAction::Search,
-                ShortcutAction::Help,
-                ShortcutAction::Dismiss,
-                ShortcutAction::None
-            ]
-        );
-    }
 }

@@ -2,7 +2,7 @@
 
 use std::cell::Cell;
 
-use kvorum_admin_api::format;
+use kvorum_ui_logic::time_zone::day_and_time_in;
 use leptos::prelude::*;
 
 thread_local! {
@@ -44,9 +44,7 @@ pub(crate) fn local_offset_ms(unix_ms: u64) -> i64 {
 
 /// Returns the date and the time of day, such as `2026-01-31` and `08:00:00`.
 pub(crate) fn day_and_time(unix_ms: i64) -> (String, String) {
-    let moment = format::moment(unix_ms + offset_ms(unix_ms.unsigned_abs()));
-    let (day, time) = moment.split_once('T').unwrap_or_default();
-    (day.to_owned(), time.replace('Z', ""))
+    day_and_time_in(unix_ms, offset_ms)
 }
 
 /// Returns the date with the time of day. Inputs of type `datetime-local` accept it.

@@ -9,11 +9,12 @@ use kvorum_admin_api::backups::{
 use kvorum_admin_api::queries::{BackupFileQuery, BackupKeysQuery, BackupViewQuery};
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{BulkChange, Empty, StopBulkChangeRequest, base64, endpoints};
+use kvorum_ui_logic::api::ApiError;
 use leptos::prelude::set_timeout;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Interval between requests for the progress of an operation.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

@@ -4,8 +4,9 @@ use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{Empty, endpoints};
 use kvorum_settings::QUOTA_BACKEND_BYTES;
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Dismisses or restores the advice of a check, for all users.
 pub(crate) async fn dismiss_advice(name: CheckName, is_dismissed: bool) -> Result<Empty, ApiError> {

@@ -2,8 +2,9 @@
 
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{Empty, GrantLeaseRequest, LeaseId, LeaseRef, LeaseReport, endpoints};
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Parses an ID that the user has typed, or left empty.
 fn parse_optional_id(text: &str) -> Result<Option<LeaseId>, ApiError> {

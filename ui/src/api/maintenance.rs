@@ -2,9 +2,10 @@
 
 use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary, endpoints};
+use kvorum_ui_logic::api::ApiError;
 use web_sys::File;
 
-use super::{ApiError, call, upload};
+use super::{call, upload};
 
 /// Returns the available compaction plans, including one that retains `keep` revisions.
 pub(crate) async fn compactions(keep: u64) -> Result<Vec<CompactionPlan>, ApiError> {

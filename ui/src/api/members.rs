@@ -3,8 +3,9 @@
 use kvorum_admin_api::lockout::LockoutReview;
 use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberId, endpoints};
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Returns all that has access, for the lockout of a member. Changes from `since_unix_ms` on are marked.
 pub(crate) async fn lockout_review(

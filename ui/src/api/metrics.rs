@@ -2,8 +2,9 @@
 
 use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
 use kvorum_admin_api::{HistoryResponse, Series, StorageUsage, base64, endpoints};
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Returns all members' `series` for the `span_s` seconds before `end_unix_s` or now, omitting points before
 /// `since_unix_s`.

@@ -2,8 +2,9 @@
 
 use kvorum_admin_api::notifications::ChannelRef;
 use kvorum_admin_api::{Empty, endpoints};
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Removes a channel.
 pub(crate) async fn remove_channel(name: String) -> Result<Empty, ApiError> {

@@ -2,8 +2,9 @@
 
 use kvorum_admin_api::upgrade::FinalizedUpgrade;
 use kvorum_admin_api::{Empty, endpoints};
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 /// Raises the feature level, after which members cannot be downgraded.
 pub(crate) async fn finalize() -> Result<FinalizedUpgrade, ApiError> {

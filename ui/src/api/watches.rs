@@ -2,9 +2,10 @@
 
 use gloo_net::http::Request;
 use kvorum_admin_api::{CancelWatchRequest, Empty, MemberId, endpoints};
+use kvorum_ui_logic::api::ApiError;
 use web_sys::AbortController;
 
-use super::{ApiError, call, read_body};
+use super::{call, read_body};
 
 /// Cancels a watch that a member serves.
 pub(crate) async fn cancel_watch(member_id: MemberId, id: String) -> Result<Empty, ApiError> {

@@ -2,8 +2,9 @@
 
 use kvorum_admin_api::applications::DeleteApplicationRequest;
 use kvorum_admin_api::{Empty, endpoints};
+use kvorum_ui_logic::api::ApiError;
 
-use super::{ApiError, call};
+use super::call;
 
 pub(crate) async fn delete_application(name: String) -> Result<Empty, ApiError> {
     call(

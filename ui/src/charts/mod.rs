@@ -1,11 +1,3 @@
-//! Chart data and geometry. The rendering is in `components::charts`.
-//!
-//! Start reading at [`history`].
+//! Chart data that is fetched. Its conversion is in `kvorum_ui_logic::charts`, the rendering in `components::charts`.
 
-pub(crate) mod chart_span;
-pub(crate) mod heatmap;
 pub(crate) mod history;
-pub(crate) mod leadership;
-pub(crate) mod lines;
-pub(crate) mod plot;
-pub(crate) mod time_axis;

@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
+use kvorum_ui_logic::icons::IconName;
 use leptos::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 
-use crate::components::{Icon, IconName};
+use crate::components::Icon;
 
 const FEEDBACK_DURATION: Duration = Duration::from_millis(1500);
 

@@ -1,11 +1,12 @@
 //! Text filter input.
 
+use kvorum_ui_logic::charts::chart_span::replace_parameters;
+use kvorum_ui_logic::icons::IconName;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 
-use crate::charts::chart_span::replace_parameters;
-use crate::components::{Icon, IconName};
+use crate::components::Icon;
 use crate::query::use_query;
 
 /// Text filter input. Updates `filter` on every keystroke, and the query parameter `parameter` on Enter or blur.

@@ -1,9 +1,10 @@
 //! Form components: labeled field, submit button with progress, and error message.
 
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::form::sentence;
 use leptos::html::Input;
 use leptos::prelude::*;
 
-use crate::api::ApiError;
 use crate::tab_storage;
 
 /// Labeled text input. `kind` is the HTML `type` attribute. With `persist`, the input is saved in session storage until
@@ -88,29 +89,5 @@ pub(crate) fn FormError(failure: RwSignal<Option<ApiError>>) -> impl IntoView {
         <div role="alert">
             {move || text().map(|text| view! { <p class="form-error">{text}</p> })}
         </div>
-    }
-}
-
-/// Formats a server error as a sentence, with an initial capital and a period.
-pub(crate) fn sentence(message: &str) -> String {
-    let mut text = message.to_owned();
-    // ASCII only: messages are in English, and Unicode case tables would enlarge the bundle.
-    if let Some(first) = text.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
-    if !text.ends_with(['.', '!', '?']) {
-        text.push('.');
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::sentence;
-
-    #[test]
-    fn formats_error_as_sentence() {
-        assert_eq!(sentence("the name is wrong"), "The name is wrong.");
-        assert_eq!(sentence("Élan."), "Élan.");
     }
 }

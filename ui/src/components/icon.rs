@@ -1,8 +1,7 @@
 //! Icons, drawn in the current text color, and the logo.
 
+use kvorum_ui_logic::icons::IconName;
 use leptos::prelude::*;
-
-use crate::icons::IconName;
 
 /// Decorative icon, hidden from screen readers.
 #[component]

@@ -1,9 +1,9 @@
 //! Switches between the options of a view. They are links, so that the selection is stored in the URL.
 
+use kvorum_ui_logic::charts::chart_span::replace_parameters;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
-use crate::charts::chart_span::replace_parameters;
 use crate::query::use_query;
 
 #[derive(Clone, Debug, PartialEq, Eq)]

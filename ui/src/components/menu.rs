@@ -2,12 +2,13 @@
 
 use std::cell::Cell;
 
+use kvorum_ui_logic::icons::IconName;
 use leptos::ev::MouseEvent;
 use leptos::prelude::*;
 use wasm_bindgen::JsCast as _;
 use web_sys::{Element, HtmlElement};
 
-use crate::components::{Icon, IconName};
+use crate::components::Icon;
 
 /// Distance between the button and its menu, in pixels.
 const OFFSET: f64 = 4.0;

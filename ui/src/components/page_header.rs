@@ -1,11 +1,11 @@
 //! Page heading with its tabs and its primary action.
 
+use kvorum_ui_logic::charts::chart_span::{keep_span, replace_parameters};
+use kvorum_ui_logic::page_list::{self, PageInfo, Place};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
-use crate::charts::chart_span::{keep_span, replace_parameters};
-use crate::page_list::{self, PageInfo, Place};
 use crate::query::use_query;
 
 /// Heading of a page: the name of its menu entry, one line of help, and the tabs of that entry.

@@ -1,10 +1,11 @@
 //! Placeholders for loading, error and empty states.
 
 use kvorum_admin_api::ErrorCode;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::form::sentence;
 use leptos::prelude::*;
 
-use crate::api::ApiError;
-use crate::components::{CopyButton, sentence};
+use crate::components::CopyButton;
 
 /// Loading skeleton with `lines` gray bars.
 #[component]

@@ -1,8 +1,8 @@
 //! Loading, error and stale states for polled data, and notices about unreachable members.
 
+use kvorum_ui_logic::api::ApiError;
 use leptos::prelude::*;
 
-use crate::api::ApiError;
 use crate::components::{ErrorView, Skeleton, Timestamp};
 use crate::last_response::RequestStatus;
 

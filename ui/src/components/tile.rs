@@ -1,56 +1,12 @@
 //! Tile with one number, and the sparkline that shows its trend.
 
 use kvorum_admin_api::health::Severity;
+use kvorum_ui_logic::charts::plot::{self, HEIGHT, PlotRange, Points, TimeRange, WIDTH};
+use kvorum_ui_logic::components::tile::Stat;
 use leptos::prelude::*;
-
-use crate::charts::plot::{self, HEIGHT, PlotRange, Points, TimeRange, Unit, WIDTH};
 
 /// Space above the highest point of a sparkline, as a factor of its value.
 const HEADROOM: f64 = 1.15;
-
-/// Content of a tile.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Stat {
-    pub(crate) value: String,
-    /// Shown smaller after the value.
-    pub(crate) unit: String,
-    /// Line below the value.
-    pub(crate) note: String,
-    /// State that colors the note; `None` if there is nothing to point out.
-    pub(crate) severity: Option<Severity>,
-}
-
-impl Stat {
-    pub(crate) fn new(value: impl Into<String>, note: impl Into<String>) -> Self {
-        Self {
-            value: value.into(),
-            note: note.into(),
-            ..Self::default()
-        }
-    }
-
-    /// Shows a measured value with its unit and `suffix`, or a dash if there is none.
-    pub(crate) fn measured(value: Option<f64>, unit: Unit, suffix: &str, note: String) -> Self {
-        let Some(value) = value else {
-            return Self::new("–", note);
-        };
-
-        let text = unit.show(value);
-        let (number, unit) = text.split_once(' ').unwrap_or((&text, ""));
-        Self {
-            unit: format!("{unit} {suffix}").trim().to_owned(),
-            ..Self::new(number, note)
-        }
-    }
-
-    /// Colors the note as a warning if `is_warning` is set.
-    pub(crate) fn warn_if(self, is_warning: bool) -> Self {
-        Self {
-            severity: is_warning.then_some(Severity::Warning),
-            ..self
-        }
-    }
-}
 
 /// Tile for a row of class `tiles`. It is a link if it has an `href`, and `children` are drawn along its bottom edge.
 #[component]

@@ -2,14 +2,16 @@
 
 use kvorum_admin_api::SessionState;
 use kvorum_admin_api::format;
+use kvorum_ui_logic::auth::AuthStatus;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
 use leptos::prelude::*;
 
 use crate::api;
-use crate::auth::{AuthContext, AuthStatus, use_auth};
-use crate::components::{
-    ConfirmContext, ConfirmDialog, EmptyView, Form, FormField, FormOutcome, FormValues, PageHeader,
-    PrimaryLink,
-};
+use crate::auth::{AuthContext, use_auth};
+use crate::components::result_view;
+use crate::components::{ConfirmContext, ConfirmDialog, EmptyView, PageHeader, PrimaryLink};
 use crate::live_context::use_live;
 use crate::pages::setup::password_mismatch;
 
@@ -123,7 +125,7 @@ fn password_form(auth: AuthContext) -> Form {
             auth.set_status(AuthStatus::Known(state));
 
             let notice = || view! { <p>"Your other sessions were signed out."</p> }.into_any();
-            Ok(FormOutcome::view("Password changed", notice))
+            Ok(FormOutcome::view("Password changed", result_view(notice)))
         },
     )
 }

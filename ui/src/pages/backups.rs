@@ -11,10 +11,11 @@ use std::sync::Arc;
 use kvorum_admin_api::backups::BackupOverview;
 use kvorum_admin_api::endpoints;
 use kvorum_settings::BACKUP_TARGET;
+use kvorum_ui_logic::api::ApiError;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FormError, PageHeader, PolledView, PrimaryLink,
 };

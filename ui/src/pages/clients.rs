@@ -1,20 +1,21 @@
 //! Clients page: the clients and key prefixes with the most requests and bytes.
 
 use kvorum_admin_api::{TrafficEntry, TrafficRates, TrafficReport, endpoints, format};
+use kvorum_ui_logic::charts::chart_span::ChartSpan;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::text::bytes;
+use kvorum_ui_logic::text::client_name::describe_client;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::api;
 use crate::auth::use_auth;
-use crate::charts::chart_span::ChartSpan;
 use crate::components::{
-    Cell, ConfirmContext, DataTable, DataTables, EmptyView, PageHeader, QueryTabs, RangeNotice,
-    TableRow, TablesFuture, fixed_options,
+    ConfirmContext, DataTables, EmptyView, PageHeader, QueryTabs, RangeNotice, TablesFuture,
+    fixed_options,
 };
-use crate::keys_url::KeysUrl;
 use crate::query::use_query;
-use crate::text::bytes;
-use crate::text::client_name::describe_client;
 
 const REFRESH_MS: u32 = 3000;
 /// Length in seconds, and label.

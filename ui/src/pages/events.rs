@@ -7,18 +7,20 @@ use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::queries::AuditQuery;
+use kvorum_ui_logic::charts::chart_span::{ChartSpan, replace_parameters};
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::pages::keys::undelete::UndeleteSources;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use super::clients::Traffic;
-use super::keys::UndeleteSources;
+use super::keys::fetch_undelete_sources;
 use super::logs::LogExcerpt;
 use crate::api;
 use crate::auth::use_auth;
-use crate::charts::chart_span::{ChartSpan, replace_parameters};
 use crate::components::{
-    Cell, ConfirmContext, DataTable, DataTables, FilterBox, PageHeader, QueryTabs, RangeNotice,
-    TableRow, TablesFuture, fixed_options,
+    ConfirmContext, DataTables, FilterBox, PageHeader, QueryTabs, RangeNotice, TablesFuture,
+    fixed_options,
 };
 use crate::query::use_query;
 use leaders::LeadersView;
@@ -128,7 +130,7 @@ fn fetch(filter: String) -> TablesFuture {
             api::get_filtered(endpoints::ListEvents, &format!("limit={ROWS_MAX}&{filter}")).await?;
         // Only root sees deletions.
         let has_deletions = list.events.iter().any(|event| event.deletion.is_some());
-        let sources = UndeleteSources::fetch(has_deletions).await?;
+        let sources = fetch_undelete_sources(has_deletions).await?;
 
         let mut notes = Vec::new();
         if list.is_restricted {

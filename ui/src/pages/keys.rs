@@ -22,21 +22,24 @@ mod value;
 mod version_diff;
 
 use kvorum_admin_api::{ByteString, ErrorCode, KeyListing};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::async_value::AsyncValue;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::ListingState;
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use crate::api::{self, ApiError};
-use crate::async_value::{AsyncValue, use_async_value};
+use crate::api;
+use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Menu, PageHeader, Skeleton,
 };
-use crate::keys_url::KeysUrl;
 use crate::live_context::use_live;
 use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
-use crate::text::bytes;
 use editor::KeyEditor;
 use listing::Listing;
 use masking::MaskedPrefixesButton;
@@ -45,7 +48,8 @@ use prefix_panel::PrefixPanel;
 use revision::{PastBanner, ViewAsOfButton};
 use search::SearchResults;
 use toolbar::Toolbar;
-pub(crate) use undelete::{UndeletePage, UndeleteSources};
+
+pub(crate) use undelete::{UndeletePage, fetch_undelete_sources};
 
 /// State shared by the page's components.
 #[derive(Clone, Copy)]
@@ -281,31 +285,6 @@ fn ReadablePrefixes() -> impl IntoView {
     }
 }
 
-/// Display state of the listing.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ListingState {
-    Loading,
-    Failed,
-    Empty,
-    Loaded,
-}
-
-impl ListingState {
-    /// An empty page means that there are no keys only if it is both the first and the last page.
-    fn of(fetched: &AsyncValue<KeyListing>, is_first_page: bool) -> Self {
-        match (&fetched.value, &fetched.failure) {
-            (Some(listed), _) if is_first_page && is_exhausted(listed) => Self::Empty,
-            (Some(_), _) => Self::Loaded,
-            (None, None) => Self::Loading,
-            (None, Some(_)) => Self::Failed,
-        }
-    }
-}
-
-fn is_exhausted(page: &KeyListing) -> bool {
-    page.folders.is_empty() && page.keys.is_empty() && page.next_cursor.is_none()
-}
-
 #[component]
 fn NoKeys() -> impl IntoView {
     let context: KeysContext = expect_context();
@@ -371,59 +350,4 @@ fn close_on_esc(url: Memo<KeysUrl>) {
         dismiss.0.set(closed);
     });
     on_cleanup(move || dismiss.0.set(None));
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::KeySummary;
-
-    use super::*;
-
-    fn loaded(page: KeyListing) -> AsyncValue<KeyListing> {
-        AsyncValue {
-            value: Some(page),
-            failure: None,
-            loading: false,
-        }
-    }
-
-    #[test]
-    fn keeps_listing_visible_while_reloading() {
-        let page = KeyListing {
-            keys: vec![KeySummary::default()],
-            ..KeyListing::default()
-        };
-        let fetched = AsyncValue {
-            loading: true,
-            ..loaded(page)
-        };
-        assert_eq!(ListingState::of(&fetched, true), ListingState::Loaded);
-    }
-
-    #[test]
-    fn distinguishes_empty_from_loading() {
-        assert_eq!(
-            ListingState::of(&AsyncValue::default(), true),
-            ListingState::Loading
-        );
-        let fetched = loaded(KeyListing::default());
-        assert_eq!(ListingState::of(&fetched, true), ListingState::Empty);
-    }
-
-    #[test]
-    fn empty_page_with_neighbors_is_not_empty_listing() {
-        assert_eq!(
-            ListingState::of(&loaded(KeyListing::default()), false),
-            ListingState::Loaded
-        );
-
-        let with_next_page = KeyListing {
-            next_cursor: Some("YQ".into()),
-            ..KeyListing::default()
-        };
-        assert_eq!(
-            ListingState::of(&loaded(with_next_page), true),
-            ListingState::Loaded
-        );
-    }
 }

@@ -3,35 +3,27 @@
 mod lease_table;
 mod lock_tables;
 
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::pages::leases::{HREF, grant_command, lease_href};
 use leptos::ev::SubmitEvent;
 use leptos::html::Input;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::auth::use_auth;
-use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, Form, FormField, FormOutcome, FormValues,
-    PageHeader, PrimaryLink,
-};
-use crate::keys_url::escape;
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
 use crate::query::use_query;
 use crate::shortcuts::SEARCH_ID;
 
 const LEASES_REFRESH_MS: u32 = 2000;
 /// Longer, because finding locks requires a scan of all keys.
 const LOCKS_REFRESH_MS: u32 = 5000;
-const HREF: &str = "/leases";
 const LOCKS_HREF: &str = "/leases?view=locks";
-
-/// Returns the page URL for a single lease, or for all leases if `id` is empty.
-fn lease_href(id: &str) -> String {
-    match id.trim() {
-        "" => HREF.to_owned(),
-        id => format!("{HREF}?id={}", escape(id)),
-    }
-}
 
 #[component]
 pub(crate) fn LeasesPage() -> impl IntoView {
@@ -127,31 +119,4 @@ fn grant_form() -> Form {
     Form::new("Grant lease", "Grant", fields, grant)
         .command(grant_command)
         .keep_draft()
-}
-
-/// Returns the equivalent etcdctl command. There is none for a custom ID, which etcdctl does not support.
-fn grant_command(values: &FormValues) -> String {
-    match (
-        values.get("ttl").trim().parse::<u32>(),
-        values.get("id").trim(),
-    ) {
-        (Ok(ttl_s), "") => format!("etcdctl lease grant {ttl_s}"),
-        _ => String::new(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn shows_command_only_when_equivalent() {
-        let command =
-            |ttl: &str, id: &str| grant_command(&FormValues::of(&[("ttl", ttl), ("id", id)]));
-        assert_eq!(command(" 60 ", ""), "etcdctl lease grant 60");
-        assert_eq!(command("60", "7a1b"), "");
-        assert_eq!(command("60; reboot", ""), "");
-        assert_eq!(lease_href(" 7a "), "/leases?id=7a");
-        assert_eq!(lease_href(" "), "/leases");
-    }
 }

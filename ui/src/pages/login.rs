@@ -1,13 +1,17 @@
 //! Login page.
 
 use kvorum_admin_api::SessionState;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::auth::AuthStatus;
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::pages::setup::parse_code;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::hooks::use_navigate;
 
-use crate::api::{self, ApiError};
-use crate::auth::{AuthStatus, use_auth};
+use crate::api;
+use crate::auth::use_auth;
 use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton};
 use crate::pages::setup;
 use crate::shell::SignedOutLayout;
@@ -36,7 +40,7 @@ pub(crate) fn LoginPage() -> impl IntoView {
         }
         LoginView::Failed(failure) => view! {
             <SignedOutLayout title="Connection failed">
-                <p class="auth-lead">{crate::components::sentence(&failure.message)}</p>
+                <p class="auth-lead">{sentence(&failure.message)}</p>
                 <button class="primary" on:click=move |_| auth.refresh()>"Retry"</button>
             </SignedOutLayout>
         }
@@ -152,7 +156,7 @@ fn FirstRun(certificate: Option<String>) -> impl IntoView {
     let navigate = use_navigate();
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        let code = setup::parse_code(&link.get_untracked());
+        let code = parse_code(&link.get_untracked());
         setup::store_code(code);
         navigate("/setup", Default::default());
     };

@@ -1,9 +1,9 @@
 //! Logs page: a live view of the members' logs, oldest line first.
 
-mod lines;
-
 use kvorum_admin_api::health::member_label;
 use kvorum_admin_api::{base64, endpoints};
+use kvorum_ui_logic::keys_url::escape;
+use kvorum_ui_logic::pages::logs::lines::{LogEntry, LogLines};
 use leptos::ev::MouseEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -12,13 +12,11 @@ use web_sys::Element;
 use crate::components::{
     FilterBox, MissingMembers, PageHeader, PolledView, QueryTabs, RangeNotice, fixed_options,
 };
-use crate::keys_url::escape;
 use crate::last_response::RequestStatus;
 use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 use crate::query::use_query;
 use crate::{api, time_zone};
-use lines::{LogEntry, LogLines};
 
 /// Polling interval for new lines.
 const REFRESH_MS: u32 = 1500;

@@ -8,16 +8,16 @@ mod replace;
 
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberId, MemberStatus, endpoints, format};
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::live::LiveState;
+use kvorum_ui_logic::pages::members::{Guide, HREF};
 use leptos::prelude::*;
 
 use super::certificates::tokens;
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, Icon, IconName, PageHeader, Skeleton,
-};
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, Icon, PageHeader, Skeleton};
 use crate::last_response::{self, use_polled_value};
-use crate::live::LiveState;
 use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 use crate::query::use_query;
@@ -29,38 +29,6 @@ use replace::ReplaceSteps;
 
 /// Polling interval for the members' version and uptime.
 const REFRESH_MS: u32 = 10_000;
-const HREF: &str = "/members";
-const ADD: &str = "add";
-const REPLACE: &str = "replace";
-const LOCK_OUT: &str = "lock-out";
-
-/// Step-by-step guide selected by the URL.
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum Guide {
-    Add,
-    /// Replaces the member with this ID.
-    Replace(MemberId),
-    /// Locks out the stolen host of the member with this ID.
-    LockOut(MemberId),
-}
-
-impl Guide {
-    fn parse(get: impl Fn(&str) -> Option<String>) -> Option<Self> {
-        let old = get(REPLACE).and_then(|id| id.parse().ok());
-        let stolen = get(LOCK_OUT).and_then(|id| id.parse().ok());
-        old.map(Self::Replace)
-            .or(stolen.map(Self::LockOut))
-            .or_else(|| get(ADD).map(|_| Self::Add))
-    }
-
-    fn href(&self) -> String {
-        match self {
-            Self::Add => format!("{HREF}?{ADD}=1"),
-            Self::LockOut(id) => format!("{HREF}?{LOCK_OUT}={id}"),
-            Self::Replace(id) => format!("{HREF}?{REPLACE}={id}"),
-        }
-    }
-}
 
 #[component]
 pub(crate) fn MembersPage() -> impl IntoView {
@@ -259,28 +227,4 @@ fn ClusterFacts() -> impl IntoView {
 fn find_member(live: &LiveState, id: MemberId) -> Option<&MemberStatus> {
     let mut members = live.overview.iter().flat_map(|overview| &overview.members);
     members.find(|member| member.id == id)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn url_round_trips() {
-        for guide in [
-            Guide::Add,
-            Guide::Replace(MemberId(0x8e9e_05c5_2164_694d)),
-            Guide::LockOut(MemberId(1)),
-        ] {
-            let href = guide.href();
-            let query = href.split_once('?').map_or("", |(_, query)| query);
-            let parameter = query.split_once('=');
-            let read = Guide::parse(|name| {
-                let found = parameter.filter(|(key, _)| *key == name);
-                found.map(|(_, value)| value.to_owned())
-            });
-            assert_eq!(read, Some(guide), "{href}");
-        }
-        assert_eq!(Guide::parse(|_| None), None);
-    }
 }

@@ -4,12 +4,12 @@ mod latency_summary;
 mod slow_requests;
 
 use kvorum_admin_api::{HistoryPoint, Series};
+use kvorum_ui_logic::charts::lines::{Line, Members};
+use kvorum_ui_logic::charts::plot::Unit;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
-use crate::charts::lines::{Line, Members};
-use crate::charts::plot::Unit;
 use crate::components::{Chart, HeatmapChart, HistoryCharts, MemberTabs, PageHeader, SpanTabs};
 use latency_summary::LatencySummary;
 use slow_requests::SlowRequests;

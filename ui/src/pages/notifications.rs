@@ -4,12 +4,16 @@ mod channel_form;
 
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::notifications::{ChannelStatus, DeliveryState, NotificationChannel};
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::components::dialogs::confirm::form::{Form, FormOutcome};
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use leptos::prelude::*;
 
 use crate::api;
+use crate::components::result_view;
 use crate::components::{
-    Cell, ConfirmContext, ConfirmDialog, Confirmation, DataTable, DataTables, Form, FormOutcome,
-    PageHeader, PrimaryLink, TableRow, TablesFuture, sentence,
+    ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink, TablesFuture,
 };
 use channel_form::channel_form;
 
@@ -100,9 +104,13 @@ fn test_form(channel: &NotificationChannel) -> Form {
         let name = name.clone();
         async move {
             api::test_channel(name).await?;
-            Ok(FormOutcome::view("Test notification sent", || {
-                view! { <p>"The receiver accepted it. Check that it has arrived."</p> }.into_any()
-            }))
+            Ok(FormOutcome::view(
+                "Test notification sent",
+                result_view(|| {
+                    view! { <p>"The receiver accepted it. Check that it has arrived."</p> }
+                        .into_any()
+                }),
+            ))
         }
     };
 

@@ -1,10 +1,13 @@
 //! Settings page: the cluster settings, and each member's effective settings.
 
 mod cluster;
-mod edit;
 mod effective;
 
 use kvorum_admin_api::endpoints;
+use kvorum_admin_api::settings::SettingChanges;
+use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
+use kvorum_ui_logic::pages::settings::edit;
+use kvorum_ui_logic::pages::settings::effective::{DIFFERENT, SET};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -74,7 +77,7 @@ fn open_editor_on_query(confirm: ConfirmContext, refresh: RwSignal<u32>) {
     });
 
     confirm.open_on_query("edit", move || {
-        config.with(|config| Some(edit::all(config.as_ref()?).into()))
+        config.with(|config| Some(edit::all(config.as_ref()?, send_changes).into()))
     });
 }
 
@@ -85,11 +88,7 @@ fn EffectiveSettings(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl In
         let get = |name: &str| query.with(|query| query.get(name)).unwrap_or_default();
         format!("{}\n{}", get("only"), get("find"))
     });
-    let options = [
-        ("", "All"),
-        (effective::SET, "Configured"),
-        (effective::DIFFERENT, "Mismatched"),
-    ];
+    let options = [("", "All"), (SET, "Configured"), (DIFFERENT, "Mismatched")];
     let filter = RwSignal::new(String::new());
 
     view! {
@@ -100,4 +99,9 @@ fn EffectiveSettings(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl In
         <DataTables params fetch=effective::fetch refresh_ms=REFRESH_MS refresh confirm/>
     }
     .into_any()
+}
+
+/// Sends changed settings to the server.
+fn send_changes(changes: SettingChanges) -> ChangeFuture {
+    Box::pin(async move { api::update_cluster_config(changes).await.map(drop) })
 }

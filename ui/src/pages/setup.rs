@@ -5,14 +5,18 @@ use std::cell::RefCell;
 use kvorum_admin_api::SetupLinkCheckResponse;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_settings::CLUSTER_NAME;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::auth::AuthStatus;
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::pages::setup::parse_code;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::hooks::use_navigate;
 
-use crate::api::{self, ApiError};
-use crate::auth::{AuthStatus, use_auth};
-use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton, sentence};
+use crate::api;
+use crate::auth::use_auth;
+use crate::components::{CommandLine, Field, FormError, Skeleton, SubmitButton};
 use crate::shell::SignedOutLayout;
 
 thread_local! {
@@ -24,14 +28,6 @@ thread_local! {
 /// Stores a code for the setup page.
 pub(crate) fn store_code(code: String) {
     CODE.with_borrow_mut(|stored| *stored = code);
-}
-
-/// Extracts the code from a link's fragment. Also accepts a bare code.
-pub(crate) fn parse_code(link: &str) -> String {
-    let link = link.trim();
-    link.rsplit_once('#')
-        .map_or(link, |(_, code)| code)
-        .to_owned()
 }
 
 /// Returns the code and removes it from the URL, so that it does not remain in the browser history.
@@ -192,18 +188,5 @@ pub(crate) fn password_mismatch() -> ApiError {
         code: None,
         message: "Passwords do not match.".into(),
         request_id: None,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::parse_code;
-
-    #[test]
-    fn parses_code_from_link_or_bare_code() {
-        let code = "00ff";
-        for link in ["https://a.example:2382/setup#00ff", "#00ff", " 00ff\n"] {
-            assert_eq!(parse_code(link), code);
-        }
     }
 }

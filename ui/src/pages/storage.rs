@@ -6,12 +6,12 @@ mod prefixes;
 mod tables;
 
 use kvorum_admin_api::{Series, StoreStatus, format};
+use kvorum_ui_logic::charts::plot::Unit;
 use leptos::prelude::*;
 
 use super::metrics::{ChartSpec, Source, charts};
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
-use crate::charts::plot::Unit;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, EmptyView, HistoryCharts, MemberTabs, PageHeader,
     PrimaryLink, SpanTabs, UsageBar,

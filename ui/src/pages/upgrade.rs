@@ -9,14 +9,20 @@ use kvorum_admin_api::upgrade::{
 };
 use kvorum_admin_api::{MemberRole, endpoints, format};
 use kvorum_settings::BACKUP_TARGET;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use leptos::prelude::*;
 
 use self::progress::{Phase, Progress};
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::auth::use_auth;
 use crate::components::{
-    Cell, ConfirmContext, ConfirmDialog, Confirmation, DataTable, Form, FormField, FormOutcome,
-    FormValues, PageHeader, PolledView, TableRow, sentence, table_card, with_code,
+    ConfirmContext, ConfirmDialog, PageHeader, PolledView, table_card, with_code,
 };
 use crate::last_response::{self, use_polled_value};
 use crate::live_context::use_live;

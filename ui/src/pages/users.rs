@@ -1,13 +1,12 @@
 //! Users page: users, roles, permissions, and an access check.
 
 mod access;
-mod changes;
-mod forms;
-mod roles;
 mod tables;
-mod url;
 
-use kvorum_admin_api::endpoints;
+use kvorum_admin_api::{UserChange, endpoints};
+use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
+use kvorum_ui_logic::pages::users::url::{self, ACCESS_HREF, ROLES_HREF, USERS_HREF, UsersView};
+use kvorum_ui_logic::pages::users::{changes, forms};
 use leptos::prelude::*;
 
 use crate::api;
@@ -16,7 +15,6 @@ use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, P
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use access::AccessCard;
-use url::{ACCESS_HREF, ROLES_HREF, USERS_HREF, UsersView};
 
 const REFRESH_MS: u32 = 10_000;
 
@@ -44,9 +42,9 @@ pub(crate) fn UsersPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", move || {
         let form = match view.get() {
-            UsersView::Users | UsersView::Access => forms::add_user(&store.get()?),
-            UsersView::Roles => forms::add_role(),
-            UsersView::Role(role) => forms::grant_permission(&role),
+            UsersView::Users | UsersView::Access => forms::add_user(&store.get()?, send_change),
+            UsersView::Roles => forms::add_role(send_change),
+            UsersView::Role(role) => forms::grant_permission(&role, send_change),
         };
         Some(form.into())
     });
@@ -96,4 +94,9 @@ fn close_on_esc(view: Memo<UsersView>) {
         dismiss.0.set(is_open.then(|| ROLES_HREF.to_owned()));
     });
     on_cleanup(move || dismiss.0.set(None));
+}
+
+/// Sends a change to the server.
+fn send_change(change: UserChange) -> ChangeFuture {
+    Box::pin(async move { api::call(endpoints::ChangeUsers, &change).await.map(drop) })
 }

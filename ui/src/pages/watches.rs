@@ -1,24 +1,19 @@
 //! Watches page: what is watched, by whom, and who is behind, and a live tail of a key or prefix.
 
-mod cluster;
-mod groups;
 mod list;
 mod table;
 mod tail;
-mod tail_lines;
 mod tail_stream;
-mod url;
 
 use kvorum_admin_api::ByteString;
+use kvorum_ui_logic::pages::watches::url::{TailRange, WatchesUrl};
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
 use crate::components::PageHeader;
 use crate::query::use_query;
-
 use list::WatchList;
 use tail::LiveTail;
-use url::{TailRange, WatchesUrl};
 
 #[component]
 pub(crate) fn WatchesPage() -> impl IntoView {

@@ -1,11 +1,11 @@
 //! Command palette for jumping to a page, an action or a key prefix.
 
+use kvorum_ui_logic::shell::commands;
 use leptos::ev::{Event, KeyboardEvent, SubmitEvent};
 use leptos::html::{Dialog, Input};
 use leptos::prelude::*;
 use leptos_router::hooks::use_navigate;
 
-use super::commands;
 use crate::auth::use_auth;
 
 #[component]

@@ -1,7 +1,6 @@
 //! Layout around the pages: navigation, top bar, command palette and shortcut help.
 
 mod command_palette;
-mod commands;
 mod nav;
 mod other_consoles;
 mod shortcut_dialog;

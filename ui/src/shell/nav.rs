@@ -1,14 +1,15 @@
 //! Sidebar navigation.
 
+use kvorum_ui_logic::charts::chart_span::keep_span;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::page_list::{self, PageInfo};
 use leptos::prelude::*;
 use leptos_router::components::A;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
-use crate::charts::chart_span::keep_span;
-use crate::components::{Icon, IconName, Logo};
+use crate::components::{Icon, Logo};
 use crate::live_context::use_live;
-use crate::page_list::{self, PageInfo};
 
 #[component]
 pub(crate) fn Nav() -> impl IntoView {

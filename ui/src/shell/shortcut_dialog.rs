@@ -1,10 +1,11 @@
 //! Modal dialog that lists the keyboard shortcuts.
 
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::page_list;
 use leptos::html::Dialog;
 use leptos::prelude::*;
 
-use crate::components::{Icon, IconName};
-use crate::page_list;
+use crate::components::Icon;
 use crate::settings::settings;
 
 #[component]

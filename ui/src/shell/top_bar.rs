@@ -1,14 +1,16 @@
 //! Top bar of every page: cluster name, health, search and the account menu.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::charts::time_axis;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::live::ConnectionStatus;
+use kvorum_ui_logic::settings::Theme;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
-use crate::charts::time_axis;
-use crate::components::{Icon, IconName, Menu};
-use crate::live::ConnectionStatus;
+use crate::components::{Icon, Menu};
 use crate::live_context::{LiveContext, use_live};
-use crate::settings::{Theme, settings};
+use crate::settings::settings;
 use crate::{api, time_zone};
 
 #[component]

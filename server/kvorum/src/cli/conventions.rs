@@ -168,7 +168,8 @@ fn messages_and_manual_name_only_existing_commands() {
     );
 
     let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
-    let files = ["server", "ui/src", "assets/manual"].map(|dir| text_files(&repository.join(dir)));
+    let files = ["server", "ui/src", "ui/logic/src", "assets/manual"]
+        .map(|dir| text_files(&repository.join(dir)));
     let mut problems = Vec::new();
     for path in files.concat() {
         // Joins the continued lines of string literals and shell commands.

@@ -1,15 +1,15 @@
 //! Line chart made of SVG paths and HTML labels. All charts on a page share the time axis, the cursor and the zoom.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::charts::lines::Line;
+use kvorum_ui_logic::charts::plot::{self, HEIGHT, Mark, PlotRange, TimeRange, Unit, WIDTH};
+use kvorum_ui_logic::charts::time_axis::{self, TimeTick};
 use leptos::ev::PointerEvent;
 use leptos::prelude::*;
 use wasm_bindgen::JsCast;
 use web_sys::Element;
 
 use crate::charts::history::HistoryContext;
-use crate::charts::lines::Line;
-use crate::charts::plot::{self, HEIGHT, Mark, PlotRange, TimeRange, Unit, WIDTH};
-use crate::charts::time_axis::{self, TimeTick};
 use crate::time_zone::offset_ms;
 
 /// Shortest drag that zooms, as a fraction of the width.

@@ -1,12 +1,12 @@
 //! Commit latency heatmap for one member or for all members.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::charts::heatmap::{Heatmap, SHADES};
+use kvorum_ui_logic::charts::lines::Members;
 use leptos::prelude::*;
 
 use super::chart::{ChartFrame, ChartGroup};
-use crate::charts::heatmap::{Heatmap, SHADES};
 use crate::charts::history::HistoryContext;
-use crate::charts::lines::Members;
 
 #[component]
 pub(crate) fn HeatmapChart() -> impl IntoView {

@@ -3,13 +3,14 @@
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
+use kvorum_ui_logic::charts::lines::member_name;
+use kvorum_ui_logic::charts::{plot, time_axis};
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;
 use super::range_controls::ZoomNotice;
 use crate::api;
-use crate::charts::history::{HistoryContext, member_name};
-use crate::charts::{plot, time_axis};
+use crate::charts::history::HistoryContext;
 use crate::components::{PolledView, Timestamp};
 use crate::last_response::{self, use_polled_value};
 use crate::time_zone::offset_ms;

@@ -1,11 +1,11 @@
 //! Bars of the leadership timeline. They need the contexts [`HistoryContext`] and [`LeaderChanges`].
 
 use kvorum_admin_api::{LeaderChange, MemberId, explain, format};
+use kvorum_ui_logic::charts::leadership::{self, Period};
+use kvorum_ui_logic::charts::plot::TimeRange;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
-use crate::charts::leadership::{self, Period};
-use crate::charts::plot::TimeRange;
 use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;

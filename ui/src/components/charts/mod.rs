@@ -1,4 +1,4 @@
-//! Chart components. Their geometry is computed in `crate::charts`.
+//! Chart components. Their geometry is computed in `kvorum_ui_logic::charts`.
 
 mod chart;
 mod heatmap_chart;

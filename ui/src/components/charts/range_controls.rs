@@ -1,17 +1,20 @@
 //! Controls for the time range and the member that the charts show.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::charts::chart_span::{
+    ChartSpan, FROM, PRESET, PRESETS, TO, keep_span, replace_parameters,
+};
+use kvorum_ui_logic::charts::history::SpanHistory;
+use kvorum_ui_logic::charts::lines::member_name;
+use kvorum_ui_logic::charts::plot::TimeRange;
+use kvorum_ui_logic::charts::time_axis;
+use kvorum_ui_logic::components::charts::range_controls::check_range;
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::api;
-use crate::charts::chart_span::{
-    ChartSpan, FROM, PRESET, PRESETS, SPAN_MAX_S, SPAN_MIN_S, TO, keep_span, replace_parameters,
-};
-use crate::charts::history::{HistoryContext, MEMBER, SpanHistory, member_name};
-use crate::charts::plot::TimeRange;
-use crate::charts::time_axis;
+use crate::charts::history::{HistoryContext, MEMBER};
 use crate::components::{Dialog, LinkTab, LinkTabs};
 use crate::time_zone::{self, offset_ms};
 
@@ -126,16 +129,6 @@ fn RangeForm(open: RwSignal<bool>) -> impl IntoView {
     .into_any()
 }
 
-/// Checks an absolute range, in Unix seconds. The error is shown to the user.
-fn check_range(from: u64, to: u64, now: u64) -> Result<(u64, u64), &'static str> {
-    match to.saturating_sub(from) {
-        _ if from >= now => Err("The range starts in the future. Choose an earlier start."),
-        ..SPAN_MIN_S => Err("The end must be at least 10 seconds after the start."),
-        SPAN_MIN_S..=SPAN_MAX_S => Ok((from, to)),
-        _ => Err("The range is longer than 14 days. Choose a shorter one."),
-    }
-}
-
 /// States the range that the charts are zoomed to, and leads back to the preset. Empty unless they are zoomed.
 #[component]
 pub(crate) fn ZoomNotice() -> impl IntoView {
@@ -210,18 +203,5 @@ pub(crate) fn RangeNotice() -> impl IntoView {
                 <a class="button" href=cleared>"Clear range"</a>
             </p>
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn rejects_invalid_ranges() {
-        assert_eq!(check_range(100, 160, 150), Ok((100, 160)));
-        for (from, to) in [(160, 100), (100, 105), (200, 300), (0, SPAN_MAX_S + 1)] {
-            assert!(check_range(from, to, 170).is_err(), "{from} to {to}");
-        }
     }
 }

@@ -1,12 +1,9 @@
 //! A page's dialog, which shows a confirmation, a form or the result of a form.
 
-pub(super) mod form;
 mod form_view;
 
-use std::future::Future;
-use std::pin::Pin;
-use std::sync::Arc;
-
+use kvorum_ui_logic::charts::chart_span::replace_parameters;
+use kvorum_ui_logic::components::dialogs::confirm::{Action, Body, Confirmation, ResultView};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -14,113 +11,9 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
 
 use self::form_view::{draft_key, form_view};
-use crate::api::ApiError;
-use crate::charts::chart_span::replace_parameters;
-use crate::components::{CommandLine, Dialog, Field, Form, FormError};
+use crate::components::{CommandLine, Dialog, Field, FormError};
 use crate::query::use_query;
 use crate::tab_storage;
-
-/// Pending request that modifies the cluster.
-pub(crate) type ChangeFuture = Pin<Box<dyn Future<Output = Result<(), ApiError>>>>;
-
-type Action = Arc<dyn Fn() -> ChangeFuture + Send + Sync>;
-
-/// What the dialog shows below its title.
-#[derive(Clone)]
-enum Body {
-    /// Buttons that run or cancel an action.
-    Buttons(Action),
-    Form(Arc<Form>),
-    Result(ViewFn),
-}
-
-/// Contents of a dialog that precedes an action: a question, or a `Form` converted with `into`.
-#[derive(Clone)]
-pub(crate) struct Confirmation {
-    pub(crate) title: String,
-    pub(crate) text: String,
-    /// Label of the confirm button.
-    pub(crate) confirm_label: &'static str,
-    /// Equivalent CLI command, or empty if there is none.
-    pub(crate) command: String,
-    /// Text that the user must type to confirm, and a hint about it.
-    pub(crate) challenge: Option<(String, String)>,
-    /// Whether the confirm button is red.
-    is_destructive: bool,
-    /// Whether the action resolves what its row reports, and so stays in sight even if it is destructive.
-    is_remedy: bool,
-    body: Body,
-}
-
-impl Confirmation {
-    /// Creates a confirmation for a destructive action, which `run` performs.
-    pub(crate) fn new<F>(
-        title: String,
-        text: String,
-        confirm_label: &'static str,
-        command: String,
-        run: impl Fn() -> F + Send + Sync + 'static,
-    ) -> Self
-    where
-        F: Future<Output = Result<(), ApiError>> + 'static,
-    {
-        Self {
-            title,
-            text,
-            confirm_label,
-            command,
-            challenge: None,
-            is_destructive: true,
-            is_remedy: false,
-            body: Body::Buttons(Arc::new(move || Box::pin(run()))),
-        }
-    }
-
-    /// Creates a dialog that only shows a view and a "Done" button.
-    pub(crate) fn notice(title: String, view: ViewFn) -> Self {
-        Self::with_body(title, Body::Result(view))
-    }
-
-    fn with_body(title: String, body: Body) -> Self {
-        Self {
-            title,
-            text: String::new(),
-            confirm_label: "",
-            command: String::new(),
-            challenge: None,
-            is_destructive: false,
-            is_remedy: false,
-            body,
-        }
-    }
-
-    /// Marks the action as the remedy of its table row.
-    pub(crate) fn remedy(self) -> Self {
-        Self {
-            is_remedy: true,
-            ..self
-        }
-    }
-
-    /// Returns `true` if a table offers the action only in a row's menu, in red.
-    pub(crate) fn belongs_in_menu(&self) -> bool {
-        self.is_destructive && !self.is_remedy
-    }
-
-    /// Marks the action as non-destructive.
-    pub(crate) fn non_destructive(self) -> Self {
-        Self {
-            is_destructive: false,
-            ..self
-        }
-    }
-}
-
-impl From<Form> for Confirmation {
-    fn from(form: Form) -> Self {
-        Self::with_body(form.title.clone(), Body::Form(Arc::new(form)))
-    }
-}
 
 /// State of the page's dialog, provided as a context.
 #[derive(Clone, Copy)]
@@ -152,7 +45,7 @@ impl ConfirmContext {
     }
 
     /// Opens the dialog with a view and a "Done" button.
-    pub(crate) fn show_result(self, title: String, view: ViewFn) {
+    pub(crate) fn show_result(self, title: String, view: ResultView) {
         self.show(Confirmation::notice(title, view));
     }
 
@@ -274,7 +167,15 @@ pub(crate) fn ConfirmDialog(confirm: ConfirmContext, refresh: RwSignal<u32>) -> 
     .into_any()
 }
 
-fn result(view: &ViewFn, confirm: ConfirmContext) -> AnyView {
+/// Wraps a view for `FormOutcome::view` or `Confirmation::notice`.
+pub(crate) fn result_view(view: impl Into<ViewFn>) -> ResultView {
+    let view: ViewFn = view.into();
+    ResultView::new(view)
+}
+
+fn result(view: &ResultView, confirm: ConfirmContext) -> AnyView {
+    let view: &ViewFn = view.downcast().expect("`result_view` wrapped it");
+
     // The submit button that had the focus is gone.
     let element = NodeRef::<leptos::html::Div>::new();
     Effect::new(move || {

@@ -1,10 +1,11 @@
 //! Frame of a modal dialog.
 
+use kvorum_ui_logic::icons::IconName;
 use leptos::ev::Event;
 use leptos::html;
 use leptos::prelude::*;
 
-use crate::components::{Icon, IconName};
+use crate::components::Icon;
 
 /// Modal dialog with a title and a close button, for content that does not fit a `Form`. `children` is rendered each
 /// time the dialog opens. Esc and the close button reset `open`.

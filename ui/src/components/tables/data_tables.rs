@@ -1,75 +1,21 @@
 //! Declarative tables. All administration pages share one component and one response type, which keeps the bundle
 //! small.
 
-mod row_order;
-
 use std::future::Future;
 use std::pin::Pin;
 
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::components::tables::data_tables::row_order::{Sort, visible_ids};
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable};
+use kvorum_ui_logic::page_list;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
-use self::row_order::{Sort, visible_ids};
-use crate::api::ApiError;
 use crate::auth::use_auth;
-use crate::components::{
-    CommandLine, ConfirmContext, Confirmation, CopyButton, Menu, PolledView, Timestamp, sentence,
-};
+use crate::components::{CommandLine, ConfirmContext, CopyButton, Menu, PolledView, Timestamp};
 use crate::last_response::{self, use_polled_value};
-use crate::page_list;
 use crate::polling::poll_while_mounted;
-
-/// Content of a cell.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Cell {
-    /// Text, followed by a muted note.
-    Text(String, String),
-    /// Name, key or ID in a monospace font.
-    Code(String),
-    /// Warning badge, followed by a muted note.
-    Warning(String, String),
-    /// Badge with a level (`good`, `warning`, `critical` or `neutral`) and a text, followed by a muted note.
-    Badge(&'static str, String, String),
-    /// Unix time in milliseconds, shown in the browser's time zone.
-    Time(u64),
-    /// Abbreviated identifier, and the full one for copying and filtering.
-    Abbreviated(String, String),
-    /// Command line to copy.
-    Command(String),
-    /// Link text and URL.
-    Link(String, String),
-    /// Several links, followed by a muted note.
-    Links(Vec<(String, String)>, String),
-}
-
-impl Cell {
-    /// Creates a text cell without a note.
-    pub(crate) fn text(text: impl Into<String>) -> Self {
-        Self::Text(text.into(), String::new())
-    }
-}
-
-/// Table row with action buttons.
-#[derive(Clone, Default)]
-pub(crate) struct TableRow {
-    /// Unique within the table and stable across refreshes.
-    pub(crate) id: String,
-    pub(crate) cells: Vec<Cell>,
-    /// Button label and dialog for each action. A `Form` is converted with `into`. Destructive ones go into a menu.
-    pub(crate) actions: Vec<(&'static str, Confirmation)>,
-}
-
-/// Table with its heading.
-#[derive(Clone, Default)]
-pub(crate) struct DataTable {
-    pub(crate) title: String,
-    /// Help text above the table.
-    pub(crate) notes: Vec<String>,
-    pub(crate) columns: &'static [&'static str],
-    pub(crate) rows: Vec<TableRow>,
-    /// Text shown when there are no rows.
-    pub(crate) empty: String,
-}
 
 /// Pending request that resolves to a page's tables.
 pub(crate) type TablesFuture = Pin<Box<dyn Future<Output = Result<Vec<DataTable>, ApiError>>>>;

@@ -2,4 +2,4 @@
 
 mod data_tables;
 
-pub(crate) use data_tables::{Cell, DataTable, DataTables, TableRow, TablesFuture, table_card};
+pub(crate) use data_tables::{DataTables, TablesFuture, table_card};

@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use kvorum_admin_api::applications::{ApplicationCredentials, Snippet};
+use kvorum_ui_logic::components::dialogs::confirm::form::FormOutcome;
 use leptos::prelude::*;
 
-use crate::components::{CodeBlock, CommandLine, FormOutcome, with_code};
+use crate::components::result_view;
+use crate::components::{CodeBlock, CommandLine, with_code};
 
 /// Shows the credentials in the dialog. They exist only in this view.
 pub(super) fn outcome(credentials: ApplicationCredentials) -> FormOutcome {
     let title = format!("Credentials of {}", credentials.name);
     let credentials = Arc::new(credentials);
-    FormOutcome::view(&title, move || view(Arc::clone(&credentials)))
+    FormOutcome::view(&title, result_view(move || view(Arc::clone(&credentials))))
 }
 
 fn view(credentials: Arc<ApplicationCredentials>) -> AnyView {

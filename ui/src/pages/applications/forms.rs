@@ -5,13 +5,17 @@ use kvorum_admin_api::applications::{
     ReissueCredentialsRequest, UpdateAccessRequest,
 };
 use kvorum_admin_api::{UserChange, endpoints};
-
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::text::bytes::shell_word;
 use leptos::prelude::*;
 
 use super::credentials;
 use crate::api;
-use crate::components::{CodeBlock, Confirmation, Form, FormField, FormOutcome, FormValues};
-use crate::text::bytes::shell_word;
+use crate::components::CodeBlock;
+use crate::components::result_view;
 
 /// Certificate lifetimes in days. The first is the default.
 const LIFETIMES: [(&str, &str); 4] = [
@@ -128,7 +132,7 @@ pub(super) fn show_declaration(application: &Application, source: &str) -> Confi
     let view = move || view! { <p>{help.clone()}</p><CodeBlock text=text.clone() subject="configuration"/> };
     Confirmation::notice(
         format!("Change access of {}", application.name),
-        view.into(),
+        result_view(view),
     )
 }
 

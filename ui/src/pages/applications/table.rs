@@ -2,10 +2,11 @@
 
 use kvorum_admin_api::applications::{Application, Denial};
 use kvorum_admin_api::{GrantedAccess, endpoints, format};
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 
 use super::forms;
 use crate::api;
-use crate::components::{Cell, DataTable, TableRow, TablesFuture};
+use crate::components::TablesFuture;
 
 /// A certificate is highlighted this long before it expires.
 const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;

@@ -4,12 +4,15 @@ use kvorum_admin_api::backups::NewRecoveryKey;
 use kvorum_admin_api::base64;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_settings::BACKUP_KEY;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
 use leptos::prelude::document;
 use wasm_bindgen::JsCast as _;
 use web_sys::HtmlElement;
 
-use crate::api::{self, ApiError};
-use crate::components::{Form, FormField, FormOutcome, FormValues};
+use crate::api;
 
 const FILE_NAME: &str = "kvorum-recovery.key";
 const PASTED: &str = "pasted";

@@ -3,13 +3,14 @@
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::space::upload_blocker;
 use kvorum_admin_api::{Overview, SnapshotSummary, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
 use leptos::ev::Event;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use wasm_bindgen::JsCast as _;
 use web_sys::{File, HtmlInputElement};
 
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::auth::use_auth;
 use crate::components::FormError;
 use crate::live_context::use_live;

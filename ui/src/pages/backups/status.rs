@@ -6,50 +6,21 @@ use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_RETENTION, BACKUP_S3_ENDPOINT, BACKUP_TARGET,
     RESTORE_DRILL,
 };
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::components::tile::Stat;
+use kvorum_ui_logic::pages::backups::status::assess;
+use kvorum_ui_logic::undelete_url::{Point, UndeleteUrl};
 use leptos::prelude::*;
 
 use super::{Overview, SETUP, recovery_key, select, setup};
 use crate::api;
-use crate::components::{
-    Cell, ConfirmContext, DataTable, Stat, TableRow, TablesFuture, Tile, sentence,
-};
+use crate::components::{ConfirmContext, TablesFuture, Tile};
 use crate::live_context::use_live;
 use crate::time_zone::day_and_time;
-use crate::undelete_url::{Point, UndeleteUrl};
 
 pub(super) fn inventory(overview: &BackupOverview) -> Option<&BackupInventory> {
     overview.state.as_ref()?.inventory.as_ref()
-}
-
-/// Returns the state of the service in a word, and the problem, if any.
-fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
-    let Some(state) = &overview.state else {
-        return (
-            "Waiting",
-            Some(match overview.recovery_public_key {
-                Some(_) => "no reachable member is taking backups yet".to_owned(),
-                None => "backups need a recovery key: choose Edit settings, and save".to_owned(),
-            }),
-        );
-    };
-
-    let report = &state.report;
-    let word = match (&report.last_error, report.verified_unix_ms) {
-        _ if report.is_paused => "Paused",
-        (Some(_), _) => "Failing",
-        _ if report.is_stale => "Stale",
-        (None, None) => "Starting",
-        (None, Some(_)) => "Healthy",
-    };
-    let waiting = format::plural(report.pending_files, "change log is", "change logs are");
-    let problem = report
-        .last_error
-        .as_ref()
-        .map(|problem| match report.pending_files {
-            0 => problem.clone(),
-            _ => format!("{problem}; {waiting} waiting on the member"),
-        });
-    (word, problem)
 }
 
 /// Label, value and note of each tile.
@@ -312,37 +283,5 @@ fn range_row(range: &RestorableRange) -> TableRow {
             ),
         ],
         actions: Vec::new(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::BackupReport;
-    use kvorum_admin_api::backups::BackupState;
-
-    use super::*;
-
-    #[test]
-    fn old_snapshot_is_not_healthy() {
-        for (is_stale, problem, expected) in [
-            (false, None, "Healthy"),
-            (true, None, "Stale"),
-            (false, Some("no space".to_owned()), "Failing"),
-        ] {
-            let report = BackupReport {
-                verified_unix_ms: Some(1000),
-                is_stale,
-                last_error: problem.clone(),
-                ..BackupReport::default()
-            };
-            let overview = BackupOverview {
-                state: Some(BackupState {
-                    report,
-                    ..BackupState::default()
-                }),
-                ..BackupOverview::default()
-            };
-            assert_eq!(assess(&overview), (expected, problem));
-        }
     }
 }

@@ -1,9 +1,10 @@
 //! Confirmations for cluster CA actions.
 
 use kvorum_admin_api::{Empty, RevocationTarget, RevokeRequest, RotateCaRequest, endpoints};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 
-use crate::api::{self, ApiError};
-use crate::components::Confirmation;
+use crate::api;
 
 /// Number of leading trust domain characters that must be typed to confirm a root CA rotation.
 const CHALLENGE_LEN: usize = 8;

@@ -4,16 +4,16 @@ use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, Revocation, RevocationScopes,
     RevocationTarget, endpoints, format,
 };
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::pages::certificates::issued::{DAY_MS, abbreviate, format_expiry};
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
-use crate::components::{Cell, Confirmation, DataTable, TableRow, TablesFuture};
+use crate::components::TablesFuture;
 use crate::live_context::use_live;
 use crate::{api, time_zone};
 
-/// Number of serial number digits displayed.
-const SERIAL_DIGITS: usize = 12;
-const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Remaining lifetime below which a certificate is overdue for renewal.
 const EXPIRY_WARNING_MS: u64 = 5 * DAY_MS;
 
@@ -82,11 +82,14 @@ fn certificate_row(
 
     // The date comes first, so that the column sorts chronologically.
     let remaining = if (1..DAY_MS).contains(&left_ms) {
-        format_expiry(unix_ms, left_ms)
+        format_expiry(unix_ms, left_ms, time_zone::offset_ms)
     } else {
         String::new()
     };
-    let expires = Cell::Text(format_expiry(unix_ms, left_ms.max(DAY_MS)), remaining);
+    let expires = Cell::Text(
+        format_expiry(unix_ms, left_ms.max(DAY_MS), time_zone::offset_ms),
+        remaining,
+    );
 
     TableRow {
         id: format!("certificate {serial} of {subject}"),
@@ -156,13 +159,6 @@ fn revocation_row(revocation: &Revocation) -> TableRow {
     }
 }
 
-fn abbreviate(serial: &str) -> String {
-    match serial.get(..SERIAL_DIGITS) {
-        Some(first) if serial.len() > SERIAL_DIGITS => format!("{first}…"),
-        _ => serial.to_owned(),
-    }
-}
-
 /// Expiration date or, if less than a day remains, the remaining time. The tooltip has the exact time.
 #[component]
 pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
@@ -175,42 +171,12 @@ pub(super) fn ExpiryTime(unix_s: i64) -> impl IntoView {
         _ => "good",
     };
 
-    let text = move || format_expiry(unix_ms, left_ms());
+    let text = move || format_expiry(unix_ms, left_ms(), time_zone::offset_ms);
 
     view! {
         <span class="result" data-level=level>
             <i class="dot"></i>
             <time title=format::moment(unix_ms) datetime=format::moment(unix_ms)>{text}</time>
         </span>
-    }
-}
-
-pub(super) fn format_expiry(unix_ms: i64, left_ms: u64) -> String {
-    match left_ms {
-        0 => "expired".to_owned(),
-        left if left < DAY_MS => format!("in {}", format::duration(left / 60_000 * 60_000)),
-        // Certificates that never expire are dated in the year 9999.
-        left if left > 5000 * 365 * DAY_MS => "never".to_owned(),
-        _ => time_zone::day_and_time(unix_ms).0,
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn abbreviates_long_serial_numbers() {
-        assert_eq!(abbreviate("0a0b"), "0a0b");
-        assert_eq!(abbreviate("0123456789ab"), "0123456789ab");
-        assert_eq!(abbreviate("0123456789abc"), "0123456789ab…");
-    }
-    #[test]
-    fn formats_expiry() {
-        let unix_ms = 2_113_905_600_000;
-        assert_eq!(format_expiry(unix_ms, 3652 * DAY_MS), "2036-12-26");
-        assert_eq!(format_expiry(unix_ms, 30 * 60_000 + 999), "in 30 min");
-        assert_eq!(format_expiry(unix_ms, 0), "expired");
-        assert_eq!(format_expiry(unix_ms, 7000 * 365 * DAY_MS), "never");
     }
 }

@@ -2,10 +2,10 @@
 
 use kvorum_admin_api::PublicCertificateStatus;
 use kvorum_admin_api::format;
+use kvorum_ui_logic::components::form::sentence;
 use leptos::prelude::*;
 
 use super::issued::ExpiryTime;
-use crate::components::sentence;
 use crate::live_context::use_live;
 
 #[component]

@@ -1,6 +1,7 @@
 //! Root CA and the progress of its rotation.
 
 use kvorum_admin_api::{RootCertificate, RootState, RotationStage, RotationStatus};
+use kvorum_ui_logic::pages::certificates::root_ca::STAGES;
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
@@ -84,13 +85,6 @@ fn root(row: RootCertificate) -> impl IntoView {
     }
 }
 
-const STAGES: [(RotationStage, &str); 4] = [
-    (RotationStage::DistributeRoot, "Distribute new root CA"),
-    (RotationStage::SwitchIssuer, "Switch issuing CA"),
-    (RotationStage::ReissueMembers, "Reissue member certificates"),
-    (RotationStage::RemoveOldRoot, "Remove old root CA"),
-];
-
 #[component]
 fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -> impl IntoView {
     let current = rotation.stage;
@@ -119,15 +113,5 @@ fn Progress(rotation: RotationStatus, domain: String, confirm: ConfirmContext) -
         </dl>
         <p class="muted small">{started_by} " " <RelativeTime unix_ms=rotation.started_unix_s.saturating_mul(1000)/></p>
         <p class="pager"><button on:click=force>"Force rotation"</button></p>
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stages_are_ordered() {
-        assert!(STAGES.is_sorted_by_key(|(stage, _)| *stage));
     }
 }

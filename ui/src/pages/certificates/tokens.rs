@@ -3,15 +3,20 @@
 use kvorum_admin_api::{
     CreateJoinTokenRequest, JoinTokenRole, JoinTokenSummary, TokenState, endpoints,
 };
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::pages::certificates::issued::format_expiry;
+use kvorum_ui_logic::text::bytes::shell_word;
 use leptos::prelude::*;
 
 use super::confirm::CaAction;
-use super::issued::format_expiry;
-use crate::api::{self, ApiError};
-use crate::components::{
-    Cell, CommandLine, DataTable, Form, FormField, FormOutcome, FormValues, TableRow, TablesFuture,
-};
-use crate::text::bytes::shell_word;
+use crate::api;
+use crate::components::result_view;
+use crate::components::{CommandLine, TablesFuture};
+use crate::time_zone::offset_ms;
 
 pub(super) fn fetch_for_users(_: String) -> TablesFuture {
     Box::pin(fetch("Pending certificates", true))
@@ -61,7 +66,7 @@ fn row(token: &JoinTokenSummary) -> TableRow {
             } else {
                 &token.name
             }),
-            Cell::text(format_expiry(unix_ms, left_ms)),
+            Cell::text(format_expiry(unix_ms, left_ms, offset_ms)),
             Cell::text(token.created_by.clone()),
         ],
         actions: vec![("Revoke", CaAction::RevokeToken(token.id.clone()).into())],
@@ -96,5 +101,8 @@ async fn create(values: FormValues) -> Result<FormOutcome, ApiError> {
     let text = "Run this on the administrator's host within 10 minutes. It writes the key and the certificate to a \
                 new directory, and works only once.";
     let result = move || view! { <p>{text}</p><CommandLine text=command.clone()/> }.into_any();
-    Ok(FormOutcome::view("Obtain the certificate", result))
+    Ok(FormOutcome::view(
+        "Obtain the certificate",
+        result_view(result),
+    ))
 }

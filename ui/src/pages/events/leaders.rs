@@ -1,14 +1,16 @@
 //! Leader changes: a timeline of who led and who was down, and the reason and pause of each change.
 
 use kvorum_admin_api::{LeaderChange, Series, explain, format, health};
+use kvorum_ui_logic::charts::leadership;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::components::tile::Stat;
 use leptos::prelude::*;
 
 use super::charts_link;
 use crate::charts::history::HistoryContext;
-use crate::charts::leadership;
 use crate::components::{
-    Cell, ConfirmContext, DataTable, LeadershipBar, PageHeader, PolledView, SpanTabs, Stat,
-    TableRow, Tile, TimeAxis, ZoomNotice, table_card,
+    ConfirmContext, LeadershipBar, PageHeader, PolledView, SpanTabs, Tile, TimeAxis, ZoomNotice,
+    table_card,
 };
 use crate::last_response;
 use crate::leader_changes::LeaderChanges;

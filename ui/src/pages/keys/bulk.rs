@@ -3,6 +3,10 @@
 use std::time::Duration;
 
 use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::pages::keys::bulk::{counts, describe, describe_keys, merge_status};
+use kvorum_ui_logic::text::bytes;
 use leptos::ev::Event;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -10,9 +14,7 @@ use wasm_bindgen::JsCast as _;
 use web_sys::{File, HtmlInputElement};
 
 use super::requests;
-use crate::api::ApiError;
-use crate::components::{ConfirmContext, Confirmation, FormError, Timestamp};
-use crate::text::bytes;
+use crate::components::{ConfirmContext, FormError, Timestamp};
 
 /// Polling interval while an operation is running.
 const POLL_INTERVAL: Duration = Duration::from_millis(400);
@@ -215,19 +217,6 @@ fn is_running(change: &Option<BulkChange>) -> bool {
         .is_some_and(|change| change.state == BulkChangeState::Running)
 }
 
-/// Returns the operation to display after a poll. A member forgets its operations when it restarts; in that case the
-/// last known operation is kept, and marked as failed if it was running.
-fn merge_status(known: Option<BulkChange>, latest: Option<BulkChange>) -> Option<BulkChange> {
-    latest.or_else(|| {
-        let mut known = known?;
-        if known.state == BulkChangeState::Running {
-            known.state = BulkChangeState::Failed;
-            known.error = "the member restarted and progress is unknown".to_owned();
-        }
-        Some(known)
-    })
-}
-
 /// Latest bulk operation since the member started. Screen readers announce only its start and its result.
 #[component]
 pub(super) fn BulkView(bulk: Bulk) -> impl IntoView {
@@ -325,112 +314,5 @@ fn key_list_title(change: &BulkChange) -> &'static str {
         BulkChangeKind::Compare => "Keys to overwrite",
         BulkChangeKind::Restore => "Skipped keys (leased or already recreated)",
         _ => "Skipped keys",
-    }
-}
-
-pub(super) fn describe_keys(prefix: &[u8]) -> String {
-    match prefix {
-        [] => "all keys".to_owned(),
-        prefix => format!("keys under {}", bytes::escaped(prefix)),
-    }
-}
-
-/// Describes a running operation or the result of a finished one.
-fn describe(change: &BulkChange) -> String {
-    let keys = describe_keys(&change.prefix.bytes());
-    let operation = match change.kind {
-        BulkChangeKind::Delete => format!("Deletion of {keys}"),
-        BulkChangeKind::Restore => format!("Restore of {keys}"),
-        BulkChangeKind::RestoreBackup => format!("Restore of {keys} from a backup"),
-        BulkChangeKind::Compare => "Import preview".to_owned(),
-        BulkChangeKind::Import => "Import".to_owned(),
-    };
-    let end = match change.state {
-        BulkChangeState::Running => return format!("{operation} in progress."),
-        BulkChangeState::Done => String::new(),
-        BulkChangeState::Stopped => ", then stopped".to_owned(),
-        BulkChangeState::Failed => format!(". Failed: {}", change.error),
-    };
-
-    let counts = counts(change);
-    match change.kind {
-        BulkChangeKind::Compare => {
-            format!("{operation}: {counts}{end}. No keys have been written.")
-        }
-        _ => format!("{operation}: {counts}{end}."),
-    }
-}
-
-/// Formats the operation's non-zero key counts.
-fn counts(change: &BulkChange) -> String {
-    let counts = match change.kind {
-        BulkChangeKind::Compare => [
-            (change.created, "new"),
-            (change.replaced, "changed"),
-            (change.unchanged, "unchanged"),
-            (change.skipped, "skipped (leased)"),
-        ],
-        _ => [
-            (change.deleted, "deleted"),
-            (change.created + change.replaced, "written"),
-            (change.skipped + change.unchanged, "skipped"),
-            (0, ""),
-        ],
-    };
-
-    let counts = counts.iter().filter(|(keys, _)| *keys > 0);
-    let counts: Vec<String> = counts
-        .map(|(keys, label)| format!("{} {label}", format::count(*keys)))
-        .collect();
-    if counts.is_empty() {
-        "no keys".to_owned()
-    } else {
-        counts.join(", ")
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::ByteString;
-
-    use super::*;
-
-    #[test]
-    fn describes_operation() {
-        let change = BulkChange {
-            number: 1,
-            started_unix_ms: 0,
-            kind: BulkChangeKind::Delete,
-            prefix: ByteString::new(b"app/"),
-            revision: 9,
-            state: BulkChangeState::Running,
-            error: String::new(),
-            done: 0,
-            total: 0,
-            created: 0,
-            replaced: 0,
-            deleted: 1200,
-            unchanged: 0,
-            skipped: 3,
-            keys: Vec::new(),
-        };
-
-        let text = "Deletion of keys under app/ in progress.";
-        assert_eq!(describe(&change), text);
-        let interrupted = merge_status(Some(change.clone()), None).expect("the operation is kept");
-        let text = "Deletion of keys under app/: 1,200 deleted, 3 skipped. \
-                    Failed: the member restarted and progress is unknown.";
-        assert_eq!(describe(&interrupted), text);
-
-        let compared = BulkChange {
-            kind: BulkChangeKind::Compare,
-            state: BulkChangeState::Failed,
-            error: "line 7 is not JSON".into(),
-            created: 2,
-            ..change
-        };
-
-        let text = "Import preview: 2 new, 3 skipped (leased). Failed: line 7 is not JSON. No keys have been written.";
-        assert_eq!(describe(&compared), text);
     }
 }

@@ -1,8 +1,7 @@
 //! Highlighted JSON and YAML, for display and for editing.
 
+use kvorum_ui_logic::text::highlight;
 use leptos::prelude::*;
-
-use crate::text::highlight;
 
 /// Number of lines above which the editor has no line numbers, because each costs an element.
 const NUMBERED_LINES_MAX: usize = 5000;

@@ -2,14 +2,14 @@
 //! session expiry. The draft of a revealed value is never stored.
 
 use kvorum_admin_api::base64;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::text::value_text::Notation;
 use serde::{Deserialize, Serialize};
 
 use super::lease_field::LeaseChoice;
 use super::version_diff::{Version, version};
-use crate::api::ApiError;
-use crate::keys_url::KeysUrl;
 use crate::tab_storage;
-use crate::text::value_text::Notation;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Draft {

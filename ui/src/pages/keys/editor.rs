@@ -1,6 +1,12 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
 use kvorum_admin_api::{ByteString, ErrorCode, PutKeyRequest, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
+use kvorum_ui_logic::text::value_text::{self, InvalidHex, Notation};
 use leptos::ev::{KeyboardEvent, SubmitEvent};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -15,15 +21,10 @@ use super::draft::{self, Draft};
 use super::lease_field::{LeaseChoice, LeaseField};
 use super::masking::MaskedValue;
 use super::version_diff::{ValueDiff, Version, version};
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::components::{
-    CommandLine, ErrorView, Field, FormError, Icon, IconName, Skeleton, SubmitButton, sentence,
-};
-use crate::keys_url::KeysUrl;
-use crate::text::bytes::{self, is_kubernetes_key};
-use crate::text::value_text::{self, InvalidHex, Notation};
+use crate::components::{CommandLine, ErrorView, Field, FormError, Icon, Skeleton, SubmitButton};
 
 #[derive(Clone, Debug, PartialEq)]
 enum EditorStep {

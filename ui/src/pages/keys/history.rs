@@ -1,18 +1,17 @@
 //! Key history: when and by whom the key was changed, newest first. One change is expanded into its diff.
 
 use kvorum_admin_api::{ChangeKind, KeyHistory, KeySummary, KeyVersion, format};
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::history::changed_fields;
+use kvorum_ui_logic::pages::keys::rows::preview;
 use leptos::prelude::*;
 
 use super::KeysContext;
-use super::rows::preview;
 use super::version_diff::DiffBody;
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{ErrorView, Skeleton, Timestamp, author_badge};
-use crate::keys_url::KeysUrl;
-use crate::text::bytes;
-use crate::text::value_format::{self, TokenKind};
 
 /// Number of changes that are listed at first, and the most that the server sends.
 const LIMITS: [i64; 2] = [50, 500];
@@ -199,36 +198,6 @@ fn put(version: &KeyVersion) -> Option<&KeySummary> {
     }
 }
 
-/// Names the fields that differ between two JSON values, if the previews hold both in full.
-fn changed_fields(before: &KeySummary, after: &KeySummary) -> Option<String> {
-    let fields = |row: &KeySummary| {
-        let text = String::from_utf8(row.preview.bytes())
-            .ok()
-            .filter(|text| value_format::is_json(text.as_bytes()))?;
-
-        // Each name with the scalars that follow it.
-        let mut fields: Vec<(String, String)> = Vec::new();
-        for (kind, token) in value_format::format_json(&text) {
-            match (kind, fields.last_mut()) {
-                (TokenKind::Key, _) => fields.push((token, String::new())),
-                (TokenKind::Punctuation, _) | (_, None) => {}
-                (_, Some((_, scalars))) => *scalars += &token,
-            }
-        }
-        Some(fields)
-    };
-    let (before, after) = fields(before).zip(fields(after))?;
-
-    let mut names = Vec::new();
-    for field in after.iter().chain(&before) {
-        let name = field.0.trim_matches('"');
-        if before.contains(field) != after.contains(field) && !names.contains(&name) {
-            names.push(name);
-        }
-    }
-    (!names.is_empty()).then(|| bytes::escaped(names.join(", ").as_bytes()))
-}
-
 /// Returns a note if compaction may have removed older versions.
 fn compaction_note(history: &KeyHistory) -> Option<impl IntoView + use<>> {
     let first = history.versions.last()?;
@@ -240,24 +209,4 @@ fn compaction_note(history: &KeyHistory) -> Option<impl IntoView + use<>> {
         let revision = format::signed(history.compact_revision);
         view! { <p class="muted small">"History before revision "{revision}" has been compacted."</p> }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::ByteString;
-
-    use super::*;
-
-    #[test]
-    fn names_changed_added_and_removed_fields() {
-        let row = |value: &str| KeySummary {
-            preview: ByteString::new(value.as_bytes()),
-            ..KeySummary::default()
-        };
-        let before = row(r#"{"a":1,"b":{"c":2},"d":3}"#);
-
-        let fields = changed_fields(&before, &row(r#"{"a":1,"b":{"c":5},"e":4}"#));
-        assert_eq!(fields.as_deref(), Some("c, e, d"));
-        assert_eq!(changed_fields(&before, &row(r#"{"a":1,"b"#)), None);
-    }
 }

@@ -1,12 +1,13 @@
 //! Choice of the lease that the editor attaches to a key.
 
 use kvorum_admin_api::{LeaseId, LeaseSummary, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::form::sentence;
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::async_value::use_async_value;
-use crate::components::sentence;
 
 /// TTL that is suggested for a new lease, in seconds.
 const DEFAULT_TTL_S: i64 = 3600;

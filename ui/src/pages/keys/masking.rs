@@ -3,16 +3,19 @@
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::settings::{ClusterConfig, SettingChanges, UpdateConfigRequest};
 use kvorum_settings::MASKED_PREFIXES;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::KeysContext;
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{
-    ConfirmContext, Form, FormField, FormOutcome, FormValues, Icon, IconName, sentence,
-};
-use crate::text::bytes;
+use crate::components::{ConfirmContext, Icon};
 
 const TITLE: &str = "Masked prefixes";
 

@@ -1,6 +1,11 @@
 //! Side panel for the selected key: metadata, value and history.
 
 use kvorum_admin_api::{KeyDetail, KeySummary, format};
+use kvorum_ui_logic::async_value::AsyncValue;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
 use leptos::prelude::*;
 
 use super::KeysContext;
@@ -11,15 +16,12 @@ use super::upload::UploadButton;
 use super::value::ValueSection;
 use super::version_diff::VersionDiff;
 use crate::api;
-use crate::async_value::{AsyncValue, use_async_value};
+use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, Confirmation, CopyButton, ErrorView, Icon, IconName, Menu, RelativeTime,
-    Skeleton, author_badge,
+    ConfirmContext, CopyButton, ErrorView, Icon, Menu, RelativeTime, Skeleton, author_badge,
 };
-use crate::keys_url::KeysUrl;
 use crate::live_context::use_live;
-use crate::text::bytes::{self, is_kubernetes_key};
 
 /// The fetched key, or `None` if it does not exist.
 type FetchedKey = AsyncValue<Option<KeyDetail>>;

@@ -1,17 +1,20 @@
 //! Bulk actions panel: counts, exports, imports and deletes all keys under the prefix.
 
 use kvorum_admin_api::{KeyOutline, format, health};
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::live::LiveState;
+use kvorum_ui_logic::pages::keys::prefix_panel::describe;
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use super::bulk::{Bulk, BulkView};
 use super::{KeysContext, requests};
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, Confirmation, ErrorView, Icon, IconName, Skeleton};
-use crate::keys_url::KeysUrl;
-use crate::live::LiveState;
+use crate::components::{ConfirmContext, ErrorView, Icon, Skeleton};
 use crate::live_context::use_live;
-use crate::text::bytes;
 
 /// Confirmation text for deleting all keys, where there is no prefix to type.
 const ALL: &str = "all keys";
@@ -142,26 +145,6 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
     .into_any()
 }
 
-/// Summarizes the key count and range.
-pub(super) fn describe(outline: &KeyOutline) -> String {
-    let (Some(first), Some(last)) = (&outline.first, &outline.last) else {
-        return "No keys.".to_owned();
-    };
-
-    let keys = format::plural(outline.lines, "key", "keys");
-    let revision = format::signed(outline.revision);
-    let first = bytes::escaped(&first.bytes());
-    let last = bytes::escaped(&last.bytes());
-    let leased = match outline.leased {
-        0 => String::new(),
-        leased => format!(" {} with a lease.", format::plural(leased, "key", "keys")),
-    };
-    match outline.lines {
-        1 => format!("1 key at revision {revision}: {first}.{leased}"),
-        _ => format!("{keys} at revision {revision}, from {first} to {last}.{leased}"),
-    }
-}
-
 /// Says whether a deletion could be undone.
 pub(super) fn describe_undo(live: &LiveState) -> &'static str {
     let used = live.overview.as_ref().and_then(health::quota_used);
@@ -205,27 +188,4 @@ fn confirm_delete(prefix: &[u8], outline: &KeyOutline, undo: &str, bulk: Bulk) -
     );
     confirmation.challenge = Some((word.clone(), format!("To confirm, type: {word}")));
     confirmation
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::ByteString;
-
-    use super::*;
-
-    #[test]
-    fn describes_key_count_and_range() {
-        assert_eq!(describe(&KeyOutline::default()), "No keys.");
-        let key = |name: &[u8]| Some(ByteString::new(name));
-        let outline = KeyOutline {
-            revision: 1234,
-            lines: 2000,
-            leased: 1,
-            first: key(b"a"),
-            last: key(b"b\xff"),
-            ..KeyOutline::default()
-        };
-        let text = "2,000 keys at revision 1,234, from a to b\\xff. 1 key with a lease.";
-        assert_eq!(describe(&outline), text);
-    }
 }

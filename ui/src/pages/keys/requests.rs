@@ -6,10 +6,11 @@ use kvorum_admin_api::{
     BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, PrefixDeletion,
     RevisionTime, StopBulkChangeRequest, base64, endpoints,
 };
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::keys_url::KeysUrl;
 use web_sys::File;
 
-use crate::api::{self, ApiError};
-use crate::keys_url::KeysUrl;
+use crate::api;
 
 /// Returns the first page of search results, or the page at the cursor and revision in `next`.
 pub(super) async fn search(

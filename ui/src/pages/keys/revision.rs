@@ -1,15 +1,19 @@
 //! The listing's revision: the "View as of" dialog, and the banner of a past revision.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::keys_url::KeysUrl;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use super::{KeysContext, requests};
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::async_value::use_async_value;
-use crate::components::{ConfirmContext, Form, FormField, FormOutcome, FormValues, Timestamp};
-use crate::keys_url::KeysUrl;
+use crate::components::{ConfirmContext, Timestamp};
 use crate::live_context::use_live;
 use crate::time_zone;
 

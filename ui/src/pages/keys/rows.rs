@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 
 use kvorum_admin_api::{ByteString, CommonPrefix, KeySummary, format};
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::rows::{preview, split_at_matches};
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use super::KeysContext;
-
 use super::prefix_panel::describe_undo;
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, Confirmation, Icon, IconName, RelativeTime, author_badge};
-use crate::keys_url::KeysUrl;
+use crate::components::{ConfirmContext, Icon, RelativeTime, author_badge};
 use crate::live_context::use_live;
-use crate::text::bytes;
 
 /// Names of the selected keys.
 type Selection = RwSignal<BTreeSet<Vec<u8>>>;
@@ -198,27 +200,6 @@ fn key_row(
     .into_any()
 }
 
-/// Formats the start of a value, or its decoded form, on one line.
-pub(super) fn preview(row: &KeySummary) -> String {
-    if row.is_masked {
-        return bytes::MASKED.to_owned();
-    }
-    if let Some(decoded) = &row.decoded {
-        return bytes::one_line(decoded);
-    }
-
-    let start = row.preview.bytes();
-    let ellipsis = if row.value_bytes > start.len() as u64 {
-        "…"
-    } else {
-        ""
-    };
-    match bytes::readable(&start) {
-        Some(text) => bytes::one_line(text) + ellipsis,
-        None => bytes::escaped(&start) + ellipsis,
-    }
-}
-
 fn short_name(key: &[u8], parent: &[u8]) -> String {
     bytes::escaped(bytes::last_segment(key, parent))
 }
@@ -235,23 +216,6 @@ fn marked(text: String, found: &str) -> AnyView {
         .map(part)
         .collect_view()
         .into_any()
-}
-
-/// Splits a text so that every second part is a match. Like the server's search, it ignores the case of ASCII letters.
-fn split_at_matches<'a>(text: &'a str, found: &str) -> Vec<&'a str> {
-    let (lowercase, found) = (text.to_ascii_lowercase(), found.to_ascii_lowercase());
-    let matches = lowercase
-        .match_indices(&found)
-        .take_while(|_| !found.is_empty());
-
-    let mut parts = Vec::new();
-    let mut done = 0;
-    for (start, _) in matches {
-        parts.extend([&text[done..start], &text[start..start + found.len()]]);
-        done = start + found.len();
-    }
-    parts.push(&text[done..]);
-    parts
 }
 
 #[component]
@@ -311,33 +275,4 @@ fn confirm_delete(rows: Vec<KeySummary>, selection: Selection, undo: &str) -> Co
             Ok(())
         }
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn row(value: &[u8], value_bytes: u64) -> KeySummary {
-        KeySummary {
-            preview: ByteString::new(value),
-            value_bytes,
-            ..KeySummary::default()
-        }
-    }
-
-    #[test]
-    fn preview_is_single_line_with_ellipsis() {
-        assert_eq!(preview(&row(b"{\n  \"a\": 1\n}", 12)), "{ \"a\": 1 }");
-        assert_eq!(preview(&row(b"abc", 900)), "abc…");
-        assert_eq!(preview(&row(b"\x00\xff", 2)), "\\x00\\xff");
-    }
-
-    #[test]
-    fn splits_at_matches_of_any_case() {
-        assert_eq!(
-            split_at_matches("/Shop/ä/shop", "shop"),
-            ["/", "Shop", "/ä/", "shop", ""]
-        );
-        assert_eq!(split_at_matches("abc", ""), ["abc"]);
-    }
 }

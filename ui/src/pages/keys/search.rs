@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{KeySearchPage, KeySummary, format};
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::search::SearchState;
 use leptos::ev::SubmitEvent;
-
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
@@ -13,10 +13,8 @@ use leptos_router::hooks::use_navigate;
 
 use super::rows::KeyTable;
 use super::{KeysContext, requests};
-use crate::api::ApiError;
 use crate::auth::{AuthContext, use_auth};
 use crate::components::ErrorView;
-use crate::keys_url::KeysUrl;
 use crate::shortcuts::SEARCH_ID;
 
 /// Time without a keystroke after which the names are searched.
@@ -84,61 +82,6 @@ pub(super) fn SearchBox() -> impl IntoView {
         </form>
     }
     .into_any()
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-struct SearchState {
-    matches: Vec<KeySummary>,
-    searched: u64,
-    total: u64,
-    /// Cursor and revision of the next page. `None` before the first page and after the last.
-    next: Option<(String, i64)>,
-    is_running: bool,
-    failure: Option<ApiError>,
-}
-
-impl SearchState {
-    /// Adds a page of results. Returns `true` if the search should continue.
-    fn add(&mut self, result: Result<KeySearchPage, ApiError>, match_limit: usize) -> bool {
-        match result {
-            Ok(page) => {
-                self.matches.extend(page.matches);
-                self.searched += page.searched;
-                self.total = page.total.unwrap_or(self.total);
-                self.next = page.next_cursor.map(|cursor| (cursor, page.revision));
-            }
-            Err(failure) => self.failure = Some(failure),
-        }
-
-        let has_more = self.failure.is_none() && self.next.is_some();
-        self.is_running = has_more && self.matches.len() < match_limit;
-        self.is_running
-    }
-
-    /// Returns the status text for screen readers.
-    fn status(&self) -> String {
-        if self.is_running {
-            "Searching…".to_owned()
-        } else {
-            self.describe()
-        }
-    }
-
-    /// Describes progress and result.
-    fn describe(&self) -> String {
-        let matches = format::plural(self.matches.len() as u64, "match", "matches");
-        let searched = format::count(self.searched);
-        match (self.is_running, &self.next) {
-            (false, None) => format!(
-                "{matches} in {}",
-                format::plural(self.searched, "key", "keys")
-            ),
-            _ => format!(
-                "{matches} in {searched} of {} keys",
-                format::count(self.total)
-            ),
-        }
-    }
 }
 
 /// Handle for continuing and stopping a search.
@@ -270,47 +213,5 @@ fn button(search: Search) -> Option<AnyView> {
         Some(view! { <button on:click=move |_| search.resume()>"Load more"</button> }.into_any())
     } else {
         None
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn page(matches: usize, next: Option<&str>) -> Result<KeySearchPage, ApiError> {
-        Ok(KeySearchPage {
-            revision: 7,
-            matches: vec![KeySummary::default(); matches],
-            searched: 1000,
-            total: None,
-            next_cursor: next.map(str::to_owned),
-        })
-    }
-
-    #[test]
-    fn continues_until_enough_matches_or_end() {
-        let mut state = SearchState {
-            total: 3000,
-            ..SearchState::default()
-        };
-        assert!(state.add(page(60, Some("a")), 100));
-        assert_eq!(state.next, Some(("a".into(), 7)));
-        assert!(!state.add(page(60, Some("b")), 100));
-        assert_eq!(state.describe(), "120 matches in 2,000 of 3,000 keys");
-        assert!(!state.add(page(0, None), 200));
-        assert_eq!(state.describe(), "120 matches in 3,000 keys");
-    }
-
-    #[test]
-    fn failed_page_keeps_cursor() {
-        let mut state = SearchState::default();
-        state.add(page(1, Some("a")), 100);
-        let failure = ApiError {
-            code: None,
-            message: String::new(),
-            request_id: None,
-        };
-        assert!(!state.add(Err(failure), 100));
-        assert_eq!(state.next, Some(("a".into(), 7)));
     }
 }

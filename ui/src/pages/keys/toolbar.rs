@@ -1,12 +1,11 @@
 //! Listing toolbar: the breadcrumbs, the search input, and the folder/flat view switch.
 
+use kvorum_ui_logic::keys_url::{KeysUrl, ancestors};
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::search::SearchBox;
-
 use crate::components::{Breadcrumbs, LinkTab, LinkTabs};
-use crate::keys_url::{KeysUrl, ancestors};
 
 #[component]
 pub(super) fn Toolbar() -> impl IntoView {

@@ -3,76 +3,53 @@
 mod browse;
 mod restore;
 
-use kvorum_admin_api::backups::RestorableRange;
 use kvorum_admin_api::{ErrorCode, KeyOutline, PrefixDeletion, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::bulk::describe_keys;
+use kvorum_ui_logic::pages::keys::prefix_panel::describe;
+use kvorum_ui_logic::pages::keys::undelete::UndeleteSources;
+use kvorum_ui_logic::undelete_url::{Point, UndeleteUrl};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::bulk::{Bulk, BulkView, describe_keys};
-use super::{prefix_panel, requests};
-use crate::api::{self, ApiError};
+use super::bulk::{Bulk, BulkView};
+use super::requests;
+use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
-    Cell, ConfirmContext, ConfirmDialog, DataTable, DataTables, EmptyView, ErrorView, Field,
-    PageHeader, Skeleton, TableRow, TablesFuture,
+    ConfirmContext, ConfirmDialog, DataTables, EmptyView, ErrorView, Field, PageHeader, Skeleton,
+    TablesFuture,
 };
-use crate::keys_url::KeysUrl;
 use crate::query::use_query;
 use crate::time_zone;
-use crate::undelete_url::{Point, UndeleteUrl};
 
 const REFRESH_MS: u32 = 3000;
 
-/// The revisions from which keys can be restored.
-pub(crate) struct UndeleteSources {
-    compact_revision: i64,
-    /// `None` if the user may not read the backups, or their contents are unknown.
-    backups: Option<Vec<RestorableRange>>,
-}
-
-impl UndeleteSources {
-    pub(crate) async fn fetch(with_backups: bool) -> Result<Self, ApiError> {
-        let overview = api::get(endpoints::GetOverview).await?;
-        let backups = if with_backups {
-            api::get(endpoints::GetBackupOverview).await.ok()
-        } else {
-            None
-        };
-        let backups = backups.and_then(|backups| match backups.state {
-            Some(state) => Some(state.inventory?.ranges),
-            None => backups
-                .setting(kvorum_settings::BACKUP_TARGET)
-                .is_none()
-                .then(Vec::new),
-        });
-        Ok(Self {
-            compact_revision: overview.now.store.compact_revision,
-            backups,
-        })
-    }
-
-    /// Returns the name of the source that has a revision, or the reason why none has.
-    fn find(&self, revision: i64) -> Result<&'static str, &'static str> {
-        let has_revision =
-            |range: &RestorableRange| (range.from_revision..=range.to_revision).contains(&revision);
-        match &self.backups {
-            _ if revision >= self.compact_revision => Ok("from the history"),
-            Some(ranges) if ranges.iter().any(has_revision) => Ok("from the backups"),
-            Some(_) => Err("Compacted, and in no backup"),
-            None => Err("Compacted; an administrator may find the keys in a backup"),
-        }
-    }
-
-    /// Returns the label and URL of the link that undoes a deletion, if that is possible.
-    pub(crate) fn link(&self, deletion: &PrefixDeletion) -> Option<(String, String)> {
-        self.find(deletion.revision).ok()?;
-        let href = UndeleteUrl::default()
-            .folder(Point::Revision(deletion.revision), &deletion.prefix.bytes());
-        Some(("Undelete".to_owned(), href))
-    }
+pub(crate) async fn fetch_undelete_sources(
+    with_backups: bool,
+) -> Result<UndeleteSources, ApiError> {
+    let overview = api::get(endpoints::GetOverview).await?;
+    let backups = if with_backups {
+        api::get(endpoints::GetBackupOverview).await.ok()
+    } else {
+        None
+    };
+    let backups = backups.and_then(|backups| match backups.state {
+        Some(state) => Some(state.inventory?.ranges),
+        None => backups
+            .setting(kvorum_settings::BACKUP_TARGET)
+            .is_none()
+            .then(Vec::new),
+    });
+    Ok(UndeleteSources {
+        compact_revision: overview.now.store.compact_revision,
+        backups,
+    })
 }
 
 /// Where the selected keys are read.
@@ -93,7 +70,7 @@ async fn find_source(url: UndeleteUrl, is_root: bool) -> Result<Source, ApiError
         Point::Time(unix_ms) => Some(format!("unix_s={}", unix_ms / 1000)),
     };
 
-    let sources = UndeleteSources::fetch(is_root).await?;
+    let sources = fetch_undelete_sources(is_root).await?;
     let is_compacted =
         matches!(url.point, Point::Revision(revision) if revision < sources.compact_revision);
     if let Some(query) = query.filter(|_| !is_compacted) {
@@ -168,7 +145,7 @@ fn fetch_deletions(is_root: String) -> TablesFuture {
     Box::pin(async move {
         let deletions = requests::deletions().await?;
         let is_root = is_root == "true";
-        let sources = UndeleteSources::fetch(is_root).await?;
+        let sources = fetch_undelete_sources(is_root).await?;
         let row = |deletion: &PrefixDeletion| {
             let keys = describe_keys(&deletion.prefix.bytes());
             let (Ok(note) | Err(note)) = sources.find(deletion.revision);
@@ -237,7 +214,7 @@ fn from_history(keys: KeysUrl, outline: &KeyOutline) -> AnyView {
                 </div>
             </header>
             <div class="form">
-                <p>{prefix_panel::describe(outline)}</p>
+                <p>{describe(outline)}</p>
                 <BulkView bulk/>
             </div>
         </section>
@@ -300,28 +277,4 @@ fn point_form(url: Memo<UndeleteUrl>) -> AnyView {
         </form>
     }
     .into_any()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn offers_only_revisions_that_a_source_has() {
-        let range = RestorableRange {
-            timeline: String::new(),
-            from_revision: 10,
-            from_unix_ms: 0,
-            to_revision: 60,
-            to_unix_ms: 0,
-        };
-        let sources = UndeleteSources {
-            compact_revision: 50,
-            backups: Some(vec![range]),
-        };
-
-        assert_eq!(sources.find(50), Ok("from the history"));
-        assert_eq!(sources.find(49), Ok("from the backups"));
-        assert!(sources.find(9).is_err());
-    }
 }

@@ -1,14 +1,16 @@
 //! Replaces a value with a file. Unlike the editor, this works for values of any size.
 
 use kvorum_admin_api::{ByteString, KeySummary, PutKeyRequest, base64, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::text::bytes;
 use leptos::html::Input;
 use leptos::prelude::*;
 use wasm_bindgen_futures::JsFuture;
 use web_sys::{File, HtmlInputElement};
 
-use crate::api::{self, ApiError};
-use crate::components::{ConfirmContext, Confirmation};
-use crate::text::bytes;
+use crate::api;
+use crate::components::ConfirmContext;
 
 #[component]
 pub(super) fn UploadButton(latest: Memo<Option<KeySummary>>) -> impl IntoView {

@@ -2,15 +2,15 @@
 
 use kvorum_admin_api::KeyDetail;
 use kvorum_admin_api::format;
+use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
+use kvorum_ui_logic::text::bytes;
+use kvorum_ui_logic::text::value_format::{self, ValueFormat};
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::code::highlighted;
 use crate::api;
 use crate::components::{CopyButton, LinkTab, LinkTabs};
-use crate::keys_url::{DELIMITER, KeysUrl};
-use crate::text::bytes;
-use crate::text::value_format::{self, ValueFormat};
 
 #[component]
 pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {

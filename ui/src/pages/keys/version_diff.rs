@@ -1,16 +1,17 @@
 //! Diff between the displayed version of a key and another version.
 
 use kvorum_admin_api::{ErrorCode, KeyDetail, LeaseId, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
+use kvorum_ui_logic::text::value_text;
 use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
 use super::KeysContext;
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::async_value::use_async_value;
 use crate::components::{Diff, ErrorView, Skeleton};
-use crate::keys_url::KeysUrl;
-use crate::text::bytes::{self, is_kubernetes_key};
-use crate::text::value_text;
 
 /// Key and revision of the displayed version, and whether the user has revealed it.
 type ValueRequest = ((Vec<u8>, Option<i64>), bool);

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use kvorum_admin_api::{MemberId, MemberProcess, MemberReport, MemberRole, MemberStatus, format};
+use kvorum_ui_logic::text::member_summary::{MemberSummary, summarize};
 use leptos::prelude::*;
 
 use super::actions::Actions;
 use super::find_member;
 use crate::components::{ConfirmContext, CopyButton, Timestamp};
 use crate::live_context::use_live;
-use crate::text::member_summary::{MemberSummary, summarize};
 
 /// Process details of all members, or `None` while loading.
 type Processes = Memo<Option<Arc<Vec<MemberReport<MemberProcess>>>>>;

@@ -2,13 +2,14 @@
 
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview, REVIEW_DAYS};
 use kvorum_admin_api::{MemberId, endpoints, format};
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::text::bytes::shell_word;
 use leptos::prelude::*;
 
 use crate::api;
 use crate::async_value::use_async_value;
-use crate::components::{ConfirmContext, Confirmation, ErrorView, Skeleton};
+use crate::components::{ConfirmContext, ErrorView, Skeleton};
 use crate::live_context::use_live;
-use crate::text::bytes::shell_word;
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 /// Periods that can be reviewed, in days.

@@ -3,9 +3,10 @@
 
 use kvorum_admin_api::members::describe_replacement;
 use kvorum_admin_api::{MemberAction, MemberId};
+use kvorum_ui_logic::pages::members::actions::confirm_action;
 use leptos::prelude::*;
 
-use super::actions::confirm_action;
+use super::actions::send_action;
 use super::find_member;
 use super::join::JoinSteps;
 use crate::auth::use_auth;
@@ -93,7 +94,12 @@ fn Removal(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let is_online = move || plan.with(|plan| plan.as_ref().is_some_and(|plan| plan.2));
     let on_click = move |_| {
         let confirmation = context.live.with_untracked(|live| {
-            confirm_action(live.overview.as_ref()?, id, MemberAction::Remove)
+            confirm_action(
+                live.overview.as_ref()?,
+                id,
+                MemberAction::Remove,
+                send_action,
+            )
         });
         if let Some(confirmation) = confirmation {
             confirm.open(confirmation);

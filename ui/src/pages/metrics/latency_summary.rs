@@ -1,13 +1,14 @@
 //! Summary of the commit latency in the displayed range, compared with the threshold.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::charts::lines::Line;
+use kvorum_ui_logic::charts::plot::Unit;
+use kvorum_ui_logic::components::tile::Stat;
 use leptos::prelude::*;
 
 use super::COMMIT_THRESHOLD_MS;
 use crate::charts::history::HistoryContext;
-use crate::charts::lines::Line;
-use crate::charts::plot::Unit;
-use crate::components::{Stat, Tile, UsageBar, sparkline};
+use crate::components::{Tile, UsageBar, sparkline};
 use crate::time_zone;
 
 #[component]

@@ -4,9 +4,11 @@ use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, NotificationChannel, SaveChannelRequest, SmtpSecurity,
 };
 use kvorum_admin_api::{Secret, endpoints};
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
 
 use crate::api;
-use crate::components::{Form, FormField, FormOutcome, FormValues};
 
 const KINDS: [(&str, &str); 4] = [
     ("webhook", "Webhook (JSON)"),

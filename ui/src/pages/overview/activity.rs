@@ -4,15 +4,16 @@ use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::queries::EventsQuery;
 use kvorum_admin_api::{RecentChange, endpoints};
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use crate::api;
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
-use crate::components::{RelativeTime, author_badge, sentence};
-use crate::keys_url::KeysUrl;
+use crate::components::{RelativeTime, author_badge};
 use crate::last_response::{self, use_polled_value};
-use crate::text::bytes;
 
 const CHANGES_SHOWN: usize = 3;
 const EVENTS_SHOWN: usize = 5;
@@ -81,9 +82,7 @@ fn recent_changes(refresh: RwSignal<u32>) -> AnyView {
 
 /// Returns the folder of a key.
 fn parent(key: &[u8]) -> &[u8] {
-    let end = key
-        .iter()
-        .rposition(|byte| *byte == crate::keys_url::DELIMITER);
+    let end = key.iter().rposition(|byte| *byte == DELIMITER);
     &key[..end.map_or(0, |end| end + 1)]
 }
 

@@ -4,17 +4,19 @@ use kvorum_admin_api::health::{
     CheckName, CheckRemedy, CheckSeverity, HealthCheck, needing_attention,
 };
 use kvorum_admin_api::{MemberStatus, Overview, format, space};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::page_list;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::auth::use_auth;
 use crate::components::{
-    ConfirmContext, ConfirmDialog, Confirmation, Dialog, FormError, Icon, IconName, RelativeTime,
-    with_code,
+    ConfirmContext, ConfirmDialog, Dialog, FormError, Icon, RelativeTime, with_code,
 };
 use crate::live_context::use_live;
-use crate::page_list;
 
 /// What to do about an unreachable member of a fleet. Removing it would disable its automatic replacement.
 const FLEET_ADVICE: &str =

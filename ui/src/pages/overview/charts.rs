@@ -1,12 +1,12 @@
 //! Bottom row of the page: the charts of commit latency and requests, and what happened last.
 
 use kvorum_admin_api::HistoryPoint;
+use kvorum_ui_logic::charts::plot::Unit;
 use leptos::prelude::*;
 
 use super::activity::Activity;
 use super::next_steps::NextSteps;
 use crate::charts::history::HistoryContext;
-use crate::charts::plot::Unit;
 use crate::components::{Chart, HistoryCharts};
 
 #[component]

@@ -1,13 +1,13 @@
 //! Table of the members: their role, when each led or was down, and their disks.
 
 use kvorum_admin_api::{HistoryPoint, MemberId, format};
+use kvorum_ui_logic::keys_url::escape;
+use kvorum_ui_logic::text::member_summary::{MemberState, summarize};
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
 use crate::components::{LeadershipBar, Menu};
-use crate::keys_url::escape;
 use crate::live_context::use_live;
-use crate::text::member_summary::{MemberState, summarize};
 
 #[component]
 pub(super) fn MemberTable() -> impl IntoView {

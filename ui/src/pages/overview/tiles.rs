@@ -1,23 +1,21 @@
 //! The five tiles: keys, watches, leader, commit latency and disk. Each links to its page.
 
-use kvorum_admin_api::health::{CheckRemedy, Severity};
-use kvorum_admin_api::{LeaderChange, Overview, explain, format};
+use kvorum_admin_api::health::CheckRemedy;
+use kvorum_admin_api::{Overview, format};
+use kvorum_ui_logic::charts::chart_span::keep_span;
+use kvorum_ui_logic::charts::lines::Line;
+use kvorum_ui_logic::charts::plot::{TimeRange, Unit};
+use kvorum_ui_logic::components::tile::Stat;
+use kvorum_ui_logic::pages::overview::tiles::{leader, round_duration};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
-use crate::charts::chart_span::keep_span;
 use crate::charts::history::HistoryContext;
-use crate::charts::leadership;
-use crate::charts::lines::Line;
-use crate::charts::plot::{TimeRange, Unit};
-use crate::components::{LeaderTerms, Stat, Tile, sparkline};
+use crate::components::{LeaderTerms, Tile, sparkline};
 use crate::last_response;
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
 use crate::pages::metrics::COMMIT_THRESHOLD_MS;
-
-/// Time for which the cause of an unplanned leader change is pointed out.
-const RECENT_CHANGE_MS: u64 = 3_600_000;
 
 #[component]
 pub(super) fn Tiles() -> impl IntoView {
@@ -83,12 +81,6 @@ pub(super) fn Tiles() -> impl IntoView {
     }
 }
 
-/// Formats a duration in its largest unit.
-fn round_duration(ms: u64) -> String {
-    let text = format::duration(ms);
-    text.split(' ').take(2).collect::<Vec<_>>().join(" ")
-}
-
 fn describe_growth(keys: &Line, time: TimeRange) -> String {
     let growth = keys
         .latest()
@@ -119,47 +111,6 @@ fn watches(overview: &Overview, events_per_s: Option<f64>) -> Stat {
     Stat::new(format::count(overview.now.cluster.watchers), note).warn_if(is_stuck)
 }
 
-/// Names the leader, with its time in office and either a recent failure or the number of changes.
-fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Stat {
-    let raft = &overview.raft;
-    if raft.leader_id.is_none() {
-        return Stat {
-            severity: Some(Severity::Critical),
-            ..Stat::new("None", "writes are blocked")
-        };
-    }
-
-    let Some(latest) = changes.first().filter(|latest| latest.term == raft.term) else {
-        return Stat::new(&raft.leader_name, "");
-    };
-    let in_office_ms = overview.now.unix_ms.saturating_sub(latest.unix_ms);
-    let is_failure = explain::leader_change_severity(&latest.cause) != Severity::Good
-        && in_office_ms < RECENT_CHANGE_MS;
-
-    let history = if is_failure && !latest.previous.is_empty() {
-        format!(
-            "{}: {}",
-            latest.previous,
-            leadership::kind(&latest.cause).to_ascii_lowercase()
-        )
-    } else {
-        let is_counted = |change: &&LeaderChange| {
-            change.unix_ms >= time.start_ms() && !change.previous.is_empty()
-        };
-        let count = format::plural(
-            changes.iter().filter(is_counted).count() as u64,
-            "change",
-            "changes",
-        );
-        format!("{count} in {}", round_duration(time.span_ms))
-    };
-    Stat::new(
-        &raft.leader_name,
-        format!("for {} · {history}", round_duration(in_office_ms)),
-    )
-    .warn_if(is_failure)
-}
-
 fn describe_space(overview: &Overview) -> String {
     let store = overview.now.store;
     match store.quota_bytes.cast_signed() {
@@ -169,47 +120,5 @@ fn describe_space(overview: &Overview) -> String {
             format::bytes(store.db_size),
             format::bytes(store.quota_bytes)
         ),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::LeaderChangeCause;
-
-    use super::*;
-
-    const HOUR: TimeRange = TimeRange {
-        end_ms: 7_200_000,
-        span_ms: 3_600_000,
-    };
-
-    #[test]
-    fn points_out_only_a_recent_failure_of_the_leader() {
-        let note = |unix_ms, cause| {
-            let mut overview = Overview::default();
-            overview.raft.leader_id = Some(kvorum_admin_api::MemberId(2));
-            overview.now.unix_ms = HOUR.end_ms;
-            let change = LeaderChange {
-                unix_ms,
-                cause,
-                previous: "kv1".into(),
-                ..LeaderChange::default()
-            };
-            let stat = leader(&overview, &[change], HOUR);
-            (stat.note, stat.severity.is_some())
-        };
-
-        assert_eq!(
-            note(6_950_000, LeaderChangeCause::Crashed),
-            ("for 4 min · kv1: crash".into(), true)
-        );
-        assert_eq!(
-            note(6_950_000, LeaderChangeCause::Stopped),
-            ("for 4 min · 1 change in 1 h".into(), false)
-        );
-        assert_eq!(
-            note(0, LeaderChangeCause::Crashed),
-            ("for 2 h · 0 changes in 1 h".into(), false)
-        );
     }
 }

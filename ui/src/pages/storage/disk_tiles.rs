@@ -4,13 +4,14 @@ use std::cmp::Reverse;
 
 use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::{DiskReport, explain, format};
+use kvorum_ui_logic::charts::lines::{Line, member_name};
+use kvorum_ui_logic::charts::plot::Unit;
+use kvorum_ui_logic::components::tile::Stat;
 use leptos::prelude::*;
 
 use super::members::{Disks, ratio};
-use crate::charts::history::{HistoryContext, member_name};
-use crate::charts::lines::Line;
-use crate::charts::plot::Unit;
-use crate::components::{Stat, Tile, UsageBar, sparkline};
+use crate::charts::history::HistoryContext;
+use crate::components::{Tile, UsageBar, sparkline};
 use crate::last_response;
 
 const DAY_S: f64 = 86_400.0;

@@ -1,10 +1,11 @@
 //! Per-member disk cards: usage forecast, database size relative to the quota, and file system usage.
 
 use kvorum_admin_api::{DiskReport, MemberReport, endpoints, explain, format};
+use kvorum_ui_logic::charts::history::missing;
+use kvorum_ui_logic::charts::lines::member_name;
 use leptos::prelude::*;
 
 use crate::api;
-use crate::charts::history::{member_name, missing};
 use crate::components::{MissingMembers, PolledView, UsageBar};
 use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::polling::poll_while_mounted;

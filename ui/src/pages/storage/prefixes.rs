@@ -1,16 +1,17 @@
 //! Storage usage by prefix. Folders can be drilled into, and each row links to the Keys page.
 
-use kvorum_admin_api::{PrefixUsage, StorageUsage, base64, format};
+use kvorum_admin_api::{PrefixUsage, StorageUsage, format};
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::keys_url::{KeysUrl, ancestors};
+use kvorum_ui_logic::pages::storage::prefixes::with_prefix;
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::api;
 use crate::async_value::use_async_value;
-use crate::charts::chart_span::replace_parameters;
-use crate::components::{Breadcrumbs, ErrorView, Icon, IconName, Skeleton};
-use crate::keys_url::{KeysUrl, ancestors};
+use crate::components::{Breadcrumbs, ErrorView, Icon, Skeleton};
 use crate::query::use_query;
-use crate::text::bytes;
 
 #[component]
 pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
@@ -58,17 +59,6 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
         </section>
     }
     .into_any()
-}
-
-/// Returns this page's URL for another prefix.
-fn with_prefix(path: &str, search: &str, prefix: &[u8]) -> String {
-    let encoded = base64::encode_url(prefix);
-    let changes = match bytes::readable(prefix) {
-        Some("") => [("prefix", None), ("prefix64", None)],
-        Some(text) => [("prefix", Some(text)), ("prefix64", None)],
-        None => [("prefix", None), ("prefix64", Some(&*encoded))],
-    };
-    replace_parameters(path, search, &changes)
 }
 
 fn table(usage: &StorageUsage, parent: &[u8], link: &dyn Fn(&[u8]) -> String) -> AnyView {
@@ -188,22 +178,5 @@ fn describe_direct_keys(prefix: &[u8]) -> String {
     match prefix {
         [] => "top-level keys".to_owned(),
         prefix => format!("keys directly in {}", bytes::escaped(prefix)),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn prefix_link_preserves_span() {
-        let search = "span=1h&prefix=app/";
-        for (prefix, url) in [
-            (&b""[..], "/storage?span=1h"),
-            (b"app/config/", "/storage?span=1h&prefix=app/config/"),
-            (b"\xff", "/storage?span=1h&prefix64=_w"),
-        ] {
-            assert_eq!(with_prefix("/storage", search, prefix), url);
-        }
     }
 }

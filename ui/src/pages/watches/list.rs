@@ -1,18 +1,19 @@
 //! The view of the watched keys: tiles, the filter, and the table.
 
 use kvorum_admin_api::{Series, endpoints, format};
+use kvorum_ui_logic::charts::lines::Line;
+use kvorum_ui_logic::charts::plot::Unit;
+use kvorum_ui_logic::components::tile::Stat;
+use kvorum_ui_logic::pages::watches::cluster::ClusterWatches;
+use kvorum_ui_logic::pages::watches::groups::{self, Grouping};
 use leptos::prelude::*;
 
-use super::cluster::ClusterWatches;
-use super::groups::{self, Grouping};
 use super::table::{WatchTable, trend};
 use crate::api;
 use crate::charts::history::HistoryContext;
-use crate::charts::lines::Line;
-use crate::charts::plot::Unit;
 use crate::components::{
     ConfirmContext, ConfirmDialog, EmptyView, FilterBox, MissingMembers, PageHeader, PolledView,
-    QueryTabs, SpanTabs, Stat, Tile, fixed_options, sparkline,
+    QueryTabs, SpanTabs, Tile, fixed_options, sparkline,
 };
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;

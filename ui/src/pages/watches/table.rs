@@ -1,16 +1,17 @@
 //! Table of watches, whose rows expand into the clients' connections.
 
 use kvorum_admin_api::format;
+use kvorum_ui_logic::charts::plot::TimeRange;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
+use kvorum_ui_logic::pages::watches::cluster::WatchLine;
+use kvorum_ui_logic::pages::watches::groups::{Grouping, Row};
+use kvorum_ui_logic::pages::watches::url::{TailRange, WatchesUrl};
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
-use super::cluster::WatchLine;
-use super::groups::{Grouping, Row};
-use super::url::{TailRange, WatchesUrl};
 use crate::api;
 use crate::auth::use_auth;
-use crate::charts::plot::TimeRange;
-use crate::components::{ConfirmContext, Confirmation, Menu, scaled_sparkline};
-use crate::text::bytes;
+use crate::components::{ConfirmContext, Menu, scaled_sparkline};
 
 /// Number of rows, and of parts of a row, that are shown. The filter finds the others.
 const ROWS_MAX: usize = 100;

@@ -3,6 +3,13 @@
 use std::time::Duration;
 
 use kvorum_admin_api::{TailEvent, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::watches::tail_lines::{
+    TailContent, TailLine, TailLines, both_values, summarize, truncation_note,
+};
+use kvorum_ui_logic::pages::watches::url::{TailRange, WatchesUrl};
+use kvorum_ui_logic::text::bytes;
 use leptos::ev::SubmitEvent;
 use leptos::html::Input;
 use leptos::prelude::*;
@@ -10,18 +17,12 @@ use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use super::tail_lines::{
-    TailContent, TailLine, TailLines, both_values, summarize, truncation_note,
-};
 use super::tail_stream::{StreamEvent, TailStream};
-use super::url::{TailRange, WatchesUrl};
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::auth::use_auth;
 use crate::components::{Diff, EmptyView, ErrorView, FilterBox, LinkTab, LinkTabs, Timestamp};
-use crate::keys_url::KeysUrl;
 use crate::polling::use_hidden;
 use crate::shortcuts::SEARCH_ID;
-use crate::text::bytes;
 
 /// Delay before reconnecting after the stream was closed without a reproducible error.
 const REOPEN_AFTER: Duration = Duration::from_secs(2);

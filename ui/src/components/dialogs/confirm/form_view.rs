@@ -2,14 +2,17 @@
 
 use std::sync::Arc;
 
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    CHECKED, FieldKind, Form, FormField, FormOutcome, FormValues,
+};
+use kvorum_ui_logic::components::form::sentence;
 use leptos::ev::{Event, MouseEvent, SubmitEvent};
 use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use super::form::{CHECKED, FieldKind, Form, FormField, FormOutcome, FormValues};
-use crate::api::ApiError;
-use crate::components::{CommandLine, ConfirmContext, FormError, sentence};
+use crate::components::{CommandLine, ConfirmContext, FormError};
 use crate::tab_storage;
 
 /// Input of a form: a list of values for each field.

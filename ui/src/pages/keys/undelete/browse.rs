@@ -7,16 +7,17 @@ use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, OpenBackupRequest, RestoreKeysRequest,
 };
 use kvorum_admin_api::{ByteString, ErrorCode, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::keys_url::ancestors;
+use kvorum_ui_logic::text::bytes;
+use kvorum_ui_logic::undelete_url::{Point, UndeleteUrl};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use super::restore::RestoreDialog;
-use crate::api::{self, ApiError};
+use crate::api;
 use crate::async_value::use_async_value;
 use crate::components::{Breadcrumbs, ErrorView, Skeleton};
-use crate::keys_url::ancestors;
-use crate::text::bytes;
-use crate::undelete_url::{Point, UndeleteUrl};
 
 #[derive(Clone, PartialEq)]
 enum ViewState {

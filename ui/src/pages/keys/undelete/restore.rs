@@ -4,12 +4,14 @@ use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
 use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, endpoints, format};
+use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::form::sentence;
+use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::api::{self, ApiError};
-use crate::components::{Dialog, Skeleton, sentence};
-use crate::text::bytes;
+use crate::api;
+use crate::components::{Dialog, Skeleton};
 
 #[derive(Clone, PartialEq)]
 enum Step {

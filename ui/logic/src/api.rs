@@ -1,0 +1,33 @@
+//! Error type of the console's requests. The HTTP client is in the console's own `api`.
+
+use kvorum_admin_api::ErrorCode;
+
+/// Error of a failed API request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ApiError {
+    /// Error code of the server; `None` if the server was not reached.
+    pub code: Option<ErrorCode>,
+    pub message: String,
+    pub request_id: Option<String>,
+}
+
+impl ApiError {
+    /// Creates an error for input that is rejected before any request is sent.
+    pub fn invalid_input(message: &str) -> Self {
+        Self {
+            code: None,
+            message: message.to_owned(),
+            request_id: None,
+        }
+    }
+
+    /// Creates the error for a request that got no response. Browsers do not reveal why a request failed, so
+    /// their error is of no use to a person.
+    pub fn unreachable() -> Self {
+        Self {
+            code: None,
+            message: "The member is not responding. Check that it is running and that your network is connected.".to_owned(),
+            request_id: None,
+        }
+    }
+}

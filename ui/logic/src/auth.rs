@@ -1,0 +1,64 @@
+//! Authentication status, derived from the server's session state.
+
+use kvorum_admin_api::SessionState;
+
+use crate::api::ApiError;
+
+/// What is known about the session.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub enum AuthStatus {
+    /// Request in progress.
+    #[default]
+    Loading,
+    /// The request failed.
+    Failed(ApiError),
+    /// State returned by the server.
+    Known(SessionState),
+}
+
+/// Returns `true` if the user is signed in, or no login is required.
+pub fn is_authorized(status: &AuthStatus) -> bool {
+    matches!(
+        status,
+        AuthStatus::Known(SessionState::LoginDisabled | SessionState::SignedIn { .. })
+    )
+}
+
+/// Returns the name of the signed-in user.
+pub fn user_of(status: &AuthStatus) -> Option<String> {
+    match status {
+        AuthStatus::Known(SessionState::SignedIn { user, .. }) => Some(user.clone()),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn authorization_follows_session_state() {
+        let signed_in = SessionState::SignedIn {
+            writable: Vec::new(),
+            user: "ada".into(),
+            is_root: true,
+            readable: Vec::new(),
+            has_password: true,
+            expires_unix_ms: 0,
+        };
+
+        let signed_out = SessionState::SignedOut {
+            first_run: false,
+            certificate: None,
+        };
+        assert!(!is_authorized(&AuthStatus::Loading));
+        assert!(!is_authorized(&AuthStatus::Known(signed_out)));
+        assert!(is_authorized(&AuthStatus::Known(
+            SessionState::LoginDisabled
+        )));
+
+        let status = AuthStatus::Known(signed_in);
+        assert!(is_authorized(&status));
+        assert_eq!(user_of(&status).as_deref(), Some("ada"));
+    }
+}

@@ -1,0 +1,107 @@
+//! Who led and who was down: the periods of the leadership timeline.
+
+use kvorum_admin_api::{HistoryPoint, LeaderChange, LeaderChangeCause};
+
+use crate::charts::plot::TimeRange;
+
+/// Start and end of a period, in Unix milliseconds.
+pub type Period = (u64, u64);
+
+/// Returns each change, oldest first, with the period for which its leader led.
+///
+/// `changes` are newest first. The last term lasts until `end_ms`, and each other one until its leader was lost.
+pub fn terms(changes: &[LeaderChange], mut end_ms: u64) -> Vec<(&LeaderChange, Period)> {
+    let mut terms = Vec::new();
+    for change in changes {
+        terms.push((change, (change.unix_ms, end_ms.max(change.unix_ms))));
+        end_ms = change
+            .unix_ms
+            .saturating_sub(change.leaderless_ms.unwrap_or(0));
+    }
+
+    terms.reverse();
+    terms
+}
+
+/// Returns the periods for which a member recorded no metrics. Each point covers the `step_s` seconds before it.
+pub fn gaps(points: &[HistoryPoint], step_s: u32) -> Vec<Period> {
+    let gap = |pair: &[HistoryPoint]| {
+        let [before, after] = pair else { return None };
+        let covered_s = u64::from(after.resolution_s.max(step_s));
+        let end_s = after.unix_s.saturating_sub(covered_s);
+        // A busy member may skip one sample, which is no outage.
+        (end_s > before.unix_s + 1).then_some((before.unix_s * 1000, end_s * 1000))
+    };
+    points.windows(2).filter_map(gap).collect()
+}
+
+/// Returns the left edge and the width of a period in percent, or `None` if it is outside the range.
+pub fn position((from_ms, to_ms): Period, time: TimeRange) -> Option<(f64, f64)> {
+    let percent = |unix_ms| time.fraction(unix_ms).clamp(0.0, 1.0) * 100.0;
+    let is_visible = time.span_ms > 0 && to_ms > time.start_ms() && from_ms <= time.end_ms;
+    is_visible.then(|| (percent(from_ms), percent(to_ms) - percent(from_ms)))
+}
+
+/// Names the kind of a leader change in one or two words.
+pub const fn kind(cause: &LeaderChangeCause) -> &'static str {
+    match cause {
+        LeaderChangeCause::Unknown => "Unknown",
+        LeaderChangeCause::Started => "Start",
+        LeaderChangeCause::Recovered => "Recovery",
+        LeaderChangeCause::Unresponsive { .. } => "Lost host",
+        LeaderChangeCause::Crashed => "Crash",
+        LeaderChangeCause::Stopped => "Shutdown",
+        LeaderChangeCause::SlowDisk => "Slow disk",
+        LeaderChangeCause::Corrupt => "Corruption",
+        LeaderChangeCause::Arbiter | LeaderChangeCause::Requested { .. } => "Transfer",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn term_ends_when_its_leader_is_lost() {
+        let change = |unix_ms, leaderless_ms| LeaderChange {
+            unix_ms,
+            leaderless_ms,
+            ..LeaderChange::default()
+        };
+        let changes = [
+            change(8000, Some(1500)),
+            change(5000, Some(0)),
+            change(1000, None),
+        ];
+
+        let periods: Vec<_> = terms(&changes, 9000)
+            .into_iter()
+            .map(|(_, period)| period)
+            .collect();
+        assert_eq!(periods, [(1000, 5000), (5000, 6500), (8000, 9000)]);
+    }
+
+    #[test]
+    fn coarse_points_are_no_outage() {
+        let points = [(60, 60), (120, 60), (130, 10), (200, 10)].map(|(unix_s, resolution_s)| {
+            HistoryPoint {
+                unix_s,
+                resolution_s,
+                ..HistoryPoint::default()
+            }
+        });
+        assert_eq!(gaps(&points, 10), [(130_000, 190_000)]);
+    }
+
+    #[test]
+    fn clips_periods_to_the_range() {
+        let time = TimeRange {
+            end_ms: 2000,
+            span_ms: 1000,
+        };
+        assert_eq!(position((0, 1500), time), Some((0.0, 50.0)));
+        assert_eq!(position((1750, 9000), time), Some((75.0, 25.0)));
+        assert_eq!(position((0, 900), time), None);
+        assert_eq!(position((2001, 9000), time), None);
+    }
+}

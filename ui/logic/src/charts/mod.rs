@@ -1,0 +1,11 @@
+//! Chart data and geometry. The rendering is in the console's `components::charts`.
+//!
+//! Start reading at [`history`].
+
+pub mod chart_span;
+pub mod heatmap;
+pub mod history;
+pub mod leadership;
+pub mod lines;
+pub mod plot;
+pub mod time_axis;

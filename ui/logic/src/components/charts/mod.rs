@@ -1,0 +1,3 @@
+//! Logic of the chart controls.
+
+pub mod range_controls;

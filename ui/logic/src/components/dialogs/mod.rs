@@ -1,0 +1,3 @@
+//! Contents of modal dialogs.
+
+pub mod confirm;

@@ -1,0 +1,3 @@
+//! Contents and row order of declarative tables.
+
+pub mod data_tables;

@@ -1,0 +1,147 @@
+//! List of pages, which drives the menu, its tabs, window titles, keyboard shortcuts and the command palette.
+
+use crate::icons::IconName;
+use Place::{Menu, Tab, Unlisted};
+
+/// Where a page appears.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Place {
+    /// Entry of the menu, with its label, its icon and the letter after `g` that opens it.
+    Menu(&'static str, IconName, &'static str),
+    /// Tab of the preceding menu entry.
+    Tab,
+    /// Reached through links and the command palette only.
+    Unlisted,
+}
+
+/// Entry in the list of pages.
+#[derive(Debug, PartialEq, Eq)]
+pub struct PageInfo {
+    pub path: &'static str,
+    pub name: &'static str,
+    pub place: Place,
+    pub requires_root: bool,
+}
+
+const fn page(path: &'static str, name: &'static str, place: Place) -> PageInfo {
+    PageInfo {
+        path,
+        name,
+        place,
+        requires_root: false,
+    }
+}
+
+const fn root(path: &'static str, name: &'static str, place: Place) -> PageInfo {
+    PageInfo {
+        requires_root: true,
+        ..page(path, name, place)
+    }
+}
+
+/// All pages, in navigation order.
+#[rustfmt::skip]
+pub(crate) static PAGES: &[PageInfo] = &[
+    page("/", "Overview", Menu("Overview", IconName::Gauge, "o")),
+    page("/keys", "Keys", Menu("Keys", IconName::Key, "k")),
+    page("/keys/undelete", "Undelete", Tab),
+    page("/watches", "Watches", Menu("Watches", IconName::Eye, "w")),
+    page("/leases", "Leases and locks", Menu("Leases and locks", IconName::Hourglass, "l")),
+    page("/members", "Members", Menu("Members", IconName::Members, "m")),
+    root("/upgrade", "Upgrade", Tab),
+    root("/recovery", "Recovery", Tab),
+    page("/metrics", "Metrics", Menu("Metrics", IconName::Chart, "r")),
+    page("/metrics/latency", "Commit latency", Tab),
+    page("/clients", "Clients", Tab),
+    page("/events", "Events", Menu("Events", IconName::Pulse, "e")),
+    root("/logs", "Logs", Tab),
+    page("/storage", "Storage", Menu("Storage", IconName::Disk, "s")),
+    page("/storage/disks", "Disk metrics", Tab),
+    root("/backups", "Backups", Menu("Backups", IconName::Archive, "b")),
+    root("/backups/snapshots", "Snapshot file", Tab),
+    root("/applications", "Applications", Menu("Access", IconName::Shield, "a")),
+    root("/users", "Users", Tab),
+    root("/certificates", "Certificates", Tab),
+    root("/settings", "Settings", Menu("Settings", IconName::Sliders, "t")),
+    root("/notifications", "Notifications", Tab),
+    page("/account", "Account", Unlisted),
+];
+
+/// Headings in the menu, each with the path of the entry that follows it.
+pub const SECTIONS: [(&str, &str); 3] = [
+    ("/keys", "Data"),
+    ("/members", "Cluster"),
+    ("/backups", "Administration"),
+];
+
+/// URL and label of each tab of the pages that have several, or whose name would repeat the heading.
+const VIEWS: &[(&str, &str)] = &[
+    ("/keys", "Browse"),
+    ("/watches", "Watched keys"),
+    ("/watches?tail=", "Live tail"),
+    ("/leases", "Leases"),
+    ("/leases?view=locks", "Locks"),
+    ("/members", "Status"),
+    ("/metrics", "Requests and resources"),
+    ("/events", "Timeline"),
+    ("/events?kind=leader", "Leader changes"),
+    ("/storage", "Usage"),
+    ("/backups", "Continuous"),
+    ("/users", "Users"),
+    ("/users?view=roles", "Roles"),
+    ("/users?view=access", "Check access"),
+    ("/settings", "Cluster"),
+    ("/settings?tab=members", "Per member"),
+];
+
+impl PageInfo {
+    /// Returns the URL and label of each tab that leads to this page.
+    pub fn tabs(&self) -> Vec<(&'static str, &'static str)> {
+        let is_own = |(href, _): &(&str, &str)| href.split('?').next() == Some(self.path);
+        let views: Vec<_> = VIEWS.iter().copied().filter(is_own).collect();
+        if views.is_empty() {
+            vec![(self.path, self.name)]
+        } else {
+            views
+        }
+    }
+
+    /// Returns `true` if the page's heading or one of its tabs already says `title`.
+    pub fn is_titled(&self, title: &str) -> bool {
+        self.name == title || self.tabs().iter().any(|(_, label)| *label == title)
+    }
+}
+
+/// Returns the page with this path.
+pub fn find(path: &str) -> Option<&'static PageInfo> {
+    PAGES.iter().find(|page| page.path == path)
+}
+
+/// Returns the pages that share a menu entry with `path`, that entry first.
+pub fn group(path: &str) -> &'static [PageInfo] {
+    let mut groups = PAGES.chunk_by(|_, next| next.place == Tab);
+    groups
+        .find(|group| group.iter().any(|page| page.path == path))
+        .unwrap_or_default()
+}
+
+/// Returns each menu entry's page, label, icon and shortcut letter.
+pub fn menu() -> impl Iterator<Item = (&'static PageInfo, &'static str, IconName, &'static str)> {
+    PAGES.iter().filter_map(|page| match page.place {
+        Menu(label, icon, key) => Some((page, label, icon, key)),
+        Tab | Unlisted => None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn shortcut_keys_are_unique() {
+        let mut keys: Vec<_> = menu().map(|(.., key)| key).collect();
+        keys.sort_unstable();
+        keys.dedup();
+        assert_eq!(keys.len(), menu().count());
+    }
+}

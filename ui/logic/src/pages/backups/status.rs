@@ -1,0 +1,67 @@
+//! Assessment of the backup status.
+
+use kvorum_admin_api::backups::BackupOverview;
+use kvorum_admin_api::format;
+
+/// Returns the state of the service in a word, and the problem, if any.
+pub fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
+    let Some(state) = &overview.state else {
+        return (
+            "Waiting",
+            Some(match overview.recovery_public_key {
+                Some(_) => "no reachable member is taking backups yet".to_owned(),
+                None => "backups need a recovery key: choose Edit settings, and save".to_owned(),
+            }),
+        );
+    };
+
+    let report = &state.report;
+    let word = match (&report.last_error, report.verified_unix_ms) {
+        _ if report.is_paused => "Paused",
+        (Some(_), _) => "Failing",
+        _ if report.is_stale => "Stale",
+        (None, None) => "Starting",
+        (None, Some(_)) => "Healthy",
+    };
+    let waiting = format::plural(report.pending_files, "change log is", "change logs are");
+    let problem = report
+        .last_error
+        .as_ref()
+        .map(|problem| match report.pending_files {
+            0 => problem.clone(),
+            _ => format!("{problem}; {waiting} waiting on the member"),
+        });
+    (word, problem)
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_admin_api::BackupReport;
+    use kvorum_admin_api::backups::BackupState;
+
+    use super::*;
+
+    #[test]
+    fn old_snapshot_is_not_healthy() {
+        for (is_stale, problem, expected) in [
+            (false, None, "Healthy"),
+            (true, None, "Stale"),
+            (false, Some("no space".to_owned()), "Failing"),
+        ] {
+            let report = BackupReport {
+                verified_unix_ms: Some(1000),
+                is_stale,
+                last_error: problem.clone(),
+                ..BackupReport::default()
+            };
+            let overview = BackupOverview {
+                state: Some(BackupState {
+                    report,
+                    ..BackupState::default()
+                }),
+                ..BackupOverview::default()
+            };
+            assert_eq!(assess(&overview), (expected, problem));
+        }
+    }
+}

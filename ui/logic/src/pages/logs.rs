@@ -1,0 +1,3 @@
+//! Logs page: the merged log lines.
+
+pub mod lines;

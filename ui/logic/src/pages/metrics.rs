@@ -1,0 +1,3 @@
+//! Metrics pages: slow requests.
+
+pub mod slow_requests;

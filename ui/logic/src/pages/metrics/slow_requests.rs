@@ -1,0 +1,103 @@
+//! Slow requests of all members, merged, and their latency breakdown.
+
+use kvorum_admin_api::{CommitStages, MemberReport, SlowRequest, format};
+
+use crate::charts::lines::member_name;
+
+/// Maximum number of table rows.
+const ROWS_MAX: usize = 100;
+/// Stages below this share of the total latency are omitted.
+const STAGE_SHARE_MIN: f64 = 0.05;
+
+/// Slow requests with the name of the member that served them, newest first.
+pub type SlowRequestList = Vec<(String, SlowRequest)>;
+
+/// Returns the latest slow requests of all members, newest first.
+pub fn merge(members: &[MemberReport<Vec<SlowRequest>>]) -> SlowRequestList {
+    let member_requests = |member: &MemberReport<Vec<SlowRequest>>| {
+        let name = member_name(member);
+        let requests = member.report().cloned().unwrap_or_default();
+        requests
+            .into_iter()
+            .map(move |request| (name.clone(), request))
+    };
+    let mut merged: SlowRequestList = members.iter().flat_map(member_requests).collect();
+    merged.sort_by_key(|(_, request)| std::cmp::Reverse(request.unix_ms));
+    merged.truncate(ROWS_MAX);
+    merged
+}
+
+/// Lists the significant stages of a write, in pipeline order.
+pub fn describe_stages(request: &SlowRequest) -> String {
+    let Some(stages) = request.stages else {
+        return "not recorded".to_owned();
+    };
+
+    let CommitStages {
+        waiting,
+        log_sync,
+        replication,
+        apply,
+    } = stages;
+    let stages = [
+        ("queue", waiting),
+        ("WAL fsync", log_sync),
+        ("replication", replication),
+        ("apply", apply),
+    ];
+    let listed = stages
+        .into_iter()
+        .filter(|(_, ms)| *ms >= request.duration_ms * STAGE_SHARE_MIN)
+        .map(|(stage, ms)| format!("{stage} {}", format::millis(ms)));
+    listed.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_admin_api::MemberResponse;
+    use kvorum_admin_api::{ByteString, ClientOrigin};
+
+    use super::*;
+
+    fn request(unix_ms: u64) -> SlowRequest {
+        SlowRequest {
+            unix_ms,
+            method: "Put".into(),
+            key: ByteString::new(b"a"),
+            range_end: None,
+            client: ClientOrigin::default(),
+            duration_ms: 100.0,
+            stages: Some(CommitStages {
+                waiting: 0.2,
+                log_sync: 90.0,
+                replication: 9.5,
+                apply: 0.3,
+            }),
+            error: None,
+        }
+    }
+
+    #[test]
+    fn merges_members_by_time() {
+        let member = |name: &str, times: &[u64]| MemberReport {
+            member_id: kvorum_admin_api::MemberId(1),
+            member_name: name.into(),
+            is_self: false,
+            response: MemberResponse::Report(times.iter().copied().map(request).collect()),
+        };
+        let merged = merge(&[member("a", &[9, 3]), member("b", &[5])]);
+        let order: Vec<_> = merged
+            .iter()
+            .map(|(name, request)| (&**name, request.unix_ms))
+            .collect();
+        assert_eq!(order, [("a", 9), ("b", 5), ("a", 3)]);
+    }
+
+    #[test]
+    fn omits_insignificant_stages() {
+        assert_eq!(
+            describe_stages(&request(0)),
+            "WAL fsync 90.0 ms, replication 9.50 ms"
+        );
+    }
+}

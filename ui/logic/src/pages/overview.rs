@@ -1,0 +1,3 @@
+//! Overview page: its tiles.
+
+pub mod tiles;

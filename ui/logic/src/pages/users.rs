@@ -1,0 +1,8 @@
+//! Users page: users, roles, permissions, and an access check.
+
+pub mod access;
+pub mod changes;
+pub mod forms;
+pub mod roles;
+pub mod tables;
+pub mod url;

@@ -1,0 +1,107 @@
+//! URL of the Users page.
+
+use crate::keys_url::escape;
+
+/// URL of the list of users.
+pub const USERS_HREF: &str = "/users";
+/// URL of the list of roles.
+pub const ROLES_HREF: &str = "/users?view=roles";
+/// URL of the access check.
+pub const ACCESS_HREF: &str = "/users?view=access";
+
+/// Returns the URL of a role's permissions.
+pub fn role_href(name: &str) -> String {
+    format!("{USERS_HREF}?role={}", escape(name))
+}
+
+/// View selected by the URL.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub enum UsersView {
+    Users,
+    Roles,
+    /// Permissions of this role.
+    Role(String),
+    /// Access check.
+    Access,
+}
+
+impl UsersView {
+    /// Returns the view that the query parameters select.
+    pub fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
+        match (get("role"), get("view").as_deref()) {
+            (Some(role), _) if !role.is_empty() => Self::Role(role),
+            (_, Some("roles")) => Self::Roles,
+            (_, Some("access")) => Self::Access,
+            _ => Self::Users,
+        }
+    }
+
+    /// Returns the URL of the tab that contains the view.
+    pub fn tab(&self) -> &'static str {
+        match self {
+            Self::Users => USERS_HREF,
+            Self::Roles | Self::Role(_) => ROLES_HREF,
+            Self::Access => ACCESS_HREF,
+        }
+    }
+}
+
+/// Parameters of an access check.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct AccessCheck {
+    pub user: String,
+    /// The key, or the prefix.
+    pub name: String,
+    pub is_prefix: bool,
+}
+
+impl AccessCheck {
+    /// Parses the query. Returns `None` if it is incomplete.
+    pub fn parse(get: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        // An empty prefix means all keys.
+        let prefix = get("prefix");
+        let get = |name: &str| get(name).filter(|value| !value.is_empty());
+        Some(Self {
+            user: get("user")?,
+            is_prefix: prefix.is_some(),
+            name: prefix.or_else(|| get("key"))?,
+        })
+    }
+
+    /// Returns the query string, which is the same in the page URL and in the API request.
+    pub fn query(&self) -> String {
+        let kind = if self.is_prefix { "prefix" } else { "key" };
+        format!("user={}&{kind}={}", escape(&self.user), escape(&self.name))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn parameters(href: &str) -> impl Fn(&str) -> Option<String> {
+        move |name| {
+            let mut pairs = href
+                .split(['?', '&'])
+                .filter_map(|pair| pair.split_once('='));
+            Some(pairs.find(|(key, _)| *key == name)?.1.to_owned())
+        }
+    }
+
+    #[test]
+    fn url_round_trips() {
+        for href in [USERS_HREF, ROLES_HREF, ACCESS_HREF] {
+            assert_eq!(UsersView::parse(parameters(href)).tab(), href);
+        }
+        assert_eq!(
+            UsersView::parse(parameters(&role_href("app"))),
+            UsersView::Role("app".into())
+        );
+
+        for query in ["user=ada&key=app/x", "user=ada&prefix="] {
+            let check = AccessCheck::parse(parameters(query)).expect("complete");
+            assert_eq!(check.query(), query);
+        }
+        assert_eq!(AccessCheck::parse(parameters("user=ada&key=")), None);
+    }
+}

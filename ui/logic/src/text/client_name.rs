@@ -1,0 +1,16 @@
+//! Display names for clients.
+
+use kvorum_admin_api::ClientOrigin;
+
+use crate::text::bytes;
+
+/// Returns a client's primary name and its remaining details.
+pub fn describe_client(client: &ClientOrigin) -> (String, String) {
+    let known = [&client.user, &client.address, &client.user_agent];
+    let mut known = known
+        .into_iter()
+        .filter(|text| !text.is_empty())
+        .map(|text| bytes::escaped(text.as_bytes()));
+    let name = known.next().unwrap_or_else(|| "unknown".to_owned());
+    (name, known.collect::<Vec<_>>().join(" · "))
+}
