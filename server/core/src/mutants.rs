@@ -1,6 +1,7 @@
 //! Deliberate bugs that the simulator must find. Available with the feature `mutants`, one at a time.
 //!
-//! Without the feature, `on` is a constant and the checks are optimized away.
+//! Without the feature, `on` is a constant and the checks are optimized away. The same holds without debug assertions,
+//! because `cargo build --release` also builds the simulator, and cargo then enables its features for the server too.
 
 /// Deliberate bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,8 +158,18 @@ mod selected {
         }
     }
 
+    /// Whether this build contains the mutants.
+    const ARE_COMPILED: bool = cfg!(debug_assertions);
+
     /// Selects a mutant for this thread, or none.
+    ///
+    /// # Panics
+    /// If a mutant is selected in a build without debug assertions, where it would have no effect.
     pub fn set(mutant: Option<Mutant>) {
+        assert!(
+            ARE_COMPILED || mutant.is_none(),
+            "a release build has no mutants; use `cargo xtask sim`"
+        );
         SELECTED.with(|selected| selected.set(mutant));
     }
 
@@ -169,7 +180,7 @@ mod selected {
     }
 
     pub(crate) fn on(mutant: Mutant) -> bool {
-        SELECTED.with(Cell::get) == Some(mutant)
+        ARE_COMPILED && SELECTED.with(Cell::get) == Some(mutant)
     }
 }
 
