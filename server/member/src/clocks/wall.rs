@@ -17,8 +17,8 @@ use rustls_pki_types::UnixTime;
 
 use crate::clocks::monotonic::{MonotonicClock, system_unix_ms};
 
-/// Earliest plausible time: 2026-12-01, before this version was written.
-const EARLIEST_UNIX_MS: i64 = 1_796_083_200_000;
+/// Earliest plausible time, as `build.rs` determines it. A clock before this time is wrong.
+const EARLIEST_UNIX_MS: i64 = include!(concat!(env!("OUT_DIR"), "/earliest_unix_ms.rs"));
 /// How long a peer's clock reading stays valid.
 const READING_LIFETIME: Duration = Duration::from_secs(120);
 
