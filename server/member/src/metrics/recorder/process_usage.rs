@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use nix::sys::resource::{UsageWho, getrusage};
 use rustix::param::page_size;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -21,10 +22,47 @@ pub fn resident_bytes() -> Option<u64> {
 
 /// Returns the bytes written to disks since the start; 0 if they are unknown.
 pub(crate) fn written_bytes() -> u64 {
-    let text = fs::read_to_string("/proc/self/io").unwrap_or_default();
-    let line = text
-        .lines()
-        .find_map(|line| line.strip_prefix("write_bytes: "));
-    line.and_then(|bytes| bytes.parse().ok())
-        .unwrap_or_default()
+    const BLOCK_BYTES: u64 = 512;
+
+    // `/proc/self/io` has the same number, but once a process has disabled core dumps, only root can open that file.
+    let blocks = getrusage(UsageWho::RUSAGE_SELF).map_or(0, |usage| usage.block_writes());
+    u64::try_from(blocks).unwrap_or_default() * BLOCK_BYTES
+}
+
+#[cfg(test)]
+mod tests {
+    use std::thread;
+
+    use kvorum_tests::process::TestDir;
+    use kvorum_tests::skip::skip;
+    use rustix::fs::Uid;
+    use rustix::process::{DumpableBehavior, geteuid, set_dumpable_behavior};
+
+    use super::*;
+
+    #[test]
+    fn counts_disk_writes_of_an_unprivileged_member() {
+        const BYTES: u64 = 1 << 20;
+        const UNPRIVILEGED_UID: u32 = 65_534;
+
+        let dir = TestDir::new("written-bytes");
+        fs::write(dir.path().join("file"), vec![1; BYTES as usize]).expect("write");
+        let counters = fs::read_to_string("/proc/self/io").unwrap_or_default();
+        if counters.is_empty() || counters.contains("\nwrite_bytes: 0\n") {
+            return skip("disk write accounting", "not supported here");
+        }
+
+        // In Linux, each thread has its own user.
+        let as_member = thread::spawn(|| {
+            if geteuid().is_root() {
+                rustix::thread::set_thread_uid(Uid::from_raw(UNPRIVILEGED_UID))
+                    .expect("root can change its user");
+            }
+            set_dumpable_behavior(DumpableBehavior::NotDumpable).expect("permitted");
+            let written = written_bytes();
+            set_dumpable_behavior(DumpableBehavior::Dumpable).expect("permitted");
+            written
+        });
+        assert!(as_member.join().expect("no panic") >= BYTES);
+    }
 }
