@@ -170,7 +170,7 @@ fn server_options(
     admin_api: &AdminApi,
 ) -> Result<ServerOptions, EarlyExit> {
     Ok(ServerOptions {
-        connections_max: process::connections_max()
+        connections_max: process::connections_max(settings.io_threads)
             .map_err(|error| system_error("reserve file descriptors", &error))?,
         max_request_bytes: settings.limits.max_request_bytes,
         max_concurrent_streams: settings.limits.max_concurrent_streams,

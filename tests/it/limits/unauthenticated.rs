@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
-use kvorum_tests::until::until;
+use kvorum_tests::until::{POLL_INTERVAL, until, within};
 
 /// Much shorter than the timeouts after which a member closes an idle connection anyway.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -34,7 +34,8 @@ fn get(address: SocketAddr, path: &str) -> (TcpStream, String) {
 #[tokio::test]
 async fn unfinished_handshakes_are_limited_and_spare_clients() {
     let dir = TestDir::new("handshakes");
-    let member = Member::with_ca(&dir, "a").started();
+    // With 1,024 open files and many threads, the flood would reach the limit per address first.
+    let member = Member::with_ca(&dir, "a").flag("--io-threads=2").started();
     member.wait_for_ca();
     let files = member.admin_files();
     let status = kvorum_proto::etcdserverpb::StatusRequest {};
@@ -73,4 +74,22 @@ fn idle_connections_block_neither_probes_nor_the_console() {
             assert_eq!(status, "HTTP/1.1 200", "{path}");
         }
     }
+}
+
+/// 64 I/O threads are the default on a host with 128 CPUs.
+#[test]
+fn connections_leave_file_descriptors_to_a_member_with_many_threads() {
+    let dir = TestDir::new("open-files");
+    let member = Member::plain(&dir).flag("--io-threads=64");
+    let member = member.under(["prlimit", "--nofile=512"]).started();
+
+    let connect = |_| TcpStream::connect(member.address()).expect("listening");
+    let flood: Vec<TcpStream> = (0..400).map(connect).collect();
+
+    // A member that has run out of file descriptors cannot accept a connection, so it closes none either.
+    let closed = within(RESPONSE_TIMEOUT, POLL_INTERVAL, || {
+        flood.iter().find(|socket| !is_open(socket)).ok_or(())
+    });
+    assert!(closed.is_ok(), "the connection limit was not reached");
+    assert_eq!(member.admin("GET /admin/v1/overview", None).status, 200);
 }

@@ -134,15 +134,20 @@ pub(crate) fn raise_file_limit() {
 /// number.
 const RESERVED_FILES: u64 = 150;
 
+/// File descriptors of an I/O thread's runtime: two for epoll, and one each for wakeups and signals.
+const FILES_PER_IO_THREAD: u64 = 4;
+
 /// Returns the maximum number of client connections that the open file limit allows.
-pub(crate) fn connections_max() -> Result<usize> {
+pub(crate) fn connections_max(io_threads: usize) -> Result<usize> {
     let Some(files) = getrlimit(Resource::Nofile).current else {
         return Ok(usize::MAX);
     };
-    match files.checked_sub(RESERVED_FILES) {
+
+    let reserved = RESERVED_FILES + FILES_PER_IO_THREAD * io_threads as u64;
+    match files.checked_sub(reserved) {
         Some(left) if left > 0 => Ok(usize::try_from(left).unwrap_or(usize::MAX)),
         _ => bail!(
-            "the open file limit is {files}; raise it well above {RESERVED_FILES} (ulimit -n, LimitNOFILE)"
+            "the open file limit is {files}; raise it well above {reserved} (ulimit -n, LimitNOFILE)"
         ),
     }
 }
