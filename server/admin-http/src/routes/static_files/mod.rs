@@ -15,10 +15,15 @@ use axum::response::{IntoResponse, Response};
 use crate::web::compression::accepts;
 
 #[cfg(not(embedded_files))]
-use from_disk::{ASSETS, MANUAL};
+use from_disk::{MANUAL, console_files};
 
 #[cfg(embedded_files)]
 include!(concat!(env!("OUT_DIR"), "/assets.rs"));
+
+#[cfg(embedded_files)]
+const fn console_files() -> &'static [Asset] {
+    ASSETS
+}
 
 /// Cache header for files with a hash in their name, whose content never changes.
 const IMMUTABLE: &str = "public, max-age=31536000, immutable";
@@ -42,10 +47,11 @@ pub(crate) async fn serve(uri: Uri, headers: HeaderMap) -> Response {
     }
 
     let name = uri.path().trim_start_matches('/');
-    let named = ASSETS
+    let files = console_files();
+    let named = files
         .iter()
         .find(|asset| asset.name == name && name != PAGE);
-    let page = || ASSETS.iter().find(|asset| asset.name == PAGE);
+    let page = || files.iter().find(|asset| asset.name == PAGE);
     let is_route = !name.rsplit('/').next().unwrap_or_default().contains('.') || name == PAGE;
 
     match named {
