@@ -14,6 +14,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 const PLACEHOLDER: &str = "src/routes/static_files/placeholder.html";
+const WITHOUT_CONSOLE: &str = "THIS BINARY WILL HAVE NO WEB CONSOLE, because cargo alone cannot build it. \
+    Use `cargo xtask run --release` or `cargo xtask dist` instead.";
 
 fn main() -> io::Result<()> {
     println!("cargo:rustc-check-cfg=cfg(embedded_files)");
@@ -34,6 +36,7 @@ fn main() -> io::Result<()> {
     let files = if dist.join("index.html").exists() {
         bundle_files(&dist)?
     } else {
+        println!("cargo:warning={WITHOUT_CONSOLE}");
         vec![("index.html".to_owned(), from_manifest(PLACEHOLDER))]
     };
 
