@@ -11,7 +11,7 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::process::repo_path;
+use kvorum_tests::process::{allow_downloads, repo_path};
 use serde_json::Value;
 
 #[test]
@@ -40,7 +40,7 @@ fn metadata() -> Value {
 /// Runs cargo in the workspace and returns its standard output.
 fn cargo(arguments: &[&str]) -> String {
     let mut cargo = Command::new(env!("CARGO"));
-    cargo
+    allow_downloads(&mut cargo)
         .current_dir(repo_path(""))
         .args(arguments)
         .arg("--locked");

@@ -3,17 +3,21 @@
 //! Screenshots are left in `target/browser`.
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_tests::backup::BackupKeys;
+use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, kvorum_bin, lock_tool_dir, repo_path};
+use kvorum_tests::process::{TestDir, allow_downloads, kvorum_bin, lock_tool_dir, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::scale::scaled;
-use kvorum_tests::skip::{program_or_skip, skip};
+use kvorum_tests::skip::{NOT_INSTALLED, program_or_skip, skip};
 
 const LOGIN: &str = "--console-login=required";
+
+/// The major version that Playwright needs.
+const NODE_VERSION_MIN: u32 = 20;
 
 #[test]
 fn tour() {
@@ -142,7 +146,6 @@ fn setup_and_incident_without_shell() {
 struct Scripts {
     dir: PathBuf,
     chromium: PathBuf,
-    search_path: std::ffi::OsString,
 }
 
 impl Scripts {
@@ -153,10 +156,20 @@ impl Scripts {
             return None;
         }
 
-        program_or_skip("node")?;
+        if node_version(&program_or_skip("node")?) < NODE_VERSION_MIN {
+            skip(&format!("Node.js {NODE_VERSION_MIN}"), NOT_INSTALLED);
+            return None;
+        }
+
         let npm = program_or_skip("npm")?;
         let chromium = program_or_skip("chromium")?;
-        let search_path = reference::search_path()?;
+        if chromium.starts_with("/snap") {
+            skip(
+                "chromium",
+                "a snap, which is confined to its own directories",
+            );
+            return None;
+        }
 
         // Another test may be running its script from here, so only changed files are written.
         let (dir, _lock) = lock_tool_dir("browser");
@@ -171,17 +184,18 @@ impl Scripts {
 
         let lock_file = fs::read(dir.join("package-lock.json")).expect("the lock file was copied");
         if fs::read(&installed).ok().as_ref() != Some(&lock_file) {
-            run(Command::new(npm)
-                .current_dir(&dir)
-                .args(["ci", "--no-audit", "--no-fund"]));
+            let mut npm = Command::new(npm);
+            npm.current_dir(&dir)
+                .args(["ci", "--no-audit", "--no-fund"]);
+            if let Err(error) = succeeded(&output(allow_downloads(&mut npm))) {
+                println!("{error}");
+                skip("Playwright", "failed to download it with npm");
+                return None;
+            }
             fs::write(installed, lock_file).expect("the tool directory is writable");
         }
 
-        Some(Self {
-            dir,
-            chromium,
-            search_path,
-        })
+        Some(Self { dir, chromium })
     }
 
     fn command(&self, interpreter: &str, script: &str) -> Command {
@@ -189,7 +203,10 @@ impl Scripts {
         command.current_dir(&self.dir).arg(script);
         command
             .env("CHROMIUM", &self.chromium)
-            .env("PATH", &self.search_path);
+            .env("PATH", reference::search_path());
+        for variable in ["XDG_CACHE_HOME", "XDG_CONFIG_HOME"] {
+            command.env(variable, self.dir.join("home"));
+        }
         command
     }
 
@@ -203,6 +220,14 @@ impl Scripts {
             .command("sh", "seed.sh")
             .arg(member.address().to_string()));
     }
+}
+
+/// Returns the major version of a Node.js.
+fn node_version(node: &Path) -> u32 {
+    let printed = text(&output(Command::new(node).arg("--version")));
+    let major = printed.trim_start_matches('v').split('.').next();
+    let major = major.and_then(|major| major.parse().ok());
+    major.unwrap_or_else(|| panic!("not a version of Node.js: {printed}"))
 }
 
 fn screenshots() -> PathBuf {

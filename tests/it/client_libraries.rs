@@ -8,7 +8,7 @@ use std::{
     process::{Command, Output},
 };
 
-use kvorum_tests::process::{TestDir, lock_tool_dir, repo_path};
+use kvorum_tests::process::{TestDir, allow_downloads, lock_tool_dir, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{program_or_skip, skip};
 
@@ -68,7 +68,7 @@ pub(crate) fn build_go(source: &Path, program: &Path) -> Option<()> {
         .args(["build", "-buildvcs=false", "-o"])
         .args([program, source]);
 
-    let (success, printed) = output(&mut go);
+    let (success, printed) = output(allow_downloads(&mut go));
     assert!(success, "go build: {printed}");
     Some(())
 }
@@ -126,7 +126,7 @@ pub(crate) fn python_with(dir: &str) -> Option<PathBuf> {
         .arg(&requirements);
 
     for mut command in [create, install] {
-        let (success, printed) = output(&mut command);
+        let (success, printed) = output(allow_downloads(&mut command));
         if !success {
             skip("Python packages", last_line(&printed));
             return None;
@@ -156,7 +156,7 @@ pub(crate) fn rust_client() -> Option<PathBuf> {
         .args(["build", "--quiet", "--locked", "--target-dir"])
         .arg(&dir);
 
-    let (success, printed) = output(&mut cargo);
+    let (success, printed) = output(allow_downloads(&mut cargo));
     assert!(success, "cargo build of the Rust client: {printed}");
     Some(dir.join("debug/rust-client"))
 }
@@ -176,7 +176,8 @@ pub(crate) fn java_class_path() -> Option<PathBuf> {
             .arg(&project);
         maven.arg(format!("-DoutputDirectory={}", jars.display()));
 
-        let (success, printed) = output(maven.arg("dependency:copy-dependencies"));
+        let (success, printed) =
+            output(allow_downloads(&mut maven).arg("dependency:copy-dependencies"));
         assert!(success, "mvn: {printed}");
         std::fs::copy(project, installed).expect("the tool directory is writable");
     }
@@ -198,7 +199,7 @@ pub(crate) fn node_modules() -> Option<PathBuf> {
                 .expect("the tool directory is writable");
         }
 
-        let (success, printed) = output(npm.current_dir(&dir).args([
+        let (success, printed) = output(allow_downloads(&mut npm).current_dir(&dir).args([
             "ci",
             "--ignore-scripts",
             "--no-audit",

@@ -31,8 +31,15 @@ use kvorum_tests::rng::Rng;
 use kvorum_tests::scale::seed_or;
 use tokio::sync::{Mutex, MutexGuard};
 
-/// Serializes the tests that run a cluster. Hold the guard for the whole test.
+/// Serializes the tests that keep a cluster under load. Hold the guard for the whole test.
+///
+/// The lock is for `cargo test`. `cargo xtask test` gives each test a process, and knows these tests by their names.
 pub(crate) async fn lock_cluster() -> MutexGuard<'static, ()> {
+    assert!(
+        std::env::var_os("KVORUM_TEST_IS_LIGHT").is_none_or(|is_light| is_light == "false"),
+        "add this test to HEAVY_TESTS in packaging/xtask/src/test/selection.rs"
+    );
+
     static RUNNING: Mutex<()> = Mutex::const_new(());
     RUNNING.lock().await
 }

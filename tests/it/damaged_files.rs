@@ -11,6 +11,7 @@ use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
+use rustix::process::Signal;
 
 fn copy(from: &Path, to: &Path) {
     let copied = Command::new("cp").arg("-a").args([from, to]).status();
@@ -76,12 +77,12 @@ fn reverted_first_member_is_fenced() {
         let peers = cluster.members[1..].iter();
         peers.for_each(|peer| peer.process().signal(signal));
     };
-    signal_peers(&cluster, "STOP");
+    signal_peers(&cluster, Signal::STOP);
     let first = &mut cluster.members[0];
     assert!(!first.try_start(), "the fenced member serves");
     assert_eq!(first.wait_exit().code(), Some(3));
     assert!(first.log().contains("This member is fenced"));
-    signal_peers(&cluster, "CONT");
+    signal_peers(&cluster, Signal::CONT);
 
     // After a replacement, the peers expect another ID at its address.
     let [first, second, _] = &mut cluster.members[..] else {

@@ -1,13 +1,14 @@
 //! A process must not stall if its log output is not read.
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{READY, TestDir};
+use kvorum_tests::process::{READY, TestDir, send_signal};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
+use rustix::process::Signal;
 use serde_json::Value;
 
 /// Creates a pipe that is filled to its capacity.
@@ -81,9 +82,7 @@ async fn issue_22214_serves_with_blocked_log_pipe() {
     }
 
     // Once the pipe is read, no line may be missing.
-    let pid = process.0.id().to_string();
-    let killed = Command::new("kill").args(["-s", "TERM", &pid]).status();
-    assert!(killed.is_ok_and(|status| status.success()));
+    send_signal(process.0.id(), Signal::TERM).expect("the member runs");
 
     let mut log = Vec::new();
     reader.read_to_end(&mut log).expect("readable");

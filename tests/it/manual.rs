@@ -19,7 +19,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 use kvorum_tests::process::{TestDir, kvorum_bin, repo_path};
 use kvorum_tests::reference;
-use kvorum_tests::skip::{program_or_skip, skip};
+use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 
 use crate::client_libraries::{build_go, python_with};
 
@@ -206,19 +206,8 @@ fn run_script(dir: &Path, page: &str, script: &str, path: &OsStr) -> ExitStatus 
 
 /// Returns `false`, after reporting a skip, if the commands cannot run on this host.
 fn host_can_run_pages() -> bool {
-    if !PROGRAMS.iter().all(|name| program_or_skip(name).is_some()) {
-        return false;
-    }
-
-    let namespaces = Command::new("unshare")
-        .args(["-rnpf", "ip", "link", "set", "lo", "up"])
-        .output();
-    let works = namespaces.is_ok_and(|output| output.status.success());
-    if !works {
-        skip("network namespaces", "this user cannot create them");
-    }
-
-    works
+    PROGRAMS.iter().all(|name| program_or_skip(name).is_some())
+        && can_unshare_or_skip("network namespaces", "-rnpf")
 }
 
 /// Runs the commands of a page in `dir`, which [`save_files`] has prepared.
@@ -237,9 +226,10 @@ fn assert_page_succeeds(dir: &Path, page: &str, text: &str, path: &OsStr) {
 
 #[test]
 fn page_commands_succeed() {
-    let Some(path) = reference::search_path().filter(|_| host_can_run_pages()) else {
+    if !host_can_run_pages() {
         return;
-    };
+    }
+    let path = reference::search_path();
 
     for (page, text) in pages() {
         if script_of(&text).trim().is_empty() {
@@ -256,9 +246,10 @@ fn page_commands_succeed() {
 #[test]
 #[ignore = "slow tier"]
 fn recipe_programs_succeed() {
-    let Some(tools) = reference::search_path().filter(|_| host_can_run_pages()) else {
+    if !host_can_run_pages() {
         return;
-    };
+    }
+    let tools = reference::search_path();
     let Some(python) = python_with("python") else {
         return;
     };

@@ -10,8 +10,8 @@ use std::process::Command;
 
 use kvorum_tests::http;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, free_port, kvorum_bin, lock_tool_dir};
-use kvorum_tests::skip::{program_or_skip, skip};
+use kvorum_tests::process::{TestDir, allow_downloads, free_port, kvorum_bin, lock_tool_dir};
+use kvorum_tests::skip::{is_root_or_skip, program_or_skip, skip};
 use kvorum_tests::until::until_async;
 
 use crate::limits::memory_usage::status_bytes;
@@ -141,14 +141,8 @@ fn is_packaged() -> bool {
 
 /// Returns `false`, after reporting a skip, if no cluster can run in another root directory here.
 fn can_run() -> bool {
-    if !rustix::process::geteuid().is_root() {
-        skip(
-            "root",
-            "only root can change the root directory and serve DNS",
-        );
-        return false;
-    }
-    is_packaged() && program_or_skip("strace").is_some()
+    // Only root can change the root directory and serve DNS.
+    is_root_or_skip() && is_packaged() && program_or_skip("strace").is_some()
 }
 
 /// Returns a directory with the C library and the NSS modules of a Debian release. Returns `None` after a skip.
@@ -169,7 +163,9 @@ fn debian_root(release: &str) -> Option<PathBuf> {
         .arg("--include=libc6,libnss-myhostname,libnss-mdns,libnss-resolve")
         .arg(&unpacked);
 
-    let output = mmdebstrap.output().expect("mmdebstrap starts");
+    let output = allow_downloads(&mut mmdebstrap)
+        .output()
+        .expect("mmdebstrap starts");
     if !output.status.success() {
         println!("{}", String::from_utf8_lossy(&output.stderr));
         skip(

@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::fd::AsRawFd as _,
     os::unix::{fs::DirBuilderExt as _, net::UnixDatagram},
     path::{Path, PathBuf},
     time::Instant,
@@ -13,6 +14,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::WAIT_TIMEOUT;
+use rustix::process::Signal;
 
 use crate::support::compare::{get, put, range};
 
@@ -162,13 +164,19 @@ fn existing_flag_requires_initialized_data_dir() {
     server.stop();
 }
 
-/// Returns a function that waits for all of the given notifications, in any order.
-fn listen_as_systemd(path: &Path) -> impl Fn(&[&str]) {
-    let socket = UnixDatagram::bind(path).expect("a short path");
+/// Returns the path of a socket in `dir`, and a function that waits for all of the given notifications, in any order.
+fn listen_as_systemd(dir: &TestDir) -> (PathBuf, impl Fn(&[&str])) {
+    // The path of a socket is limited to 107 bytes, which the path of a checkout may exceed.
+    let directory = fs::File::open(dir.path()).expect("the directory exists");
+    let (pid, fd) = (std::process::id(), directory.as_raw_fd());
+    let path = PathBuf::from(format!("/proc/{pid}/fd/{fd}/notify"));
+
+    let socket = UnixDatagram::bind(&path).expect("a short path");
     let timeout = socket.set_read_timeout(Some(WAIT_TIMEOUT));
     timeout.expect("the timeout is nonzero");
 
-    move |expected: &[&str]| {
+    let wait_for = move |expected: &[&str]| {
+        let _keeps_path_valid = &directory;
         let started = Instant::now();
         let mut seen = String::new();
         while !expected.iter().all(|expected| seen.contains(expected)) {
@@ -180,14 +188,14 @@ fn listen_as_systemd(path: &Path) -> impl Fn(&[&str]) {
             let length = socket.recv(&mut text).expect("a message");
             seen.push_str(&String::from_utf8_lossy(&text[..length]));
         }
-    }
+    };
+    (path, wait_for)
 }
 
 #[test]
 fn unit_becomes_ready_without_quorum() {
     let dir = TestDir::new("no-quorum");
-    let path = dir.path().join("notify");
-    let wait_for = listen_as_systemd(&path);
+    let (path, wait_for) = listen_as_systemd(&dir);
 
     let mut cluster = Cluster::fixed((0..3).map(|_| Member::plain(&dir)));
     let member = &mut cluster.members[0];
@@ -204,8 +212,8 @@ fn unit_becomes_ready_without_quorum() {
 #[test]
 fn notifies_systemd() {
     let dir = TestDir::new("systemd");
-    let [path, config] = ["notify", "kvorum.toml"].map(|name| dir.path().join(name));
-    let wait_for = listen_as_systemd(&path);
+    let config = dir.path().join("kvorum.toml");
+    let (path, wait_for) = listen_as_systemd(&dir);
     fs::write(&config, "log-level = \"info\"").expect("writable");
 
     let mut server = Member::plain(&dir).flag(format!("--config={}", config.display()));
@@ -222,7 +230,7 @@ fn notifies_systemd() {
         "WATCHDOG=1",
     ]);
     fs::write(&config, "log-level = \"warn\"").expect("writable");
-    server.process().signal("HUP");
+    server.process().signal(Signal::HUP);
     wait_for(&["RELOADING=1", "READY=1"]);
     server.stop();
 

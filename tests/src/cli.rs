@@ -16,7 +16,7 @@ pub const TIMEOUT_FLAGS: [&str; 2] = ["--command-timeout=60s", "--dial-timeout=3
 pub struct Host {
     /// The address that other hosts reach it at.
     pub ip: Ipv4Addr,
-    /// A program and its arguments that every command runs under, as in `ip netns exec NAME`.
+    /// A program and its arguments that every command runs under, as in `nsenter --net --target PID`.
     pub prefix: Vec<String>,
 }
 

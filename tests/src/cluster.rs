@@ -250,6 +250,8 @@ impl Cluster {
         });
 
         let member = &mut self.members[index];
+        // The proxy identifies a member by its sockets.
+        member.is_inspectable = true;
         let port = self.net.front(index, member.peer_address().port());
         member.set_flags([format!(
             "--initial-advertise-peer-urls=http://127.0.0.1:{port}"

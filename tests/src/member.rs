@@ -8,6 +8,7 @@ use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output};
 
+use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::cli::{Host, TIMEOUT_FLAGS, output, succeeded, token_of};
@@ -41,6 +42,8 @@ pub struct Member {
     /// The server's binary, and the arguments that precede its settings.
     pub program: Vec<String>,
     pub data_dir: PathBuf,
+    /// Lets a test without root read the server's file descriptors, or attach to it. Only a development build obeys.
+    pub is_inspectable: bool,
     name: String,
     /// Values by flag name.
     flags: BTreeMap<String, Option<String>>,
@@ -113,6 +116,7 @@ impl Member {
             wrapper: Vec::new(),
             program: vec![binary, "serve".to_owned(), "--log-format=json".to_owned()],
             data_dir: dir.path().join("member"),
+            is_inspectable: false,
             name: "default".to_owned(),
             flags: BTreeMap::new(),
             scheme,
@@ -265,6 +269,9 @@ impl Member {
         let mut words = self.wrapper.iter().chain(&self.program);
         let mut command = self.host.command(words.next().expect("there is a program"));
         command.args(words).args(self.settings());
+        if self.is_inspectable {
+            command.env("KVORUM_TEST_INSPECTABLE", "1");
+        }
         command
     }
 
@@ -335,7 +342,7 @@ impl Member {
 
     /// Sends SIGTERM and returns the exit status.
     pub fn terminate(&mut self) -> ExitStatus {
-        self.process().signal("TERM");
+        self.process().signal(Signal::TERM);
         self.wait_exit()
     }
 
@@ -456,12 +463,12 @@ impl Member {
         }
     }
 
-    /// Runs etcdctl with a client certificate. Returns `None`, after reporting a skip, if etcdctl is not built.
-    pub fn etcdctl(&self, files: &Files, args: &[&str]) -> Option<Output> {
-        let mut command = self.host.command(reference::etcdctl()?);
+    /// Runs etcdctl with a client certificate. See [`reference::client`].
+    pub fn etcdctl(&self, files: &Files, args: &[&str]) -> Output {
+        let mut command = self.host.command(reference::client());
         command.arg(format!("--endpoints={}", self.url()));
         command.args(files.flags()).args(TIMEOUT_FLAGS).args(args);
-        Some(output(&mut command))
+        output(&mut command)
     }
 }
 

@@ -1,31 +1,26 @@
 //! Hosts on one Ethernet segment, as network namespaces.
+//!
+//! A user who may not create those gets them inside a user namespace, in which commands run as root.
 
-use std::process::{Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::io::Read as _;
+use std::process::{Child, Command, Stdio};
 
-use crate::cli::Host;
-use crate::skip::{program_or_skip, skip};
+use crate::cli::{Host, output, succeeded};
+use crate::skip::{NOT_PERMITTED, program_or_skip, skip};
 
 /// The number in the address of the test process; see [`Network::connect_test_process`].
 pub const TEST_PROCESS: usize = 254;
 
 /// A bridge and the namespaces of the hosts, which are numbered from 1. Dropping it removes them.
 pub struct Network {
-    tag: String,
-    hosts: usize,
+    /// Has the bridge.
+    hub: Namespace,
+    hosts: Vec<Namespace>,
 }
 
 /// Returns a host's initial address.
 pub fn address(host: usize) -> String {
     format!("10.77.0.{host}")
-}
-
-fn ip(args: &str) -> bool {
-    let status = Command::new("ip")
-        .args(args.split(' '))
-        .stderr(Stdio::null())
-        .status();
-    status.is_ok_and(|status| status.success())
 }
 
 impl Network {
@@ -35,70 +30,65 @@ impl Network {
     }
 
     /// Like [`new`](Self::new), with any number of hosts.
-    pub fn with_hosts(hosts: usize) -> Option<Self> {
-        static CREATED: AtomicU32 = AtomicU32::new(0);
-
+    pub fn with_hosts(count: usize) -> Option<Self> {
         program_or_skip("ip")?;
-        let tag = format!(
-            "kv{}-{}",
-            std::process::id(),
-            CREATED.fetch_add(1, Ordering::Relaxed)
-        );
 
-        let mut steps = vec![
-            format!("netns add {tag}-hub"),
-            format!("-n {tag}-hub link add hub0 up type bridge"),
-        ];
-        for host in 1..=hosts {
-            steps.extend([
-                format!("netns add {tag}-{host}"),
-                format!(
-                    "-n {tag}-hub link add p{host} type veth peer name eth0 netns {tag}-{host}"
-                ),
-                format!("-n {tag}-hub link set p{host} master hub0 up"),
-                format!("-n {tag}-{host} addr add {}/24 dev eth0", address(host)),
-                format!("-n {tag}-{host} link set eth0 up"),
-                format!("-n {tag}-{host} link set lo up"),
-            ]);
-        }
-
-        let network = Self { tag, hosts };
-        if !steps.iter().all(|step| ip(step)) {
-            skip("network namespaces", "this user cannot create them");
+        // A user namespace may lack the capabilities, and the kernel may lack the drivers.
+        let hub = Namespace::create().filter(|hub| {
+            let steps = ["link add hub0 up type bridge", "link add type veth"];
+            steps.iter().all(|step| hub.try_ip(step).is_ok())
+        });
+        let Some(hub) = hub else {
+            skip("network namespaces", NOT_PERMITTED);
             return None;
-        }
+        };
 
-        Some(network)
+        let hosts = (1..=count).map(|number| {
+            let host = hub.create_sibling();
+            let pid = host.holder.id();
+            hub.ip(&format!(
+                "link add p{number} type veth peer name eth0 netns {pid}"
+            ));
+            hub.ip(&format!("link set p{number} master hub0 up"));
+
+            host.ip(&format!("addr add {}/24 dev eth0", address(number)));
+            host.ip("link set eth0 up");
+            host.ip("link set lo up");
+            host
+        });
+
+        let hosts = hosts.collect();
+        Some(Self { hub, hosts })
     }
 
-    /// Lets the test process reach the hosts. It must have a network namespace of its own, because all networks have
-    /// the same addresses.
+    /// Lets the test process reach the hosts. It must be root, and have a network namespace of its own, because all
+    /// networks have the same addresses.
     pub fn connect_test_process(&self) {
-        let tag = &self.tag;
+        let hub = self.hub.holder.id();
         for step in [
-            format!("link add eth0 type veth peer name test netns {tag}-hub"),
+            format!("link add eth0 type veth peer name test netns {hub}"),
             "link set eth0 up".to_owned(),
-            format!("-n {tag}-hub link set test master hub0 up"),
             format!("addr add {}/24 dev eth0", address(TEST_PROCESS)),
         ] {
-            assert!(ip(&step), "ip {step}");
+            let done = succeeded(&output(Command::new("ip").args(step.split(' '))));
+            done.unwrap_or_else(|error| panic!("ip {step}: {error}"));
         }
+        self.hub.ip("link set test master hub0 up");
     }
 
-    /// Returns a host with its initial address.
+    /// Returns a host with its initial address. Each of its commands has a mount namespace of its own.
     pub fn host(&self, host: usize) -> Host {
-        let namespace = format!("{}-{host}", self.tag);
+        let mut prefix = self.hosts[host - 1].prefix();
+        prefix.extend(["unshare", "--mount"].map(str::to_owned));
         Host {
             ip: address(host).parse().expect("an IPv4 address"),
-            prefix: ["ip", "netns", "exec", &namespace]
-                .map(str::to_owned)
-                .into(),
+            prefix,
         }
     }
 
     /// Runs `ip` on a host.
     pub fn configure(&self, host: usize, args: &str) {
-        assert!(ip(&format!("-n {}-{host} {args}", self.tag)), "ip {args}");
+        self.hosts[host - 1].ip(args);
     }
 
     /// Replaces the IPv4 address of a host, as a DHCP client does.
@@ -106,17 +96,83 @@ impl Network {
         self.configure(host, "-4 addr flush dev eth0");
         self.configure(host, &format!("addr add {address}/24 dev eth0"));
         // In place of the gratuitous ARP with which DHCP clients announce an address.
-        (1..=self.hosts).for_each(|host| self.configure(host, "neigh flush all"));
+        self.hosts
+            .iter()
+            .for_each(|host| host.ip("neigh flush all"));
     }
 }
 
-impl Drop for Network {
-    fn drop(&mut self) {
-        for name in (1..=self.hosts)
-            .map(|host| host.to_string())
-            .chain(["hub".to_owned()])
-        {
-            ip(&format!("netns del {}-{name}", self.tag));
+/// A network namespace without a name. It lasts while a process is in it, so not even a killed test leaves it behind.
+struct Namespace {
+    /// Waits in the namespace until its input is closed.
+    holder: Child,
+    has_user_namespace: bool,
+}
+
+impl Namespace {
+    /// Returns `None` if that is not permitted, with or without a user namespace.
+    fn create() -> Option<Self> {
+        let hold = |flags, has_user_namespace| {
+            Self::hold(Command::new("unshare").arg(flags), has_user_namespace)
+        };
+        hold("-nm", false).or_else(|| hold("-rnm", true))
+    }
+
+    /// Creates another network namespace, in the same user namespace.
+    fn create_sibling(&self) -> Self {
+        let sibling = Self::hold(
+            self.command("unshare").arg("--net"),
+            self.has_user_namespace,
+        );
+        sibling.expect("a second namespace is permitted like the first")
+    }
+
+    /// Starts the holder under `unshare`, and waits until it is in its namespace.
+    fn hold(unshare: &mut Command, has_user_namespace: bool) -> Option<Self> {
+        unshare.args(["sh", "-c", "echo && read -r _"]);
+        unshare.stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut namespace = Self {
+            holder: unshare.spawn().ok()?,
+            has_user_namespace,
+        };
+
+        let mut output = namespace.holder.stdout.take().expect("piped");
+        output.read_exact(&mut [0]).is_ok().then_some(namespace)
+    }
+
+    /// Returns the program and the arguments that run a command in this namespace.
+    fn prefix(&self) -> Vec<String> {
+        let target = format!("--target={}", self.holder.id());
+        let mut words = vec!["nsenter", &target, "--net"];
+        if self.has_user_namespace {
+            words.extend(["--user", "--preserve-credentials"]);
         }
+        words.into_iter().map(str::to_owned).collect()
+    }
+
+    fn command(&self, program: &str) -> Command {
+        let prefix = self.prefix();
+        Host {
+            prefix,
+            ..Host::LOCAL
+        }
+        .command(program)
+    }
+
+    fn try_ip(&self, args: &str) -> Result<String, String> {
+        succeeded(&output(self.command("ip").args(args.split(' '))))
+    }
+
+    fn ip(&self, args: &str) {
+        if let Err(error) = self.try_ip(args) {
+            panic!("ip {args}: {error}");
+        }
+    }
+}
+
+impl Drop for Namespace {
+    fn drop(&mut self) {
+        // This closes its input.
+        let _ = self.holder.wait();
     }
 }

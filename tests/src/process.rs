@@ -3,7 +3,7 @@
 use std::{
     env,
     fs::{self, File},
-    io::{BufRead, BufReader, PipeReader},
+    io::{self, BufRead, BufReader, PipeReader},
     net::{Ipv4Addr, TcpStream},
     ops::Range,
     os::linux::net::SocketAddrExt as _,
@@ -17,6 +17,8 @@ use std::{
     thread,
     time::Instant,
 };
+
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::until::WAIT_TIMEOUT;
 
@@ -73,7 +75,7 @@ pub fn lock_tool_dir(name: &str) -> (PathBuf, File) {
     let dir = repo_path("target/tools").join(name);
     fs::create_dir_all(&dir).expect("the target directory is writable");
 
-    // A file lock, because nextest runs each test in its own process.
+    // A file lock, because each test has its own process.
     let lock = File::create(dir.with_added_extension("lock"));
     let lock = lock.expect("the target directory is writable");
     lock.lock().expect("the file system supports locks");
@@ -83,16 +85,12 @@ pub fn lock_tool_dir(name: &str) -> (PathBuf, File) {
 /// Returns the server under test: `$KVORUM_TEST_BIN`, or the binary that cargo has built for this test run.
 ///
 /// # Panics
-/// Unless cargo or nextest runs the test as a target of the package `kvorum`. Any other binary could be stale.
+/// Unless cargo or xtask runs the test as a target of the package `kvorum`. Any other binary could be stale.
 #[must_use]
 pub fn kvorum_bin() -> PathBuf {
-    let variables = [
-        "KVORUM_TEST_BIN",
-        "CARGO_BIN_EXE_kvorum",
-        "NEXTEST_BIN_EXE_kvorum",
-    ];
+    let variables = ["KVORUM_TEST_BIN", "CARGO_BIN_EXE_kvorum"];
     let path = variables.into_iter().find_map(env::var_os);
-    path.expect("run this test with `cargo test` or `cargo nextest run`")
+    path.expect("run this test with `cargo test` or `cargo xtask test`")
         .into()
 }
 
@@ -162,6 +160,25 @@ pub(crate) fn clear_settings(command: &mut Command) {
     command.env("KVORUM_CLIENT_CONFIG", "/dev/null");
 }
 
+/// Gives a command that downloads packages the user's proxy variables, which `cargo xtask test` hides from the tests.
+pub fn allow_downloads(command: &mut Command) -> &mut Command {
+    for (variable, value) in env::vars_os() {
+        if let Some(name) = variable
+            .to_string_lossy()
+            .strip_prefix("KVORUM_TEST_SAVED_")
+        {
+            command.env(name, value);
+        }
+    }
+    command
+}
+
+/// Sends a signal to exactly this process. Fails if it no longer exists.
+pub fn send_signal(pid: u32, signal: Signal) -> io::Result<()> {
+    let pid = i32::try_from(pid).ok().and_then(Pid::from_raw);
+    Ok(kill_process(pid.expect("a valid PID"), signal)?)
+}
+
 /// Output of a process so far.
 #[derive(Debug, Default)]
 struct Log {
@@ -219,7 +236,7 @@ impl Process {
     /// Starts a command. `name` identifies it in the output of a failed test.
     #[must_use]
     pub fn spawn(mut command: Command, name: &str) -> Self {
-        let (reader, writer) = std::io::pipe().expect("failed to create a pipe");
+        let (reader, writer) = io::pipe().expect("failed to create a pipe");
         let stderr = writer.try_clone().expect("failed to duplicate the pipe");
 
         clear_settings(&mut command);
@@ -297,13 +314,13 @@ impl Process {
     }
 
     /// Returns the PIDs of the processes run by a wrapper such as strace, if any.
-    fn wrapped(&self) -> Vec<String> {
+    fn wrapped(&self) -> Vec<u32> {
         let pid = self.pid();
         let children = fs::read_to_string(format!("/proc/{pid}/task/{pid}/children"));
         children
             .unwrap_or_default()
             .split_whitespace()
-            .map(str::to_owned)
+            .map(|pid| pid.parse().expect("the kernel lists PIDs"))
             .collect()
     }
 
@@ -316,7 +333,7 @@ impl Process {
 
         // Killing only the tracer would leave the server running.
         for pid in self.wrapped() {
-            let _ = Command::new("kill").args(["-KILL", &pid]).status();
+            let _ = send_signal(pid, Signal::KILL);
         }
         // The process may have exited already.
         let _ = self.child.kill();
@@ -326,25 +343,19 @@ impl Process {
     /// Returns the PID of the server itself, even if it runs under a wrapper.
     #[must_use]
     pub fn server_pid(&self) -> u32 {
-        let wrapped = self.wrapped().into_iter().next();
-        wrapped
-            .and_then(|pid| pid.parse().ok())
-            .unwrap_or(self.pid())
+        self.wrapped().first().copied().unwrap_or(self.pid())
     }
 
-    /// Sends a signal, named as `kill` names it, to the server itself.
+    /// Sends a signal to the server itself.
     ///
     /// # Panics
     /// If the server has exited.
-    pub fn signal(&self, signal: &str) {
+    pub fn signal(&self, signal: Signal) {
         assert!(!self.is_reaped, "{} has exited", self.name);
 
-        let pid = self.server_pid().to_string();
-        let sent = Command::new("kill").args(["-s", signal, &pid]).status();
-        assert!(
-            sent.is_ok_and(|status| status.success()),
-            "failed to signal {pid}"
-        );
+        if let Err(error) = send_signal(self.server_pid(), signal) {
+            panic!("failed to signal {}: {error}", self.name);
+        }
     }
 
     /// Returns `true` once the process has closed its log, which happens when it exits.

@@ -1,12 +1,15 @@
-//! The etcd that kvorum is compared with, at the version in `tests/etcd/go.mod`. `cargo xtask test` builds it.
+//! The etcd that kvorum is compared with, at the version in `tests/etcd/go.mod`. `cargo xtask test` builds it if Go is
+//! installed.
 //!
 //! Each function reports a [`skip`] before it returns `None`.
 
 use std::env;
 use std::ffi::OsString;
+use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
-use crate::process::repo_path;
+use crate::process::{kvorum_bin, lock_tool_dir, repo_path};
 use crate::skip::skip;
 
 /// Returns the path of the server.
@@ -15,7 +18,7 @@ pub fn etcd() -> Option<PathBuf> {
     program("etcd")
 }
 
-/// Returns the path of the command line client.
+/// Returns the path of the command line client, for a test that is about etcdctl itself. Others use [`client`].
 #[must_use]
 pub fn etcdctl() -> Option<PathBuf> {
     program("etcdctl")
@@ -27,24 +30,43 @@ pub fn etcdutl() -> Option<PathBuf> {
     program("etcdutl")
 }
 
-/// Returns a `PATH` value that puts these three binaries first.
+/// Returns the path of etcdctl, or without it, of kvorum's own client under that name.
 #[must_use]
-pub fn search_path() -> Option<OsString> {
-    etcd()?;
+pub fn client() -> PathBuf {
+    clients_directory().join("etcdctl")
+}
 
-    let mut path = directory().into_os_string();
+/// Returns a `PATH` value that puts `etcdctl` and `etcdutl` first: etcd's, or without them, kvorum under these names.
+#[must_use]
+pub fn search_path() -> OsString {
+    let mut path = clients_directory().into_os_string();
     path.push(":");
     path.push(env::var_os("PATH").unwrap_or_default());
-    Some(path)
+    path
+}
+
+fn clients_directory() -> PathBuf {
+    // It is built last.
+    if directory().join("etcd").is_file() {
+        return directory();
+    }
+
+    let kvorum = kvorum_bin().canonicalize().expect("kvorum is built");
+    let (dir, _lock) = lock_tool_dir("built-in-clients");
+    for name in ["etcdctl", "etcdutl"] {
+        let link = dir.join(name);
+        if fs::read_link(&link).ok().as_ref() != Some(&kvorum) {
+            let _ = fs::remove_file(&link);
+            symlink(&kvorum, &link).expect("the target directory is writable");
+        }
+    }
+    dir
 }
 
 fn program(name: &str) -> Option<PathBuf> {
     let path = directory().join(name);
     if !path.is_file() {
-        skip(
-            name,
-            "it is not built; `cargo xtask test` builds it with Go",
-        );
+        skip("etcd", "not built, which needs Go");
         return None;
     }
     Some(path)

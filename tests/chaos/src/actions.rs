@@ -12,6 +12,7 @@ use std::time::Duration;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::network::TEST_PROCESS;
 use kvorum_tests::requests::{get, put};
+use rustix::process::Signal;
 
 use crate::elections::{failover, firewall};
 use crate::invariant::{Invariant, Outcome};
@@ -204,7 +205,7 @@ fn stop(site: &mut Site, host: HostId) -> Outcome {
 }
 
 fn freeze(site: &mut Site, host: HostId) -> Outcome {
-    site.signal(host, "STOP");
+    site.signal(host, Signal::STOP);
     site.model.voter_mut(host).fault = Some(Fault::Frozen);
     Ok(())
 }
@@ -228,7 +229,9 @@ fn power_failure(site: &mut Site, _: HostId) -> Outcome {
 fn torn_power_failure(site: &mut Site, host: HostId) -> Outcome {
     operator::settle(site)?;
     let others = site.model.hosts(|voter| voter.host != host);
-    others.iter().for_each(|other| site.signal(*other, "STOP"));
+    others
+        .iter()
+        .for_each(|other| site.signal(*other, Signal::STOP));
     site.pause(Duration::from_millis(200))?;
 
     // No one can acknowledge what a leader writes from here on.
@@ -424,11 +427,11 @@ fn flip_while_running(site: &mut Site, host: HostId) -> Outcome {
     site.model.record_damage(host, Damage::Latent);
 
     let dir = site.data_dir(host);
-    site.signal(host, "STOP");
+    site.signal(host, Signal::STOP);
     for path in [files::last_segment(&dir), dir.join("state.redb")] {
         files::flip_bits(&path, 0..files::written_len(&path), 4, &mut site.random);
     }
-    site.signal(host, "CONT");
+    site.signal(host, Signal::CONT);
     Ok(())
 }
 
@@ -640,7 +643,7 @@ fn revert_single(site: &mut Site, host: HostId) -> Outcome {
 }
 
 fn terminate(site: &mut Site, host: HostId) -> Outcome {
-    site.signal(host, "TERM");
+    site.signal(host, Signal::TERM);
     Ok(())
 }
 

@@ -76,9 +76,6 @@ impl Shape {
 
 /// Runs the tester. The process must have its own mount and network namespaces, and have entered a runtime.
 pub fn main(options: &Options) -> ExitCode {
-    // The names of the hosts' namespaces would otherwise be shared with other runs.
-    files::mount_disk(Path::new("/run/netns"));
-
     let failures = if options.self_test {
         self_test(options)
     } else {

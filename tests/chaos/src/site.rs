@@ -10,11 +10,13 @@ use std::{mem, thread};
 
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::network::{Network, address};
+use kvorum_tests::process::send_signal;
 use kvorum_tests::requests::put;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Rpc};
 use kvorum_tests::tls::{Files, PresentedCertificates};
 use kvorum_tests::until::WAIT_TIMEOUT;
+use rustix::process::Signal;
 use serde_json::Value;
 use tokio::runtime::Handle;
 
@@ -230,9 +232,9 @@ impl Site {
         self.services.insert(host, Service::Running(child));
     }
 
-    pub(crate) fn signal(&self, host: HostId, signal: &str) {
+    pub(crate) fn signal(&self, host: HostId, signal: Signal) {
         if let Service::Running(child) = &self.services[&host] {
-            output(Command::new("kill").args(["-s", signal, &child.id().to_string()]));
+            send_signal(child.id(), signal).expect("a child exists until it is reaped");
         }
     }
 
@@ -282,7 +284,7 @@ impl Site {
 
     /// Stops the server cleanly.
     pub(crate) fn stop(&mut self, host: HostId) -> Outcome {
-        self.signal(host, "TERM");
+        self.signal(host, Signal::TERM);
         let Some(Service::Running(mut child)) = self.services.insert(host, Service::Stopped) else {
             return Ok(());
         };

@@ -6,13 +6,8 @@ use kvorum_tests::cli::{TIMEOUT_FLAGS, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
-use kvorum_tests::tls::Files;
 
 use crate::client_libraries;
-
-fn etcdctl(member: &Member, files: &Files, args: &[&str]) -> Output {
-    member.etcdctl(files, args).expect("the tool is installed")
-}
 
 fn assert_success(output: &Output) -> String {
     assert!(output.status.success(), "{}", text(output));
@@ -36,45 +31,33 @@ fn enable_auth(member: &Member) {
         &["user", "grant-role", "app", "apps"],
         &["auth", "enable"],
     ] {
-        let output = etcdctl(member, &member.admin_files(), args);
+        let output = member.etcdctl(&member.admin_files(), args);
         assert!(output.status.success(), "{args:?}: {}", text(&output));
     }
 }
 
 #[test]
 fn etcdctl_authenticates_by_certificate_or_password() {
-    if reference::etcdctl().is_none() {
-        return;
-    }
-
     let dir = TestDir::new("users");
     let member = Member::with_ca(&dir, "a").started();
     let app = member.issue(dir.path(), "app", &[]);
     let unknown_user = member.issue(dir.path(), "unknown", &[]);
     enable_auth(&member);
-    assert_success(&etcdctl(&member, &app, &["put", "/app/a", "1"]));
+    assert_success(&member.etcdctl(&app, &["put", "/app/a", "1"]));
 
-    let rejected = text(&etcdctl(&member, &app, &["put", "/other", "1"]));
+    let rejected = text(&member.etcdctl(&app, &["put", "/other", "1"]));
     assert!(rejected.contains("permission denied"), "{rejected}");
 
     // A valid certificate for a user that does not exist.
-    let denied = etcdctl(&member, &unknown_user, &["get", "/app/a"]);
+    let denied = member.etcdctl(&unknown_user, &["get", "/app/a"]);
     assert!(!denied.status.success(), "{}", text(&denied));
 
     // A password takes precedence over the certificate.
     let password = ["--user", "app:secret of app"];
-    let received = etcdctl(
-        &member,
-        &unknown_user,
-        &[&password[..], &["get", "/app/a"]].concat(),
-    );
+    let received = member.etcdctl(&unknown_user, &[&password[..], &["get", "/app/a"]].concat());
     assert_eq!(assert_success(&received), "/app/a\n1\n");
 
-    let wrong = etcdctl(
-        &member,
-        &unknown_user,
-        &["--user", "app:guess", "get", "/app/a"],
-    );
+    let wrong = member.etcdctl(&unknown_user, &["--user", "app:guess", "get", "/app/a"]);
     assert!(
         text(&wrong).contains("invalid user ID or password"),
         "{}",
@@ -87,17 +70,13 @@ fn etcdctl_authenticates_by_certificate_or_password() {
 
 #[test]
 fn password_suffices_without_client_cert_auth() {
-    let Some(etcdctl) = reference::etcdctl() else {
-        return;
-    };
-
     let dir = TestDir::new("passwords");
     let member = Member::with_ca(&dir, "a")
         .flags(["--client-cert-auth=false"])
         .started();
     enable_auth(&member);
     let run = |args: &[&str]| {
-        let mut command = Command::new(&etcdctl);
+        let mut command = Command::new(reference::client());
         command
             .arg(format!("--endpoints={}", member.url()))
             .arg(format!("--cacert={}", member.pki("ca.pem").display()))

@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use std::process::Stdio;
 
 use kvorum_pki::{CertificateSubject, JoinToken, RootPin, Validity};
-use kvorum_tests::cli::text;
+use kvorum_tests::cli::succeeded;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
@@ -41,10 +41,7 @@ fn renews_certificates_after_long_downtime() {
     member.start();
 
     let admin = member.admin_files();
-    until(|| match member.etcdctl(&admin, &["put", "k", "v"]) {
-        Some(put) if !put.status.success() => Err(text(&put)),
-        _ => Ok(()),
-    });
+    until(|| succeeded(&member.etcdctl(&admin, &["put", "k", "v"])));
 }
 
 #[test]

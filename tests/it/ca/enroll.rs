@@ -107,9 +107,8 @@ async fn token_writes_all_client_files() {
     assert_eq!(found, expected.map(|(name, mode)| (name.to_owned(), mode)));
 
     put(member.address(), &Files::in_dir(&out, "app")).await;
-    if let Some(received) = member.etcdctl(&Files::in_dir(&out, "app"), &["get", "k"]) {
-        assert_eq!(assert_success(&received), "k\nv\n");
-    }
+    let received = member.etcdctl(&Files::in_dir(&out, "app"), &["get", "k"]);
+    assert_eq!(assert_success(&received), "k\nv\n");
 
     let list = crate::support::single_spaced(&member.run_ok(&["cert", "list"]));
     let id = token.split('.').nth(1).expect("kv1.ID.…");

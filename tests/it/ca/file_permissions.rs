@@ -6,7 +6,7 @@ use std::path::Path;
 
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::{NOT_PERMITTED, skip};
 
 fn set_mode(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode))
@@ -47,7 +47,7 @@ fn repairs_modes_and_rejects_links_and_foreign_owners() {
         assert!(output.contains("chown "), "{output}");
         chown(&key, Some(0), Some(0)).expect("root can change the owner");
     } else {
-        skip("root", "only root can change the owner of a file");
+        skip("root", NOT_PERMITTED);
     }
 
     member.start();

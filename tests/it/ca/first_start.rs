@@ -14,14 +14,10 @@ fn generated_certificates_work_with_etcdctl() {
     let dir = TestDir::new("first-start");
     let member = Member::with_ca(&dir, "a").started();
     let admin = member.admin_files();
-    let Some(put) = member.etcdctl(&admin, &["put", "hello", "world"]) else {
-        return;
-    };
 
+    let put = member.etcdctl(&admin, &["put", "hello", "world"]);
     assert!(put.status.success(), "{}", text(&put));
-    let received = member
-        .etcdctl(&admin, &["get", "hello"])
-        .expect("the tool is installed");
+    let received = member.etcdctl(&admin, &["get", "hello"]);
     assert_eq!(text(&received), "hello\nworld\n");
 
     // Wait until no file can disappear during the listing.
@@ -81,9 +77,8 @@ fn issues_and_renews_client_certificate() {
 
     let cert = out.join("app.crt");
     let key = out.join("app.key");
-    if let Some(put) = member.etcdctl(&Files::in_dir(&out, "app"), &["put", "k", "v"]) {
-        assert!(put.status.success(), "{}", text(&put));
-    }
+    let put = member.etcdctl(&Files::in_dir(&out, "app"), &["put", "k", "v"]);
+    assert!(put.status.success(), "{}", text(&put));
 
     let again = member.run_cli(&["app", "add", "app", "--out-dir", &out_dir]);
     assert!(text(&again).contains("nothing changed"), "{}", text(&again));

@@ -11,6 +11,7 @@ use kvorum_tests::process::{TestDir, write_private};
 use kvorum_tests::rng::Rng;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use rustix::process::Signal;
 
 use super::theft::lock_out;
 use crate::support::single_spaced;
@@ -142,12 +143,12 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
 
     // Otherwise, a typo on a follower would stay unnoticed until a failover applies it.
     configure(&hosts[0], &hosts, "/shpo/", more);
-    hosts[0].process().signal("HUP");
+    hosts[0].process().signal(Signal::HUP);
     wait_status(&hosts[2], &["/shpo/", "differs from the leader's file"]);
 
     for host in &hosts {
         configure(host, &hosts, "/store/", more);
-        host.process().signal("HUP");
+        host.process().signal(Signal::HUP);
     }
     until(|| as_shop(&hosts[2], &["put", "/store/order", ""]));
     until(|| {
@@ -174,10 +175,10 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
 
     hosts[0].wait_ready();
     configure(&hosts[0], &hosts, "/", "");
-    hosts[0].process().signal("HUP");
+    hosts[0].process().signal(Signal::HUP);
     configure(&hosts[1], &hosts, "/", "");
     hosts[1].wait_ready();
-    hosts[1].process().signal("HUP");
+    hosts[1].process().signal(Signal::HUP);
     wait_status(&hosts[2], &["3 of 3 voters online"]);
 
     // The thief has the file, and poses as a host that is running.

@@ -63,11 +63,10 @@ fn add(network: &Network, dir: &TestDir, host: usize, first: &Member) -> Member 
 
 #[test]
 fn three_hosts_form_tls_cluster() {
-    let (Some(etcdctl), Some(_), Some(network)) =
-        (reference::etcdctl(), program_or_skip("ss"), Network::new())
-    else {
+    let Some(network) = program_or_skip("ss").and_then(|_| Network::new()) else {
         return;
     };
+    let etcdctl = reference::client();
 
     let dir = TestDir::new("machines");
     let started = Instant::now();

@@ -30,18 +30,12 @@ fn times_and_users_survive_restart_compaction_and_restore() {
     let start_ms = now_ms();
     second.run_ok(&["put", "app/mode", "old"]);
     let administrator = second.issue(dir.path(), "ada", &["--admin"]);
-    if second
-        .etcdctl(&administrator, &["put", "other", "v"])
-        .is_some()
-    {
-        let author = &versions(second, "other")[0]["author"];
-        assert_eq!(*author, json!({ "client": { "user": "ada" } }));
-    }
+    second.etcdctl(&administrator, &["put", "other", "v"]);
+    let author = &versions(second, "other")[0]["author"];
+    assert_eq!(*author, json!({ "client": { "user": "ada" } }));
 
     let files = second.issue(dir.path(), "deployer", &["--prefix", "app/"]);
-    let Some(written) = second.etcdctl(&files, &["put", "app/mode", "new"]) else {
-        return;
-    };
+    let written = second.etcdctl(&files, &["put", "app/mode", "new"]);
     assert!(written.status.success(), "{written:?}");
     let lease = second.run_ok(&["ctl", "lease", "grant", "4"]);
     let lease = lease.split_whitespace().nth(1).expect("an ID");

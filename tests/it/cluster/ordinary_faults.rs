@@ -11,8 +11,9 @@ use kvorum_tests::member::{Member, ServerKind};
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::reference;
 use kvorum_tests::requests::{get, put};
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::{until, until_async};
+use rustix::process::Signal;
 
 use super::lock_cluster;
 use crate::support::files::tree;
@@ -47,12 +48,8 @@ async fn serves_after_every_ordinary_fault_that_etcd_survives() {
     let Some(etcd) = reference::etcd() else {
         return;
     };
-    if !Command::new("unshare")
-        .args(["-rm", "true"])
-        .status()
-        .is_ok_and(|status| status.success())
-    {
-        return skip("mount namespaces", "this user cannot mount a file system");
+    if !can_unshare_or_skip("mount namespaces", "-rm") {
+        return;
     }
 
     // etcd goes first, so that a fault that is not ordinary fails there.
@@ -151,7 +148,7 @@ impl Site {
                 Some(dead)
             }
             Fault::FrozenLeader => {
-                self.cluster.members[leader].process().signal("STOP");
+                self.cluster.members[leader].process().signal(Signal::STOP);
                 Some(leader)
             }
             Fault::FullDiskThatIsFreed => {
@@ -172,7 +169,7 @@ impl Site {
     async fn tear_write(&mut self, leader: usize) {
         let value = "torn".repeat(3 * BLOCK / 4);
         for index in (0..3).filter(|index| *index != leader) {
-            self.cluster.members[index].process().signal("STOP");
+            self.cluster.members[index].process().signal(Signal::STOP);
         }
         let url = self.cluster.members[leader].url();
         let unacknowledged = call(&url, put("torn", &value), Duration::from_millis(500)).await;

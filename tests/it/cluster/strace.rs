@@ -1,6 +1,8 @@
 //! Disk faults of a member, injected by `strace`, which is attached to the process or starts it.
 
-use kvorum_tests::skip::program_or_skip;
+use kvorum_tests::process::send_signal;
+use kvorum_tests::skip::{NOT_PERMITTED, program_or_skip, skip};
+use rustix::process::Signal;
 use std::{
     ffi::OsStr,
     io::{BufRead as _, BufReader},
@@ -40,7 +42,7 @@ pub(crate) struct StraceGuard {
 }
 
 impl StraceGuard {
-    /// Returns once strace has attached, or `None` if it is not installed or not permitted.
+    /// Returns once strace has attached, or `None`, after reporting a skip, if it is not installed or not permitted.
     pub(super) fn attach(pid: u32, fault: &str) -> Option<Self> {
         Self::attach_with(pid, fault, &[])
     }
@@ -71,6 +73,7 @@ impl StraceGuard {
                 Ok(1..) => {}
                 Ok(0) | Err(_) => {
                     let _ = child.wait();
+                    skip("attaching strace", NOT_PERMITTED);
                     return None;
                 }
             }
@@ -81,8 +84,7 @@ impl StraceGuard {
 impl Drop for StraceGuard {
     fn drop(&mut self) {
         // On SIGINT, strace detaches and leaves the process running.
-        let pid = self.child.id().to_string();
-        let _ = Command::new("kill").args(["-s", "INT", &pid]).status();
+        let _ = send_signal(self.child.id(), Signal::INT);
         let _ = self.child.wait();
     }
 }

@@ -8,9 +8,10 @@ use std::time::Duration;
 use kvorum_tests::cli::{Host, output, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{Process, TestDir, kvorum_bin};
+use kvorum_tests::process::{Process, TestDir, kvorum_bin, send_signal};
 use kvorum_tests::reference;
 use kvorum_tests::until::until;
+use rustix::process::Signal;
 
 /// Starts a grandchild, which keeps the output of `lock` open for as long as it lives.
 const JOB: &str = "echo started; sleep 600; true";
@@ -60,10 +61,8 @@ impl Client {
 }
 
 /// Signals the process itself, and not its children.
-fn signal(process: &Process, name: &str) {
-    let pid = process.pid().to_string();
-    let sent = output(Command::new("kill").args(["-s", name, &pid]));
-    assert!(sent.status.success(), "{sent:?}");
+fn signal(process: &Process, signal: Signal) {
+    send_signal(process.pid(), signal).expect("the process exists");
 }
 
 #[test]
@@ -80,7 +79,7 @@ fn lock_lasts_as_long_as_its_command() {
     );
     let mut holder = client.lock("job", "60", &script);
     holder.wait_log(|line| line == "started");
-    signal(&holder, "TERM");
+    signal(&holder, Signal::TERM);
 
     let mut waiter = client.lock("job", "60", &format!("test -e {}", done.display()));
     until(|| {
@@ -103,12 +102,12 @@ fn command_never_outlives_its_lock() {
 
     let mut killed = client.lock("killed", "60", JOB);
     killed.wait_log(|line| line == "started");
-    signal(&killed, "KILL");
+    signal(&killed, Signal::KILL);
     killed.wait_exit();
 
     let mut cut_off = client.lock("cut-off", "5", JOB);
     cut_off.wait_log(|line| line == "started");
-    member.process().signal("STOP");
+    member.process().signal(Signal::STOP);
     assert_eq!(cut_off.wait_exit().code(), Some(1));
     assert!(
         cut_off.log().contains("session expired"),
@@ -121,7 +120,7 @@ fn command_never_outlives_its_lock() {
 fn frozen_first_endpoint_is_skipped() {
     let dirs = ["ctl-frozen-a", "ctl-frozen-b"].map(TestDir::new);
     let [frozen, healthy] = dirs.each_ref().map(|dir| Member::plain(dir).started());
-    frozen.process().signal("STOP");
+    frozen.process().signal(Signal::STOP);
 
     let client = Client::kvorum(&[frozen.url(), healthy.url()]);
     let written = output(&mut client.command(&["--command-timeout=30s", "put", "k", "v"]));
@@ -215,10 +214,10 @@ fn long_lived_commands_survive_restarts_and_freezes() {
         own.run(&format!("put own-data restarted-{index}"));
     }
     for (index, member) in cluster.members.iter().enumerate() {
-        member.process().signal("STOP");
+        member.process().signal(Signal::STOP);
         own.run(&format!("put own-data frozen-{index}"));
         thread::sleep(FREEZE);
-        member.process().signal("CONT");
+        member.process().signal(Signal::CONT);
     }
 
     let ended = commands.ended();

@@ -27,6 +27,10 @@ fn start_request(target: &Member, path: &str, content_length: usize, body: &str)
 
 #[test]
 fn truncated_body_is_not_an_empty_message() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-broken", &[]) {
         for body in ["", "{"] {
             let mut socket = start_request(&target, "/v3/lease/grant", 30, body);
@@ -72,6 +76,10 @@ fn disconnect_during_body_cancels_watch() {
 
 #[test]
 fn large_responses_are_queued() {
+    if Curl::is_missing() {
+        return;
+    }
+
     const CALLERS: usize = 12;
     const MIB: u64 = 1 << 20;
 

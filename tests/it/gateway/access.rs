@@ -15,6 +15,10 @@ fn with_header(header: &str) -> Vec<&str> {
 
 #[test]
 fn cors_allows_all_or_listed_origins() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-cors", &[]) {
         for path in [RANGE, "/health", "/version"] {
             let response = Curl::request(&target, path, &[]);
@@ -49,6 +53,10 @@ fn cors_allows_all_or_listed_origins() {
 
 #[test]
 fn responds_to_cors_preflight() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-options", &[]) {
         let response = Curl::request(&target, RANGE, &["-X", "OPTIONS"]);
         assert_eq!((response.status, response.body.as_str()), (200, ""));
@@ -65,6 +73,10 @@ fn responds_to_cors_preflight() {
 
 #[test]
 fn rejects_host_outside_whitelist() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-hosts", &["--host-whitelist=127.0.0.1,localhost"]) {
         assert_eq!(Curl::request(&target, RANGE, BODY).status, 200);
         assert_eq!(
@@ -97,6 +109,10 @@ fn rejects_host_outside_whitelist() {
 
 #[test]
 fn disabled_gateway_returns_404() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-off", &["--enable-grpc-gateway=false"]) {
         for path in [RANGE, "/v3/watch", "/v3", "/v3beta/kv/range"] {
             let response = Curl::post(&target, path, "{}");

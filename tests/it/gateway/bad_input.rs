@@ -29,6 +29,10 @@ fn assert_errors(name: &str, path: &str, cases: &[(&str, u16, &str)]) {
 
 #[test]
 fn rejects_invalid_json() {
+    if Curl::is_missing() {
+        return;
+    }
+
     assert_errors(
         "gateway-json",
         RANGE,
@@ -55,6 +59,10 @@ fn rejects_invalid_json() {
 
 #[test]
 fn rejects_duplicate_field() {
+    if Curl::is_missing() {
+        return;
+    }
+
     assert_errors(
         "gateway-twice",
         RANGE,
@@ -75,6 +83,10 @@ fn rejects_duplicate_field() {
 
 #[test]
 fn rejects_invalid_base64() {
+    if Curl::is_missing() {
+        return;
+    }
+
     assert_errors(
         "gateway-base64",
         RANGE,
@@ -95,6 +107,10 @@ fn rejects_invalid_base64() {
 
 #[test]
 fn rejects_out_of_range_numbers() {
+    if Curl::is_missing() {
+        return;
+    }
+
     assert_errors(
         "gateway-numbers",
         RANGE,
@@ -120,6 +136,10 @@ fn rejects_out_of_range_numbers() {
 
 #[test]
 fn preserves_64_bit_integer_precision() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-big-numbers", &[]) {
         for (sent, id) in [
             ("9007199254740993", "9007199254740993"),
@@ -138,6 +158,10 @@ fn preserves_64_bit_integer_precision() {
 
 #[test]
 fn rejects_excessive_nesting() {
+    if Curl::is_missing() {
+        return;
+    }
+
     let deep = format!(r#"{{"x":{}"#, "[".repeat(20_000));
     assert_errors(
         "gateway-depth",
@@ -167,6 +191,10 @@ fn rejects_excessive_nesting() {
 
 #[test]
 fn ignores_content_type() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-content-type", &[]) {
         for kind in [
             "text/plain",
@@ -185,6 +213,10 @@ fn ignores_content_type() {
 
 #[test]
 fn unknown_path_returns_404() {
+    if Curl::is_missing() {
+        return;
+    }
+
     assert_errors(
         "gateway-paths",
         "/v3/kv/steal",
@@ -210,6 +242,10 @@ fn unknown_path_returns_404() {
 
 #[test]
 fn wrong_method_returns_501() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-methods", &[]) {
         for method in ["GET", "PUT", "DELETE", "PATCH"] {
             let response = Curl::request(&target, RANGE, &["-X", method]);
@@ -228,6 +264,10 @@ fn wrong_method_returns_501() {
 
 #[test]
 fn ignores_range_and_encoding_headers() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-tricks", &[]) {
         Curl::post(&target, "/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#);
         let body = ["--data-binary", r#"{"key":"Zm9v"}"#];
@@ -256,6 +296,10 @@ fn ignores_range_and_encoding_headers() {
 
 #[test]
 fn rejects_invalid_grpc_timeout() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-timeout", &[]) {
         let options = ["-H", "Grpc-Timeout: soon", "--data-binary", "{}"];
         let response = Curl::request(&target, RANGE, &options);

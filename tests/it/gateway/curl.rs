@@ -6,6 +6,7 @@ use std::{
 };
 
 use kvorum_tests::member::Member;
+use kvorum_tests::skip::program_or_skip;
 
 /// Much longer than any request takes, even after 20 s in the queue of large requests, so reaching it indicates a hang.
 const TIMEOUT_S: &str = "90";
@@ -32,6 +33,11 @@ impl Response {
 pub(super) struct Curl;
 
 impl Curl {
+    /// Returns `true`, after reporting a skip, if curl is not installed.
+    pub(super) fn is_missing() -> bool {
+        program_or_skip("curl").is_none()
+    }
+
     pub(super) fn post(server: &Member, path: &str, body: &str) -> Response {
         Self::request(server, path, &["--data-binary", body])
     }
@@ -86,7 +92,15 @@ impl Curl {
 fn command(server: &Member, path: &str) -> Command {
     let mut command = Command::new("curl");
     command
-        .args(["-s", "-i", "--max-time", TIMEOUT_S])
+        .args([
+            "--disable",
+            "--noproxy",
+            "*",
+            "-s",
+            "-i",
+            "--max-time",
+            TIMEOUT_S,
+        ])
         .arg(format!("{}{path}", server.url()));
     command
 }

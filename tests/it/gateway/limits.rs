@@ -10,6 +10,10 @@ const KEY: &str = r#"{"key":"Zm9v"}"#;
 
 #[test]
 fn requests_share_stream_limit() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-streams", &["--max-concurrent-streams=2"]) {
         let watch = || {
             let body = r#"{"create_request":{"key":"Zm9v"}}"#;
@@ -32,6 +36,10 @@ fn requests_share_stream_limit() {
 
 #[test]
 fn rejects_oversized_message() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-size", &[]) {
         // The first exceeds the gRPC message limit, the second only the request limit.
         for (base64_bytes, status, text) in [
@@ -49,6 +57,10 @@ fn rejects_oversized_message() {
 
 #[test]
 fn rejects_oversized_body_early() {
+    if Curl::is_missing() {
+        return;
+    }
+
     let target = start_kvorum("gateway-body", &[]);
     let body = [br#"{"key":""#.to_vec(), vec![b'A'; 6_000_000]].concat();
     let response = Curl::post_large(&target, "/v3/kv/put", &body);
@@ -64,6 +76,10 @@ fn rejects_oversized_body_early() {
 
 #[test]
 fn limits_header_size_and_count() {
+    if Curl::is_missing() {
+        return;
+    }
+
     let target = start_kvorum("gateway-headers", &[]);
     let cookie = format!("Cookie: {}", "a=b; ".repeat(8_000));
     let response = Curl::request(&target, RANGE, &["-H", &cookie, "--data-binary", KEY]);
@@ -87,6 +103,10 @@ fn limits_header_size_and_count() {
 
 #[test]
 fn enforces_grpc_timeout() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-deadline", &[]) {
         let watch = r#"{"create_request":{"key":"Zm9v"}}"#;
         // Long enough for the headers to be sent first, even if a thread is descheduled.

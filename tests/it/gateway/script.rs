@@ -203,6 +203,10 @@ fn run_step(target: &Member, step: &Step) -> Response {
 
 #[test]
 fn responses_match_etcd() {
+    if Curl::is_missing() {
+        return;
+    }
+
     let Some(etcd) = start_reference("gateway-script", &[]) else {
         return;
     };

@@ -30,6 +30,10 @@ fn put(target: &Member, value: &str) {
 
 #[test]
 fn watch_outlives_request_body() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-watch", &[]) {
         let mut stream = watch(&target);
         for value in ["YmFy", "YmF6"] {
@@ -42,6 +46,10 @@ fn watch_outlives_request_body() {
 
 #[test]
 fn stream_uses_chunked_json() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-head", &[]) {
         let mut stream = Curl::stream(&target, WATCH, CREATE);
         assert_eq!(
@@ -60,6 +68,10 @@ fn stream_uses_chunked_json() {
 
 #[test]
 fn truncated_message_keeps_stream_open() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-broken-watch", &[]) {
         let body = format!("{CREATE}{{\"progress_request\":");
         let mut stream = Curl::stream(&target, WATCH, &body);
@@ -83,6 +95,10 @@ fn truncated_message_keeps_stream_open() {
 
 #[test]
 fn failed_stream_ends_with_error() {
+    if Curl::is_missing() {
+        return;
+    }
+
     let mut target = start_kvorum("gateway-stopped", &[]);
     let mut stream = watch(&target);
     target.stop();
@@ -96,7 +112,7 @@ fn failed_stream_ends_with_error() {
 
 /// The value of a gauge without labels.
 fn gauge(target: &Member, name: &str) -> Option<f64> {
-    let metrics = Curl::get(target, "/metrics").body;
+    let metrics = target.page("/metrics")?.text;
     metrics
         .lines()
         .find_map(|line| line.strip_prefix(name)?.trim().parse().ok())
@@ -111,6 +127,10 @@ pub(super) fn wait_for_watchers(target: &Member, expected: f64) {
 
 #[test]
 fn disconnect_cancels_watch() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-gone", &[]) {
         let streams: Vec<Stream> = (0..5).map(|_| watch(&target)).collect();
         wait_for_watchers(&target, 5.0);
@@ -122,6 +142,10 @@ fn disconnect_cancels_watch() {
 
 #[test]
 fn keep_alive_responds_to_each_message() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-keepalive", &[]) {
         Curl::post(&target, "/v3/lease/grant", r#"{"ID":"7","TTL":"1000"}"#);
         let body = r#"{"ID":"7"}{"ID":7}{"ID":"8"}"#;
@@ -142,6 +166,10 @@ fn keep_alive_responds_to_each_message() {
 
 #[test]
 fn works_over_http2() {
+    if Curl::is_missing() {
+        return;
+    }
+
     let target = start_kvorum("gateway-http2", &[]);
     let http2 = ["--http2-prior-knowledge", "--data-binary"];
     let put = [&http2[..], &[r#"{"key":"Zm9v","value":"YmFy"}"#]].concat();
@@ -173,6 +201,10 @@ fn works_over_http2() {
 
 #[test]
 fn large_range_is_complete() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-large", &[]) {
         let value = "QUJD".repeat(100_000);
         for number in 0..10 {

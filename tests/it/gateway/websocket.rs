@@ -79,6 +79,10 @@ impl Socket {
 
 #[test]
 fn watch_is_bidirectional() {
+    if Curl::is_missing() {
+        return;
+    }
+
     for target in start_both("gateway-websocket", &[]) {
         let mut socket = Socket::open(&target, "/v3/watch");
         socket.send(1, r#"{"create_request":{"key":"Zm9v"}}"#);

@@ -11,7 +11,7 @@ use kvorum_tests::scale::scaled;
 use pb::request_op::Request;
 use tokio::task::JoinSet;
 
-use super::memory_usage::status_bytes;
+use super::memory_usage::{FIXED_THREADS, status_bytes};
 use crate::support::compare::{get, op, put, range, txn};
 
 const LIMIT_BYTES: u64 = 64 << 20;
@@ -20,7 +20,7 @@ const LARGE_KEYS: usize = 24;
 const LARGE_VALUE_BYTES: usize = 1 << 20;
 
 async fn start(name: &str) -> Cluster {
-    let cluster = Cluster::start_with(name, 3, &["--memory-limit=64MiB"]);
+    let cluster = Cluster::start_with(name, 3, &["--memory-limit=64MiB", FIXED_THREADS]);
     cluster.leader().await;
     cluster
 }
@@ -164,7 +164,10 @@ async fn oversized_response_says_whether_the_request_was_applied() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leaking_client_is_rejected_before_ordinary_ones() {
     let dir = TestDir::new("leaking-client");
-    let member = Member::plain(&dir).flag("--memory-limit=32MiB").started();
+    let member = Member::plain(&dir)
+        .flag(FIXED_THREADS)
+        .flag("--memory-limit=32MiB")
+        .started();
     let rpc = member.rpc().await;
     let is_rejected = async |stream: &mut Duplex<pb::WatchRequest>, n: usize| {
         let key = n.to_string().into();

@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Status};
 
-use super::memory_usage::status_bytes;
+use super::memory_usage::{FIXED_THREADS, status_bytes};
 use crate::support::compare::{get, op, put, range, txn};
 
 const VALUE_BYTES: usize = 128;
@@ -58,7 +58,9 @@ fn start(dir: &TestDir, mib: u64) -> Member {
     // glibc.
     let limit = format!("--as={}", mib << 20);
     let wrapper = ["env", "MALLOC_ARENA_MAX=1", "prlimit", &limit];
-    Member::plain(dir).under(wrapper).started()
+
+    let member = Member::plain(dir).flag(FIXED_THREADS);
+    member.under(wrapper).started()
 }
 
 async fn fill(rpc: &Rpc, keys: usize) {
@@ -171,7 +173,7 @@ async fn releases_memory_after_large_responses() {
     const MARGIN: u64 = 24 << 20;
 
     let dir = TestDir::new("lists-return");
-    let server = Member::plain(&dir).started();
+    let server = Member::plain(&dir).flag(FIXED_THREADS).started();
     fill(&server.rpc().await, KEYS).await;
     let resident = || status_bytes(server.process().pid(), "RssAnon");
     let before = resident();

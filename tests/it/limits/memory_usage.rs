@@ -2,6 +2,10 @@
 
 use std::fs;
 
+/// For members whose memory is measured. Each I/O thread has buffers of its own, and by default their number depends on
+/// the host.
+pub(crate) const FIXED_THREADS: &str = "--io-threads=2";
+
 /// Returns a field of /proc/PID/status in bytes, such as `VmHWM` (peak resident size) or `VmPeak` (peak virtual size).
 pub(crate) fn status_bytes(pid: u32, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is running");

@@ -13,7 +13,7 @@ use kvorum_tests::scale::scaled;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::memory_usage::status_bytes;
+use super::memory_usage::{FIXED_THREADS, status_bytes};
 use crate::support::compare::put;
 
 const READERS: usize = 900;
@@ -222,7 +222,7 @@ async fn run(url: &str, seconds: u64, pid: u32) -> (RunStats, Duration) {
 async fn stalled_watchers_lose_no_events_and_delay_no_others() {
     let seconds = scaled(3);
     let dir = TestDir::new("slow-watchers");
-    let server = Member::plain(&dir).started();
+    let server = Member::plain(&dir).flag(FIXED_THREADS).started();
     let (stats, catching_up) = run(&server.url(), seconds, server.process().pid()).await;
 
     let peak = status_bytes(server.process().pid(), "VmHWM");

@@ -10,7 +10,7 @@ use prost::Message as _;
 use prost::bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::net::TcpStream;
 
-use super::memory_usage::status_bytes;
+use super::memory_usage::{FIXED_THREADS, status_bytes};
 use crate::metrics::text::fetch;
 use crate::support::compare::{get, put};
 
@@ -70,6 +70,7 @@ async fn unread_responses_use_bounded_memory() {
 async fn flood(method: &str, kind: &str) {
     let dir = TestDir::new(method);
     let server = Member::plain(&dir)
+        .flag(FIXED_THREADS)
         .flag("--large-request-memory=32MiB")
         .started();
     let rpc = server.rpc().await;
@@ -106,6 +107,7 @@ async fn unread_keep_alive_holds_no_call_permit() {
 
     let dir = TestDir::new("unread-renewals");
     let server = Member::plain(&dir)
+        .flag(FIXED_THREADS)
         .flag("--max-client-requests=4")
         .started();
     let rpc = server.rpc().await;

@@ -3,6 +3,7 @@
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use rustix::process::Signal;
 use tokio::task::JoinSet;
 use tonic::Code;
 
@@ -16,14 +17,14 @@ async fn serves_20k_concurrent_puts() {
     let rpc = server.rpc().await;
 
     // The calls pile up in the socket and in the client.
-    server.process().signal("STOP");
+    server.process().signal(Signal::STOP);
     let mut calls = JoinSet::new();
     for number in 0..20_000 {
         let rpc = rpc.clone();
         calls.spawn(async move { rpc.call(put(&number.to_string(), "value")).await.err() });
     }
 
-    server.process().signal("CONT");
+    server.process().signal(Signal::CONT);
 
     let errors: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
     assert!(

@@ -65,12 +65,17 @@ fn runbooks_match_etcd() {
 
 #[test]
 fn installer_procedures_match_etcd() {
-    compare("installers");
+    if program_or_skip("curl").is_some() {
+        compare("installers");
+    }
 }
 
 #[test]
 fn tls_settings_match_etcd() {
-    if program_or_skip("openssl").is_some() {
+    if program_or_skip("openssl")
+        .and(program_or_skip("curl"))
+        .is_some()
+    {
         compare("certificates");
     }
 }

@@ -10,8 +10,9 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::{until, until_async};
+use rustix::process::Signal;
 use tonic::{Code, Status};
 
 use crate::cluster::strace::StraceGuard;
@@ -24,9 +25,7 @@ const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
 
 /// Starts a member on a small tmpfs in its own mount namespace. Also returns the mount's path from outside.
 fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> {
-    let probe = Command::new("unshare").args(["-rm", "true"]).status();
-    if !probe.is_ok_and(|status| status.success()) {
-        skip("mount namespaces", "this user cannot mount a file system");
+    if !can_unshare_or_skip("mount namespaces", "-rm") {
         return None;
     }
 
@@ -230,7 +229,7 @@ async fn survives_disk_filling_during_flush() {
 
     let (pid, file) = (member.process().pid(), member.data_dir.join("state.redb"));
     let Some(slow_writes) = StraceGuard::attach_to_file(pid, "delay_enter=500ms", &file) else {
-        return skip("strace", "it cannot attach to a process here");
+        return;
     };
 
     // One revision, so that one flush has to write all of it. A compaction starts that flush.
@@ -368,7 +367,7 @@ async fn delayed_compaction_survives_crash() {
     compacted.expect("compactions continue");
 
     // The tmpfs disappears with the member, so restart from a copy.
-    member.process().signal("STOP");
+    member.process().signal(Signal::STOP);
     let mut restarted = Member::plain(&dir);
     let mut copy = Command::new("cp");
     copy.arg("-aT")

@@ -154,13 +154,15 @@ fn rules_fire_only_on_faults() {
     let small_disk = r#"mount -t tmpfs -o size=30m none "$0" && exec "$@""#;
     let slow_disk = r#"calls=pwrite64,pwritev,pwritev2,fdatasync
         exec strace -D -f -o /dev/null --seccomp-bpf -e trace=$calls -e inject=$calls:delay_exit=150ms "$@""#;
-    let three_days_ago = r#"export FAKETIME=-3d FAKETIME_DONT_FAKE_MONOTONIC=1
-        exec env 'LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1' "$@""#;
+    let three_days_ago = format!(
+        r#"exec env FAKETIME=-3d FAKETIME_DONT_FAKE_MONOTONIC=1 '{}' "$@""#,
+        super::site::faketime_preload()
+    );
 
     let broken = [
         start_broken(&site, &dirs[0], small_disk, &[]),
         start_broken(&site, &dirs[1], slow_disk, &[]),
-        start_broken(&site, &dirs[2], three_days_ago, &flags),
+        start_broken(&site, &dirs[2], &three_days_ago, &flags),
     ];
     set_targets(&site, &broken);
 

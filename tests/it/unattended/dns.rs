@@ -8,15 +8,15 @@ use kvorum_tests::cli::{output, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::{can_unshare_or_skip, is_root_or_skip};
 
 use crate::support::name_server::{NameServer, OtherFamily, SEARCH_DOMAIN};
 
 #[test]
 fn members_and_commands_connect_although_aaaa_queries_are_lost() {
-    let probe = Command::new("unshare").args(["--mount", "true"]).output();
-    if !probe.is_ok_and(|probe| probe.status.success()) {
-        return skip("mount namespaces", "this user cannot create them");
+    // Only root can bind port 53.
+    if !is_root_or_skip() || !can_unshare_or_skip("mount namespaces", "--mount") {
+        return;
     }
 
     let dir = TestDir::new("dns");

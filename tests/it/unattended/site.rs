@@ -5,7 +5,7 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kvorum_tests::cli::{Host, succeeded, token_of};
+use kvorum_tests::cli::{Host, output, succeeded, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::network::{Network, address};
@@ -28,9 +28,17 @@ pub(super) struct Site {
     dir: TestDir,
 }
 
+/// Returns the `LD_PRELOAD=…` for the library of faketime, whose path differs between distributions.
+pub(super) fn faketime_preload() -> String {
+    let mut faketime = Command::new("faketime");
+    faketime.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]);
+    let library = succeeded(&output(&mut faketime)).expect("faketime runs a command");
+    format!("LD_PRELOAD={}", library.trim())
+}
+
 /// Gives a host the wall clock and the names of the site in `dir`.
 fn with_clock_and_names(mut host: Host, number: usize, dir: &Path) -> Host {
-    // `ip netns exec` has created a mount namespace.
+    // The prefix of a host creates a mount namespace.
     let script = r#"mount --bind "$0" /etc/hosts && exec env "$@""#;
     let hosts = dir.join("hosts").display().to_string();
     let clock = format!("FAKETIME_TIMESTAMP_FILE={}/clock{number}", dir.display());
@@ -39,7 +47,7 @@ fn with_clock_and_names(mut host: Host, number: usize, dir: &Path) -> Host {
         "-c",
         script,
         &hosts,
-        "LD_PRELOAD=/usr/$LIB/faketime/libfaketimeMT.so.1",
+        &faketime_preload(),
         &clock,
         "FAKETIME_CACHE_DURATION=1",
         "FAKETIME_DONT_FAKE_MONOTONIC=1",

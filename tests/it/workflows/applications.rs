@@ -9,7 +9,7 @@ use kvorum_tests::cli::text;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::reference;
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::is_root_or_skip;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
 
@@ -23,8 +23,8 @@ fn app(member: &Member, dir: &Path, args: &str) -> Output {
     member.run_cli(&all)
 }
 
-/// Runs the etcdctl example in the output of `kvorum app`, followed by `more`. Returns `None` without etcdctl.
-fn run_example(printed: &Output, more: &str) -> Option<Output> {
+/// Runs the etcdctl example in the output of `kvorum app`, followed by `more`.
+fn run_example(printed: &Output, more: &str) -> Output {
     assert!(printed.status.success(), "{}", text(printed));
     let printed = String::from_utf8_lossy(&printed.stdout);
     let example: Vec<&str> = printed
@@ -33,9 +33,9 @@ fn run_example(printed: &Output, more: &str) -> Option<Output> {
         .collect();
 
     let mut shell = Command::new("sh");
-    shell.env("PATH", reference::search_path()?);
+    shell.env("PATH", reference::search_path());
     shell.args(["-ec", &format!("{}\n{more}", example.join("\n"))]);
-    Some(shell.output().expect("the shell starts"))
+    shell.output().expect("the shell starts")
 }
 
 fn assert_prints(output: &Output, parts: &[&str]) {
@@ -54,9 +54,7 @@ fn certificate_is_limited_to_prefix_until_removal() {
     let out = dir.path().join("shop");
 
     let added = app(&member, &out, "add shop --prefix /it's/");
-    let Some(output) = run_example(&added, "") else {
-        return;
-    };
+    let output = run_example(&added, "");
     assert_prints(&output, &["is healthy"]);
 
     let shop = Files::in_dir(&out, "shop");
@@ -65,7 +63,7 @@ fn certificate_is_limited_to_prefix_until_removal() {
         "reader",
         &["--prefix=/it's/", "--read-only"],
     );
-    let etcdctl = |files, args: &[&str]| member.etcdctl(files, args).expect("etcdctl");
+    let etcdctl = |files, args: &[&str]| member.etcdctl(files, args);
     assert_prints(&etcdctl(&shop, &["put", "/it's/a", "hello"]), &["OK"]);
     assert_prints(
         &etcdctl(&shop, &["put", "/other", "x"]),
@@ -92,9 +90,7 @@ fn password_is_limited_to_prefix_until_removal() {
     let files = dir.path().join("shop");
     let add = || app(&member, &files, "add shop --prefix /it's/ --enable-auth");
 
-    let Some(output) = run_example(&add(), "etcdctl endpoint health; etcdctl put /other x") else {
-        return;
-    };
+    let output = run_example(&add(), "etcdctl endpoint health; etcdctl put /other x");
     assert_prints(
         &output,
         &["/it's/greeting\nhello", "is healthy", "permission denied"],
@@ -105,14 +101,14 @@ fn password_is_limited_to_prefix_until_removal() {
         &dir.path().join("reader"),
         "add reader --prefix /it's/ --read-only",
     );
-    let output = run_example(&reader, "etcdctl del \"/it's/greeting\"").expect("etcdctl");
+    let output = run_example(&reader, "etcdctl del \"/it's/greeting\"");
     assert_prints(&output, &["hello", "permission denied"]);
 
     let file = files.join("shop.password");
     let read_password = || fs::read_to_string(&file).expect("the file exists");
     let old_password = read_password();
     let renewed = app(&member, &files, "renew shop");
-    assert_prints(&run_example(&renewed, "").expect("etcdctl"), &["hello"]);
+    assert_prints(&run_example(&renewed, ""), &["hello"]);
     let new_password = read_password();
     assert_ne!(new_password, old_password);
 
@@ -124,15 +120,14 @@ fn password_is_limited_to_prefix_until_removal() {
 
     // The local CLI still works with authentication on.
     member.run_ok(&["app", "remove", "shop"]);
-    let output = run_example(&renewed, "").expect("etcdctl");
+    let output = run_example(&renewed, "");
     assert!(!output.status.success(), "{}", text(&output));
 }
 
 #[test]
 fn sudo_user_owns_keys_only_in_own_directory() {
     const NOBODY: u32 = 65534;
-    if !rustix::process::geteuid().is_root() {
-        skip("root", "only root can change the owner of a file");
+    if !is_root_or_skip() {
         return;
     }
 

@@ -7,8 +7,9 @@ use std::process::{Command, ExitStatus};
 
 use kvorum_pki::local_socket;
 use kvorum_tests::cli::{run_cli, text};
-use kvorum_tests::process::{Process, TestDir, kvorum_bin};
+use kvorum_tests::process::{Process, TestDir, kvorum_bin, send_signal};
 use kvorum_tests::until::until;
+use rustix::process::Signal;
 
 /// Starts the demo with a variable that would break a member. Returns it with the members' data directories.
 fn start(dir: &TestDir) -> (Process, [PathBuf; 3]) {
@@ -30,11 +31,8 @@ fn start(dir: &TestDir) -> (Process, [PathBuf; 3]) {
 }
 
 /// Signals only the demo process. `Process::kill` and `Process::signal` would target its children.
-fn stop(demo: &mut Process, signal: &str) -> ExitStatus {
-    let sent = Command::new("kill")
-        .args([signal, &demo.pid().to_string()])
-        .status();
-    assert!(sent.expect("kill starts").success());
+fn stop(demo: &mut Process, signal: Signal) -> ExitStatus {
+    send_signal(demo.pid(), signal).expect("the demo runs");
     demo.wait_exit()
 }
 
@@ -58,7 +56,7 @@ fn serves_sample_data_and_cleans_up() {
         }
     });
 
-    assert!(stop(&mut demo, "-TERM").success(), "{}", demo.log());
+    assert!(stop(&mut demo, Signal::TERM).success(), "{}", demo.log());
     assert_eq!(fs::read_dir(dir.path()).expect("exists").count(), 0);
 }
 
@@ -74,7 +72,7 @@ fn members_exit_when_demo_is_killed() {
     };
     assert_eq!(running(), 3);
 
-    stop(&mut demo, "-KILL");
+    stop(&mut demo, Signal::KILL);
     until(|| match running() {
         0 => Ok(()),
         count => Err(format!("{count} members are running")),

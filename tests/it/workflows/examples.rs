@@ -12,6 +12,7 @@ use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::client_libraries::{build_go, java_class_path, node_modules, python_with};
@@ -173,9 +174,9 @@ fn fail_members_in_turn(cluster: &mut Cluster, examples: &Examples) {
 
     // A client that still takes turns among all members cannot succeed four times in a row.
     for (index, member) in cluster.members.iter().enumerate() {
-        member.process().signal("STOP");
+        member.process().signal(Signal::STOP);
         examples.wait_for_streak(4, &format!("while member {index} is frozen"));
-        member.process().signal("CONT");
+        member.process().signal(Signal::CONT);
         cluster.wait_output(index, &["get", "/app/greeting"], |value| {
             value.contains("hello")
         });

@@ -7,16 +7,17 @@ use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{text, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, send_signal};
 use kvorum_tests::until::until;
+use rustix::process::Signal;
 
 /// Kills the member that the printed commands start in the background, whose PID is in this file.
 struct Background(PathBuf);
 
 impl Drop for Background {
     fn drop(&mut self) {
-        if let Ok(pid) = std::fs::read_to_string(&self.0) {
-            let _ = Command::new("kill").args(["-KILL", pid.trim()]).status();
+        if let Ok(Ok(pid)) = std::fs::read_to_string(&self.0).map(|pid| pid.trim().parse()) {
+            let _ = send_signal(pid, Signal::KILL);
         }
     }
 }

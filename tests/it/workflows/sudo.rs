@@ -3,13 +3,12 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, lchown, symlink};
-use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 
 use kvorum_tests::cli::{run_cli, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::is_root_or_skip;
 use serde_json::json;
 
 const NOBODY: u32 = 65_534;
@@ -17,8 +16,7 @@ const REJECTED: &str = "root does not follow it";
 
 /// Returns a test directory, or `None` if the test does not run as root.
 fn root_dir(name: &str) -> Option<TestDir> {
-    if !rustix::process::geteuid().is_root() {
-        skip("root", "only root can act for other users");
+    if !is_root_or_skip() {
         return None;
     }
     Some(TestDir::new(name))
@@ -147,7 +145,7 @@ fn links_in_a_data_directory_expose_nothing() {
 #[test]
 fn member_does_not_choose_the_files_of_an_application() {
     let dir = TestDir::new("connect-false-member");
-    let socket = UnixListener::bind(dir.path().join("admin.sock")).expect("binds");
+    let socket = kvorum_pki::local_socket::listen(dir.path(), "admin.sock").expect("binds");
     let out_dir = dir.path().join("app");
     let connect = |file: &str| {
         let files = [json!({ "name": file, "content": "text", "is_private": false })];

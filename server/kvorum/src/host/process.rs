@@ -111,6 +111,11 @@ pub(crate) fn disable_core_dumps() {
         warn!(%error, "failed to disable core dumps");
     }
 
+    // The tests' proxy must find the member that owns a socket in `/proc`, also if they do not run as root.
+    if cfg!(debug_assertions) && std::env::var_os("KVORUM_TEST_INSPECTABLE").is_some() {
+        return;
+    }
+
     if let Err(error) = set_dumpable_behavior(DumpableBehavior::NotDumpable) {
         warn!(%error, "failed to protect process memory from other processes of this user");
     }

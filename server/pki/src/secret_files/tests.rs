@@ -5,7 +5,7 @@ use std::os::unix::fs::{PermissionsExt, chown, symlink};
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::is_root_or_skip;
 
 /// Temporary directory of a test, removed on drop.
 struct TempDir(std::path::PathBuf);
@@ -231,8 +231,7 @@ fn rejects_symlinks_and_wrong_file_types() {
 
 #[test]
 fn files_of_other_users_are_rejected() {
-    if !rustix::process::geteuid().is_root() {
-        skip("root", "only root can change the owner of a file");
+    if !is_root_or_skip() {
         return;
     }
 

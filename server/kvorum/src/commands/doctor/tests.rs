@@ -4,7 +4,7 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
 
-use kvorum_tests::skip::skip;
+use kvorum_tests::skip::{NOT_PERMITTED, skip};
 
 use super::cis::{CheckInput, check};
 use super::encryption::{self, Encryption};
@@ -157,7 +157,7 @@ fn mixed_ownership_fails() {
     let file = dir.write("data/state", "");
     let set_owner = |path: &str, uid| chown(Path::new(path), Some(uid), Some(uid)).is_ok();
     if !set_owner(&dir.path_of("data"), 65_534) {
-        skip("root", "only root can change the owner of a file");
+        skip("root", NOT_PERMITTED);
         return;
     }
 

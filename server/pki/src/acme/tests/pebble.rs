@@ -57,6 +57,7 @@ impl Pebble {
     /// Starts a CA whose certificates are valid for `lifetime_s` seconds.
     async fn start(dir: &TempDir, lifetime_s: u32) -> Option<Self> {
         program_or_skip("pebble")?;
+        program_or_skip("pebble-challtestsrv")?;
 
         let [listen, manage, tls_port, dns, dns_manage] = free_ports();
         let (fallback, ca_pem) = server(&["localhost", "127.0.0.1"], 3600);
