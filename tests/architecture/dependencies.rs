@@ -352,6 +352,13 @@ const RULES: &[Rule] = &[
         deny_transitive: ASYNC,
     },
     Rule {
+        krate: "console-bundler",
+        workspace: &[],
+        only: None,
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
         krate: "workspace-hack",
         workspace: &["kvorum-admin-api", "kvorum-core"],
         only: None,

@@ -1,17 +1,13 @@
-//! Build of the console: Rust to WebAssembly, wasm-bindgen, then the bundle that the server serves.
+//! Build of the console: Rust to WebAssembly, and then `packaging/console-bundler`.
 
-mod bundle;
-
-use std::fs;
-use std::path::{Path, PathBuf};
+use std::fs::{self, File};
+use std::path::PathBuf;
 use std::process::Command;
-use std::time::SystemTime;
 
 use anyhow::{Context, Result};
-use wasm_bindgen_cli_support::Bindgen;
 
 use crate::install;
-use crate::workspace::{Workspace, execute, remove_dir};
+use crate::workspace::{Workspace, execute};
 
 pub(crate) const TARGET: &str = "wasm32-unknown-unknown";
 
@@ -37,90 +33,45 @@ impl ConsoleProfile {
     }
 }
 
-/// Creates a cargo command for the console's crate. `target` is a triple or `host-tuple`.
-///
-/// With an explicit target, the flags do not apply to procedural macros, so all commands share one build of those.
-pub(crate) fn cargo(
-    repo: &Workspace,
-    subcommand: &[&str],
-    profile: ConsoleProfile,
-    target: &str,
-) -> Command {
-    // nextest has profiles of its own.
-    let profile_flag = if subcommand.contains(&"nextest") {
-        "--cargo-profile"
-    } else {
-        "--profile"
-    };
+/// Creates the cargo command that compiles the console to WebAssembly.
+pub(crate) fn compile(repo: &Workspace, profile: ConsoleProfile) -> Result<Command> {
+    install::rust_target(repo, TARGET)?;
 
-    let mut cargo = repo.cargo(subcommand);
-    cargo.args([
-        "--package=kvorum-ui",
-        profile_flag,
-        profile.name(),
-        "--target",
-        target,
-    ]);
-    cargo.env("CARGO_ENCODED_RUSTFLAGS", RUSTFLAGS);
-    cargo
+    let mut cargo = repo.cargo(&["build", "--package=kvorum-ui", "--target", TARGET]);
+    cargo.args(["--profile", profile.name()]);
+
+    let mut flags = vec![RUSTFLAGS.to_owned()];
+    if profile == ConsoleProfile::Dist {
+        flags.extend(repo.path_remapping()?);
+        cargo.arg("--locked");
+    }
+    cargo.env("CARGO_ENCODED_RUSTFLAGS", flags.join("\x1f"));
+    Ok(cargo)
 }
 
 /// Brings the bundle up to date, and returns its directory.
 pub(crate) fn build(repo: &Workspace, profile: ConsoleProfile) -> Result<PathBuf> {
-    install::rust_target(repo, TARGET)?;
-
     let name = profile.name();
-    let module = repo.artifact(&format!("{TARGET}/{name}/kvorum-ui.wasm"));
-    if !module.exists() {
-        eprintln!("building the console; the first build takes a few minutes");
-    }
-
-    let mut compile = cargo(repo, &["build"], profile, TARGET);
-    if profile == ConsoleProfile::Dist {
-        let flags = format!("{RUSTFLAGS}\x1f{}", repo.path_remapping()?.join("\x1f"));
-        compile
-            .arg("--locked")
-            .env("CARGO_ENCODED_RUSTFLAGS", flags);
-    }
-
-    execute(&mut compile)?;
-
-    // A new bundle makes cargo relink a server that embeds it, so an up-to-date one is left alone.
-    let assets = repo.path().join("assets");
     let bundle = repo.target("bundles").join(name);
-    let xtask = std::env::current_exe().context("failed to find the path of xtask")?;
-    let mut inputs = bundle::static_inputs(&assets).chain([module.clone(), xtask]);
-    let built = modified(&bundle.join(bundle::PAGE));
-    if built.is_some() && inputs.all(|input| modified(&input) < built) {
-        return Ok(bundle);
-    }
 
-    let bindings = bundle.with_extension("bindings");
-    bind(&module, &bindings)?;
-    let size = bundle::assemble(&assets, &bindings, &bundle, profile)?;
-    remove_dir(&bindings)?;
+    // `run` may still be building the console when the user starts `test`.
+    fs::create_dir_all(repo.target("bundles")).context("failed to create target/bundles")?;
+    let lock = File::create(bundle.with_extension("lock"));
+    let _lock = lock
+        .and_then(|file| file.lock().map(|()| file))
+        .context("failed to lock the console's bundle")?;
 
-    eprintln!("built the console: {} kB compressed", size / 1000);
+    execute(&mut compile(repo, profile)?)?;
+
+    let purpose = match profile {
+        ConsoleProfile::Dev => "--purpose=development",
+        ConsoleProfile::Dist => "--purpose=package",
+    };
+    let module = repo.artifact(&format!("{TARGET}/{name}/kvorum-ui.wasm"));
+    let mut bundler = repo.cargo(&["run", "--bin=console-bundler", "--", purpose]);
+    bundler.arg("--module").arg(module);
+    bundler.arg("--assets").arg(repo.path().join("assets"));
+    execute(bundler.arg("--out").arg(&bundle))?;
+
     Ok(bundle)
-}
-
-fn modified(path: &Path) -> Option<SystemTime> {
-    fs::metadata(path)
-        .and_then(|metadata| metadata.modified())
-        .ok()
-}
-
-/// Runs wasm-bindgen, which writes `kvorum.js` and `kvorum_bg.wasm` to `out`.
-fn bind(module: &Path, out: &Path) -> Result<()> {
-    Bindgen::new()
-        .input_path(module)
-        .out_name("kvorum")
-        .web(true)?
-        .typescript(false)
-        .demangle(false)
-        .omit_default_module_path(true)
-        .remove_name_section(true)
-        .remove_producers_section(true)
-        .generate(out)
-        .context("wasm-bindgen failed")
 }

@@ -11,16 +11,16 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use clap::Args;
+use clap::{Args, ValueEnum};
 use serde_json::Value;
 
-use crate::console::{self, ConsoleProfile};
-use crate::install;
+use crate::console::ConsoleProfile;
 use crate::workspace::{
-    COMPILER_WRAPPER, Workspace, both, create_empty_dir, execute, remove_dir, stdout, write,
+    COMPILER_WRAPPER, Workspace, create_empty_dir, execute, remove_dir, stdout, write,
 };
+use crate::{build, install};
 
-pub(crate) use architecture::Architecture;
+pub(crate) use architecture::{Architecture, MUSL_GCC};
 use container_image::Image;
 
 /// Version of the workspace in `Cargo.toml`.
@@ -29,8 +29,6 @@ pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
 const CARGO_DEB: (&str, &str) = ("cargo-deb", "3.8.0");
 const CARGO_GENERATE_RPM: (&str, &str) = ("cargo-generate-rpm", "0.21.1");
 const CARGO_CYCLONEDX: (&str, &str) = ("cargo-cyclonedx", "0.5.9");
-/// With their dependencies, these are the crates of the server that do not embed the console.
-const BELOW_CONSOLE: [&str; 3] = ["kvorum-backup", "kvorum-shadow", "kvorum-v3rpc"];
 /// Files from `packaging/` that go into the tarball next to the binary.
 const FILES: [&str; 8] = [
     "alerts.yaml",
@@ -59,6 +57,19 @@ pub(crate) struct Options {
     /// Package this binary instead of building one
     #[arg(long, value_name = "FILE", conflicts_with = "arch")]
     binary: Option<PathBuf>,
+    /// Create only these formats, which saves compiling the tools for the others
+    #[arg(long, value_delimiter = ',', default_values = ["deb", "rpm", "tarball", "image", "sbom"])]
+    format: Vec<Format>,
+}
+
+/// A kind of file in `target/packages`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Format {
+    Deb,
+    Rpm,
+    Tarball,
+    Image,
+    Sbom,
 }
 
 /// Creates the packages and their checksums in `target/packages/ARCHITECTURE`.
@@ -68,15 +79,12 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         None => build_binary(repo, &Architecture::named(&options.arch)?)?,
     };
 
-    package(repo, &binary).map(drop)
+    package(repo, &binary, &options.format).map(drop)
 }
 
 /// Packages a static binary, and returns the directory with the packages.
-pub(crate) fn package(repo: &Workspace, binary: &Path) -> Result<PathBuf> {
+pub(crate) fn package(repo: &Workspace, binary: &Path, formats: &[Format]) -> Result<PathBuf> {
     let architecture = Architecture::of(binary)?;
-    let tools = [CARGO_DEB, CARGO_GENERATE_RPM, CARGO_CYCLONEDX]
-        .map(|tool| install::cargo_tool(repo, tool));
-    let [cargo_deb, cargo_generate_rpm, cargo_cyclonedx] = tools;
     let out = repo.target("packages").join(architecture.name);
     create_empty_dir(&out)?;
 
@@ -86,41 +94,51 @@ pub(crate) fn package(repo: &Workspace, binary: &Path) -> Result<PathBuf> {
     stage_files(repo, binary, &files)?;
 
     let epoch = source_date_epoch(repo)?;
+    let name = file_stem(&architecture);
     let target = ["--target", architecture.target];
-    let pack = |tool: PathBuf| {
-        let mut pack = Command::new(tool);
+    let pack = |tool| -> Result<Command> {
+        let mut pack = Command::new(install::cargo_tool(repo, tool)?);
         pack.current_dir(repo.path())
             .env("CARGO_TARGET_DIR", &out)
             .env("SOURCE_DATE_EPOCH", &epoch);
-        pack
+        Ok(pack)
     };
 
-    let mut deb = pack(cargo_deb?);
-    deb.args(["--no-build", "--no-strip", "--locked", "--package=kvorum"]);
-    execute(deb.args(target).arg("--output").arg(&out))?;
-    let mut rpm = pack(cargo_generate_rpm?);
-    rpm.args(["--package=server/kvorum", "--auto-req=no"]);
-    execute(rpm.args(target).arg("--output").arg(&out))?;
-
-    let name = file_stem(&architecture);
-    let sbom = out.join(format!("{name}.cdx.json"));
-    let mut cyclonedx = pack(cargo_cyclonedx?);
-    cyclonedx.arg("cyclonedx").args(target);
-    write_sbom(cyclonedx, &sbom)?;
-
-    let mut tar = Command::new("tar");
-    tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"])
-        .args(["--mode=u=rwX,go=rX", "--use-compress-program=gzip -9n"])
-        .arg(format!("--mtime=@{epoch}"))
-        .arg(format!("--transform=s,^release,{name},"))
-        .arg(format!("--file=../{name}.tar.gz"))
-        .args(["--create", "release"]);
-    execute(tar.current_dir(&build))?;
-
-    let modified = epoch.parse().context("invalid SOURCE_DATE_EPOCH")?;
-    for (kind, suffix) in [(Image::Kvorum, "oci"), (Image::Etcd, "etcd.oci")] {
-        let image = out.join(format!("{name}.{suffix}.tar"));
-        container_image::write(kind, &files, VERSION, modified, &image)?;
+    for format in formats {
+        match format {
+            Format::Deb => {
+                let mut deb = pack(CARGO_DEB)?;
+                deb.args(["--no-build", "--no-strip", "--locked", "--package=kvorum"]);
+                execute(deb.args(target).arg("--output").arg(&out))?;
+            }
+            Format::Rpm => {
+                let mut rpm = pack(CARGO_GENERATE_RPM)?;
+                rpm.args(["--package=server/kvorum", "--auto-req=no"]);
+                execute(rpm.args(target).arg("--output").arg(&out))?;
+            }
+            Format::Tarball => {
+                let mut tar = Command::new("tar");
+                tar.args(["--sort=name", "--owner=0", "--group=0", "--numeric-owner"])
+                    .args(["--mode=u=rwX,go=rX", "--use-compress-program=gzip -9n"])
+                    .arg(format!("--mtime=@{epoch}"))
+                    .arg(format!("--transform=s,^release,{name},"))
+                    .arg(format!("--file=../{name}.tar.gz"))
+                    .args(["--create", "release"]);
+                execute(tar.current_dir(&build))?;
+            }
+            Format::Image => {
+                let modified = epoch.parse().context("invalid SOURCE_DATE_EPOCH")?;
+                for (kind, suffix) in [(Image::Kvorum, "oci"), (Image::Etcd, "etcd.oci")] {
+                    let image = out.join(format!("{name}.{suffix}.tar"));
+                    container_image::write(kind, &files, VERSION, modified, &image)?;
+                }
+            }
+            Format::Sbom => {
+                let mut cyclonedx = pack(CARGO_CYCLONEDX)?;
+                cyclonedx.arg("cyclonedx").args(target);
+                write_sbom(cyclonedx, &out.join(format!("{name}.cdx.json")))?;
+            }
+        }
     }
 
     remove_dir(&build)?;
@@ -157,37 +175,20 @@ fn build_static(
     profile: &str,
     console: ConsoleProfile,
 ) -> Result<PathBuf> {
-    architecture.install_toolchain(repo)?;
+    architecture.check_toolchain(repo)?;
 
     let rustflags = repo.path_remapping()?.join("\x1f");
     let protoc = bundled_protoc(repo)?;
-    let cargo = || {
-        // Selecting this package leaves out the features that only tests need, such as the simulator's mutants.
-        let mut cargo = repo.cargo(&[
-            "build",
-            "--locked",
-            "--package=kvorum",
-            "--profile",
-            profile,
-        ]);
+    build::with_embedded_console(repo, console, |cargo| {
+        cargo.args(["--profile", profile]);
         cargo.env("CARGO_ENCODED_RUSTFLAGS", &rustflags);
         cargo.env_remove(COMPILER_WRAPPER);
         cargo.env("PROTOC", &protoc);
         // age embeds its translations with the time at which cargo unpacked them. The value is constant, because cargo
-        // does not rebuild the crate when it changes.
+        // does not rebuild the crate when it changes. It also keeps the build script of `member` from reading the clock.
         cargo.env("SOURCE_DATE_EPOCH", "0");
-        architecture.configure(&mut cargo);
-        cargo
-    };
-
-    // Each build has long stretches that use one core, so the crates that do not embed the console are built beside it.
-    let libraries = BELOW_CONSOLE.map(|name| format!("--package={name}"));
-    let (libraries, bundle) = both(
-        || execute(cargo().arg("--lib").args(libraries)),
-        || console::build(repo, console),
-    );
-    libraries?;
-    execute(cargo().env("KVORUM_CONSOLE_BUNDLE", bundle?))?;
+        architecture.configure(cargo);
+    })?;
 
     let binary = repo.artifact(&format!("{}/{profile}/kvorum", architecture.target));
     architecture::require_static(&binary)?;

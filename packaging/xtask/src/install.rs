@@ -1,13 +1,31 @@
-//! The installer for everything that a task needs besides Rust and a C compiler.
+//! Finds and installs what a task needs besides Rust.
 //!
-//! It reports what it installs. Where it cannot install (no root, no apt), it names what is missing.
+//! The tasks in the README change nothing outside `target/` and rustup, so they only [`check`] for system packages.
+//! `cargo xtask tools` and the maintainers' tasks install them with [`required`] or [`optional`].
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::workspace::{Workspace, execute};
+use crate::workspace::{Workspace, create_empty_dir, execute};
+
+/// From 1.21 on, Go has the flag `-C`, and downloads the toolchain that a module asks for. Debian 12 has 1.19.
+pub(crate) const GO: Tool = Tool::conda_forge("go", "go-nocgo")
+    .probed_with(&["-C", ".", "version"])
+    .described_as("Go 1.21 or newer");
+
+/// Playwright needs version 20. Debian 12 has 18.
+pub(crate) const NODE: Tool = Tool::conda_forge("node", "nodejs")
+    .probed_with(&[
+        "-e",
+        "process.exit(+(parseInt(process.versions.node) < 20))",
+    ])
+    .described_as("Node.js 20 or newer");
+pub(crate) const NPM: Tool = Tool::conda_forge("npm", "nodejs");
+
+pub(crate) const MMDEBSTRAP: Tool = Tool::debian("mmdebstrap", "mmdebstrap");
 
 /// An external tool and its package.
 #[derive(Clone, Copy, Debug)]
@@ -16,13 +34,15 @@ pub(crate) struct Tool {
     pub(crate) program: &'static str,
     /// If not empty, the executable must also succeed with these arguments.
     probe: &'static [&'static str],
+    /// What a user who lacks the tool has to look for.
+    description: &'static str,
     package: &'static str,
     source: Source,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Source {
-    /// Installed system-wide with apt-get, which needs root. Only for packages that start no service.
+    /// Installed system-wide with apt-get, as root or with sudo. Only for packages that start no service.
     Debian,
     /// Installed below `target/` with micromamba. For tools that Debian lacks, or has in an old version.
     CondaForge,
@@ -33,6 +53,7 @@ impl Tool {
         Self {
             program,
             probe: &[],
+            description: program,
             package,
             source: Source::Debian,
         }
@@ -50,35 +71,51 @@ impl Tool {
         Self { probe, ..self }
     }
 
+    const fn described_as(self, description: &'static str) -> Self {
+        Self {
+            description,
+            ..self
+        }
+    }
+
     pub(crate) fn is_installed(&self, repo: &Workspace) -> bool {
         let mut probe = repo.command(self.program);
         is_on_path(repo, self.program)
             && (self.probe.is_empty() || succeeds(probe.args(self.probe)))
     }
 
-    fn advice(&self) -> String {
+    fn missing_message(&self) -> String {
+        let (description, package) = (self.description, self.package);
         match self.source {
-            Source::Debian => format!("on Debian, as root: apt-get install {}", self.package),
-            Source::CondaForge => format!("cargo install --locked {}", self.package),
+            Source::Debian => {
+                format!("{description} is missing (on Debian, as root: apt-get install {package})")
+            }
+            Source::CondaForge => format!(
+                "{description} is missing (install it, or micromamba, with which xtask installs {package} from conda-forge)"
+            ),
         }
     }
 }
 
-/// Installs the missing tools where possible, and warns about the others.
-pub(crate) fn optional(repo: &Workspace, tools: &[Tool]) {
-    for tool in install(repo, tools) {
-        eprintln!("warning: {} is missing ({})", tool.program, tool.advice());
-    }
+/// Fails with the names of the missing tools, and installs nothing.
+pub(crate) fn check(repo: &Workspace, tools: &[Tool]) -> Result<()> {
+    let missing = tools.iter().filter(|tool| !tool.is_installed(repo));
+    let missing: Vec<_> = missing.map(Tool::missing_message).collect();
+    ensure!(missing.is_empty(), missing.join("\n"));
+    Ok(())
 }
 
 /// Installs the missing tools. Fails with the names of those that it could not install.
 pub(crate) fn required(repo: &Workspace, tools: &[Tool]) -> Result<()> {
-    let missing: Vec<_> = install(repo, tools)
-        .iter()
-        .map(|tool| format!("{} is missing ({})", tool.program, tool.advice()))
-        .collect();
-    ensure!(missing.is_empty(), missing.join("\n"));
-    Ok(())
+    install(repo, tools);
+    check(repo, tools)
+}
+
+/// Installs the missing tools where possible, and warns about the others.
+pub(crate) fn optional(repo: &Workspace, tools: &[Tool]) {
+    if let Err(missing) = required(repo, tools) {
+        eprintln!("warning: {missing}");
+    }
 }
 
 /// Installs Rust's standard library for a target.
@@ -101,7 +138,10 @@ pub(crate) fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Res
     let program = root.join("bin").join(name);
     if !program.exists() {
         eprintln!("installing {name} {version} in target/tools; this takes a few minutes");
-        let mut install = repo.cargo(&["install", "--locked", "--version", version, name]);
+        // Optimizing would take minutes, to save seconds.
+        let mut install =
+            repo.cargo(&["install", "--locked", "--debug", "--version", version, name]);
+        install.env("CARGO_PROFILE_DEV_DEBUG", "false");
 
         // Without a target directory, cargo removes its build artifacts afterwards.
         install
@@ -118,18 +158,7 @@ pub(crate) fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Res
 ///
 /// They go to `target/tools/etcd`, where the tests look for them. Go's cache makes every later call quick.
 pub(crate) fn etcd(repo: &Workspace) -> Result<PathBuf> {
-    // From 1.21 on, Go has this flag, and downloads the toolchain that a module asks for.
-    let sources = [
-        Tool::conda_forge("go", "go-nocgo"),
-        Tool::debian("go", "golang-go"),
-    ];
-    let mut candidates = sources
-        .iter()
-        .map(|go| go.probed_with(&["-C", ".", "version"]));
-    ensure!(
-        candidates.any(|go| install(repo, &[go]).is_empty()),
-        "Go 1.21 or newer is missing, which builds etcd for comparisons (https://go.dev/doc/install)"
-    );
+    check(repo, &[GO])?;
 
     let dir = repo.target("tools/etcd");
     if !dir.join("etcd").exists() {
@@ -152,8 +181,21 @@ pub(crate) fn etcd(repo: &Workspace) -> Result<PathBuf> {
     Ok(dir.join("etcd"))
 }
 
-/// Returns the tools that are still missing afterwards.
-fn install(repo: &Workspace, tools: &[Tool]) -> Vec<Tool> {
+/// Creates the root file system of a minimal Debian 12 with these comma-separated packages, unless it exists.
+pub(crate) fn debian_root(repo: &Workspace, root: &Path, packages: &str) -> Result<()> {
+    if root.exists() {
+        return Ok(());
+    }
+
+    let partial = root.with_extension("partial");
+    create_empty_dir(&partial)?;
+    let mut mmdebstrap = repo.command(MMDEBSTRAP.program);
+    mmdebstrap.args(["--variant=minbase", "--include", packages, "bookworm"]);
+    execute(mmdebstrap.arg(&partial))?;
+    fs::rename(&partial, root).with_context(|| format!("failed to create {}", root.display()))
+}
+
+fn install(repo: &Workspace, tools: &[Tool]) {
     let mut missing = tools.to_vec();
     missing.retain(|tool| !tool.is_installed(repo));
 
@@ -169,24 +211,27 @@ fn install(repo: &Workspace, tools: &[Tool]) -> Vec<Tool> {
             eprintln!("warning: {error:#}");
         }
     }
-
-    missing.retain(|tool| !tool.is_installed(repo));
-    missing
 }
 
 fn install_from_debian(repo: &Workspace, packages: &[&str]) -> Result<()> {
-    if !is_on_path(repo, "apt-get") || !rustix::process::geteuid().is_root() {
+    let is_root = rustix::process::geteuid().is_root();
+    if !is_on_path(repo, "apt-get") || !(is_root || is_on_path(repo, "sudo")) {
         return Ok(());
     }
 
     eprintln!("installing with apt-get: {}", packages.join(" "));
 
     let apt_get = |arguments: &[&str], packages: &[&str]| {
-        let mut apt_get = repo.command("apt-get");
-        apt_get.args(arguments).args(packages).stdout(Stdio::null());
-        execute(apt_get.env("DEBIAN_FRONTEND", "noninteractive"))
+        let mut apt_get = repo.command(if is_root { "env" } else { "sudo" });
+        apt_get.args(["DEBIAN_FRONTEND=noninteractive", "apt-get"]);
+        execute(apt_get.args(arguments).args(packages).stdout(Stdio::null()))
     };
     let install = |packages| apt_get(&["install", "-qq", "--no-install-recommends"], packages);
+
+    // Otherwise a user who may not use sudo would be asked for a password once per package.
+    if !is_root {
+        execute(repo.command("sudo").arg("true"))?;
+    }
 
     if let Err(error) = apt_get(&["update", "-qq"], &[]) {
         eprintln!("warning: {error:#}; using the existing package lists");

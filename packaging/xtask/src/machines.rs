@@ -8,7 +8,9 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::install::{self, Tool};
-use crate::workspace::{Workspace, create_empty_dir, execute};
+use crate::test;
+use crate::tools::{PACKAGE_TOOLS, SLOW_TEST_TOOLS, TEST_TOOLS};
+use crate::workspace::Workspace;
 
 /// Functions that all scenarios use.
 const HOSTS: &str = include_str!("machines/hosts.sh");
@@ -17,7 +19,7 @@ const PACKAGES: &str = "cloud-init,curl,dbus,dnsmasq-base,iproute2,rpm,sudo,syst
 
 const TOOLS: &[Tool] = &[
     Tool::debian("ip", "iproute2"),
-    Tool::debian("mmdebstrap", "mmdebstrap"),
+    install::MMDEBSTRAP,
     Tool::debian("nsenter", "util-linux"),
     Tool::debian("openssl", "openssl"),
     Tool::debian("python3", "python3"),
@@ -69,7 +71,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     install::required(repo, TOOLS)?;
 
     let machines = repo.target("machines");
-    install_debian(repo, &machines.join("debian"))?;
+    install::debian_root(repo, &machines.join("debian"), PACKAGES)?;
     if let Some(scenario) = options.only {
         return scenario.run(repo, &package, &machines);
     }
@@ -77,29 +79,8 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         scenario.run(repo, &package, &machines)?;
     }
 
-    install::etcd(repo)?;
-    let mut tests = repo.cargo(&[
-        "test",
-        "--test",
-        "it",
-        "--",
-        "--include-ignored",
-        "manual::",
-        "packaged::",
-    ]);
-    execute(tests.env("KVORUM_TEST_BIN", machines.join("a/usr/bin/kvorum")))
-}
-
-/// Creates the root file system that each host gets a copy of, unless it exists.
-fn install_debian(repo: &Workspace, root: &Path) -> Result<()> {
-    if root.exists() {
-        return Ok(());
-    }
-
-    let partial = root.with_extension("partial");
-    create_empty_dir(&partial)?;
-    let mut mmdebstrap = repo.command("mmdebstrap");
-    mmdebstrap.args(["--variant=minbase", "--include", PACKAGES, "bookworm"]);
-    execute(mmdebstrap.arg(&partial))?;
-    fs::rename(&partial, root).with_context(|| format!("failed to create {}", root.display()))
+    install::required(repo, TEST_TOOLS)?;
+    install::optional(repo, &[SLOW_TEST_TOOLS, PACKAGE_TOOLS].concat());
+    let server = machines.join("a/usr/bin/kvorum");
+    test::run_with_server(repo, &["manual::", "packaged::"], server.as_os_str())
 }

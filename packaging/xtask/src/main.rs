@@ -9,11 +9,13 @@ mod dist;
 mod fuzz;
 mod install;
 mod kubernetes_schema;
+mod lint;
 mod machines;
 mod release;
 mod run;
 mod screenshots;
 mod test;
+mod tools;
 mod workspace;
 
 use std::process::{Command, ExitCode};
@@ -28,12 +30,16 @@ use workspace::{Workspace, exec, execute};
 #[derive(Debug, Parser)]
 #[command(bin_name = "cargo xtask")]
 enum Task {
-    /// Build the console and the server, and start a member with its data in target/run
+    /// Build and start a member with its data in target/run, and build its console
     Run(run::Options),
     /// Build the console and the server, and start a temporary three-member cluster with sample data
     Demo,
-    /// Run the checks and tests
+    /// Run the tests; those that need a missing tool are skipped
     Test(test::Options),
+    /// Install the tools that the tests use, with apt-get and micromamba
+    Tools(tools::Options),
+    /// Check the formatting, and fail for any warning of rustc or clippy
+    Lint,
     /// Build the console and the server, without starting a member
     Build,
     /// Build the static binary, the Debian and RPM packages, a tarball and container images in target/packages
@@ -57,6 +63,8 @@ enum Task {
     /// Compare the packaged binary with etcd under load
     #[command(disable_help_flag = true)]
     Bench(Forwarded),
+    #[command(name = run::CONSOLE_TASK, hide = true)]
+    BuildConsole,
 }
 
 /// Arguments for another binary, which also handles `--help`.
@@ -83,6 +91,9 @@ fn perform(task: Task) -> Result<()> {
         Task::Run(options) => run::run(&repo, &options),
         Task::Demo => exec(Command::new(build::server(&repo)?).arg("demo")),
         Task::Test(options) => test::run(&repo, &options),
+        Task::Tools(options) => tools::run(&repo, &options),
+        Task::Lint => lint::run(&repo),
+        Task::BuildConsole => run::build_console(&repo),
         Task::Build => build::server(&repo).map(|path| eprintln!("built {}", path.display())),
         Task::Dist(options) => dist::run(&repo, &options),
         Task::Release(options) => release::run(&repo, &options),
@@ -120,11 +131,14 @@ fn bench(repo: &Workspace, arguments: &[String]) -> Result<()> {
     let mut bench = Command::new(repo.artifact("release/kvorum-bench"));
 
     if needs_servers && !has_any(&["--etcd"]) {
+        install::required(repo, &[install::GO])?;
         bench.arg("--etcd").arg(install::etcd(repo)?);
     }
 
     if needs_servers && !has_any(&["--kvorum"]) {
-        let packaged = dist::build_binary(repo, &Architecture::of_host()?)?;
+        let architecture = Architecture::of_host()?;
+        install::required(repo, &architecture.tools())?;
+        let packaged = dist::build_binary(repo, &architecture)?;
         bench.arg("--kvorum").arg(packaged);
     }
 

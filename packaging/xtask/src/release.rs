@@ -10,9 +10,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
+use clap::{Args, ValueEnum as _};
 
-use crate::dist::{self, Architecture, VERSION};
+use crate::dist::{self, Architecture, Format, VERSION};
 use crate::install;
 use crate::workspace::{Workspace, create_empty_dir, execute, read, remove_dir, write};
 
@@ -58,7 +58,8 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         signature::check_key(key, &repo.target("signing-check"))?;
     }
     for architecture in &Architecture::ALL {
-        architecture.install_toolchain(repo)?;
+        install::optional(repo, &architecture.tools());
+        architecture.check_toolchain(repo)?;
     }
 
     if !options.skip_tests {
@@ -71,7 +72,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     for architecture in &Architecture::ALL {
         eprintln!("\n==> packages for {}", architecture.name);
         let binary = dist::build_binary(repo, architecture)?;
-        let dir = dist::package(repo, &binary)?;
+        let dir = dist::package(repo, &binary, Format::value_variants())?;
         smoke_test::run(repo, architecture, &dir)
             .with_context(|| format!("the {} binary failed the smoke test", architecture.name))?;
         package_dirs.push(dir);

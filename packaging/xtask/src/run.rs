@@ -1,13 +1,22 @@
 //! `cargo xtask run`: builds and starts a member with its console, from a fresh clone.
 
+use std::env;
 use std::net::{Ipv4Addr, TcpListener};
-use std::process::Command;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
 use clap::{Args, value_parser};
 
-use crate::build;
+use crate::console::{self, ConsoleProfile};
 use crate::workspace::{Workspace, exec, remove_dir};
+use crate::{build, install};
+
+/// The hidden task that calls [`build_console`].
+pub(crate) const CONSOLE_TASK: &str = "build-console";
+
+/// Niceness of the console's build. It then gets about a tenth of a core that the server's build also wants.
+const CONSOLE_NICENESS: i32 = 10;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -17,6 +26,9 @@ pub(crate) struct Options {
     /// Delete the data of earlier runs
     #[arg(long)]
     fresh: bool,
+    /// Start an optimized build, which takes several times as long to compile
+    #[arg(long)]
+    release: bool,
 }
 
 /// Builds the server and replaces this process with a member, which prints the next steps.
@@ -37,7 +49,12 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         }
     }
 
-    let binary = build::server(repo)?;
+    let binary = if options.release {
+        build::optimized_server(repo)?
+    } else {
+        build_for_development(repo)?
+    };
+
     let data_dir = repo.target("run");
     if options.fresh {
         remove_dir(&data_dir)?;
@@ -50,4 +67,39 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     }
 
     exec(&mut member)
+}
+
+/// Builds the server, and returns its path while the build of the console may still be running.
+fn build_for_development(repo: &Workspace) -> Result<PathBuf> {
+    // In the foreground, where the user sees a failure.
+    install::check(repo, &[build::C_COMPILER])?;
+    install::rust_target(repo, console::TARGET)?;
+
+    // A process instead of a thread, because the member replaces this process. Ctrl-C reaches both.
+    let xtask = env::current_exe().context("failed to find the path of xtask")?;
+    let mut task = repo.command(xtask);
+    task.arg(CONSOLE_TASK).stdin(Stdio::null());
+    // Its progress would scroll the member's instructions off the screen.
+    task.env("CARGO_TERM_QUIET", "true");
+    let mut task = task.spawn().context("failed to build the console")?;
+
+    let binary = build::server_only(repo)?;
+
+    eprintln!(
+        "\nThis is a development build, which is several times slower than a packaged one.\n\
+         For an optimized build, use `cargo xtask run --release`."
+    );
+    if task.try_wait()?.is_none() {
+        eprintln!(
+            "The console is built in the background; the first time, that takes a few minutes."
+        );
+    }
+    Ok(binary)
+}
+
+/// Builds the console with the CPU time that the server's build leaves.
+pub(crate) fn build_console(repo: &Workspace) -> Result<()> {
+    rustix::process::nice(CONSOLE_NICENESS).context("failed to lower the priority")?;
+    let built = console::build(repo, ConsoleProfile::Dev);
+    built.map(drop).context("failed to build the console")
 }

@@ -8,8 +8,8 @@ use crate::workspace::{Workspace, create_empty_dir, execute, read, write};
 
 const TOOLS: [Tool; 4] = [
     Tool::debian("chromium", "chromium"),
-    Tool::debian("node", "nodejs"),
-    Tool::debian("npm", "npm"),
+    install::NODE,
+    install::NPM,
     Tool::debian("pngquant", "pngquant"),
 ];
 

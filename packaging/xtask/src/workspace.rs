@@ -12,14 +12,20 @@ use anyhow::{Context, Result, ensure};
 /// Cargo runs the program in this variable instead of rustc, for the crates of the workspace only.
 pub(crate) const COMPILER_WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
 
+/// Variables that keep Go and npm from filling the user's home directory, with their directories below `target/`.
+const DOWNLOAD_CACHES: [(&str, &str); 4] = [
+    ("GOPATH", "tools/go"),
+    ("GOMODCACHE", "tools/go/pkg/mod"),
+    ("GOCACHE", "tools/go/cache"),
+    ("npm_config_cache", "tools/npm"),
+];
+
 /// The repository that this binary was built from.
 #[derive(Clone, Debug)]
 pub(crate) struct Workspace {
     root: PathBuf,
     /// Cargo's target directory, which the user may have moved out of the repository.
     artifacts: PathBuf,
-    /// See [`with_lints`](Self::with_lints).
-    is_linting: bool,
 }
 
 impl Workspace {
@@ -34,19 +40,7 @@ impl Workspace {
         Ok(Self {
             root: root.to_owned(),
             artifacts: artifacts.to_owned(),
-            is_linting: false,
         })
-    }
-
-    /// Returns a workspace whose cargo commands compile our crates with clippy, which is rustc with more lints.
-    ///
-    /// `cargo clippy` would analyze every crate and all dependencies a second time. Cargo keeps these builds of our crates
-    /// apart from the plain ones, and shares the dependencies.
-    pub(crate) fn with_lints(&self) -> Self {
-        Self {
-            is_linting: true,
-            ..self.clone()
-        }
     }
 
     /// Returns the root directory.
@@ -88,11 +82,23 @@ impl Workspace {
         command.current_dir(&self.root);
         command.env("PATH", self.search_path());
 
+        for (name, dir) in DOWNLOAD_CACHES {
+            if env::var_os(name).is_none() {
+                command.env(name, self.target(dir));
+            }
+        }
+        // Go would make its downloads read-only, and `cargo clean` would fail.
+        let go_flags = env::var("GOFLAGS").unwrap_or_default();
+        command.env("GOFLAGS", format!("-modcacherw {go_flags}"));
+
         // Cargo has set these for xtask. Some build scripts watch them, so half of the server would be recompiled
         // whenever cargo is called by xtask and by hand in turn.
         for (name, _) in env::vars_os() {
             let text = name.to_string_lossy();
-            if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            if text.starts_with("CARGO_PKG_")
+                || text.starts_with("CARGO_MANIFEST_")
+                || text == "OUT_DIR"
+            {
                 command.env_remove(name);
             }
         }
@@ -104,9 +110,6 @@ impl Workspace {
     pub(crate) fn cargo(&self, arguments: &[&str]) -> Command {
         let mut cargo = self.command(env::var_os("CARGO").unwrap_or("cargo".into()));
         cargo.args(arguments);
-        if self.is_linting {
-            cargo.env(COMPILER_WRAPPER, "clippy-driver");
-        }
         cargo
     }
 }

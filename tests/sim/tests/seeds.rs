@@ -100,6 +100,7 @@ fn seed_of_commit() -> u64 {
 
 /// Every commit tries other seeds, and the same ones in each run. A failure prints the command that reproduces it.
 #[test]
+#[ignore = "slow tier"]
 fn no_violations_with_fresh_seeds() {
     let first = seed_or(seed_of_commit());
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use object::elf::{PT_INTERP, ProgramHeader64};
 use object::read::elf::{ElfFile64, ProgramHeader as _};
 use object::{Architecture as Processor, Endianness, Object as _};
@@ -12,7 +12,7 @@ use crate::install::{self, Tool};
 use crate::workspace::{Workspace, read};
 
 /// C compiler for the host's own architecture.
-const MUSL_GCC: Tool = Tool::debian("musl-gcc", "musl-tools");
+pub(crate) const MUSL_GCC: Tool = Tool::debian("musl-gcc", "musl-tools");
 
 /// Processor architecture that packages are built for.
 #[derive(Debug)]
@@ -79,26 +79,32 @@ impl Architecture {
             return Ok(Command::new(binary));
         }
 
-        install::required(repo, &[self.emulator])?;
+        install::check(repo, &[self.emulator])?;
         let mut command = Command::new(self.emulator.program);
         command.arg(binary);
         Ok(command)
     }
 
-    /// Installs what the host needs to build for this architecture. Fails with the names of the missing tools.
-    pub(crate) fn install_toolchain(&self, repo: &Workspace) -> Result<()> {
+    /// Returns the tools that the host needs to build for this architecture.
+    pub(crate) fn tools(&self) -> Vec<Tool> {
         if self.is_native() {
-            install::required(repo, &[MUSL_GCC])?;
+            vec![MUSL_GCC]
         } else {
             // The emulator is needed only after the build, which is too late to learn that it is missing.
-            install::required(repo, &[self.cross_compiler, self.emulator]).map_err(|missing| {
-                anyhow!(
-                    "{missing}\nDebian has the compiler only after `dpkg --add-architecture {}`.",
-                    self.image_name
-                )
-            })?;
+            vec![self.cross_compiler, self.emulator]
         }
-        install::rust_target(repo, self.target)
+    }
+
+    /// Installs the Rust target. Fails with the names of the other [`tools`](Self::tools) if any are missing.
+    pub(crate) fn check_toolchain(&self, repo: &Workspace) -> Result<()> {
+        match install::check(repo, &self.tools()) {
+            Ok(()) => install::rust_target(repo, self.target),
+            Err(missing) if self.is_native() => Err(missing),
+            Err(missing) => bail!(
+                "{missing}\nDebian has the compiler only after `dpkg --add-architecture {}`.",
+                self.image_name
+            ),
+        }
     }
 
     /// Makes a cargo command build for this architecture.

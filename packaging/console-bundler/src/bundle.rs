@@ -5,15 +5,13 @@ use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
+use clap::ValueEnum;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
 
-use super::ConsoleProfile;
-use crate::workspace::{create_empty_dir, read, remove_dir, write};
-
 /// The only file whose name has no hash.
-pub(super) const PAGE: &str = "index.html";
+pub(crate) const PAGE: &str = "index.html";
 
 // A file may refer to those before it, in these two lists.
 const BINDINGS: [&str; 2] = ["kvorum_bg.wasm", "kvorum.js"];
@@ -30,21 +28,32 @@ const ASSETS: [&str; 7] = [
 /// Budget for what a first visit downloads from the packaged binary: all files as brotli, in bytes.
 const SIZE_BUDGET: usize = 1_000_000;
 
+/// What a bundle is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+pub(crate) enum Purpose {
+    /// Compressed quickly, with gzip only
+    Development,
+    /// Compressed as far as possible, also with brotli, and checked against the size budget
+    Package,
+}
+
 /// Returns the files in `assets` that go into the bundle.
-pub(super) fn static_inputs(assets: &Path) -> impl Iterator<Item = PathBuf> {
+pub(crate) fn static_inputs(assets: &Path) -> impl Iterator<Item = PathBuf> {
     ASSETS.iter().map(|name| assets.join(name))
 }
 
 /// Fills `bundle` from `assets` and the output of wasm-bindgen. Returns the compressed size in bytes.
-pub(super) fn assemble(
+pub(crate) fn assemble(
     assets: &Path,
     bindings: &Path,
     bundle: &Path,
-    profile: ConsoleProfile,
+    purpose: Purpose,
 ) -> Result<usize> {
     // Renamed at the end, so that an interrupted run leaves no partial bundle.
     let staging = bundle.with_extension("new");
-    create_empty_dir(&staging)?;
+    remove_dir(&staging)?;
+    fs::create_dir_all(&staging)
+        .with_context(|| format!("failed to create {}", staging.display()))?;
 
     let mut size = 0;
     let mut renamed = Vec::new();
@@ -53,7 +62,9 @@ pub(super) fn assemble(
         .into_iter()
         .chain(ASSETS.map(|name| (assets, name)))
     {
-        let mut bytes = read(&dir.join(name))?;
+        let source = dir.join(name);
+        let mut bytes =
+            fs::read(&source).with_context(|| format!("failed to read {}", source.display()))?;
         if !name.ends_with(".wasm") && !name.ends_with(".woff2") {
             bytes = replace_references(&bytes, &renamed);
         }
@@ -63,12 +74,12 @@ pub(super) fn assemble(
         } else {
             hashed_name(name, &bytes)
         };
-        size += store(&staging.join(&new_name), &bytes, profile)?;
+        size += store(&staging.join(&new_name), &bytes, purpose)?;
         renamed.push((name, new_name));
     }
 
     ensure!(
-        profile == ConsoleProfile::Dev || size <= SIZE_BUDGET,
+        purpose == Purpose::Development || size <= SIZE_BUDGET,
         "the console exceeds its size budget: {size} bytes as brotli, of {SIZE_BUDGET}"
     );
 
@@ -95,10 +106,10 @@ fn hashed_name(name: &str, bytes: &[u8]) -> String {
 }
 
 /// Writes a file and its compressed copies. Returns the size of the smallest copy.
-fn store(path: &Path, bytes: &[u8], profile: ConsoleProfile) -> Result<usize> {
-    let copies = match profile {
-        ConsoleProfile::Dev => vec![("gz", gzip(bytes, Compression::fast())?)],
-        ConsoleProfile::Dist => vec![
+fn store(path: &Path, bytes: &[u8], purpose: Purpose) -> Result<usize> {
+    let copies = match purpose {
+        Purpose::Development => vec![("gz", gzip(bytes, Compression::fast())?)],
+        Purpose::Package => vec![
             ("gz", gzip(bytes, Compression::best())?),
             ("br", brotli(bytes)?),
         ],
@@ -108,7 +119,7 @@ fn store(path: &Path, bytes: &[u8], profile: ConsoleProfile) -> Result<usize> {
     let mut smallest = bytes.len();
     for (extension, copy) in copies {
         smallest = smallest.min(copy.len());
-        write(&path.with_added_extension(extension), copy)?;
+        write(&path.with_added_extension(extension), &copy)?;
     }
 
     Ok(smallest)
@@ -130,4 +141,16 @@ fn gzip(bytes: &[u8], level: Compression) -> Result<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), level);
     encoder.write_all(bytes).context("gzip failed")?;
     encoder.finish().context("gzip failed")
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<()> {
+    fs::write(path, bytes).with_context(|| format!("failed to write {}", path.display()))
+}
+
+/// Deletes a directory with its contents, if it exists.
+pub(crate) fn remove_dir(dir: &Path) -> Result<()> {
+    if !dir.exists() {
+        return Ok(());
+    }
+    fs::remove_dir_all(dir).with_context(|| format!("failed to delete {}", dir.display()))
 }

@@ -1,0 +1,124 @@
+//! Builds the test binaries of the workspace, and lists their tests.
+
+use std::collections::BTreeSet;
+use std::env;
+use std::path::PathBuf;
+use std::process::Command;
+use std::sync::Arc;
+
+use anyhow::{Context, Result};
+use serde_json::Value;
+
+use crate::workspace::{Workspace, stdout};
+
+/// Prefix under which a test finds the user's proxy variables; see `kvorum_tests::process::allow_downloads`.
+const SAVED_PREFIX: &str = "KVORUM_TEST_SAVED_";
+
+/// A binary with the standard test harness.
+#[derive(Debug)]
+pub(super) struct Binary {
+    /// Name of the cargo target, such as `it` or `kvorum_core`.
+    pub(super) name: String,
+    path: PathBuf,
+    package_dir: PathBuf,
+}
+
+/// One test function.
+#[derive(Clone, Debug)]
+pub(super) struct Test {
+    pub(super) binary: Arc<Binary>,
+    /// Path of the function in its binary, such as `browser::tour`.
+    pub(super) name: String,
+    /// Whether it is marked with `#[ignore]`.
+    pub(super) is_slow: bool,
+}
+
+/// Builds the tests, and with them the server. Returns the test binaries.
+pub(super) fn build(repo: &Workspace) -> Result<Vec<Binary>> {
+    let format = "--message-format=json-render-diagnostics";
+    let messages = stdout(&mut repo.cargo(&["test", "--no-run", format]))?;
+
+    let mut binaries = Vec::new();
+    for line in messages.lines().filter(|line| line.starts_with('{')) {
+        let message: Value = serde_json::from_str(line).context("cargo printed invalid JSON")?;
+        if message["profile"]["test"] != true {
+            continue;
+        }
+
+        let text = |pointer: &str| {
+            let text = message.pointer(pointer).and_then(Value::as_str);
+            text.with_context(|| format!("cargo reported a test without {pointer}"))
+        };
+        binaries.push(Binary {
+            name: text("/target/name")?.to_owned(),
+            path: text("/executable")?.into(),
+            package_dir: PathBuf::from(text("/manifest_path")?).with_file_name(""),
+        });
+    }
+
+    // Cargo reports them in the order in which they finish.
+    binaries.sort_by(|left, right| left.path.cmp(&right.path));
+    Ok(binaries)
+}
+
+/// Builds the tests, and returns all of them.
+pub(super) fn list(repo: &Workspace) -> Result<Vec<Test>> {
+    let mut tests = Vec::new();
+    for binary in build(repo)? {
+        let slow = binary.test_names(repo, &["--ignored"])?;
+        let all = binary.test_names(repo, &[])?;
+
+        let binary = Arc::new(binary);
+        tests.extend(all.into_iter().map(|name| Test {
+            binary: Arc::clone(&binary),
+            is_slow: slow.contains(&name),
+            name,
+        }));
+    }
+    Ok(tests)
+}
+
+impl Binary {
+    fn test_names(&self, repo: &Workspace, filter: &[&str]) -> Result<BTreeSet<String>> {
+        let mut list = repo.command(&self.path);
+        let lines = stdout(list.args(["--list", "--format=terse"]).args(filter))?;
+        let names = lines.lines().filter_map(|line| line.strip_suffix(": test"));
+        Ok(names.map(str::to_owned).collect())
+    }
+}
+
+impl Test {
+    /// Returns the name with that of the binary, which makes it unique.
+    pub(super) fn label(&self) -> String {
+        format!("{} {}", self.binary.name, self.name)
+    }
+
+    /// Creates the command that runs only this test, in the directory in which cargo would run it.
+    pub(super) fn command(&self, repo: &Workspace) -> Command {
+        let mut command = repo.command(&self.binary.path);
+        command.args(["--exact", &self.name, "--include-ignored", "--nocapture"]);
+        command.current_dir(&self.binary.package_dir);
+        command.env("CARGO_BIN_EXE_kvorum", repo.artifact("debug/kvorum"));
+
+        for (name, value) in env::vars_os() {
+            let name = name.to_string_lossy();
+            if name.to_ascii_lowercase().ends_with("_proxy") {
+                // The tests' own servers are out of a proxy's reach.
+                command.env_remove(&*name);
+                command.env(format!("{SAVED_PREFIX}{name}"), value);
+            } else if is_setting(&name) {
+                command.env_remove(&*name);
+            }
+        }
+
+        // The user's own file may lead to a real cluster.
+        command.env("KVORUM_CLIENT_CONFIG", "/dev/null");
+        command
+    }
+}
+
+/// Returns `true` for a variable that configures kvorum or etcd, as the README's `KVORUM_DATA_DIR` does.
+fn is_setting(name: &str) -> bool {
+    let is_for_tests = name.starts_with("KVORUM_TEST_") || name == "KVORUM_LOG";
+    name.starts_with("ETCD") || (name.starts_with("KVORUM_") && !is_for_tests)
+}

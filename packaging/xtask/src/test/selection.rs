@@ -1,0 +1,105 @@
+//! Which tests a step runs, in which order, and how many of them fit on the host.
+
+use std::num::NonZero;
+use std::thread;
+use std::time::Duration;
+
+use super::binaries::Test;
+use super::runner::{Demand, Limits};
+
+/// Only ends a test that hangs.
+const TIMEOUT: Duration = Duration::from_mins(15);
+
+/// Binaries whose tests start servers.
+const PROCESS_TEST_BINARIES: [&str; 3] = ["it", "ca", "differential"];
+
+/// Starts of the names of the tests in `it` that call `lock_cluster`, which verifies this list.
+const HEAVY_TESTS: &[&str] = &[
+    "arbiter::lagging_server_gets_all_writes_and_leads",
+    "auth::cluster::",
+    "cluster::",
+    "storage::durability::follower_syncs_before_acknowledging",
+];
+
+const EXCLUSIVE_TESTS: &[&str] = &["arbiter::distant_arbiter_delays_no_commit"];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Tier {
+    Fast,
+    /// The tests that are marked with `#[ignore = "slow tier"]`.
+    Slow,
+    Both,
+}
+
+/// A set of tests. Names match anywhere in the path of a test.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Selection<'a> {
+    pub(super) tier: Tier,
+    /// If empty, all tests of the tier.
+    pub(super) names: &'a [&'a str],
+    pub(super) except: &'a [&'a str],
+}
+
+impl<'a> Selection<'a> {
+    pub(super) const fn new(tier: Tier, names: &'a [&'a str]) -> Self {
+        Self {
+            tier,
+            names,
+            except: &[],
+        }
+    }
+
+    pub(super) fn contains(&self, test: &Test) -> bool {
+        let matches = |names: &[&str]| names.iter().any(|name| test.name.contains(name));
+        let is_in_tier = match self.tier {
+            Tier::Fast => !test.is_slow,
+            Tier::Slow => test.is_slow,
+            Tier::Both => true,
+        };
+        is_in_tier && (self.names.is_empty() || matches(self.names)) && !matches(self.except)
+    }
+}
+
+pub(super) fn is_process_test(test: &Test) -> bool {
+    PROCESS_TEST_BINARIES.contains(&test.binary.name.as_str())
+}
+
+pub(super) fn demand(test: &Test) -> Demand {
+    let is_among = |starts: &[&str]| {
+        test.binary.name == "it" && starts.iter().any(|start| test.name.starts_with(start))
+    };
+
+    if is_among(EXCLUSIVE_TESTS) {
+        Demand::Exclusive
+    } else if is_among(HEAVY_TESTS) {
+        Demand::Heavy
+    } else {
+        Demand::Light
+    }
+}
+
+/// Puts the tests first that take longest, so that the short ones fill the gaps at the end.
+///
+/// An exclusive test can start only while nothing runs, which is at the very beginning.
+pub(super) fn sort(tests: &mut [Test]) {
+    tests.sort_by_key(|test| match demand(test) {
+        Demand::Exclusive => 0,
+        Demand::Heavy => 1,
+        Demand::Light if is_process_test(test) => 2,
+        Demand::Light => 3,
+    });
+}
+
+/// Returns the limits for this host, or for the given number of tests at once.
+pub(super) fn limits(jobs: Option<NonZero<usize>>) -> Limits {
+    // Most process tests wait for timers and disks, so more of them fit than there are cores. They share one disk, though.
+    let cpus = thread::available_parallelism().map_or(1, NonZero::get);
+    let jobs = jobs.map_or((4 * cpus).min(24), NonZero::get);
+
+    Limits {
+        jobs,
+        heavy_jobs: jobs.div_ceil(8),
+        timeout: TIMEOUT,
+        deadline: None,
+    }
+}

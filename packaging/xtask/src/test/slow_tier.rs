@@ -1,0 +1,193 @@
+//! The steps of the slow tier. None depends on another, and each installs the tools that it needs.
+
+use anyhow::{Context, Result, bail};
+
+use super::Session;
+use super::selection::{Selection, Tier};
+use crate::dist::{self, Architecture};
+use crate::tools::{CARGO_DENY, PACKAGE_TOOLS, SLOW_TEST_TOOLS, SYSTEMD_ANALYZE, TEST_TOOLS};
+use crate::workspace::{Workspace, execute, stdout};
+use crate::{chaos, install};
+
+/// Name filter for the tests of the packaged binary.
+const PACKAGED_TESTS: &[&str] = &["packaged::"];
+
+/// Name filter for the simulations whose seeds differ from commit to commit. They can fail for a bug that is older than
+/// the commit, so the fast tier leaves them out.
+const FRESH_SEED_TESTS: &[&str] = &["no_violations_with_fresh_seeds"];
+
+/// Name filters for the slow tests that use client libraries and other software built on etcd.
+const CLIENT_TESTS: &[&str] = &[
+    "ca::clients::",
+    "ca::kubernetes::",
+    "client_libraries::",
+    "cluster::graceful_stop::",
+    "cluster::no_leader::",
+    "etcdctl::",
+    "manual::recipe_",
+    "workflows::examples::",
+];
+
+/// Name filters for the slow tests of the console and its API.
+const CONSOLE_TESTS: &[&str] = &["browser::", "console::"];
+
+/// Name filters for the tests that the fast tier runs briefly, and the slow tier at [`SOAK_SCALE`].
+const SOAK_TESTS: &[&str] = &[
+    "browser::tour",
+    "core_matches_model",
+    "delivers_every_event_once_in_order",
+    "etcd_restores_many_keys",
+    "kills_lose_no_writes",
+    "lagging_member_catches_up",
+    "no_violations_with",
+    "same_seed_gives_same_run",
+    "stalled_watchers_lose_no_events",
+    "state_file_shrinks_after_compaction",
+];
+const SOAK_SCALE: &str = "4";
+
+pub(super) type Step = (&'static str, fn(&mut Session) -> Result<()>);
+
+const STEPS: &[Step] = &[
+    ("seeds", fresh_seeds),
+    ("clients", |session| slow_tests(session, CLIENT_TESTS, &[])),
+    ("browser", |session| slow_tests(session, CONSOLE_TESTS, &[])),
+    ("scenarios", remaining_slow_tests),
+    ("soak", soak_tests),
+    ("chaos", chaos_run),
+    ("package", package),
+    ("dependencies", cargo_deny),
+];
+
+pub(super) const fn all() -> &'static [Step] {
+    STEPS
+}
+
+pub(super) fn named(name: &str) -> Result<Step> {
+    let Some(step) = STEPS.iter().find(|(other, _)| *other == name) else {
+        let names: Vec<_> = STEPS.iter().map(|(name, _)| *name).collect();
+        bail!("unknown step: use one of {}", names.join(", "));
+    };
+    Ok(*step)
+}
+
+/// Returns `seeds`, and one other step that depends only on the content of the checked-out commit.
+pub(super) fn sample(repo: &Workspace) -> Result<[Step; 2]> {
+    let tree = stdout(repo.command("git").args(["rev-parse", "HEAD^{tree}"]))?;
+    let digits = tree.get(..7).context("git printed no object name")?;
+    let number = usize::from_str_radix(digits, 16)?;
+
+    let others = &STEPS[1..];
+    Ok([STEPS[0], others[number % others.len()]])
+}
+
+fn fresh_seeds(session: &mut Session) -> Result<()> {
+    session.run_tests(Selection::new(Tier::Slow, FRESH_SEED_TESTS), &[])
+}
+
+fn slow_tests(session: &mut Session, names: &[&str], except: &[&str]) -> Result<()> {
+    install::optional(session.repo, &[TEST_TOOLS, SLOW_TEST_TOOLS].concat());
+    session.build()?;
+
+    let tier = Tier::Slow;
+    session.run_tests(
+        Selection {
+            tier,
+            names,
+            except,
+        },
+        &[],
+    )
+}
+
+/// Runs the slow tests that no other step selects.
+fn remaining_slow_tests(session: &mut Session) -> Result<()> {
+    let others = [
+        CLIENT_TESTS,
+        CONSOLE_TESTS,
+        FRESH_SEED_TESTS,
+        PACKAGED_TESTS,
+    ];
+    slow_tests(session, &[], &others.concat())
+}
+
+fn soak_tests(session: &mut Session) -> Result<()> {
+    install::optional(session.repo, TEST_TOOLS);
+    session.build()?;
+
+    let scale = [("KVORUM_TEST_SCALE", SOAK_SCALE.as_ref())];
+    session.run_tests(Selection::new(Tier::Fast, SOAK_TESTS), &scale)?;
+    session.run_tests(Selection::new(Tier::Slow, FRESH_SEED_TESTS), &scale)
+}
+
+/// Runs a round on each shape of cluster, after verifying that the checks can fail.
+fn chaos_run(session: &mut Session) -> Result<()> {
+    let repo = session.repo;
+    if !chaos::can_run(repo) {
+        session
+            .report
+            .skip("network namespaces", "not permitted for this user");
+        return Ok(());
+    }
+
+    execute(&mut chaos::command(repo, &["--self-test"])?)?;
+    execute(&mut chaos::command(
+        repo,
+        &["--seed=1", "--duration=100", "--auth"],
+    )?)
+}
+
+/// Builds the static binary, and tests it with its installer and in other distributions.
+fn package(session: &mut Session) -> Result<()> {
+    let repo = session.repo;
+    install::optional(repo, &[TEST_TOOLS, PACKAGE_TOOLS].concat());
+    let architecture = Architecture::of_host()?;
+    if let Err(error) = architecture.check_toolchain(repo) {
+        session.report.skip("package", &format!("{error:#}"));
+        return Ok(());
+    }
+
+    let binary = dist::build_unoptimized(repo, &architecture)?;
+
+    if SYSTEMD_ANALYZE.is_installed(repo) {
+        dist::check_installation(repo, &binary)?;
+    } else {
+        session.report.skip("systemd-analyze", "not installed");
+    }
+
+    let variables = [("KVORUM_TEST_BIN", binary.as_os_str())];
+    session.run_tests(Selection::new(Tier::Slow, PACKAGED_TESTS), &variables)
+}
+
+fn cargo_deny(session: &mut Session) -> Result<()> {
+    let repo = session.repo;
+    install::optional(repo, &[CARGO_DENY]);
+    if !CARGO_DENY.is_installed(repo) {
+        session.report.skip("cargo-deny", "not installed");
+        return Ok(());
+    }
+
+    let deny = |verb: &str, arguments: &[&str]| {
+        let config = [
+            "deny",
+            "--workspace",
+            "--log-level=error",
+            verb,
+            "--config",
+            "packaging/deny.toml",
+        ];
+        execute(repo.cargo(&config).args(arguments))
+    };
+
+    deny(
+        "check",
+        &["--hide-inclusion-graph", "bans", "licenses", "sources"],
+    )?;
+
+    if deny("fetch", &["db"]).is_err() {
+        let reason = "failed to download the RustSec database";
+        session.report.skip("advisories", reason);
+        return Ok(());
+    }
+    deny("check", &["--disable-fetch", "advisories"])
+}
