@@ -6,6 +6,7 @@ mod build;
 mod chaos;
 mod console;
 mod dist;
+mod fresh;
 mod fuzz;
 mod install;
 mod kubernetes_schema;
@@ -48,6 +49,8 @@ enum Task {
     Release(release::Options),
     /// Test the packages on hosts in containers: cluster setup, cloud-init, power loss, upgrade; needs root
     Machines(machines::Options),
+    /// Run `run` and `test` as an ordinary user in a minimal Debian; needs root
+    Fresh,
     /// Fuzz the parsers of untrusted input
     Fuzz(fuzz::Options),
     /// Regenerate the table of Kubernetes field names; needs Go
@@ -94,6 +97,7 @@ fn perform(task: Task) -> Result<()> {
         Task::Tools(options) => tools::run(&repo, &options),
         Task::Lint => lint::run(&repo),
         Task::BuildConsole => run::build_console(&repo),
+        Task::Fresh => fresh::run(&repo),
         Task::Build => build::server(&repo).map(|path| eprintln!("built {}", path.display())),
         Task::Dist(options) => dist::run(&repo, &options),
         Task::Release(options) => release::run(&repo, &options),
