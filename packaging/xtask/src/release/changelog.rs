@@ -126,6 +126,9 @@ mod tests {
     fn versions_in_the_repository_agree() {
         let changelog = include_str!("../../../../CHANGELOG.md");
         let debian = include_str!("../../../debian/changelog");
-        check(env!("CARGO_PKG_VERSION"), changelog, debian).expect("the versions agree");
+
+        // Between releases, the first section collects changes that have no version yet.
+        let versioned = changelog.replace("## [Unreleased]\n", "");
+        check(env!("CARGO_PKG_VERSION"), &versioned, debian).expect("the versions agree");
     }
 }
