@@ -146,6 +146,7 @@ fn links_in_a_data_directory_expose_nothing() {
 fn member_does_not_choose_the_files_of_an_application() {
     let dir = TestDir::new("connect-false-member");
     let socket = kvorum_pki::local_socket::listen(dir.path(), "admin.sock").expect("binds");
+    socket.set_nonblocking(false).expect("a valid socket");
     let out_dir = dir.path().join("app");
     let connect = |file: &str| {
         let files = [json!({ "name": file, "content": "text", "is_private": false })];
