@@ -84,21 +84,23 @@ async fn followers_forward_requests() {
 }
 
 async fn renewals_through_followers(followers: &[Rpc]) {
-    // The minimum with the default election timeout.
+    // The minimum with the default election timeout. On a busy host, that timeout grows, and the granted TTL with it.
     const TTL: i64 = 2;
 
     let grant = async || {
         let granted = followers[0].call(pb::LeaseGrantRequest { ttl: TTL, id: 0 });
-        granted.await.expect("a grant through a follower").id
+        granted.await.expect("a grant through a follower")
     };
 
     let mut alternating = followers.iter().cycle();
-    let renew = async |id: &i64| {
+    let renew = async |lease: &pb::LeaseGrantResponse| {
         let follower = alternating.next().expect("there are followers");
         let mut stream = follower.open::<pb::LeaseKeepAliveRequest>();
-        stream.send(pb::LeaseKeepAliveRequest { id: *id }).await;
+        stream
+            .send(pb::LeaseKeepAliveRequest { id: lease.id })
+            .await;
         let renewal = stream.next().await.expect("a response");
-        (renewal.ttl == TTL).then_some(()).ok_or(renewal)
+        (renewal.ttl == lease.ttl).then_some(()).ok_or(renewal)
     };
 
     outlive_ttl(Duration::from_secs(TTL.unsigned_abs()), grant, renew).await;
