@@ -26,6 +26,8 @@ impl Tracer {
             "-xx",
             "--seccomp-bpf",
             "--signal=none",
+            // Without root, strace could otherwise not read the server's buffers and paths.
+            "--env=KVORUM_TEST_INSPECTABLE=1",
         ];
         let command = format.iter().chain(options).map(|word| (*word).to_owned());
         Some(Self {
