@@ -87,12 +87,12 @@ const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn queues_then_rejects_excess_calls() {
     let _guard = lock_cluster().await;
-    let mut cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);
+    let cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);
     cluster.wait_for_stable_leader().await;
 
-    // Without a quorum, linearizable reads block until they time out.
-    cluster.kill(1);
-    cluster.kill(2);
+    // Without a quorum, linearizable reads block until they time out. They must arrive before the member has been without
+    // a leader for long. It would notice killed peers at once, but notices cut links only after a timeout.
+    cluster.net.isolate(0, [1, 2]);
     let server = &cluster.members[0];
     let (results_tx, mut results_rx) = mpsc::unbounded_channel();
     let mut calls = JoinSet::new();
@@ -131,11 +131,9 @@ async fn queues_then_rejects_excess_calls() {
     calls.shutdown().await;
 
     // By now, the member has had no leader for so long that it rejects calls instead of queuing them.
-    cluster.restart(1);
-    cluster.restart(2);
+    cluster.net.heal();
     cluster.wait_for_stable_leader().await;
-    cluster.kill(1);
-    cluster.kill(2);
+    cluster.net.isolate(0, [1, 2]);
     check_gateway_limits(&cluster.members[0]).await;
 }
 
