@@ -17,6 +17,7 @@ use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
+use super::catch_up::CatchUp;
 use super::issue::record_op;
 use super::listener_tls::ListenerTlsConfigs;
 use super::options::{CaOptions, CertUse, ROOT_USER};
@@ -34,8 +35,6 @@ use crate::peer::HostRequest;
 const JOIN_QUEUE_LEN: usize = 16;
 /// Timeout for one reconciliation, after which it restarts with the latest CA state.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(2);
-/// How long a reconciliation waits for a read barrier while this member may be lagging.
-const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 /// Time that a new leader needs to learn which members are reachable.
 const LEADER_SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Reconciliation interval when nothing changes. During a rotation, other members wait for this member's reports.
@@ -138,7 +137,11 @@ impl CertificateManager {
 
         let mut member_task = tokio::spawn(handle.run());
         let mut changes = handle.shared.ca_state.subscribe();
+        let mut catch_up = CatchUp::start(handle.clone());
         loop {
+            // After a restart, the CA state may be older than the certificates on disk.
+            self.is_current = catch_up.wait_briefly().await;
+
             changes.mark_unchanged();
             // The timeout keeps a slow cluster from delaying new revocations.
             if let Ok(result) = timeout(RECONCILE_TIMEOUT, self.reconcile(&handle)).await {
@@ -182,12 +185,6 @@ impl CertificateManager {
 
     /// Brings certificates, listeners and rotation up to date.
     async fn reconcile(&mut self, handle: &MemberHandle) -> Result<(), CaRequestError> {
-        if !self.is_current {
-            // After a restart, the CA state may be older than the certificates on disk.
-            let current = timeout(CATCH_UP_TIMEOUT, handle.read_barrier()).await;
-            self.is_current = matches!(current, Ok(Ok(())));
-        }
-
         let state = handle.ca().state();
         let ca_state = &*state;
         if !ca_state.is_initialized() {

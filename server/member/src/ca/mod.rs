@@ -9,6 +9,7 @@
 //! certificates, and only while it is in the member list.
 
 mod admin;
+mod catch_up;
 mod certificate_manager;
 mod client_auth;
 mod declared;
