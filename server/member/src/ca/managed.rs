@@ -190,7 +190,8 @@ pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
     handle.ready().await;
     handle.ca().wait_created().await;
     loop {
-        let adopted = adopt_inherited(&files, &handle.ca().state());
+        let ca_state = handle.ca().state();
+        let adopted = adopt_inherited(&files, &ca_state);
         let (all, mut failures) = match adopted.and_then(|()| Managed::load_all(&files)) {
             Ok(all) => (all, Vec::new()),
             Err(error) => (Vec::new(), vec![error.to_string()]),
@@ -209,7 +210,9 @@ pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
                 failures.join("; ")
             )
         });
-        let interval = if notice.is_some() {
+
+        // A member that has just joined receives the cluster key within seconds. Without it, an attempt issues nothing.
+        let interval = if notice.is_some() && keys.cluster_key(&ca_state).is_ok() {
             RETRY_INTERVAL
         } else {
             CHECK_INTERVAL
