@@ -12,7 +12,7 @@ use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
-use super::site::{CLIENT, MEMBERS, Site};
+use super::site::{CLIENT, EXEC_UNDER_FAKETIME, MEMBERS, Site};
 use crate::ca::known_ca::DAY_S;
 
 const RULES: &str = "packaging/alerts.yaml";
@@ -155,8 +155,7 @@ fn rules_fire_only_on_faults() {
     let slow_disk = r#"calls=pwrite64,pwritev,pwritev2,fdatasync
         exec strace -D -f -o /dev/null --seccomp-bpf -e trace=$calls -e inject=$calls:delay_exit=150ms "$@""#;
     let three_days_ago = format!(
-        r#"exec env FAKETIME=-3d FAKETIME_DONT_FAKE_MONOTONIC=1 '{}' "$@""#,
-        super::site::faketime_preload()
+        r#"set -- FAKETIME=-3d FAKETIME_DONT_FAKE_MONOTONIC=1 "$@" && {EXEC_UNDER_FAKETIME}"#
     );
 
     let broken = [

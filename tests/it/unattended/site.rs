@@ -5,7 +5,7 @@ use std::path::Path;
 use std::path::PathBuf;
 use std::process::Command;
 
-use kvorum_tests::cli::{Host, output, succeeded, token_of};
+use kvorum_tests::cli::{Host, succeeded, token_of};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::network::{Network, address};
@@ -28,26 +28,25 @@ pub(super) struct Site {
     dir: TestDir,
 }
 
-/// Returns the `LD_PRELOAD=…` for the library of faketime, whose path differs between distributions.
-pub(super) fn faketime_preload() -> String {
-    let mut faketime = Command::new("faketime");
-    faketime.args(["-m", "-f", "+0", "printenv", "LD_PRELOAD"]);
-    let library = succeeded(&output(&mut faketime)).expect("faketime runs a command");
-    format!("LD_PRELOAD={}", library.trim())
-}
+/// Shell commands that pass their arguments to `env`, with the library of faketime, whose path differs between
+/// distributions. They need a mount namespace.
+///
+/// The library creates files in `/dev/shm` that are named after a process ID, and a killed process leaves them behind.
+/// `faketime` then fails whenever it gets that ID, so each command has its own `/dev/shm`.
+pub(super) const EXEC_UNDER_FAKETIME: &str = r#"mount -t tmpfs none /dev/shm &&
+    library=$(faketime -m -f +0 printenv LD_PRELOAD) && exec env LD_PRELOAD="$library" "$@""#;
 
 /// Gives a host the wall clock and the names of the site in `dir`.
 fn with_clock_and_names(mut host: Host, number: usize, dir: &Path) -> Host {
     // The prefix of a host creates a mount namespace.
-    let script = r#"mount --bind "$0" /etc/hosts && exec env "$@""#;
+    let script = format!(r#"mount --bind "$0" /etc/hosts && {EXEC_UNDER_FAKETIME}"#);
     let hosts = dir.join("hosts").display().to_string();
     let clock = format!("FAKETIME_TIMESTAMP_FILE={}/clock{number}", dir.display());
     let words = [
         "sh",
         "-c",
-        script,
+        &script,
         &hosts,
-        &faketime_preload(),
         &clock,
         "FAKETIME_CACHE_DURATION=1",
         "FAKETIME_DONT_FAKE_MONOTONIC=1",
