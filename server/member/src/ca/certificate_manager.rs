@@ -317,6 +317,9 @@ impl CertificateManager {
         let trust_store = Arc::new(trust_store);
         if self.certs.is_renewed || *self.listeners.trust.borrow() != trust_store {
             self.listeners.replace(&self.certs, &trust_store)?;
+        }
+        if self.certs.is_renewed {
+            self.listeners.peer.move_streams();
             self.certs.is_renewed = false;
         }
 

@@ -20,7 +20,7 @@ use super::error::{TransportError, describe};
 use super::history_feed::FeedPosition;
 use super::metrics::label;
 use super::send_queue::{QueueInput, QueuedMessages};
-use super::tls::{wait_changed, wait_revoked};
+use super::tls::{wait_renewed, wait_revoked};
 use super::transport_state::{RemotePeer, TransportState};
 
 /// Number of pings per idle timeout.
@@ -170,7 +170,7 @@ async fn send(
     let queue = peer.queue(channel);
     let _open = state.streams.clone();
     let mut revoked = pin!(wait_revoked(call.certificate.as_ref()));
-    let mut renewed = pin!(wait_changed(call.certificate.as_ref()));
+    let mut renewed = pin!(wait_renewed(call.certificate.as_ref()));
     let round_trip = &state.metrics.round_trip;
     let round_trip = round_trip.with_label_values(&label(peer.id));
     let mut ticks = ping_ticks(state.idle_timeout());

@@ -32,7 +32,8 @@ use crate::clocks::monotonic::system_unix_ms;
 #[derive(Clone, Default)]
 pub struct PeerTls {
     config: Arc<watch::Sender<Option<Arc<PeerTlsConfig>>>>,
-    latest: Arc<Mutex<LatestSerials>>,
+    /// Changes whenever this member or a peer has a new certificate.
+    renewals: Arc<watch::Sender<LatestSerials>>,
     formation: Arc<Mutex<Option<Arc<FormationOptions>>>>,
 }
 
@@ -66,7 +67,13 @@ pub(crate) enum TrustedPeers {
 pub(crate) type LatestSerials = BTreeMap<MemberId, Vec<u8>>;
 
 type AcceptedStream = server::TlsStream<TcpStream>;
-type ConfigChanges = watch::Receiver<Option<Arc<PeerTlsConfig>>>;
+
+/// What has changed since a connection was opened.
+#[derive(Clone)]
+struct Changes {
+    config: watch::Receiver<Option<Arc<PeerTlsConfig>>>,
+    renewals: watch::Receiver<LatestSerials>,
+}
 
 /// Certificate that a peer has presented.
 #[derive(Clone)]
@@ -75,8 +82,7 @@ pub(crate) struct PresentedCertificate {
     pub(crate) member: Option<MemberId>,
     chain: Arc<[CertificateDer<'static>]>,
     presented_unix_s: i64,
-    /// Configurations since the connection was opened.
-    changes: ConfigChanges,
+    changes: Changes,
 }
 
 /// Remote side of an accepted connection.
@@ -122,6 +128,7 @@ impl PeerTls {
     pub fn replace(&self, files: &Self) {
         let config = files.config.borrow().clone();
         self.config.send_replace(config);
+        self.move_streams();
     }
 
     /// Sets or replaces the fleet's hosts and their secret, for new connections.
@@ -164,16 +171,35 @@ impl PeerTls {
         Ok(())
     }
 
+    /// Replaces the configuration. Open connections stay, unless it rejects their certificate: the configuration changes with
+    /// every certificate that is issued to a client.
     pub(crate) fn set(&self, config: PeerTlsConfig) {
         self.config.send_replace(Some(Arc::new(config)));
     }
 
+    /// Moves the message streams to new connections, after this member's certificate was replaced.
+    pub(crate) fn move_streams(&self) {
+        self.renewals.send_modify(|_| ());
+    }
+
+    /// Moves the message streams if a peer has reported a new certificate.
     pub(crate) fn set_latest_serials(&self, latest: LatestSerials) {
-        let mut known = self.latest.lock();
-        if *known != latest {
+        self.renewals.send_if_modified(|known| {
+            let is_new = *known != latest;
             *known = latest;
-            self.config.send_modify(|_| ());
-        }
+            is_new
+        });
+    }
+
+    /// Returns the configuration for a new connection, and its later changes.
+    fn subscribe(&self) -> Result<(Arc<PeerTlsConfig>, Changes), TransportError> {
+        // In this order, a connection with a replaced certificate always learns of the renewal.
+        let mut changes = Changes {
+            renewals: self.renewals.subscribe(),
+            config: self.config.subscribe(),
+        };
+        let config = changes.config.borrow_and_update().clone();
+        Ok((config.ok_or(TransportError::NoCertificate)?, changes))
     }
 
     /// Returns `true` if the certificates are from the cluster CA.
@@ -205,11 +231,7 @@ impl PeerTls {
             ));
         }
 
-        let mut changes = self.config.subscribe();
-        let config = changes
-            .borrow_and_update()
-            .clone()
-            .ok_or(TransportError::NoCertificate)?;
+        let (config, changes) = self.subscribe()?;
         let is_join = is_join(&hello);
         let server = if is_join {
             config.join.as_ref().ok_or(TransportError::CannotSign)?
@@ -234,11 +256,7 @@ impl PeerTls {
         host: &str,
         socket: TcpStream,
     ) -> Result<(client::TlsStream<TcpStream>, Option<PresentedCertificate>), TransportError> {
-        let mut changes = self.config.subscribe();
-        let config = changes
-            .borrow_and_update()
-            .clone()
-            .ok_or(TransportError::NoCertificate)?;
+        let (config, changes) = self.subscribe()?;
         let ip = host.parse::<IpAddr>().map(ServerName::from);
         let name = ip.or_else(|_| ServerName::try_from(host.to_owned()));
         let name = name.map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
@@ -266,7 +284,7 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> Tr
         return pending().await;
     };
 
-    let mut changes = presented.changes.clone();
+    let mut changes = presented.changes.config.clone();
     loop {
         let config = changes.borrow_and_update().clone();
         let identified = config.map(|config| config.reverify(presented));
@@ -279,11 +297,11 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> Tr
     }
 }
 
-/// Completes once the TLS configuration has changed since the connection was opened.
-pub(super) async fn wait_changed(presented: Option<&PresentedCertificate>) {
-    match presented.map(|presented| presented.changes.clone()) {
+/// Completes once a member has received a new certificate since the connection was opened.
+pub(super) async fn wait_renewed(presented: Option<&PresentedCertificate>) {
+    match presented.map(|presented| presented.changes.renewals.clone()) {
         // The sender lives as long as the transport.
-        Some(mut changes) => drop(changes.changed().await),
+        Some(mut renewals) => drop(renewals.changed().await),
         None => pending().await,
     }
 }
@@ -326,7 +344,7 @@ impl PeerTlsConfig {
     fn present(
         &self,
         chain: Option<&[CertificateDer<'static>]>,
-        changes: ConfigChanges,
+        changes: Changes,
     ) -> Result<PresentedCertificate, TransportError> {
         let chain = chain.unwrap_or_default();
         Ok(PresentedCertificate {
@@ -376,4 +394,49 @@ fn describe_dial_error(error: &std::io::Error) -> String {
         "{reason} run `kvorum token create --role rejoin --member ID` on another member, and `kvorum member rejoin TOKEN` here; \
          if you provide your own certificates, check them"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_pki::{CertificateSubject, RootCa, TrustDomain, Validity, tls::peer_tls_configs};
+
+    use super::*;
+
+    #[test]
+    fn only_a_new_certificate_moves_streams() {
+        let domain = TrustDomain::generate().expect("random");
+        let root = RootCa::generate(&domain, Validity::UNLIMITED).expect("a root");
+        let issuer = root.new_issuing_ca(&domain, Validity::UNLIMITED);
+        let subject = CertificateSubject::Member {
+            member_id: 1,
+            member_name: "kv1".into(),
+            names: Vec::new(),
+        };
+        let own = issuer.and_then(|issuer| issuer.issue(&subject, &domain, Validity::UNLIMITED));
+        let own = own.expect("issued");
+
+        let tls = PeerTls::default();
+        let reload = || {
+            let trust = Arc::new(TrustStore::new(domain, vec![root.certificate.clone()]));
+            let configs = peer_tls_configs(&own, trust.clone()).expect("usable");
+            tls.set(PeerTlsConfig {
+                server: configs.server,
+                join: None,
+                client: configs.client,
+                trusted: TrustedPeers::Members(trust),
+            });
+        };
+        let moves_streams = |change: &dyn Fn()| {
+            let (_, changes) = tls.subscribe().expect("configured");
+            change();
+            changes.renewals.has_changed().expect("open")
+        };
+        let report = || tls.set_latest_serials([(MemberId(2), vec![7])].into());
+
+        reload();
+        assert!(!moves_streams(&reload));
+        assert!(moves_streams(&report));
+        assert!(!moves_streams(&report), "the same serial again");
+        assert!(moves_streams(&|| tls.move_streams()));
+    }
 }

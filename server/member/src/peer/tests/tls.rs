@@ -175,6 +175,7 @@ impl ClusterCa {
             client: configs.client,
             trusted: TrustedPeers::Members(trust),
         });
+        member.move_streams();
     }
 }
 
