@@ -236,8 +236,10 @@ async fn forward(
 
     let reset = links.wait_for(|links| links.resets(direction) != resets);
     tokio::select! {
-        _ = async { tokio::join!(upstream, downstream) } => {}
+        // A link that is reset and then healed must not deliver what it held.
+        biased;
         _ = reset => {}
+        _ = async { tokio::join!(upstream, downstream) } => {}
     }
 }
 

@@ -149,6 +149,8 @@ async fn snapshot_updates_users_and_revokes_tokens() {
     let transfer = all[leader].with(&root, pb::MoveLeaderRequest { target_id });
     transfer.await.expect("the successor has all entries");
 
+    // The blocked connections still hold megabytes of entries, which would arrive late.
+    cluster.net.reset(lagging, leader);
     cluster.net.heal();
     cluster.members[lagging].wait_log(|line| line.contains("installed a snapshot from a peer"));
 
