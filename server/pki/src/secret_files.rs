@@ -3,11 +3,12 @@
 //! A file is written under a temporary name without following links, synced, renamed, and then the directory is
 //! synced. Before a file is read, its owner and mode are checked; errors contain the command that fixes them.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{ErrorKind, Read, Write};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, FileType, Mode, OFlags};
+use rustix::fs::{AtFlags, FileType, Mode, OFlags, XattrFlags};
 use rustix::io::Errno;
 use zeroize::Zeroizing;
 
@@ -142,6 +143,56 @@ pub fn write_secret(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), SecretFi
 /// first is renamed, so that a concurrent reader sees a mismatched set only between two renames, and can try again.
 /// If that fails, all files are unchanged, unless a rename failed.
 pub fn write_files(dir: &Path, files: &[(&str, &[u8])], mode: u32) -> Result<(), SecretFileError> {
+    write_with(dir, files, mode, |_| Ok(()))
+}
+
+/// Writes a client's key or password atomically. If it replaces a file, it gets that file's owner, group, mode and ACL, so
+/// that the same users can read it. Otherwise only the owner has access.
+///
+/// # Errors
+/// Fails without a change if this user may not set that owner or group.
+pub fn replace_secret(dir: &Path, name: &str, bytes: &[u8]) -> Result<(), SecretFileError> {
+    let path = dir.join(name);
+    write_with(dir, &[(name, bytes)], SECRET_MODE, |file| {
+        match path.symlink_metadata() {
+            Ok(old) if old.is_file() => copy_access(&path, &old, file),
+            _ => Ok(()),
+        }
+    })
+}
+
+/// Gives `file` the access rights of the file at `path`, whose metadata is `old`.
+fn copy_access(path: &Path, old: &Metadata, file: &File) -> std::io::Result<()> {
+    const ACL: &str = "system.posix_acl_access";
+    const GROUP: u32 = 0o070;
+
+    let group = (old.mode() & GROUP != 0).then_some(old.gid());
+    std::os::unix::fs::fchown(file, Some(old.uid()), group).map_err(|error| {
+        let owner = format!("{}:{}", old.uid(), old.gid());
+        std::io::Error::other(format!("failed to keep the owner {owner}: {error}"))
+    })?;
+    rustix::fs::fchmod(file, Mode::from_raw_mode(old.mode() & 0o666))?;
+
+    let mut acl = [0; 4096];
+    match rustix::fs::lgetxattr(path, ACL, &mut acl[..]) {
+        Ok(length) => Ok(rustix::fs::fsetxattr(
+            file,
+            ACL,
+            &acl[..length],
+            XattrFlags::empty(),
+        )?),
+        Err(Errno::NODATA | Errno::NOTSUP) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
+}
+
+/// Like [`write_files`]. `prepare` is called with each new file before it has any content.
+fn write_with(
+    dir: &Path,
+    files: &[(&str, &[u8])],
+    mode: u32,
+    prepare: impl Fn(&File) -> std::io::Result<()>,
+) -> Result<(), SecretFileError> {
     // A slash would lead out of the directory.
     if let Some((name, _)) = files.iter().find(|(name, _)| name.contains('/')) {
         return Err(unusable(format!("invalid file name {name:?}")));
@@ -151,7 +202,10 @@ pub fn write_files(dir: &Path, files: &[(&str, &[u8])], mode: u32) -> Result<(),
     let write = || {
         for (name, bytes) in files {
             let path = dir.join(temp_name(name));
-            write_new(&handle, name, bytes, mode).map_err(io_error(&path))?;
+            let mut file = create_new(&handle, name, mode).map_err(io_error(&path))?;
+            prepare(&file).map_err(io_error(&dir.join(name)))?;
+            let written = file.write_all(bytes).and_then(|()| file.sync_all());
+            written.map_err(io_error(&path))?;
         }
         for (name, _) in files {
             let renamed = rustix::fs::renameat(&handle, temp_name(name), &handle, *name);
@@ -175,9 +229,8 @@ fn temp_name(name: &str) -> String {
     format!(".{name}.new")
 }
 
-/// Writes and syncs the temporary file that will replace `target`, with the owner of that file where this user may set
-/// it.
-fn write_new(dir: &File, target: &str, bytes: &[u8], mode: u32) -> std::io::Result<()> {
+/// Creates the temporary file that will replace `target`, with the owner of that file where this user may set it.
+fn create_new(dir: &File, target: &str, mode: u32) -> std::io::Result<File> {
     let name = &temp_name(target);
     match rustix::fs::unlinkat(dir, name, AtFlags::empty()) {
         // A process may have died while writing.
@@ -196,9 +249,7 @@ fn write_new(dir: &File, target: &str, bytes: &[u8], mode: u32) -> std::io::Resu
         std::os::unix::fs::fchown(&file, Some(old.st_uid), Some(old.st_gid))?;
     }
 
-    let mut file = File::from(file);
-    file.write_all(bytes)?;
-    file.sync_all()
+    Ok(file.into())
 }
 
 /// Reads a file if it exists and is not accessible to others. The error contains the command that fixes it.

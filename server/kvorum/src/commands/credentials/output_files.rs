@@ -167,7 +167,7 @@ pub(in crate::commands) fn write_public(path: &Path, bytes: &[u8]) -> Result<()>
     replace(path, bytes, PUBLIC_MODE)
 }
 
-/// Replaces a file atomically, without following links.
+/// Replaces a file atomically, without following links. A secret keeps the access rights that an administrator has set.
 pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let context = || format!("failed to write {}", path.display());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
@@ -175,7 +175,10 @@ pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let name = path.file_name().and_then(|name| name.to_str());
     let name = name.context("invalid file name").with_context(context)?;
 
-    Ok(secret_files::write_files(&dir, &[(name, bytes)], mode)?)
+    Ok(match mode {
+        SECRET_MODE => secret_files::replace_secret(&dir, name, bytes),
+        _ => secret_files::write_files(&dir, &[(name, bytes)], mode),
+    }?)
 }
 
 #[cfg(test)]
