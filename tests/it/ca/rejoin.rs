@@ -106,7 +106,10 @@ fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
     replace(&c.data_dir, &foreign.data_dir);
     replace(&path(&c, "shop"), &path(&foreign, "shop"));
     c.spawn();
-    wait_status(&c, &["Earlier files kept", "replaced/kept-1"]);
+    wait_status(
+        &c,
+        &["replaced/kept-1 holds the data and the CA keys of another site"],
+    );
     wait_voter(&c);
     assert!(
         fs::read(path(&c, "shop").join("shop.key")).ok()

@@ -1,10 +1,11 @@
 //! Reports of lost writes. A report is a file in the data directory, so that it stays until an administrator has read it.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use kvorum_core::start_decision::Fleet;
+use kvorum_pki::secret_files::DOMAIN;
 use kvorum_pki::shell_quote;
-use kvorum_storage::data_dir::{CORRUPT, LOG, Marker, REPLACED, kept_directories};
+use kvorum_storage::data_dir::{CORRUPT, LOG, Marker, PKI, REPLACED, kept_directories};
 
 use crate::options::MemberOptions;
 
@@ -67,15 +68,27 @@ pub(crate) fn report_other_history(data_dir: &Path, kept: &Path) {
 /// Returns a notice for as long as files of an earlier member are kept for an administrator.
 #[must_use]
 pub fn kept_files_notice(data_dir: &Path) -> Option<String> {
-    let kept = kept_directories(data_dir);
-    let paths: Vec<_> = kept.iter().map(|path| path.display().to_string()).collect();
-    (!paths.is_empty()).then(|| {
-        format!(
-            "The files of this host's earlier member may hold writes that the cluster lacks, so they are \
-             kept. Once you no longer need them, remove {}.",
-            paths.join(" and ")
-        )
-    })
+    let domain = |dir: &Path| std::fs::read(dir.join(PKI).join(DOMAIN)).ok();
+    let own = domain(data_dir);
+
+    let describe = |kept: PathBuf| match domain(&kept) {
+        Some(other) if own.as_ref().is_some_and(|own| *own != other) => format!(
+            "{} holds the data and the CA keys of another site, and whoever has this disk is an administrator there. \
+             Unless that site needs the data, remove the directory. If the disk was out of your control, lock out its \
+             member at that site with `kvorum member remove --compromised`.",
+            kept.display()
+        ),
+        _ => format!(
+            "The files of this host's earlier member may hold writes that the cluster lacks, so they are kept. Once you \
+             no longer need them, remove {}.",
+            kept.display()
+        ),
+    };
+    let notices: Vec<_> = kept_directories(data_dir)
+        .into_iter()
+        .map(describe)
+        .collect();
+    (!notices.is_empty()).then(|| notices.join(" "))
 }
 
 fn save(data_dir: &Path, report: &str) {
