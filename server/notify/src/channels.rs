@@ -88,7 +88,9 @@ impl Target {
     /// Describes where notifications go, without credentials.
     #[must_use]
     pub fn destination(&self) -> String {
-        self.channel.destination()
+        // The path of a webhook can be a secret, also where the cluster cannot encrypt it.
+        let server = parse_url(&self.channel.url).map(|url| origin(&url));
+        server.unwrap_or_else(|_| self.channel.destination())
     }
 }
 
