@@ -52,8 +52,9 @@ export class Cluster {
     renameSync(`${this.binary}.new`, this.binary);
   }
 
-  /** Starts a member and resolves to the first log line that contains `text`. */
-  start(name, text = "ready to serve client requests") {
+  /** Starts a member, and resolves once it is ready. */
+  start(name) {
+    const text = "ready to serve client requests";
     const member = this.#members.get(name);
     member.child = this.#spawn(this.binary, ["--config", member.config], ["ignore", "ignore", "pipe"]);
     const { stderr } = member.child;
@@ -62,6 +63,12 @@ export class Cluster {
       createInterface({ input: stderr }).on("line", (line) => line.includes(text) && resolve(line));
       member.child.once("exit", (code) => reject(new Error(`${name} exited with ${code}, see member-${name}.log`)));
     });
+  }
+
+  /** Returns a link that sets the password of root. */
+  async setupLink(name) {
+    const printed = await run(this.binary, ["admin", "login-link", "--json", "--data-dir", this.#members.get(name).dir]);
+    return JSON.parse(printed).url;
   }
 
   /** Stops a member and waits for it to exit. */

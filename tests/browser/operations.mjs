@@ -28,8 +28,8 @@ const PASSWORD = "vier gelbe Kähne";
 const QUOTA_MIB = 20;
 
 const cluster = new Cluster(resolve(binary), ["a", "b", "c"], {}, join(out, "operations"));
-const [started, s3] = await Promise.all([cluster.start("a", "/setup#"), cluster.startS3()]);
-const link = JSON.parse(started).url;
+const [, s3] = await Promise.all([cluster.start("a"), cluster.startS3()]);
+const link = await cluster.setupLink("a");
 let base = new URL(link).origin;
 const browser = await Browser.launch(base);
 const { page } = browser;

@@ -27,7 +27,8 @@ const MEMBERS = ["a", "b", "c"];
 // Automatic compaction would keep the store from filling up.
 const settings = { "quota-backend-bytes": "16MiB", "auto-compaction-retention": "0" };
 const cluster = new Cluster(resolve(binary), MEMBERS, settings, out);
-const link = JSON.parse(await cluster.start("a", "/setup#")).url;
+await cluster.start("a");
+const link = await cluster.setupLink("a");
 let base = new URL(link).origin;
 const billing = await cluster.client("billing");
 const reports = await cluster.client("reports");

@@ -13,6 +13,7 @@ use kvorum_tests::process::{TestDir, allow_downloads, kvorum_bin, lock_tool_dir,
 use kvorum_tests::reference;
 use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::{NOT_INSTALLED, program_or_skip, skip};
+use kvorum_tests::until::until;
 
 const LOGIN: &str = "--console-login=required";
 
@@ -236,9 +237,8 @@ fn screenshots() -> PathBuf {
 
 /// Returns the link that creates the first administrator.
 fn setup_link(member: &Member) -> String {
-    let line = member.wait_log(|line| line.contains("/setup#"));
-    let link = line.split('"').find(|word| word.contains("/setup#"));
-    link.expect("the link is in quotes").to_owned()
+    let printed = until(|| succeeded(&member.run_cli(&["admin", "login-link"])));
+    printed.lines().next().expect("a link").to_owned()
 }
 
 fn run(command: &mut Command) {

@@ -32,6 +32,7 @@ use kvorum_tests::cli::run_cli;
 use kvorum_tests::http::Response;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
 const PASSWORD: &str = "vier gelbe Kaehne";
@@ -98,14 +99,15 @@ fn member_with_login(dir: &TestDir) -> Member {
     Member::plain(dir).flag("--console-login=required")
 }
 
-/// Returns the code from the setup link in the member's log.
+/// Returns the code of a new link that sets the password of root.
 fn setup_code(server: &Member) -> String {
-    let line = server.wait_log(|line| line.contains(SETUP_LINK_LOG));
-    code_of(
-        line.split('"')
-            .find(|word| word.contains("/setup#"))
-            .expect("a link"),
-    )
+    until(|| {
+        let response = create_link(server, &json!({}));
+        response.body["url"]
+            .as_str()
+            .map(code_of)
+            .ok_or(response.text)
+    })
 }
 
 fn code_of(link: &str) -> String {

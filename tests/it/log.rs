@@ -1,13 +1,15 @@
-//! A process must not stall if its log output is not read.
+//! The process log: it has every audit event, and a member does not stall if it is not read.
 
 use std::io::{self, PipeReader, PipeWriter, Read as _, Write as _};
 use std::process::{Child, Stdio};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::succeeded;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{READY, TestDir, send_signal};
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::until::until_async;
+use kvorum_tests::until::{until, until_async};
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -109,4 +111,54 @@ async fn issue_22214_serves_with_blocked_log_pipe() {
         .filter_map(|line| line["ts"].as_str())
         .collect();
     assert!(times.is_sorted(), "{times:?}");
+}
+
+#[test]
+fn every_member_logs_each_audit_event_once() {
+    const WEBHOOK: &str = "http://127.0.0.1:1/secret-path";
+
+    let mut cluster = Cluster::start("audit-lines", 3);
+    let audit_lines = |log: &str| -> Vec<Value> {
+        let lines = log
+            .lines()
+            .filter_map(|line| serde_json::from_str(line).ok());
+        lines
+            .filter(|line: &Value| line["msg"] == "audit event")
+            .collect()
+    };
+    let add_role = |cluster: &Cluster, role: &str| {
+        cluster.members[0].run_ok(&["ctl", "role", "add", role]);
+        for member in &cluster.members {
+            member.wait_log(|line| line.contains("audit event") && line.contains(role));
+        }
+    };
+
+    cluster.members[0].run_ok(&["notify", "add", "ops", "--webhook", WEBHOOK]);
+    let unreachable = cluster.members[0].run_cli(&["notify", "test", "ops"]);
+    assert!(!unreachable.status.success());
+    add_role(&cluster, "before-restart");
+
+    // No level hides the events, and a restart does not repeat them.
+    cluster.stop(2);
+    let mut restarted = audit_lines(&cluster.members[2].log());
+    cluster.members[2].set_flags(["--log-level=error"]);
+    cluster.spawn(2);
+    until(|| succeeded(&cluster.members[2].run_cli(&["get", "k"])));
+    add_role(&cluster, "after-restart");
+    restarted.extend(audit_lines(&cluster.members[2].log()));
+
+    let log = cluster.members[1].log();
+    assert!(!log.contains("secret-path"), "{log}");
+    for lines in [audit_lines(&log), restarted] {
+        let numbers = lines
+            .iter()
+            .map(|line| line["number"].as_u64().expect("a number"));
+        assert!(numbers.eq(1..=lines.len() as u64), "{lines:#?}");
+        assert!(
+            lines
+                .iter()
+                .any(|line| line["detail"] == "notification-channels"),
+            "{lines:#?}"
+        );
+    }
 }

@@ -62,6 +62,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 
     let mut member = Command::new(binary);
     member.arg("--welcome").arg("--data-dir").arg(data_dir);
+    member.env("KVORUM_SHOW_SETUP_LINK", "1");
     for (flag, scheme, port) in listeners {
         member.args([flag, &format!("{scheme}://127.0.0.1:{port}")]);
     }

@@ -43,7 +43,7 @@ pub(crate) use saved_address::{
     SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
 pub(crate) use settings::{Config, EtcdSettings};
-pub(crate) use sources::CLIENT_VARIABLES;
+pub(crate) use sources::{CLIENT_VARIABLES, SHOW_LINK_VARIABLE};
 use sources::{ConfigSource, MergedConfig, RawValue};
 pub(crate) use traces::TraceConfig;
 pub(crate) use units::days;

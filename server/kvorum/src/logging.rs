@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{LogLevel, LogLine, format};
-use kvorum_member::member_names;
+use kvorum_member::{AUDIT_LOG_TARGET, member_names};
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -24,9 +24,6 @@ use tracing_subscriber::{Registry, reload};
 pub(crate) use recent_lines::read as read_recent;
 use writer::LogWriter;
 pub(crate) use writer::flush;
-
-/// Tracing target for log lines that contain a secret. They go to the process log but are not shown in the console.
-pub(crate) const SECRET_LOG_TARGET: &str = "kvorum::secret";
 
 /// Handle for changing the log level at runtime.
 static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
@@ -48,7 +45,7 @@ pub(crate) enum LogFormat {
     Text,
 }
 
-/// Returns the filter for a level. Libraries log only warnings and errors.
+/// Returns the filter for a level. Libraries log only warnings and errors, and no level hides audit events.
 fn filter(level: Level) -> Targets {
     let libraries = level.min(Level::WARN);
     Targets::new()
@@ -56,6 +53,7 @@ fn filter(level: Level) -> Targets {
         // h2 warns about the responses to our own pings.
         .with_target("h2", libraries.min(Level::ERROR))
         .with_target("kvorum", level)
+        .with_target(AUDIT_LOG_TARGET, Level::INFO)
 }
 
 pub(crate) fn set_level(level: Level) {
@@ -126,7 +124,8 @@ where
             caller: caller.unwrap_or_else(|| metadata.target().to_owned()),
             fields,
         };
-        if metadata.target() != SECRET_LOG_TARGET {
+        // The recent lines go into support bundles, and the console has its own page for audit events.
+        if metadata.target() != AUDIT_LOG_TARGET {
             recent_lines::record(record.line(metadata.target())?);
         }
 
@@ -228,8 +227,10 @@ impl Fields {
     fn write_text(&self, writer: &mut Writer<'_>) -> fmt::Result {
         writer.write_str(&self.message)?;
         for (name, value) in &self.rest {
+            // Clients choose some values, and must not be able to forge a line or control a terminal.
+            let needs_quotes = |c: char| c == ' ' || c == '"' || c.is_control();
             match value {
-                Value::String(text) if !text.contains([' ', '"', '\n']) => {
+                Value::String(text) if !text.contains(needs_quotes) => {
                     write!(writer, " {name}={text}")?;
                 }
                 value => write!(writer, " {name}={value}")?,

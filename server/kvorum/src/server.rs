@@ -349,7 +349,7 @@ impl RunningServer<'_> {
                 setup_link if settings.logging.welcome => {
                     welcome::print(&settings, &urls, &handle, setup_link).await;
                 }
-                Some((handle, url)) => welcome::log_setup_link(&handle, &url).await,
+                Some((handle, _)) => welcome::log_setup_advice(&handle, &settings).await,
                 None => {}
             }
         });

@@ -1,6 +1,7 @@
 //! Getting-started instructions printed after an interactive start or `kvorum init`.
 
 use std::env;
+use std::io::{IsTerminal as _, stderr};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 
@@ -11,11 +12,10 @@ use kvorum_pki::{secret_files, shell_quote};
 use kvorum_storage::data_dir::PKI;
 use tracing::info;
 
-use crate::config::{Config, default_data_dir};
+use crate::config::{Config, SHOW_LINK_VARIABLE, default_data_dir};
 use crate::endpoints_file::own_endpoints;
 use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
-use crate::logging::SECRET_LOG_TARGET;
 
 const PROGRAM: &str = "kvorum";
 
@@ -27,8 +27,10 @@ pub(crate) async fn print(
     setup_link: Option<(MemberHandle, String)>,
 ) {
     let link = match &setup_link {
-        Some((handle, url)) => setup_links::first(handle, url).await.ok().flatten(),
-        None => None,
+        Some((handle, url)) if may_show_link() => {
+            setup_links::first(handle, url).await.ok().flatten()
+        }
+        _ => None,
     };
     // Use standard error, like the log, because standard output may be piped elsewhere.
     eprintln!(
@@ -40,19 +42,32 @@ pub(crate) async fn print(
     );
 }
 
-/// Logs the setup link for the first administrator, unless one exists.
-pub(crate) async fn log_setup_link(handle: &MemberHandle, console_url: &str) {
-    match setup_links::first(handle, console_url).await {
-        Ok(None) => {}
-        Ok(Some(link)) => info!(
-            target: SECRET_LOG_TARGET,
-            url = link.url.0,
-            "the console has no administrator yet; create one with this single-use link, valid for 15 minutes \
-             (`kvorum admin login-link` prints a new one)"
-        ),
-        Err(error) => {
-            info!(%error, "failed to create console setup link; run `kvorum admin login-link`")
-        }
+/// Returns `true` if standard error may show a credential. Anywhere but on a terminal, it ends up in a log.
+fn may_show_link() -> bool {
+    stderr().is_terminal() || env::var_os(SHOW_LINK_VARIABLE).is_some()
+}
+
+/// Logs how to create the first administrator, unless one exists.
+pub(crate) async fn log_setup_advice(handle: &MemberHandle, settings: &Config) {
+    // Logins then need no quorum.
+    if let Err(error) = handle.create_session_key().await {
+        info!(%error, "failed to create the console's session key; the first login creates it");
+    }
+
+    if !handle.auth().store().has_administrator() {
+        info!(
+            command = format!("{} admin login-link{}", program(), data_dir_flag(settings)),
+            "the console has no administrator yet; this command prints a link that creates one"
+        );
+    }
+}
+
+/// Returns the flag that selects this member, with a leading space; empty for the default directory.
+fn data_dir_flag(settings: &Config) -> String {
+    if settings.data_dir == default_data_dir() {
+        String::new()
+    } else {
+        format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir)))
     }
 }
 
@@ -68,11 +83,7 @@ pub(crate) fn next_steps(
     let mut text = String::new();
     let mut step = |title: &str, line: &str| text.push_str(&format!("\n{title}\n  {line}\n"));
     let program = format!("{prefix}{}", program());
-    let data_dir = if settings.data_dir == default_data_dir() {
-        String::new()
-    } else {
-        format!(" --data-dir {}", shell_quote(&absolute(&settings.data_dir)))
-    };
+    let data_dir = data_dir_flag(settings);
 
     if let Some(listener) = &urls.console {
         let console = settings.advertise_console_url.as_ref().unwrap_or(listener);
@@ -84,7 +95,7 @@ pub(crate) fn next_steps(
             None if has_login => {
                 step("Open the console:", console);
                 step(
-                    "Reset a forgotten password:",
+                    "Print a link that sets the password of its first account, or resets it:",
                     &format!("{program} admin login-link{data_dir}"),
                 );
             }

@@ -90,6 +90,7 @@ pub use net::stream_socket;
 pub use net::unauthenticated::{ConnectionSlot, UnauthenticatedConnections};
 pub use options::{ClusterState, CompactionPolicy, InitialMember, MemberOptions};
 pub use peer::own_build;
+pub use runtime::audit_lines::AUDIT_LOG_TARGET;
 pub use runtime::liveness::Liveness;
 pub use runtime::memory_budget::{
     MemoryBudget, MemoryBudgetUsage, MemoryReservation, REPLY_FREE_BYTES,

@@ -27,7 +27,10 @@ fn console_defaults_to_tls_and_login() {
         .flags(["--listen-console-url", &url])
         .started();
     let log_line = member.wait_log(|line| line.contains("the console has no administrator yet"));
-    assert!(log_line.contains(&format!("{url}/setup#")), "{log_line}");
+    assert!(
+        log_line.contains(" admin login-link --data-dir "),
+        "{log_line}"
+    );
 
     let link = member.run_ok(&["admin", "login-link"]);
     assert!(link.starts_with(&format!("{url}/setup#")), "{link}");

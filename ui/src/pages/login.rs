@@ -163,8 +163,8 @@ fn FirstRun(certificate: Option<String>) -> impl IntoView {
 
     view! {
         <p class="auth-lead">
-            "No administrator exists yet. To set the root password, use the setup link in the member's log. The link "
-            "is single-use and expires after 15 minutes. To generate a new one, run:"
+            "No administrator exists yet. To set the root password, run this command on a member's host, and open "
+            "the link that it prints. The link is single-use and expires after 15 minutes."
         </p>
         <CommandLine text=LOGIN_LINK/>
         <form class="form" on:submit=submit>

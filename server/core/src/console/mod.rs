@@ -138,8 +138,15 @@ impl ConsoleStore {
         })
     }
 
+    /// Returns the stored events from the number `first` on, oldest first.
+    pub(crate) fn events_from(&self, first: u64) -> impl Iterator<Item = &AuditEvent> {
+        let newest_first = self.events(u64::MAX);
+        let events = newest_first.take_while(|event| event.number >= first);
+        events.collect::<Vec<_>>().into_iter().rev()
+    }
+
     /// Returns the number of the next event.
-    fn next_number(&self) -> u64 {
+    pub(crate) fn next_number(&self) -> u64 {
         let latest = self.events.iter().filter_map(BTreeMap::last_key_value);
         let latest = latest.map(|(number, _)| *number);
         latest.max().unwrap_or(0).saturating_add(1)

@@ -60,7 +60,7 @@ impl Replica {
 
             match entry.kind {
                 EntryKind::Normal => self.apply_batch(store, observer, &entry, now_ms, out)?,
-                _ => self.apply_conf_change(store, &entry, out)?,
+                _ => self.apply_conf_change(store, observer, &entry, out)?,
             }
 
             // The applied index and the proposal sessions change under one lock, so a flush contains both or neither.
@@ -123,6 +123,8 @@ impl Replica {
                 response_bytes_max: has_client.then_some(RESPONSE_BYTES_MAX),
                 ..context
             };
+            let changes_view = changes_member_view(command);
+            let next_event = changes_view.then(|| self.state_machine.console().next_number());
             let mut applied = self.state_machine.apply(store, context, command)?;
             if let Some(Op::DigestCheck(_)) = &command.op {
                 let digest = store.digest();
@@ -138,11 +140,15 @@ impl Replica {
                 observer.auth_event(event);
             }
 
+            if let Some(first) = next_event {
+                self.report_audit_events(first, observer);
+            }
+
             self.on_lease_command(command, context.now_ms);
 
             collect_events(&mut applied, before, context.term, out);
             out.compacted = applied.compacted.or(out.compacted);
-            out.view_changed |= changes_member_view(command);
+            out.view_changed |= changes_view;
             if has_client {
                 let id = RequestId(command.request_id);
                 out.respond(id, ReplicaResponse::Applied(applied.result));
@@ -168,13 +174,23 @@ impl Replica {
         is_own && command.request_id != 0
     }
 
+    /// Reports the events from the number `first` on. This follows each command, because the next ones may evict them.
+    fn report_audit_events(&self, first: u64, observer: &mut impl ApplyObserver) {
+        let events = self.state_machine.console().events_from(first);
+        events.for_each(|event| observer.audit_event(event));
+    }
+
     fn apply_conf_change(
         &mut self,
         store: &impl StoreAccess,
+        observer: &mut impl ApplyObserver,
         entry: &Entry,
         out: &mut ReplicaOutput,
     ) -> Result<(), ApplyError> {
+        let next_event = self.state_machine.console().next_number();
         let change = store.with(|store| self.change_members(store, entry))?;
+        self.report_audit_events(next_event, observer);
+
         // A change rejected by the membership rules must not reach Raft either.
         if change.as_ref().is_none_or(|c| c.result.is_ok()) {
             let conf_state = self.node.apply_conf_change(entry);

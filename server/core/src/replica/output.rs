@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_proto::kvorumpb::{Command, PeerMessage, RaftMessage};
 
 use super::elections::LeaderElection;
@@ -126,6 +127,8 @@ pub trait ApplyObserver {
     fn auth_changed(&mut self, _auth: &Arc<AuthStore>) {}
     /// Called when tokens were issued or revoked.
     fn auth_event(&mut self, _event: &AuthEvent) {}
+    /// Called for each event that a log entry adds to the audit log, in order. Those in a snapshot are not reported.
+    fn audit_event(&mut self, _event: &AuditEvent) {}
 }
 
 /// Observer that does nothing.

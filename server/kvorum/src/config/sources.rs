@@ -11,6 +11,9 @@ use toml::de::{DeTable, DeValue};
 
 use super::error::{ConfigError, quote_value};
 
+/// Set by `cargo xtask run`, whose welcome message shows the console's setup link also in a pipe. It is not a setting.
+pub(crate) const SHOW_LINK_VARIABLE: &str = "KVORUM_SHOW_SETUP_LINK";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigSource {
     Flag(&'static str),
@@ -245,6 +248,7 @@ pub(crate) const CLIENT_VARIABLES: [&str; 7] = [
 fn is_unrelated_variable(variable: &str) -> bool {
     let name = variable.trim_start_matches(VARIABLE_PREFIX);
     CLIENT_VARIABLES.contains(&variable)
+        || variable == SHOW_LINK_VARIABLE
         || name.starts_with("TEST_")
         || name == "PORT"
         || name.starts_with("PORT_")

@@ -2,6 +2,7 @@
 //!
 //! Start reading at [`state`], then follow a write through [`replica_thread`], [`log_thread`] and [`store_thread`].
 
+pub(crate) mod audit_lines;
 pub(crate) mod batch_queue;
 pub(crate) mod catch_up;
 pub(crate) mod client_memory;

@@ -9,8 +9,9 @@ use kvorum_core::command_result::CommandResult;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::replica::{ApplyObserver, ReplicaOutput, ReplicaResponse, StoreAccess};
 use kvorum_core::{ApplyResult, RequestId, StateMachine};
-use kvorum_proto::kvorumpb::{Command, command::Op};
+use kvorum_proto::kvorumpb::{AuditEvent, Command, command::Op};
 
+use crate::runtime::audit_lines;
 use crate::runtime::replica_channel::{INITIAL_CAPACITY, channel_of};
 use crate::runtime::state::{MemberState, ReplicatedView};
 use crate::rw_lock::RwLock;
@@ -24,7 +25,7 @@ impl StoreAccess for SharedStore<'_> {
     }
 }
 
-/// Counts applied commands for the metrics.
+/// Counts applied commands for the metrics, and logs audit events.
 pub(crate) struct ApplyMetricsObserver {
     shared: Arc<MemberState>,
     start: Instant,
@@ -66,6 +67,10 @@ impl ApplyObserver for ApplyMetricsObserver {
         let now_ms = self.shared.clock.now_ms();
         self.shared.authentication.on_auth_event(event, now_ms);
         self.shared.auth.notify(event);
+    }
+
+    fn audit_event(&mut self, event: &AuditEvent) {
+        audit_lines::log(self.shared.identity.cluster_id, event);
     }
 
     fn applied(&mut self, command: &Command, applied: &ApplyResult) {
