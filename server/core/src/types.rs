@@ -71,8 +71,10 @@ pub struct FeatureLevel(pub u32);
 impl FeatureLevel {
     /// Level of a state that records none.
     pub const BASE: Self = Self(1);
+    /// Level of the commands and formats that are new in release 0.2.
+    pub const V0_2: Self = Self(2);
     /// Exists only in test builds, and enables `TestCommand`. It stays one above the highest released level.
-    pub const TEST: Self = Self(2);
+    pub const TEST: Self = Self(3);
 }
 
 impl fmt::Display for FeatureLevel {

@@ -174,7 +174,7 @@ fn wait_for_status(cluster: &Cluster, expected: &str) {
 
 #[tokio::test]
 async fn rollback_is_possible_until_the_upgrade_is_finalized() {
-    const PENDING: &str = "Feature level 1; will be raised to 2 in";
+    const PENDING: &str = "Feature level 2; will be raised to 3 in";
 
     let dir = TestDir::new("rollback-binary");
     let binary = dir.path().join("kvorum");
@@ -193,7 +193,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     let steps: [(&dyn Fn(), &str); 3] = [
         (&install_next, PENDING),
-        (&install_previous, "Feature level 1\n"),
+        (&install_previous, "Feature level 2\n"),
         (&install_next, PENDING),
     ];
     for (install_version, status) in steps {
@@ -208,12 +208,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     // One member's limit cancels the waiting period, and holds the level against requests on any member.
     cluster.stop(1);
-    cluster.members[1].set_flags(["--max-feature-level=1"]);
+    cluster.members[1].set_flags(["--max-feature-level=2"]);
     cluster.restart(1);
     wait_for_status(&cluster, "max-feature-level");
     for member in &cluster.members {
         let held = until(|| kvorum_tests::cli::succeeded(&member.run_cli(&finalize)));
-        assert!(held.contains("already 1"), "{held}");
+        assert!(held.contains("already 2"), "{held}");
     }
 
     cluster.stop(1);
@@ -221,12 +221,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     cluster.restart(1);
     wait_for_status(&cluster, PENDING);
     let finalized = text(&run_cli(&cluster.members[0].data_dir, &finalize));
-    assert!(finalized.contains("from 1 to 2"), "{finalized}");
+    assert!(finalized.contains("from 2 to 3"), "{finalized}");
     cluster.wait_converged().await;
 
     // Neither the command nor a manual restart runs the previous version now.
     install_previous();
-    let too_old = "the cluster is at feature level 2";
+    let too_old = "the cluster is at feature level 3";
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains(too_old), "{output}");
 
@@ -237,7 +237,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     install_next();
     cluster.restart(0);
-    wait_for_status(&cluster, "Feature level 2\n");
+    wait_for_status(&cluster, "Feature level 3\n");
 }
 
 #[test]

@@ -74,7 +74,7 @@ pub enum Fault {
     Rollback,
     /// The feature level is raised on request.
     RaiseLevel,
-    /// A command of feature level 2 is proposed, whether or not the cluster has reached it.
+    /// A command of the test level is proposed, whether or not the cluster has reached it.
     GatedCommand,
 }
 
@@ -443,7 +443,7 @@ impl SimConfig {
                 Profile::Pauses | Profile::Duplicates | Profile::Leases
             ),
             compact_permille: rng.pick(&[0, 1, 5, 20]),
-            level_max: rng.pick(&[1, 2, 2]),
+            level_max: rng.pick(&[2, 3, 3]),
         }
     }
 }
