@@ -272,7 +272,7 @@ async fn revocation_takes_effect_immediately() {
 }
 
 #[tokio::test]
-async fn unrevoke_restores_access() {
+async fn unrevoke_of_user_and_serial_restores_access() {
     use kvorum_member::ca::CaChange;
     use kvorum_proto::kvorumpb::revocation::Subject;
 
@@ -281,9 +281,15 @@ async fn unrevoke_restores_access() {
     cluster.revoke_user("ann").await;
     assert_rejected(&cluster, &credentials).await;
 
+    let ca = cluster.handle.ca();
     let allowed = CaChange::Unrevoke(Subject::User("ann".into()));
-    let allowed = cluster.handle.ca().change("test", allowed).await;
-    allowed.expect("allowed");
+    ca.change("test", allowed).await.expect("allowed");
+    assert_rejected(&cluster, &credentials).await;
+
+    let state = ca.state();
+    let key = state.client_keys.values().find(|key| key.user == "ann");
+    let allowed = CaChange::Unrevoke(Subject::Serial(key.expect("recorded").serial.clone()));
+    ca.change("test", allowed).await.expect("allowed");
     expect_end("the revocation", async {
         loop {
             let tls = cluster.tls(Some(&credentials), b"h2");

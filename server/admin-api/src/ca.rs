@@ -518,7 +518,8 @@ pub struct IssueCertificateRequest {
     #[serde(default)]
     pub is_admin: bool,
     /// Lifetime, in seconds. 0 selects ten years for an application's certificate that is neither managed nor barred from
-    /// renewal, and the setting `client-cert-ttl` for all others.
+    /// renewal, and the setting `client-cert-ttl` for all others. For an administrator's certificate that is not managed,
+    /// any other value implies `no_renewal`.
     #[serde(default)]
     pub ttl_s: i64,
     /// Forbids the holder to renew the certificate.

@@ -74,7 +74,7 @@ impl AccessGroup {
         (Self::Stolen, "On the stolen host; always locked out"),
         (
             Self::ExposedAdministrator,
-            "Administrators' keys that were generated on the stolen host; locked out unless you keep them",
+            "Administrators' keys that may have been generated on the stolen host; locked out unless you keep them",
         ),
         (
             Self::ExposedApplication,

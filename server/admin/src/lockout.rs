@@ -210,7 +210,7 @@ fn tasks(admin: &Admin) -> Vec<String> {
     }
     tasks.extend([
         "Give all clients and browsers the new CA certificate from `kvorum ca export`, and restart them; until then, the \
-         thief can pose as a server."
+         thief can pose as a server, and an application whose managed key was locked out and replaced has no access."
             .to_owned(),
         "Replace all other keys that were on that host: client keys that were copied to it, the console's public \
          certificate, and credentials in its configuration."

@@ -271,6 +271,7 @@ impl CaKeyStore {
         let roots = roots.filter(|root| !ca_state.is_retired(root.id));
         let mut store = TrustStore::new(self.domain, roots.map(|root| der(&root.der)).collect());
         store.retired = retired_roots(ca_state);
+        store.first_safe_root = ca_state.first_safe_root();
         let keys = ca_state.client_keys.values();
         store.client_keys = keys
             .map(|key| (key.sha256.to_vec(), key_record(key)))

@@ -41,6 +41,12 @@ pub enum CertificateError {
          with `kvorum app add NAME`, or for a member with `kvorum member rejoin TOKEN`"
     )]
     NotOnRecord,
+    /// The key has no record, and the cluster has ended the access of such keys.
+    #[error(
+        "this cluster has no record of the certificate, and a revocation, removal or lockout has ended its access: issue \
+         a new one with `kvorum app add NAME`"
+    )]
+    AccessEnded,
     /// The key is on record, and the certificate names another holder.
     #[error("the certificate names another user or type than the cluster has recorded for its key")]
     WrongHolder,
@@ -82,7 +88,7 @@ pub enum CertificateError {
     IssuerRemoved(Serial),
     /// All certificates of this user were revoked.
     #[error(
-        "all certificates of user {0:?} were revoked: undo that with `kvorum cert unrevoke --user NAME`"
+        "all certificates of user {0:?} were revoked: to issue a new one, first run `kvorum cert unrevoke --user NAME`"
     )]
     UserRevoked(String),
     /// The certificate belongs to this cluster, but not to a member. Contains its description.
@@ -121,7 +127,7 @@ impl CertificateError {
                 RustlsError::NotValidYetContext { time, not_before }
             }
             Self::UnknownAuthority | Self::NotOnRecord => RustlsError::UnknownIssuer,
-            Self::Revoked(_) | Self::IssuerRemoved(_) => RustlsError::Revoked,
+            Self::Revoked(_) | Self::IssuerRemoved(_) | Self::AccessEnded => RustlsError::Revoked,
             other => RustlsError::Other(rustls::OtherError(Arc::new(other))),
         })
     }

@@ -58,6 +58,8 @@ pub struct TrustStore {
     /// Members whose last reported certificate is revoked. Certificates that they issue for themselves later are also
     /// rejected.
     pub revoked_members: BTreeSet<u64>,
+    /// Identifies the latest lockout that this store knows; 0 for none.
+    pub first_safe_root: u64,
 }
 
 /// Roots that no longer issue certificates, and the members that may still have one of theirs. Nothing else is accepted
@@ -108,6 +110,7 @@ impl TrustStore {
             permanently_revoked_serials: BTreeSet::new(),
             revoked_users: BTreeSet::new(),
             revoked_members: BTreeSet::new(),
+            first_safe_root: 0,
         }
     }
 
@@ -241,17 +244,18 @@ impl TrustStore {
             return Err(CertificateError::IssuerRemoved(serial.clone()));
         }
 
-        let is_revoked_member = identity
-            .member_id()
-            .is_some_and(|id| self.revoked_members.contains(&id));
-        if self.revoked_serials.contains(serial) || is_revoked_member {
-            return Err(CertificateError::Revoked(serial.clone()));
-        }
         if let Some(user) = identity
             .user()
             .filter(|user| self.revoked_users.contains(*user))
         {
             return Err(CertificateError::UserRevoked(user.to_owned()));
+        }
+
+        let is_revoked_member = identity
+            .member_id()
+            .is_some_and(|id| self.revoked_members.contains(&id));
+        if self.revoked_serials.contains(serial) || is_revoked_member {
+            return Err(CertificateError::Revoked(serial.clone()));
         }
 
         Ok(())

@@ -67,6 +67,12 @@ impl Validity {
         }
     }
 
+    /// Returns the time at which a period was created with [`Validity::from_now`], as a Unix timestamp.
+    #[must_use]
+    pub const fn issued_unix(&self) -> i64 {
+        self.not_before_unix.saturating_add(SKEW_S)
+    }
+
     /// Returns the validity period of a certificate.
     pub fn from_certificate(certificate: &CertificateDer<'_>) -> Result<Self, PkiError> {
         Ok(Self::of(&parsed(certificate)?))

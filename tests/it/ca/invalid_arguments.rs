@@ -48,15 +48,6 @@ fn does_not_issue_for_revoked_user() {
     for args in [
         &["app", "add", "app", "--out-dir", &elsewhere][..],
         &["app", "add", "app", "--remote"],
-        &[
-            "app",
-            "add",
-            "app",
-            "--token",
-            token,
-            "--out-dir",
-            &elsewhere,
-        ],
     ] {
         let output = run_failing(&member, args);
         assert!(
@@ -68,8 +59,22 @@ fn does_not_issue_for_revoked_user() {
     let renewal = run_failing(&member, &["app", "renew", "app", "--out-dir", &out]);
     assert!(renewal.contains("shows whether it is revoked"), "{renewal}");
 
+    // The earlier key and token stay revoked.
     member.run_ok(&["cert", "unrevoke", "--user", "app"]);
-    member.run_ok(&["app", "renew", "app", "--out-dir", &out]);
+    run_failing(&member, &["app", "renew", "app", "--out-dir", &out]);
+    let enrollment = run_failing(
+        &member,
+        &[
+            "app",
+            "add",
+            "app",
+            "--token",
+            token,
+            "--out-dir",
+            &elsewhere,
+        ],
+    );
+    assert!(enrollment.contains("unknown token"), "{enrollment}");
 }
 
 #[test]

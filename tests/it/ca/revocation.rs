@@ -267,7 +267,14 @@ async fn revocation_closes_all_connections() {
     unaffected.read().expect("other users are unaffected");
     let output = cluster.members[2].run_ok(&["cert", "unrevoke", "--user", "app"]);
     assert!(output.contains("accepted again"), "{output}");
-    until(|| Http::open(cluster.members[0].address(), &config).and_then(|mut http| http.read()));
+
+    // The name is free again, and the key stays revoked.
+    let new = cluster.members[0].issue(&dir.path().join("new"), "app", &["--all-keys"]);
+    let read =
+        |config| Http::open(cluster.members[0].address(), config).and_then(|mut http| http.read());
+    let new = new.load_config(&PresentedCertificates::default());
+    until(|| read(&new));
+    read(&config).expect_err("the old key is revoked");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

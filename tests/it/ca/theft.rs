@@ -1,8 +1,9 @@
 //! A thief with the whole disk of a member. Each attempt succeeds after an ordinary removal, and fails after a lockout.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpStream};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -377,6 +378,30 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
     cluster.wait_output(0, &["status"], |status| status.starts_with("Healthy"));
 }
 
+fn copy_files(from: &Files, to: Files) -> Files {
+    for (from, to) in [
+        (&from.key, &to.key),
+        (&from.cert, &to.cert),
+        (&from.roots, &to.roots),
+    ] {
+        fs::copy(from, to).expect("copies");
+    }
+    to
+}
+
+/// Waits until a member has replaced a managed key with the mode 640, of which a thief has a copy.
+fn wait_for_new_key(member: &Member, managed: &Files, stolen: &Files) {
+    let is_accepted = |files| is_served(member.address(), files, "/version");
+    until(|| is_accepted(managed).then_some(()).ok_or("no new key"));
+    assert!(!is_accepted(stolen));
+
+    let mode = fs::metadata(&managed.key)
+        .expect("exists")
+        .permissions()
+        .mode();
+    assert_eq!(mode & 0o777, 0o640);
+}
+
 #[test]
 fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let dir = TestDir::new("theft-keys");
@@ -395,6 +420,8 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     cluster.stop(2);
 
     let before_lockout = renewed.state();
+    let stolen_copy = copy_files(&copied, Files::in_dir(dir.path(), "ops"));
+    fs::set_permissions(&copied.key, Permissions::from_mode(0o640)).expect("exists");
 
     // The thief hides behind keys of their own, before and after the lockout.
     let first = &cluster.members[0];
@@ -471,14 +498,13 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
         !status.contains("Compromised host")
     });
 
-    // The member has gone through its managed certificates since the lockout, and must have skipped the rejected one.
+    // The member has gone through its managed certificates since the lockout. It replaces the rejected key, for the same readers.
     until(|| {
         (renewed.state() != before_lockout)
             .then_some(())
             .ok_or("not renewed")
     });
-    assert!(!first.run_ok(&["cert", "list"]).contains(" ops "));
-    assert!(!is_served(first.address(), &copied, "/version"));
+    wait_for_new_key(first, &copied, &stolen_copy);
 }
 
 #[test]

@@ -332,7 +332,7 @@ fn second_run_succeeds_only_if_nothing_differs() {
         ("app add late --no-credentials --prefix /late/", &["x"]),
         (
             "admin add web --ttl 2d",
-            &[" --managed", " --no-renewal", " --owner 4242"],
+            &[" --managed", " --owner 4242"],
         ),
         (
             "app add api --managed --out-dir api --all-keys",

@@ -7,13 +7,12 @@ use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::{Application, KeyScope, OtherRole};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
-use kvorum_member::ca::CaChange;
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
     AuthEnable, ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
-    auth_op::Op, revocation::Subject,
+    auth_op::Op,
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
 
@@ -394,7 +393,7 @@ impl Accounts<'_> {
         .await
     }
 
-    /// Revokes an application's certificates, and deletes its user and role. Can be repeated after a failure.
+    /// Revokes an application's keys and tokens, and deletes its user and role. Can be repeated after a failure.
     pub(super) async fn delete(&self, name: &str, by: &str) -> Result<(), AdminError> {
         let application = self.find(name)?;
         let store = self.member.auth().store();
@@ -406,20 +405,7 @@ impl Accounts<'_> {
         // A user that has only other roles does not belong to the application.
         let user = store.user(name);
         if application.has_user || user.is_none_or(|user| user.roles.is_empty()) {
-            let ca_state = self.member.ca().state();
-
-            // Also those of a revoked user, because that revocation is lifted to use the name again.
-            let all = ca_state.client_keys.values();
-            let all =
-                all.filter(|key| key.user == name && !ca_state.is_serial_revoked(&key.series));
-            let all: BTreeSet<_> = all.map(|key| key.series.clone()).collect();
-            for series in all {
-                let revoked = self
-                    .member
-                    .ca()
-                    .change(by, CaChange::Revoke(Subject::Serial(series)));
-                revoked.await.map_err(AdminError::from)?;
-            }
+            self.member.ca().end_keys_of(name, by).await?;
             if user.is_some() {
                 self.change(Op::UserDelete(name.to_owned())).await?;
             }

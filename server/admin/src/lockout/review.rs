@@ -7,7 +7,7 @@ use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
 use kvorum_admin_api::{AuditEvent, ErrorCode, format};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
-use kvorum_core::ca::{CaState, key_fingerprint, self_issuer, was_on_host};
+use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was_on_host};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::console_changes::digest;
 use kvorum_pki::shell_quote;
@@ -67,7 +67,7 @@ pub async fn review(
         .map(|member| member_item(&ca, member, &stolen, since_unix_ms))
         .collect();
 
-    // The keys of a revoked user are listed, because that revocation can be lifted.
+    // The keys of a revoked user are listed, because 0.1.0 revokes only the name.
     let auth = handle.auth().store();
     let keys = ca.client_keys.values();
     let keys = keys.filter(|key| !ca.is_serial_revoked(&key.series));
@@ -217,17 +217,25 @@ fn key_item(
 ) -> AccessItem {
     let is_administrator =
         key.kind() == CertificateKind::Admin || key.user == ROOT_USER || auth.is_root(&key.user);
-    let is_from_stolen = was_on_host(key, &stolen.name, |id| {
-        id.0 != stolen.id && members.iter().any(|member| member.id == id.0)
-    });
-    let group = match self_issuer(key) {
-        Some(member) if member.0 == stolen.id => AccessGroup::Stolen,
-        Some(_) => AccessGroup::Administrator,
-        None if is_from_stolen && key.renewal() == KeyRenewal::Managed => AccessGroup::Stolen,
-        None if is_from_stolen && is_administrator => AccessGroup::ExposedAdministrator,
-        None if is_from_stolen => AccessGroup::ExposedApplication,
-        None if is_administrator => AccessGroup::Administrator,
-        None => AccessGroup::Other,
+    let remaining =
+        |id: MemberId| id.0 != stolen.id && members.iter().any(|member| member.id == id.0);
+    let is_from_stolen = was_on_host(key, &stolen.name, remaining);
+    let is_managed = key.renewal() == KeyRenewal::Managed;
+    let group = match (is_administrator, is_managed) {
+        _ if is_lost_with(key, MemberId(stolen.id), remaining) => AccessGroup::Stolen,
+        (true, false) if may_be_stolen(key, remaining) => AccessGroup::ExposedAdministrator,
+        (false, false) if is_from_stolen => AccessGroup::ExposedApplication,
+        (true, _) => AccessGroup::Administrator,
+        (false, _) => AccessGroup::Other,
+    };
+    let is_rejected = matches!(
+        group,
+        AccessGroup::Stolen | AccessGroup::ExposedAdministrator
+    );
+    let doubt = if is_rejected && !is_from_stolen {
+        "; that member is gone, and its host may have become the stolen one"
+    } else {
+        ""
     };
 
     let created_ms = key.created_unix_s.saturating_mul(1000);
@@ -247,7 +255,7 @@ fn key_item(
     item(
         format!("certificate/{:x}", key.id),
         &key_fingerprint(key),
-        format!("for {}, {detail}", shell_quote(&key.user)),
+        format!("for {}, {detail}{doubt}", shell_quote(&key.user)),
         group,
         created_ms >= since_unix_ms,
     )

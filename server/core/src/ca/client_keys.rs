@@ -15,10 +15,10 @@ use kvorum_proto::kvorumpb::{
 
 use super::apply::{ROWS_MAX, is_serial};
 use super::join_tokens::NAME_BYTES;
+use super::key_hosts::HOSTS_MAX;
 use super::persistence::CaTableKey;
 use super::removed_members::self_issuer;
 use super::{CaError, CaState};
-use crate::types::MemberId;
 
 const DAY_S: i64 = 24 * 3600;
 /// How long an application keeps its access unless an administrator chooses a date, in seconds.
@@ -33,8 +33,6 @@ const SERIES_MAX: usize = 128;
 const EARLIER_SERIALS_MAX: usize = 16;
 /// Tolerated clock skew for a certificate's issue time, in seconds.
 const SKEW_S: i64 = 3600;
-/// Maximum number of hosts in a record.
-const HOSTS_MAX: usize = 16;
 const DIGEST_BYTES: usize = 32;
 
 /// Reasons why the holder of a key cannot renew its certificate.
@@ -78,13 +76,6 @@ pub fn serials(key: &ClientKey) -> impl Iterator<Item = &Bytes> {
     std::iter::once(&key.id)
         .chain(&key.earlier_serials)
         .chain(latest)
-}
-
-/// Returns `true` if the key, or one from which it descends, may be on the disk of the member `name`. A key that one of
-/// the `remaining` members has recorded is not, even if that member has taken over the name.
-pub fn was_on_host(key: &ClientKey, name: &str, remaining: impl Fn(MemberId) -> bool) -> bool {
-    let mut hosts = key.hosts.iter();
-    hosts.any(|host| host.member_name == name && !remaining(MemberId(host.member_id)))
 }
 
 impl CaState {

@@ -10,8 +10,9 @@ use kvorum_proto::kvorumpb::{
 };
 use prost::Message as _;
 
-use super::client_keys::{access_end, was_on_host};
+use super::client_keys::access_end;
 use super::join_tokens::NAME_BYTES;
+use super::key_hosts::was_on_host;
 use super::persistence::{CaTableKey, METADATA_KEY};
 use super::removed_members::self_issuer;
 use super::rotation::{is_der, is_issuer};
@@ -67,6 +68,12 @@ impl CaState {
     pub fn is_locking_out(&self) -> bool {
         self.lockout()
             .is_some_and(|lockout| lockout.stage() != LockoutStage::Finished)
+    }
+
+    /// Returns the ID of the root that the latest lockout has generated, or 0 if there was none.
+    #[must_use]
+    pub const fn first_safe_root(&self) -> u64 {
+        self.metadata.first_safe_root
     }
 
     /// Returns `true` if the key of this root was on a host that has been locked out.
@@ -156,6 +163,7 @@ impl CaState {
             Op::LockoutAdvance(_)
             | Op::MemberStatus(_)
             | Op::Revoke(_)
+            | Op::UserCutoff(_)
             | Op::TokenRevoke(_)
             | Op::PurgeExpired(_) => true,
             _ => false,
@@ -322,8 +330,8 @@ impl CaState {
         }
     }
 
-    /// Returns the keys that a thief may have, and that are accepted or can be renewed. Those of a revoked user are
-    /// included, because giving the application a new key lifts that revocation.
+    /// Returns the keys that a thief may have, and that are accepted or can be renewed. Those of a user whom 0.1.0 has
+    /// revoked are included, because that release accepts them again when it lifts the revocation.
     pub fn exposed_keys(&self, now_unix_s: i64) -> impl Iterator<Item = &ClientKey> {
         self.client_keys.values().filter(move |key| {
             key.is_exposed

@@ -10,8 +10,10 @@ mod admission;
 mod apply;
 mod client_keys;
 mod cluster_key;
+mod ended_access;
 mod garbage_collection;
 mod join_tokens;
+mod key_hosts;
 mod lockout;
 mod persistence;
 mod removed_members;
@@ -25,8 +27,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AdmissionRecord, CaMetadata, ClientKey, ClusterKeyRecord, IssuingCaRecord, JoinToken, Lockout,
-    MemberCaStatus, Revocation, RootCaRecord,
+    AdmissionRecord, CaMetadata, ClientKey, ClusterKeyRecord, IssuingCaRecord, JoinToken,
+    KeyCutoff, Lockout, MemberCaStatus, Revocation, RootCaRecord,
 };
 
 use crate::backend::MetadataWrite;
@@ -34,11 +36,11 @@ use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
 pub use admission::REPLACEMENTS_FREE;
-pub use client_keys::{
-    APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials, was_on_host,
-};
+pub use client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials};
 pub use cluster_key::KeyStep;
+pub use ended_access::{KeyRejection, revocation};
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
+pub use key_hosts::{due_host_add, is_lost_with, may_be_stolen, was_on_host};
 pub use kvorum_proto::kvorumpb::RotationStage;
 pub use lockout::{LockoutStep, key_fingerprint};
 pub use removed_members::self_issuer;
@@ -66,6 +68,8 @@ pub struct CaState {
     pub revoked_users: BTreeMap<String, Revocation>,
     /// Keys of applications and administrators by their SHA-256, including those whose access has ended recently.
     pub client_keys: BTreeMap<Bytes, ClientKey>,
+    /// Cutoffs by user name; see `ended_access.rs`.
+    cutoffs: BTreeMap<String, KeyCutoff>,
     /// Latest certificate status reported by each member.
     pub member_statuses: BTreeMap<MemberId, MemberCaStatus>,
     /// Copy of the removed member IDs in `ClusterMembership`; not stored with the CA state.

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    AdmissionRecord, CaMetadata, ClientKey, JoinToken, MemberCaStatus, Revocation, RootCaRecord,
+    AdmissionRecord, CaMetadata, ClientKey, JoinToken, KeyCutoff, MemberCaStatus, Revocation,
+    RootCaRecord,
 };
 use prost::Message;
 
@@ -27,6 +28,7 @@ pub(super) enum CaTableKey<'a> {
     RevokedSerial(&'a Bytes),
     RevokedUser(&'a str),
     ClientKey(&'a Bytes),
+    Cutoff(&'a str),
     MemberStatus(MemberId),
 }
 
@@ -41,6 +43,7 @@ impl CaTableKey<'_> {
             Self::RevokedSerial(serial) => format!("{PREFIX}revoked-serial/{serial:x}"),
             Self::RevokedUser(user) => format!("{PREFIX}revoked-user/{user}"),
             Self::ClientKey(digest) => format!("{PREFIX}client-key/{digest:x}"),
+            Self::Cutoff(user) => format!("{PREFIX}cutoff/{user}"),
             Self::MemberStatus(id) => format!("{PREFIX}member/{:016x}", id.0),
         }
     }
@@ -80,6 +83,10 @@ impl CaState {
                 let row = ClientKey::decode(value);
                 (self.client_keys).extend(row.map(|row| (row.sha256.clone(), row)));
             }
+            "cutoff" => {
+                let row = KeyCutoff::decode(value);
+                self.cutoffs.extend(row.map(|row| (row.user.clone(), row)));
+            }
             "member" => {
                 let row = MemberCaStatus::decode(value);
                 (self.member_statuses).extend(row.map(|row| (MemberId(row.member_id), row)));
@@ -118,6 +125,9 @@ impl CaState {
         let users = self.revoked_users.iter();
         writes.extend(serials.map(|(serial, row)| Key::RevokedSerial(serial).put(row)));
         writes.extend(users.map(|(user, row)| Key::RevokedUser(user).put(row)));
+
+        let cutoffs = self.cutoffs.iter();
+        writes.extend(cutoffs.map(|(user, row)| Key::Cutoff(user).put(row)));
         writes
     }
 

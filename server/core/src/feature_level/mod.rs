@@ -9,7 +9,7 @@
 
 mod decode;
 
-use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, command::Op};
+use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, ca_op, command::Op};
 use prost::Message as _;
 
 pub use crate::types::FeatureLevel;
@@ -186,6 +186,7 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
     // No wildcard: each new command must name its level.
     match op {
         Op::Test(_) => FeatureLevel::TEST,
+        Op::Ca(change) => change.op.as_ref().map_or(FeatureLevel::BASE, ca_level),
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)
@@ -200,8 +201,36 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         | Op::MemberUpdate(_)
         | Op::DigestCheck(_)
         | Op::Auth(_)
-        | Op::Ca(_)
         | Op::Console(_)
         | Op::FeatureLevel(_) => FeatureLevel::BASE,
+    }
+}
+
+/// Returns the level from which a change of the CA state may be proposed.
+#[must_use]
+pub const fn ca_level(op: &ca_op::Op) -> FeatureLevel {
+    use ca_op::Op;
+
+    match op {
+        Op::UserCutoff(_) | Op::KeyHostAdd(_) | Op::RejectedKeysPurge(_) => FeatureLevel::V0_2,
+        Op::Init(_)
+        | Op::TokenCreate(_)
+        | Op::TokenRevoke(_)
+        | Op::TokenRedeem(_)
+        | Op::TokenRedeemed(_)
+        | Op::Revoke(_)
+        | Op::Unrevoke(_)
+        | Op::CertificateIssued(_)
+        | Op::IssuerChange(_)
+        | Op::RotationBegin(_)
+        | Op::RotationForce(_)
+        | Op::RotationFinish(_)
+        | Op::MemberStatus(_)
+        | Op::PurgeExpired(_)
+        | Op::ClusterKeyUpdate(_)
+        | Op::LockoutBegin(_)
+        | Op::LockoutAdvance(_)
+        | Op::LockoutDismiss(_)
+        | Op::HostAdmit(_) => FeatureLevel::BASE,
     }
 }

@@ -36,7 +36,7 @@ pub(crate) enum CertCommand {
         #[command(flatten)]
         args: RevokeArgs,
     },
-    /// Undo a revocation
+    /// Undo the revocation of a certificate, or allow a user again, whose earlier keys stay revoked
     Unrevoke(RevokeArgs),
 }
 
@@ -180,8 +180,25 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
 
 fn unrevoke(args: &RevokeArgs) -> Result<String> {
     let (target, name) = revocation_target(args)?;
-    let Empty {} = args.cluster.client()?.call(endpoints::Unrevoke, &target)?;
-    Ok(format!("{name} is accepted again\n"))
+    let client = args.cluster.client()?;
+    let Empty {} = client.call(endpoints::Unrevoke, &target)?;
+
+    let mut text = format!("{name} is accepted again\n");
+    if matches!(target, RevocationTarget::User(_)) {
+        text += "  Its earlier keys stay revoked. Issue a new one with `kvorum app add` or `kvorum admin add`; for an \
+                 application in the configuration file, delete its key file on each host.\n  \
+                 If the user has a password, that works again.\n";
+        return Ok(text);
+    }
+
+    // A serial number stands for all keys that descend from the same one, which a thief may have generated.
+    let listed = ca_status(&client)?.certificates;
+    for certificate in RevocationScopes::new(&listed).affected(&target) {
+        let [serial, kind, subject, state, ..] = entry_row(certificate);
+        let subject = escape_for_terminal(&subject);
+        text += &format!("  {serial}, {kind} {subject}, is now {state}\n");
+    }
+    Ok(text)
 }
 
 /// Returns the selected user or certificate and its name for the output.

@@ -7,14 +7,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_admin_api::BrowserCertificate;
 use kvorum_core::Error;
-use kvorum_core::ca::{CaError, CaState, serials};
+use kvorum_core::ca::{CaError, CaState, revocation, serials};
 use kvorum_core::membership::PeerUrl;
 use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial, Validity, certificates_to_pem};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CertificateIssueRequest, CertificateIssueResponse, ClientKey, JoinToken as StoredToken,
-    KeyRenewal, ManagedCertificate, Revocation, RotationForce, RotationProgress,
+    CertificateIssueRequest, CertificateIssueResponse, CertificateKind, ClientKey,
+    JoinToken as StoredToken, KeyRenewal, ManagedCertificate, RotationForce, RotationProgress,
     TokenCreateRequest, TokenCreateResponse, TokenRole, ca_op::Op, client_key::IssuedBy,
     revocation::Subject,
 };
@@ -27,6 +27,7 @@ use super::managed::{Managed, blocking};
 use super::options::ROOT_USER;
 use super::pki_dir::PkiDir;
 use super::{rotation, validate};
+use crate::auth::admission::Admission;
 use crate::ca_key_store::{CaKeyStore, CaRequestError, der, to_bytes};
 use crate::handle::CaHandle;
 
@@ -52,9 +53,9 @@ pub enum CaChange {
     CreateToken(TokenCreateRequest),
     /// Revoke a join token.
     RevokeToken(String),
-    /// Revoke a certificate or a user.
+    /// Revoke a certificate, or a user with all of its keys.
     Revoke(Subject),
-    /// Undo a revocation.
+    /// Undo a revocation. The keys of a user stay revoked.
     Unrevoke(Subject),
     /// Start a root CA rotation, which the leader then drives to completion.
     Rotate,
@@ -110,11 +111,7 @@ impl CaHandle<'_> {
         by: &str,
         change: CaChange,
     ) -> Result<Option<TokenCreateResponse>, CaRequestError> {
-        let revocation = |subject| Revocation {
-            subject: Some(subject),
-            revoked_by: by.to_owned(),
-            ..Revocation::default()
-        };
+        let level = self.handle.feature_level().level;
         let op = match change {
             CaChange::CreateToken(request) => {
                 return self.create_join_token(by, request).await.map(Some);
@@ -127,8 +124,22 @@ impl CaHandle<'_> {
                         .into(),
                 ));
             }
-            CaChange::Revoke(subject) => Op::Revoke(revocation(subject)),
-            CaChange::Unrevoke(subject) => Op::Unrevoke(revocation(subject)),
+            CaChange::Revoke(Subject::User(user)) => {
+                let mut keys = self.latest_state().await?.revoking_user(&user, by, level);
+                self.propose_ca_change(keys.remove(0)).await?;
+
+                // Administrators may revoke themselves, so the remaining steps cannot depend on the requester.
+                Admission::default().scope(self.propose_all(keys)).await?;
+                return Ok(None);
+            }
+            CaChange::Unrevoke(Subject::User(user)) => {
+                let ca_state = self.latest_state().await?;
+                self.propose_all(ca_state.unrevoking_user(&user, by, level)?)
+                    .await?;
+                return Ok(None);
+            }
+            CaChange::Revoke(subject) => Op::Revoke(revocation(subject, by)),
+            CaChange::Unrevoke(subject) => Op::Unrevoke(revocation(subject, by)),
             CaChange::Rotate => {
                 self.replace_exposed_cluster_key().await?;
                 let (keys, ca_state) = self.keys_and_state().await?;
@@ -142,6 +153,18 @@ impl CaHandle<'_> {
         };
         self.propose_ca_change(op).await?;
         Ok(None)
+    }
+
+    /// Ends the access of all keys and tokens that `user` has now, on behalf of the administrator `by`. Can be repeated
+    /// after a failure. Does nothing in a cluster without a CA.
+    pub async fn end_keys_of(self, user: &str, by: &str) -> Result<(), CaRequestError> {
+        let ca_state = self.latest_state().await?;
+        if !ca_state.is_initialized() {
+            return Ok(());
+        }
+
+        let changes = ca_state.ending_keys_of(user, by, self.handle.feature_level().level);
+        Ok(self.propose_all(changes).await?)
     }
 
     async fn create_join_token(
@@ -279,12 +302,12 @@ impl CaHandle<'_> {
         let (keys, ca_state) = self.keys_and_state().await?;
         validate::user(&ca_state, &request.user)?;
 
-        let renewal = if request.no_renewal {
-            KeyRenewal::None
-        } else if request.managed_dir.is_empty() {
-            KeyRenewal::Holder
-        } else {
-            KeyRenewal::Managed
+        // Whoever chooses a date for an administrator means the end of the access, which its holder must not move.
+        let has_end = request.kind() == CertificateKind::Admin && request.ttl_s > 0;
+        let renewal = match (request.no_renewal, request.managed_dir.is_empty()) {
+            (false, false) => KeyRenewal::Managed,
+            (false, true) if !has_end => KeyRenewal::Holder,
+            _ => KeyRenewal::None,
         };
         let key = ClientKey {
             kind: request.kind,
@@ -317,7 +340,7 @@ impl CaHandle<'_> {
     }
 
     /// Issues a certificate into a directory on this host and registers it for automatic renewal.
-    async fn issue_managed(
+    pub(super) async fn issue_managed(
         self,
         keys: &CaKeyStore,
         ca_state: &Arc<CaState>,
@@ -334,11 +357,11 @@ impl CaHandle<'_> {
             kind: order.key.kind,
             lifetime_s: order.lifetime_s,
             csr_der: order.csr_der.clone(),
-            key_id: Bytes::new(),
+            ..ManagedCertificate::default()
         });
 
         let chain = self.issue_to_client(keys, ca_state, order).await?;
-        managed.0.key_id = chain.serial.as_bytes().to_vec().into();
+        managed.observe(&self.state())?;
 
         let installed = chain.clone();
         let ca_state = ca_state.clone();

@@ -207,7 +207,7 @@ impl CertificateManager {
         // Reports and rotation must continue even if renewal fails, for example on a full disk.
         let renewed = self.renew(&view);
         self.publish_validity(handle);
-        let reported = propose_all(handle, self.reports(&view)).await;
+        let reported = handle.ca().propose_all(self.reports(&view)).await;
 
         let saved = self.save_envelope(handle, ca_state);
         if self.is_current {
@@ -276,6 +276,7 @@ impl CertificateManager {
         let leader = Leader {
             knows_reachable: self.leader_since.get_or_insert_with(Instant::now).elapsed()
                 >= LEADER_SETTLE_TIME,
+            level: handle.feature_level().level,
             keys: &self.keys,
             view,
             unreachable: &handle.cluster().unreachable_members(),
@@ -403,13 +404,6 @@ async fn serve_hosts(handle: MemberHandle, mut requests: mpsc::Receiver<HostRequ
             HostRequest::Formation(request) => tokio::spawn(formation::respond(handle, request)),
         };
     }
-}
-
-async fn propose_all(handle: &MemberHandle, ops: Vec<Op>) -> Result<(), Error> {
-    for op in ops {
-        handle.ca().propose_ca_change(op).await?;
-    }
-    Ok(())
 }
 
 /// Returns the ID of the root above a chain's issuing CA, or 0 if that root is no longer known.

@@ -4,8 +4,9 @@ use std::cell::Cell;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
-use kvorum_core::ca::CaState;
+use kvorum_core::ca::{CaState, KeyRejection};
 use kvorum_pki::{CertificateError, CertificateIdentity, Serial, TrustStore, Validity};
+use kvorum_proto::kvorumpb::PresentedKey;
 use rustls_pki_types::CertificateDer;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
@@ -20,6 +21,7 @@ use crate::net::connection_info::AdminIdentity;
 #[derive(Debug)]
 pub struct VerifiedClient {
     identity: CertificateIdentity,
+    key: Arc<PresentedKey>,
     chain: Vec<CertificateDer<'static>>,
     /// End of its access as of the last verification, in Unix seconds. A renewal moves it.
     end_unix: Cell<i64>,
@@ -43,26 +45,24 @@ impl VerifiedClient {
         })
     }
 
-    /// Returns an error if the replicated CA state has revoked this client. [`ClientCertAuthenticator`] returns the
-    /// same error once its trust store is updated; either may be checked first.
+    /// Returns the key, for a later check against the replicated state.
+    #[must_use]
+    pub const fn key(&self) -> &Arc<PresentedKey> {
+        &self.key
+    }
+
+    /// Returns an error if the replicated CA state rejects this client. The trust store of [`ClientCertAuthenticator`]
+    /// follows that state with a delay, and lacks its cutoffs, so both must be checked.
     #[must_use]
     pub fn revocation_error(&self, replicated: &CaState) -> Option<CertificateError> {
-        // The trust store may not have had the key's record yet.
-        let record = replicated.client_keys.get(&self.identity.key_sha256[..]);
-        let series = record.map(|key| Serial::from_bytes(&key.series));
-        let serial = series.as_ref().unwrap_or(&self.identity.serial);
-
-        if replicated.is_issued_by_removed_member(serial.as_bytes()) {
-            return Some(CertificateError::IssuerRemoved(serial.clone()));
-        }
-        if replicated.is_serial_revoked(serial.as_bytes()) {
-            return Some(CertificateError::Revoked(serial.clone()));
-        }
-
-        let user = self
-            .user()
-            .filter(|user| replicated.is_user_revoked(user))?;
-        Some(CertificateError::UserRevoked(user.to_owned()))
+        Some(match replicated.key_rejection(&self.key)? {
+            KeyRejection::MemberRemoved(serial) => {
+                CertificateError::IssuerRemoved(Serial::from_bytes(&serial))
+            }
+            KeyRejection::Revoked(serial) => CertificateError::Revoked(Serial::from_bytes(&serial)),
+            KeyRejection::UserRevoked => CertificateError::UserRevoked(self.key.user.clone()),
+            KeyRejection::Unrecorded => CertificateError::AccessEnded,
+        })
     }
 }
 
@@ -102,11 +102,23 @@ impl ClientCertAuthenticator {
         chain: &[CertificateDer<'static>],
         address: IpAddr,
     ) -> Result<VerifiedClient, ClientCertError> {
+        // First, so that a lockout in between is not taken as known to the verification.
+        let first_safe_root = self.trust.borrow().first_safe_root;
         let identity = self.verify(chain)?;
         let now_s = self.clock.time().now_s();
         let address = address.to_canonical();
 
+        let validity = Validity::from_certificate(&chain[0]).expect("the leaf was verified");
+        let key = PresentedKey {
+            sha256: identity.key_sha256.to_vec().into(),
+            serial: identity.serial.as_bytes().to_vec().into(),
+            user: identity.user().unwrap_or_default().to_owned(),
+            issued_unix_s: validity.issued_unix(),
+            first_safe_root,
+        };
+
         Ok(VerifiedClient {
+            key: Arc::new(key),
             _connection: self.in_use.connect(
                 identity.key_sha256,
                 identity.user().unwrap_or_default(),

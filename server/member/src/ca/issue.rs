@@ -9,12 +9,12 @@ use kvorum_core::membership::PeerUrl;
 use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{
-    CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal, ca_op::Op,
+    AuditEvent, CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal, ca_op::Op,
 };
 
 use super::options::seconds;
 use crate::ca_key_store::{CaKeyStore, CaRequestError, CertificateLifetimes, key_digest};
-use crate::handle::CaHandle;
+use crate::handle::{CaHandle, MemberHandle};
 
 /// Where a client's key was generated. A lockout needs it to tell which keys the thief of a host has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -89,7 +89,26 @@ fn advertises(member: &pb::Member, address: IpAddr) -> bool {
     urls.any(|url| url.host.parse() == Ok(address))
 }
 
+/// Writes an audit event for a change that has taken effect, and so stands if that fails.
+pub(super) async fn audit(handle: &MemberHandle, event: AuditEvent) {
+    let AuditEvent {
+        operation, detail, ..
+    } = event.clone();
+    if let Err(error) = handle.audit(event).await {
+        tracing::warn!(%error, operation, detail, "failed to write audit event");
+    }
+}
+
 impl CaHandle<'_> {
+    /// Returns this member as the host of a key.
+    pub(super) fn own_host(self) -> KeyHost {
+        let own = self.handle.identity();
+        KeyHost {
+            member_name: own.name.clone(),
+            member_id: own.member_id.0,
+        }
+    }
+
     /// Returns a record that has only the origin of a key.
     pub(super) fn key_from(self, origin: KeyOrigin) -> ClientKey {
         let own = self.handle.identity();
@@ -99,7 +118,7 @@ impl CaHandle<'_> {
         };
         let KeyOrigin::Address(address) = origin else {
             return ClientKey {
-                hosts: vec![host(own.member_id.0, own.name.clone())],
+                hosts: vec![self.own_host()],
                 ..ClientKey::default()
             };
         };

@@ -19,7 +19,7 @@ use kvorum_proto::kvorumpb::{
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
-use super::issue::{ClientCertificateOrder, KeyOrigin, default_lifetime_s};
+use super::issue::{ClientCertificateOrder, KeyOrigin, audit, default_lifetime_s};
 use super::validate;
 use crate::ca_key_store::{CaRequestError, der, key_digest, to_bytes};
 use crate::cluster::identity::u64_prefix;
@@ -178,6 +178,10 @@ async fn renew(
         };
         let chain = handle.ca().issue_to_client(&keys, &ca_state, order).await?;
         chain_der = to_bytes(&chain.certificates);
+
+        if let Some(event) = renewal_event(old, &chain, join_request) {
+            audit(handle, event).await;
+        }
     }
 
     Ok(JoinAccepted {
@@ -187,6 +191,32 @@ async fn renew(
         name: old.user.clone(),
         members: handle.members(),
         ..JoinAccepted::default()
+    })
+}
+
+/// Returns the audit event of a renewal. Those of an application with the same key are routine, and have none.
+fn renewal_event(
+    old: &ClientKey,
+    renewed: &CertificateChain,
+    request: &IncomingJoin,
+) -> Option<AuditEvent> {
+    let (holder, key) = match (old.kind(), key_digest(renewed) == old.sha256) {
+        (CertificateKind::Admin, true) => ("administrator", "the same"),
+        (CertificateKind::Admin, false) => ("administrator", "a new"),
+        (_, false) => ("client", "a new"),
+        (_, true) => return None,
+    };
+
+    Some(AuditEvent {
+        actor: old.user.clone(),
+        from: request.from.address.ip().to_canonical().to_string(),
+        operation: AuditOperation::CertificateIssued.into(),
+        result: "ok".to_owned(),
+        detail: format!(
+            "for {holder} {}, renewed by its holder with {key} key",
+            old.user
+        ),
+        ..AuditEvent::default()
     })
 }
 
@@ -202,12 +232,8 @@ fn describe_second_use(first_member: u64) -> String {
 async fn record(handle: &MemberHandle, event: AuditEvent) {
     let is_same =
         |known: &AuditEvent| known.actor == event.actor && known.operation == event.operation;
-    if handle.console().events(u64::MAX).any(is_same) {
-        return;
-    }
-    let operation = event.operation.clone();
-    if let Err(error) = handle.audit(event).await {
-        tracing::warn!(%error, event = operation, "failed to write audit event");
+    if !handle.console().events(u64::MAX).any(is_same) {
+        audit(handle, event).await;
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn cluster_key_update(
     Ok(Some(Op::ClusterKeyUpdate(with_envelopes(&key, due)?)))
 }
 
-fn replaced_keys(
+pub(super) fn replaced_keys(
     keys: &CaKeyStore,
     ca_state: &CaState,
     members: &ClusterMembership,

@@ -1,8 +1,11 @@
 //! Managed client certificates: files on this host that the member renews.
 //!
-//! The private key never changes and belongs to the application; the member writes only the two public files. A renewal
-//! is therefore a single rename, and the service needs no privileges. Renewal stops when the certificate is revoked and
-//! pauses while the key file is missing.
+//! The private key belongs to the application, and a renewal writes only the two public files. It is therefore a single
+//! rename, and the service needs no privileges. Renewal stops when the certificate is revoked and pauses while the key file
+//! is missing.
+//!
+//! The cluster can lose the record of a key in two ways. After a restore, the member records the key again. After a lockout
+//! it must not, because a thief may have the key, so it generates a new one.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -10,15 +13,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_core::ca::CaState;
+use kvorum_core::ca::{CaState, due_host_add};
 use kvorum_pki::secret_files::{self, PUBLIC_MODE};
-use kvorum_pki::{CertificateChain, certificates_to_pem, csr};
-use kvorum_proto::kvorumpb::{ClientKey, KeyRenewal, ManagedCertificate};
+use kvorum_pki::{CertificateChain, KeyPair, certificates_to_pem, csr};
+use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::{
+    AuditEvent, ClientKey, KeyHost, KeyRenewal, LastRecord, ManagedCertificate,
+};
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
+use tokio::time::{Instant, sleep};
 
-use super::issue::{ClientCertificateOrder, KeyOrigin};
+use super::issue::{ClientCertificateOrder, audit};
 use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
 use crate::cluster::identity::u64_prefix;
@@ -34,8 +41,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 /// Managed certificate with its settings.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq)]
 pub(super) struct Managed(pub(super) ManagedCertificate);
+
+/// What a managed certificate needs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Due {
+    Nothing,
+    /// A certificate for the same key, which also records the key again if the cluster has lost it.
+    Certificate,
+    /// A new key with its certificate.
+    Key,
+}
 
 impl Managed {
     /// Reads all managed certificates of a member.
@@ -87,47 +104,132 @@ impl Managed {
         self.update(&format!("{}.crt", self.0.user), &chain.to_pem())
     }
 
-    /// Updates the roots, and returns the order for a new certificate if one is due.
-    pub(super) fn check(
+    pub(super) fn record<'a>(
         &self,
+        ca_state: &'a CaState,
+    ) -> Result<Option<&'a ClientKey>, MemberCertError> {
+        let digest = csr::key_sha256(&self.0.csr_der)?;
+        Ok(ca_state.client_keys.get(&digest[..]))
+    }
+
+    /// Remembers what the cluster has on record about the key, if anything.
+    pub(super) fn observe(&mut self, ca_state: &CaState) -> Result<(), MemberCertError> {
+        if let Some(record) = self.record(ca_state)? {
+            self.0.key_id = record.series.clone();
+            self.0.last_record = Some(LastRecord {
+                serial: record.serial.clone(),
+                issued_unix_s: record.issued_unix_s,
+                access_epoch: ca_state.access_epoch(),
+                is_revoked: ca_state.is_key_revoked(record),
+            });
+        }
+        Ok(())
+    }
+
+    /// Like [`Managed::observe`], and saves the result unless the certificate was replaced since it was loaded.
+    fn observe_and_save(
+        &mut self,
         ca_state: &CaState,
-        now_s: i64,
-    ) -> Result<Option<ClientCertificateOrder>, MemberCertError> {
+        files: &PkiDir,
+    ) -> Result<(), MemberCertError> {
+        let loaded = self.clone();
+        self.observe(ca_state)?;
+
+        if *self != loaded && Self::load_all(files)?.contains(&loaded) {
+            self.save(files)?;
+        }
+        Ok(())
+    }
+
+    /// Updates the roots, and returns what is due.
+    pub(super) fn check(&self, ca_state: &CaState, now_s: i64) -> Result<Due, MemberCertError> {
         let dir = Path::new(&self.0.dir);
         let user = &self.0.user;
         let key = dir.join(format!("{user}.key")).symlink_metadata();
-        let is_revoked =
-            ca_state.is_serial_revoked(&self.0.key_id) || ca_state.is_user_revoked(user);
-        if is_revoked || key.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-            return Ok(None);
+        if key.is_err_and(|error| error.kind() == ErrorKind::NotFound) {
+            return Ok(Due::Nothing);
         }
 
+        let record = match self.record(ca_state)? {
+            Some(record) if ca_state.is_key_revoked(record) => return Ok(Due::Nothing),
+            Some(record) => record,
+            None => return Ok(self.due_without_record(ca_state)),
+        };
         self.install_roots(ca_state)?;
 
         // Other users may be able to write to the directory, so the file is trusted only to decide whether renewal is
         // due.
         let pem = secret_files::read_public(dir, &format!("{user}.crt")).unwrap_or_default();
-        let current = CertificateChain::from_pem(&pem).ok();
-        let record = ca_state
-            .client_keys
-            .get(&csr::key_sha256(&self.0.csr_der)?[..]);
-        let is_due = current.zip(record).is_none_or(|(chain, record)| {
-            ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now_s)
+        let is_current = CertificateChain::from_pem(&pem).is_ok_and(|chain| {
+            !ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now_s)
         });
+        Ok(if is_current {
+            Due::Nothing
+        } else {
+            Due::Certificate
+        })
+    }
 
-        // The grant is needed if the cluster has lost the record, as after a restore.
-        Ok(is_due.then(|| ClientCertificateOrder {
+    fn due_without_record(&self, ca_state: &CaState) -> Due {
+        let is_revoked = |serial| ca_state.is_serial_revoked(serial);
+
+        // A lockout also revokes the managed keys that it rejects. In a file of 0.1.0, that looks like any other revocation.
+        let last = self.0.last_record.clone().unwrap_or(LastRecord {
+            access_epoch: CaState::default().access_epoch(),
+            is_revoked: is_revoked(&self.0.key_id),
+            ..LastRecord::default()
+        });
+        let has_ended = last.is_revoked
+            || ca_state.is_user_revoked(&self.0.user)
+            || ca_state.is_cut_off(&self.0.user, last.issued_unix_s);
+
+        if has_ended || ca_state.is_locking_out() {
+            Due::Nothing
+        } else if last.access_epoch < ca_state.access_epoch() {
+            Due::Key
+        } else if is_revoked(&self.0.key_id) || is_revoked(&last.serial) {
+            Due::Nothing
+        } else {
+            Due::Certificate
+        }
+    }
+
+    /// Replaces the key file, which keeps its readers. The settings then describe the new key.
+    pub(super) fn replace_key(&mut self) -> Result<(), MemberCertError> {
+        let ManagedCertificate { dir, user, .. } = &self.0;
+        let key = KeyPair::generate()?;
+        let written = secret_files::replace_secret(
+            Path::new(dir),
+            &format!("{user}.key"),
+            key.to_pem().as_bytes(),
+        );
+        written.map_err(|error| {
+            MemberCertError(format!(
+                "a lockout has rejected the key of {user}, and the member cannot replace it ({error}): delete that file \
+                 and, unless the configuration declares the application, repeat the command that created it"
+            ))
+        })?;
+
+        self.0.csr_der = csr::create(&key)?.into();
+        self.0.key_id = Bytes::new();
+        Ok(())
+    }
+
+    /// Returns the order for the next certificate. Its grant is needed if the cluster has no record of the key.
+    pub(super) fn order(&self, hosts: Vec<KeyHost>) -> ClientCertificateOrder {
+        ClientCertificateOrder {
             csr_der: self.0.csr_der.clone(),
             lifetime_s: self.0.lifetime_s,
             key: ClientKey {
                 id: self.0.key_id.clone(),
                 kind: self.0.kind,
-                user: user.clone(),
+                user: self.0.user.clone(),
                 renewal: KeyRenewal::Managed.into(),
+                hosts,
                 ..ClientKey::default()
             },
             renews: Bytes::new(),
-        }))
+        }
     }
 }
 
@@ -189,13 +291,25 @@ pub(super) async fn blocking<T: Send + 'static>(
 pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<CaKeyStore>) {
     handle.ready().await;
     handle.ca().wait_created().await;
+    let mut retry_at = Instant::now();
     loop {
         let ca_state = handle.ca().state();
         let adopted = adopt_inherited(&files, &ca_state);
-        let (all, mut failures) = match adopted.and_then(|()| Managed::load_all(&files)) {
+        let (mut all, mut failures) = match adopted.and_then(|()| Managed::load_all(&files)) {
             Ok(all) => (all, Vec::new()),
             Err(error) => (Vec::new(), vec![error.to_string()]),
         };
+
+        // This continues between two attempts, because a lockout may delete a record soon after its revocation.
+        for managed in &mut all {
+            let saved = managed.observe_and_save(&ca_state, &files);
+            failures.extend(saved.err().map(|error| error.to_string()));
+        }
+        if Instant::now() < retry_at {
+            sleep(CHECK_INTERVAL).await;
+            continue;
+        }
+
         for managed in all {
             match renew(&handle, &keys, managed).await {
                 Err(CaRequestError::Rejected(error)) if error.is_temporary() => {}
@@ -212,36 +326,58 @@ pub(super) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
         });
 
         // A member that has just joined receives the cluster key within seconds. Without it, an attempt issues nothing.
-        let interval = if notice.is_some() && keys.cluster_key(&ca_state).is_ok() {
-            RETRY_INTERVAL
-        } else {
-            CHECK_INTERVAL
-        };
+        if notice.is_some() && keys.cluster_key(&ca_state).is_ok() {
+            retry_at = Instant::now() + RETRY_INTERVAL;
+        }
         handle
             .notices()
             .set(NoticeKind::ManagedCertificates, notice);
-        tokio::time::sleep(interval).await;
+        sleep(CHECK_INTERVAL).await;
     }
 }
 
 async fn renew(
     handle: &MemberHandle,
     keys: &CaKeyStore,
-    managed: Managed,
+    mut managed: Managed,
 ) -> Result<(), CaRequestError> {
-    let ca_state = handle.ca().state();
+    let ca = handle.ca();
+    let ca_state = ca.state();
     let now_s = handle.time().now_s();
-    let checked = managed.clone();
-    let state = ca_state.clone();
-    let Some(mut order) = blocking(move || checked.check(&state, now_s)).await? else {
-        return Ok(());
-    };
-    order.key.hosts = handle.ca().key_from(KeyOrigin::ThisHost).hosts;
 
-    let chain = handle.ca().issue_to_client(keys, &ca_state, order).await?;
-    let user = managed.0.user.clone();
-    let dir = managed.0.dir.clone();
-    blocking(move || managed.install(&chain)).await?;
-    tracing::info!(user, dir, "renewed a managed client certificate");
+    let level = handle.feature_level().level;
+    let record = managed.record(&ca_state)?;
+    let host_add = record.and_then(|record| due_host_add(record, ca.own_host(), level));
+    if let Some(op) = host_add.filter(|_| !ca_state.is_locking_out()) {
+        ca.propose_ca_change(op).await?;
+    }
+
+    let ManagedCertificate { user, dir, .. } = managed.0.clone();
+    let (checked, state) = (managed.clone(), ca_state.clone());
+    match blocking(move || checked.check(&state, now_s)).await? {
+        Due::Nothing => {}
+        Due::Certificate => {
+            let order = managed.order(vec![ca.own_host()]);
+            let chain = ca.issue_to_client(keys, &ca_state, order).await?;
+            blocking(move || managed.install(&chain)).await?;
+            tracing::info!(user, dir, "renewed a managed client certificate");
+        }
+        Due::Key => {
+            let managed = blocking(move || managed.replace_key().map(|()| managed)).await?;
+            let order = managed.order(vec![ca.own_host()]);
+            ca.issue_managed(keys, &ca_state, order, &dir).await?;
+
+            let event = AuditEvent {
+                actor: format!("member {}", handle.identity().name),
+                operation: AuditOperation::CertificateIssued.into(),
+                result: "ok".to_owned(),
+                detail: format!(
+                    "for client {user} in {dir}, in place of a key that a lockout has rejected"
+                ),
+                ..AuditEvent::default()
+            };
+            audit(handle, event).await;
+        }
+    }
     Ok(())
 }

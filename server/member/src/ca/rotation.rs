@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CROSS_SIGNED_MAX, CaState, RotationStage};
 use kvorum_core::command_result::CommandResult;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::{IssuingCa, RootCa, Validity};
@@ -28,6 +29,14 @@ impl CaHandle<'_> {
     /// Proposes a change of the CA state, with the current time.
     pub(crate) async fn propose_ca_change(self, op: Op) -> Result<CommandResult, Error> {
         self.propose_ca_op(at(self.handle.time().now_s(), op)).await
+    }
+
+    /// Proposes changes one after the other, until one fails.
+    pub(super) async fn propose_all(self, ops: Vec<Op>) -> Result<(), Error> {
+        for op in ops {
+            self.propose_ca_change(op).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn propose_ca_op(self, change: CaOp) -> Result<CommandResult, Error> {
@@ -109,6 +118,7 @@ pub(super) struct Leader<'a> {
     pub(super) unreachable: &'a [MemberId],
     /// Whether the member has been leader long enough to know which members are reachable.
     pub(super) knows_reachable: bool,
+    pub(super) level: FeatureLevel,
 }
 
 impl Leader<'_> {
@@ -129,6 +139,11 @@ impl Leader<'_> {
                 at(unix_s, Op::PurgeExpired(purge)),
                 "deleted expired entries",
             ));
+        }
+
+        if let Some(purge) = ca_state.due_purge_of_rejected(self.level) {
+            let purge = at(self.view.time.settled_s(), purge);
+            return Some((purge, "deleted the records of revoked keys"));
         }
 
         // The certificate is already rejected. The entry records the revocation time and survives a restore.

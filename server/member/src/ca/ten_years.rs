@@ -12,6 +12,7 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaState};
 use kvorum_core::cluster_time::{ClusterTime, TimeEstimator};
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, CertificatePurpose, KeyPair, certificates_from_pem, csr};
@@ -28,7 +29,7 @@ use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
 use super::issue::ClientCertificateOrder;
 use super::key_changes::cluster_key_update;
-use super::managed::Managed;
+use super::managed::{Due, Managed};
 use super::options::{CaOptions, CertUse};
 use super::renewal::ClusterView;
 use super::rotation::{Leader, at, start_op};
@@ -242,6 +243,7 @@ impl Simulation {
             lifetime_s,
             csr_der,
             key_id: chain.serial.as_bytes().to_vec().into(),
+            last_record: None,
         };
         (Managed(managed), chain)
     }
@@ -350,6 +352,7 @@ impl Simulation {
                     view: &view,
                     unreachable: &unreachable,
                     knows_reachable: true,
+                    level: FeatureLevel::V0_2,
                 };
                 leader
                     .next_step()
@@ -372,10 +375,10 @@ impl Simulation {
             }
 
             if let Some(managed) = self.managed.clone().filter(|_| index == 0 && is_current)
-                && let Some(order) = managed.check(&self.ca_state, time.now_s()).expect("checks")
+                && managed.check(&self.ca_state, time.now_s()).expect("checks") == Due::Certificate
             {
                 managed
-                    .install(&self.sign(order, time.now_s()))
+                    .install(&self.sign(managed.order(Vec::new()), time.now_s()))
                     .expect("writes");
             }
         }

@@ -50,7 +50,7 @@ fn user_revoked(user: &str) -> CaRequestError {
     let quoted = shell_quote(user);
     CaRequestError::Precondition(format!(
         "the user {user:?} is revoked, so a new certificate or token would be rejected: run `kvorum cert unrevoke \
-         --user={quoted}`, or choose another name"
+         --user={quoted}`, which leaves its earlier keys revoked, or choose another name"
     ))
 }
 

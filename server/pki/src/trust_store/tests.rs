@@ -331,6 +331,7 @@ fn rejection_messages_are_distinct() {
     ));
     trust_store.revoked_users.insert("alice".to_owned());
     assert_unique(rejection(&trust_store, &chain, CertificatePurpose::Client));
+    trust_store.revoked_users.clear();
     trust_store
         .revoked_serials
         .insert(Serial::from_certificate(&chain[0]).expect("a serial"));

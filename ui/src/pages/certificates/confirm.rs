@@ -54,6 +54,9 @@ impl CaAction {
             Self::Revoke { .. } => {
                 "All members reject the certificate within seconds and close its connections, including watches."
             }
+            Self::Allow(RevocationTarget::User(_), _) => {
+                "The user can sign in and get new certificates again. Its earlier certificates stay revoked."
+            }
             Self::Allow(..) => "Clients can connect with it again immediately, until it expires.",
             Self::RevokeToken(_) => {
                 "The token can no longer be used. Hosts that have already joined with it are not affected."

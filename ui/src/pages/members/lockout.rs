@@ -137,8 +137,8 @@ fn confirmation(review: &LockoutReview, toggled: &[String]) -> Confirmation {
         flags += &shell_word(id.as_bytes());
     }
 
-    let text = "This removes the member, and replaces the CA and the cluster key. Applications on other hosts keep working. All \
-                sessions end, so sign in again afterward; the Overview then lists what remains to be done.";
+    let text = "This removes the member, and replaces the CA and the cluster key. Applications on other hosts keep working, \
+                unless their key is locked out. All sessions end, so sign in again afterward; the Overview then lists what remains to be done.";
 
     let request = review.confirm(&rejected);
     let run = move || {

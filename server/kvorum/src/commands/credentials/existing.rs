@@ -37,7 +37,12 @@ pub(super) fn check<H: Holder>(
     for (property, is_same) in [
         ("its type", is_admin == (H::ROLE == JoinTokenRole::Admin)),
         ("--managed", args.managed == found.is_managed),
-        ("--no-renewal", args.no_renewal == found.no_renewal),
+        // An administrator to whom 0.1.0 has issued a certificate with --ttl keeps the right to renew it.
+        (
+            "--no-renewal",
+            args.no_renewal == found.no_renewal
+                || (!args.no_renewal && args.ttl_ends_access::<H>()),
+        ),
         (
             "--ttl",
             args.ttl.is_none_or(|ttl_s| ttl_s == found.lifetime_s),

@@ -93,7 +93,7 @@ pub(crate) struct IssueArgs {
     /// lifetime of ten years
     #[arg(long, requires = "token")]
     no_timer: bool,
-    /// Certificate lifetime; with --managed, only the period of its renewal [default: 3650d for an application; the
+    /// Certificate lifetime, which an administrator cannot renew; with --managed, only the period of its renewal [default: 3650d for an application; the
     /// setting client-cert-ttl for an administrator, with --managed and with --no-renewal]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = lifetime_up_to(CERTIFICATE_TTL_MAX_S, "3650d"))]
     ttl: Option<i64>,
@@ -115,6 +115,11 @@ impl IssueArgs {
     /// Returns `true` if a flag is set that applies only to certificates.
     pub(super) const fn has_certificate_flags(&self) -> bool {
         self.managed || self.remote || self.no_renewal || self.ttl.is_some() || self.owner.is_some()
+    }
+
+    /// Returns `true` if the lifetime is the end of the access, without `--no-renewal`.
+    fn ttl_ends_access<H: Holder>(&self) -> bool {
+        H::ROLE == JoinTokenRole::Admin && self.ttl.is_some() && !self.managed
     }
 
     pub(super) fn run<H: Holder>(self, holder: &H) -> Result<String> {
@@ -180,8 +185,10 @@ impl IssueArgs {
             ));
         }
 
+        // A member with 0.1.0 does not derive this from the lifetime.
+        let no_renewal = self.no_renewal || self.ttl_ends_access::<H>();
         let mut request = IssueCertificateRequest {
-            no_renewal: self.no_renewal,
+            no_renewal,
             ttl_s: self.ttl.unwrap_or_default(),
             is_admin: H::ROLE == JoinTokenRole::Admin,
             ..IssueCertificateRequest::default()
@@ -200,7 +207,7 @@ impl IssueArgs {
         let renewal = if self.managed {
             "\nThe local member renews the certificate until it is revoked or its key is deleted.\n"
                 .to_owned()
-        } else if self.no_renewal {
+        } else if no_renewal {
             String::new()
         } else {
             output.write_endpoints(&addresses)?;

@@ -16,7 +16,8 @@ use crate::commands::{confirm, print};
 pub(super) const HELP: &str = "\
 With --compromised, the command first shows the members, the administrators, the backup settings and
 all recent changes. Only what you confirm keeps its access. It then removes the member, replaces the
-CA and the cluster key, and ends all sessions and tokens. Applications on other hosts keep working.
+CA and the cluster key, and ends all sessions and tokens. Applications on other hosts keep working,
+unless the review rejects their managed key: their member then replaces it, and they need a restart.
 Administrators' keys that were generated on the stolen host are locked out unless you --keep them.";
 
 #[derive(Debug, Args)]

@@ -1,0 +1,245 @@
+//! The end of a client's access. **Invariant: once a key was rejected, only a command that names it makes it accepted again.**
+//!
+//! The revocation of a user bars a name, and is lifted to use that name again. So it is never all that rejects a key: the
+//! proposer also revokes each of the user's series, which is a form that every release enforces.
+//!
+//! A key can lack a record, because it was issued after the snapshot from which the cluster was restored. Its certificate is
+//! accepted by its dates, and no one knows its serial number. A *cutoff* ends that for the certificates that were issued
+//! before a time. Cutoffs need feature level 2.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use kvorum_proto::kvorumpb::{
+    ClientKey, KeyCutoff, PresentedKey, Revocation, TokenRole, ca_op::Op, revocation::Subject,
+};
+
+use super::apply::ROWS_MAX;
+use super::join_tokens::NAME_BYTES;
+use super::persistence::CaTableKey;
+use super::{CaError, CaState};
+use crate::types::FeatureLevel;
+
+/// Name of the cutoff for all users.
+const ALL_USERS: &str = "";
+/// Number of revoked keys and cutoffs above which they are purged.
+const REJECTED_MAX: usize = ROWS_MAX / 4;
+
+/// Reason why a key that a listener has verified is not accepted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyRejection {
+    /// It is the own key, with this serial number, of a member that was removed.
+    MemberRemoved(Bytes),
+    /// The series or certificate with this serial number is revoked.
+    Revoked(Bytes),
+    /// Its user is revoked.
+    UserRevoked,
+    /// It has no record, and a cutoff or a lockout has ended the access of such keys.
+    Unrecorded,
+}
+
+/// Returns the revocation of a subject by the administrator `by`, as it is proposed.
+#[must_use]
+pub fn revocation(subject: Subject, by: &str) -> Revocation {
+    Revocation {
+        subject: Some(subject),
+        revoked_by: by.to_owned(),
+        ..Revocation::default()
+    }
+}
+
+impl CaState {
+    /// Checks a key again that was verified against an earlier state, or without any.
+    #[must_use]
+    pub fn key_rejection(&self, key: &PresentedKey) -> Option<KeyRejection> {
+        let record = self.client_keys.get(&key.sha256);
+        let serial = record.map_or(&key.serial, |record| &record.series);
+        let needs_record = key.first_safe_root < self.first_safe_root()
+            || self.is_cut_off(&key.user, key.issued_unix_s);
+
+        if self.is_issued_by_removed_member(serial) {
+            Some(KeyRejection::MemberRemoved(serial.clone()))
+        } else if self.is_user_revoked(&key.user) {
+            Some(KeyRejection::UserRevoked)
+        } else if self.is_serial_revoked(serial) {
+            Some(KeyRejection::Revoked(serial.clone()))
+        } else {
+            (needs_record && record.is_none()).then_some(KeyRejection::Unrecorded)
+        }
+    }
+
+    /// Returns `true` if a certificate of this user and time is accepted only with a record of its key.
+    #[must_use]
+    pub fn is_cut_off(&self, user: &str, issued_unix_s: i64) -> bool {
+        let cutoffs = [user, ALL_USERS].map(|name| self.cutoffs.get(name));
+        let mut cutoffs = cutoffs.into_iter().flatten();
+        cutoffs.any(|cutoff| issued_unix_s < cutoff.issued_before_unix_s)
+    }
+
+    /// Returns the changes that revoke a user on behalf of the administrator `by`. The first one bars the name.
+    #[must_use]
+    pub fn revoking_user(&self, user: &str, by: &str, level: FeatureLevel) -> Vec<Op> {
+        let mut changes = vec![Op::Revoke(revocation(Subject::User(user.to_owned()), by))];
+        changes.extend(self.ending_keys_of(user, by, level));
+        changes
+    }
+
+    /// Returns the changes that allow the name of a revoked user again. They end its keys first, because 0.1.0 revokes only
+    /// the name, and a revocation may have been interrupted.
+    ///
+    /// # Errors
+    /// Returns `NotRevoked` if the user is not revoked.
+    pub fn unrevoking_user(
+        &self,
+        user: &str,
+        by: &str,
+        level: FeatureLevel,
+    ) -> Result<Vec<Op>, CaError> {
+        if !self.is_user_revoked(user) {
+            return Err(CaError::NotRevoked);
+        }
+
+        let mut changes = self.ending_keys_of(user, by, level);
+        changes.push(Op::Unrevoke(revocation(Subject::User(user.to_owned()), by)));
+        Ok(changes)
+    }
+
+    /// Returns the changes that end the access of all keys and tokens that `user` has now, and leave the name free.
+    #[must_use]
+    pub fn ending_keys_of(&self, user: &str, by: &str, level: FeatureLevel) -> Vec<Op> {
+        let tokens = self.tokens.values().filter(|token| {
+            token.name == user && matches!(token.role(), TokenRole::Client | TokenRole::Admin)
+        });
+        let mut changes: Vec<_> = tokens
+            .map(|token| Op::TokenRevoke(token.id.clone()))
+            .collect();
+
+        let keys = self.client_keys.values().filter(|key| key.user == user);
+        let series: BTreeSet<_> = keys.map(|key| &key.series).collect();
+        let series = series
+            .into_iter()
+            .filter(|series| !self.is_serial_revoked(series));
+        changes.extend(
+            series.map(|series| Op::Revoke(revocation(Subject::Serial(series.clone()), by))),
+        );
+
+        if level >= FeatureLevel::V0_2 {
+            changes.push(Op::UserCutoff(user.to_owned()));
+        }
+        changes
+    }
+
+    pub(super) fn cut_off_user(&mut self, user: &str, now_unix_s: i64) -> Result<(), CaError> {
+        if !(1..=NAME_BYTES).contains(&user.len()) {
+            return Err(CaError::Malformed);
+        }
+
+        self.put_cutoff(user, now_unix_s);
+        Ok(())
+    }
+
+    fn put_cutoff(&mut self, user: &str, issued_before_unix_s: i64) {
+        self.adopt_cutoff(&KeyCutoff {
+            user: user.to_owned(),
+            issued_before_unix_s,
+        });
+        self.writes
+            .push(CaTableKey::Cutoff(user).put(&self.cutoffs[user]));
+    }
+
+    /// Adds a cutoff, unless its user has a later one.
+    pub(super) fn adopt_cutoff(&mut self, cutoff: &KeyCutoff) {
+        let known = self.cutoffs.entry(cutoff.user.clone());
+        let known = known.or_insert_with(|| cutoff.clone());
+        known.issued_before_unix_s = known.issued_before_unix_s.max(cutoff.issued_before_unix_s);
+    }
+
+    /// Returns the change that keeps rejected keys from filling the tables, if it is due. The record of a revoked key is
+    /// otherwise kept until its certificates expire, which can take ten years.
+    #[must_use]
+    pub fn due_purge_of_rejected(&self, level: FeatureLevel) -> Option<Op> {
+        let keys = self.client_keys.values();
+        let revoked = keys.filter(|key| self.is_serial_revoked(&key.series));
+
+        (level >= FeatureLevel::V0_2 && revoked.count() + self.cutoffs.len() > REJECTED_MAX)
+            .then_some(Op::RejectedKeysPurge(true))
+    }
+
+    /// Replaces the revoked keys with their revocations, and all cutoffs, with one cutoff that rejects no less.
+    pub(super) fn purge_rejected(&mut self, now_unix_s: i64) {
+        let keys = self.client_keys.values();
+        let revoked = keys.filter(|key| self.is_serial_revoked(&key.series));
+        let revoked: Vec<ClientKey> = revoked.cloned().collect();
+
+        // The clock may have been ahead when a row was written.
+        let mut issued_before_unix_s = now_unix_s;
+        for key in revoked {
+            issued_before_unix_s = issued_before_unix_s.max(key.issued_unix_s.saturating_add(1));
+            self.client_keys.remove(&key.sha256);
+            self.writes
+                .push(CaTableKey::ClientKey(&key.sha256).delete());
+            if self.revoked_serials.remove(&key.series).is_some() {
+                self.writes
+                    .push(CaTableKey::RevokedSerial(&key.series).delete());
+            }
+        }
+        for (user, cutoff) in std::mem::take(&mut self.cutoffs) {
+            issued_before_unix_s = issued_before_unix_s.max(cutoff.issued_before_unix_s);
+            if user != ALL_USERS {
+                self.writes.push(CaTableKey::Cutoff(&user).delete());
+            }
+        }
+
+        self.put_cutoff(ALL_USERS, issued_before_unix_s);
+        self.update_removal_revocations();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn revoked_keys_are_purged_before_they_fill_the_table() {
+        const NOW: i64 = 1_800_000_000;
+
+        let mut ca = CaState::default();
+        let mut presented = Vec::new();
+        for number in 0..=REJECTED_MAX + 1 {
+            let id = Bytes::copy_from_slice(&number.to_be_bytes());
+            // The last one was issued while the clock was ahead.
+            let issued_unix_s = if number > REJECTED_MAX {
+                NOW + 1000
+            } else {
+                NOW
+            };
+            let key = ClientKey {
+                sha256: id.clone(),
+                series: id.clone(),
+                issued_unix_s,
+                ..ClientKey::default()
+            };
+            ca.client_keys.insert(id.clone(), key);
+            presented.push(PresentedKey {
+                sha256: id.clone(),
+                serial: id.clone(),
+                issued_unix_s,
+                ..PresentedKey::default()
+            });
+
+            if number > 0 {
+                ca.insert_revocation(revocation(Subject::Serial(id), "ada"));
+            }
+        }
+        assert_eq!(ca.due_purge_of_rejected(FeatureLevel::BASE), None);
+        assert!(ca.due_purge_of_rejected(FeatureLevel::V0_2).is_some());
+
+        ca.purge_rejected(NOW);
+        assert_eq!((ca.client_keys.len(), ca.revoked_serials.len()), (1, 0));
+        assert_eq!(ca.due_purge_of_rejected(FeatureLevel::V0_2), None);
+        let accepted = presented
+            .iter()
+            .filter(|key| ca.key_rejection(key).is_none());
+        assert!(accepted.eq(&presented[..1]));
+    }
+}
