@@ -8,6 +8,8 @@
 //! Private keys exist only in the members' files and, encrypted, in the replicated state. Each member signs its own
 //! certificates, and only while it is in the member list.
 
+#[cfg(test)]
+mod access_model;
 mod admin;
 mod catch_up;
 mod certificate_manager;
