@@ -44,6 +44,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         // Rare and large: boxing them keeps all other commands small.
         .boxed(".kvorumpb.Command.op.ca")
         .boxed(".kvorumpb.Command.op.console")
+        .boxed(".kvorumpb.Command.requester")
         .compile_fds(descriptors)?;
     Ok(())
 }

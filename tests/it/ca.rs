@@ -7,6 +7,7 @@ mod clock_skew;
 mod console;
 mod crl;
 mod enable_tls;
+mod ended_access;
 mod enroll;
 mod file_permissions;
 mod first_start;

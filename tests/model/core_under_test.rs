@@ -237,6 +237,7 @@ impl CoreUnderTest {
             op: Some(op),
             proposal_id: None,
             access_epoch: 0,
+            requester: None,
             caller: None,
         };
 

@@ -9,6 +9,7 @@ use kvorum_admin_api::{
 };
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_member::Admission;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, PrefixChange};
 
@@ -352,14 +353,14 @@ pub async fn start(
     permit.record_start(detail).await;
 
     let state = permit.status();
-    tokio::spawn(async move {
+    tokio::spawn(Admission::current().scope(async move {
         let store = &admin.store;
         let result = match kind {
             BulkChangeKind::Restore => restore_keys(store, &permit, &prefix, revision).await,
             _ => delete_keys(store, &permit, &prefix, revision).await,
         };
         permit.finish_and_record(&result).await
-    });
+    }));
     Ok(state)
 }
 

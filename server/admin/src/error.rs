@@ -1,6 +1,7 @@
 //! Error of an administrative operation.
 
 use kvorum_admin_api::ErrorCode;
+use kvorum_core::ca::CaError;
 use kvorum_member::Error;
 
 /// Failed operation.
@@ -38,6 +39,9 @@ impl From<Error> for AdminError {
                 ErrorCode::Forbidden,
                 "permission denied: the root role is required",
             ),
+            Error::Ca(CaError::RequesterRejected | CaError::UserRevoked) => {
+                Self::new(ErrorCode::Forbidden, error.to_string())
+            }
             Error::RequestTooLarge => Self::new(ErrorCode::TooLarge, error.to_string()),
             Error::Timeout => Self::new(
                 ErrorCode::Unavailable,

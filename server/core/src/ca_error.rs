@@ -49,8 +49,13 @@ pub enum CaError {
     #[error("no rotation is in progress")]
     NoRotation,
     /// The user is revoked.
-    #[error("this user was revoked; to undo that, run `kvorum cert unrevoke --user NAME`")]
+    #[error(
+        "this user was revoked; to allow the name again, run `kvorum cert unrevoke --user NAME`"
+    )]
     UserRevoked,
+    /// The certificate with which the request was sent is no longer accepted.
+    #[error("the certificate of this request was revoked or locked out")]
+    RequesterRejected,
     /// Members still need the old root.
     #[error("the rotation is still waiting for members")]
     RotationNotReady,

@@ -34,6 +34,7 @@ mod proposal_dedup;
 pub mod raft_log;
 pub mod raft_node;
 pub mod replica;
+pub mod requester;
 pub mod start_decision;
 pub mod state_machine;
 pub mod types;

@@ -27,6 +27,7 @@ use crate::mvcc::store::{
 };
 use crate::mvcc::{Event, MvccStore, OpCounts, ReadError, WriteTxn};
 use crate::proposal_dedup::ProposalSessions;
+use crate::requester::check_requester;
 use crate::types::{LeaseId, MemberId, RequestId};
 
 const META_CLUSTER_VERSION: &str = "cluster_version";
@@ -276,6 +277,9 @@ impl StateMachine {
         if ![0, self.ca.access_epoch()].contains(&command.access_epoch) {
             return Err(CaError::LockoutInProgress.into());
         }
+        if let Some(requester) = &command.requester {
+            check_requester(requester, &self.ca, &self.auth)?;
+        }
 
         let guarded = matches!(
             op,
@@ -519,6 +523,9 @@ impl StateMachine {
     ) -> Result<CommandResult, Error> {
         let auth_info = AuthInfo::from_wire(change.caller.as_ref());
         self.authorize(&auth_info, &[RequiredPermission::RootRole])?;
+        if let Some(requester) = &change.requester {
+            check_requester(requester, &self.ca, &self.auth)?;
+        }
         if let Some(host) = &change.admission {
             self.ca.check_admission(host)?;
         }

@@ -134,6 +134,7 @@ fn entry_batch_round_trips() {
         })),
         proposal_id: None,
         access_epoch: 0,
+        requester: None,
         caller: None,
     };
     let batch = kvorumpb::EntryBatch {

@@ -104,7 +104,11 @@ impl IoContext {
             return Ok(());
         }
 
-        let is_served_early = || route.is_administration() && self.handle.is_capable();
+        let is_served_early = || {
+            route.is_administration()
+                && self.handle.is_capable()
+                && (is_local || self.handle.has_joined_state())
+        };
         if is_served_early() && !self.handle.is_ready() {
             return Ok(());
         }

@@ -71,6 +71,7 @@ fn append(data: &Path, last: u64, commit: u64) {
             request_id: 1 << 44 | index,
             proposal_id: None,
             access_epoch: 0,
+            requester: None,
             caller: None,
             op: Some(Op::Put(put(&format!("tail/{index}"), "v"))),
         };

@@ -629,6 +629,7 @@ fn to_replica_request(id: RequestId, client_op: &ClientOp) -> ReplicaRequest {
         op: Some(op),
         proposal_id: None,
         access_epoch: 0,
+        requester: None,
         caller: None,
     })
 }

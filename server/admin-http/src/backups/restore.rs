@@ -17,7 +17,7 @@ use kvorum_admin_api::backups::{
 use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString, ErrorCode, KeyMask};
 use kvorum_backup::{BackupView, KeyVersion};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::AuthInfo;
+use kvorum_member::{Admission, AuthInfo};
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::browse::excerpt;
@@ -344,10 +344,10 @@ pub(crate) async fn start(
     permit.record_start(detail).await;
 
     let status = permit.status();
-    tokio::spawn(async move {
+    tokio::spawn(Admission::current().scope(async move {
         let result = restore(&console, &permit, &mut comparison, request.overwrite).await;
         permit.finish_and_record(&result).await
-    });
+    }));
     Ok(status)
 }
 

@@ -68,6 +68,15 @@ impl Caller {
         )
     }
 
+    /// Returns the user whose root role gives the caller its rights, if any.
+    pub(crate) fn root_user(&self) -> Option<&str> {
+        match self {
+            Self::SignedIn(user) => user.is_root.then_some(&user.session.user),
+            Self::Administrator(administrator, _) => administrator.root_user(),
+            Self::AuthDisabled | Self::Anonymous => None,
+        }
+    }
+
     /// Returns the author of a change.
     ///
     /// # Errors

@@ -8,12 +8,15 @@ use axum::http::{Method, Uri};
 use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use kvorum_admin::AdminError;
 use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
+use kvorum_member::{Admission, ConnectionInfo};
 use serde::Serialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::call::Call;
 use crate::error::ApiError;
+use crate::login::{Caller, Gate};
 use crate::routes::docs::{Described, RouteDocs};
 use crate::routes::handler::{Handler, Reply};
 use crate::state::ConsoleState;
@@ -60,9 +63,13 @@ where
     H: Handler<Context, E::Request, Output: Reply<E::Response>>,
 {
     const { assert!(!matches!(E::ROUTE.input, Input::Post), "use with_body") };
-    let serve = move |call, uri, _| {
+    let serve = move |call: Call, uri, _| {
         let query = Query::try_from_uri(&uri).map_err(|error| ApiError::invalid(error.body_text()));
-        async move { Ok(handler.handle(call, query?.0).await?.reply()) }.boxed()
+        async move {
+            confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
+            Ok(handler.handle(call, query?.0).await?.reply())
+        }
+        .boxed()
     };
 
     RouteRule {
@@ -84,6 +91,7 @@ where
     let serve = move |mut call: Call, _, bytes_max| {
         async move {
             let request = read_json(&call.headers, mem::take(&mut call.body), bytes_max).await?;
+            confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
             Ok(handler.handle(call, request).await?.reply())
         }
         .boxed()
@@ -96,6 +104,22 @@ where
         body_bytes_max: |_| FORM_BYTES_MAX,
         serve: Box::new(serve),
     }
+}
+
+/// Checks the caller again, now that the request has arrived, and against the cluster's latest state.
+async fn confirm(
+    gate: &Gate,
+    caller: &Caller,
+    peer: &ConnectionInfo,
+    input: Input,
+) -> Result<(), ApiError> {
+    let confirmed = gate.member.confirm_admission(input != Input::Get).await;
+    confirmed.map_err(AdminError::from)?;
+
+    if matches!(caller, Caller::SignedIn(_)) && !gate.should_continue(caller, peer) {
+        return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
+    }
+    Ok(())
 }
 
 impl RouteRule {
@@ -122,12 +146,13 @@ impl RouteRule {
     ) -> Result<Response, ApiError> {
         let (mut head, body) = request.into_parts();
         let caller = head.extensions.remove().zip(head.extensions.remove());
-        let (caller, peer) =
+        let (caller, peer): (Caller, ConnectionInfo) =
             caller.ok_or_else(|| ApiError::new(ErrorCode::Internal, "request has no caller"))?;
 
         let should_compress =
             self.route.is_compressed && compression::accepts(&head.headers, "gzip");
         let bytes_max = (self.body_bytes_max)(&console);
+        let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
         let call = Call {
             console,
             caller,
@@ -135,7 +160,9 @@ impl RouteRule {
             headers: head.headers,
             body,
         };
-        let response = (self.serve)(call, head.uri, bytes_max).await?;
+        let response = admission
+            .scope((self.serve)(call, head.uri, bytes_max))
+            .await?;
 
         if should_compress {
             compression::gzip(response).await

@@ -89,7 +89,7 @@ async fn check_not_renewed(admin: &Admin, serial: &str) -> Result<(), AdminError
     Err(AdminError::new(ErrorCode::Conflict, message))
 }
 
-/// Undoes a revocation.
+/// Undoes a revocation. That of a user frees the name, and leaves the keys revoked.
 pub async fn unrevoke(
     admin: Admin,
     actor: Actor,
@@ -217,6 +217,9 @@ async fn change(
 impl From<CaRequestError> for AdminError {
     fn from(error: CaRequestError) -> Self {
         let code = match error {
+            CaRequestError::Rejected(
+                Error::Ca(CaError::RequesterRejected) | Error::PermissionDenied,
+            ) => ErrorCode::Forbidden,
             CaRequestError::Rejected(Error::Ca(_) | Error::MemberNotFound) => {
                 ErrorCode::Unprocessable
             }

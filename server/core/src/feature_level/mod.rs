@@ -184,7 +184,7 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         return FeatureLevel::BASE;
     };
     // No wildcard: each new command must name its level.
-    match op {
+    let of_op = match op {
         Op::Test(_) => FeatureLevel::TEST,
         Op::Ca(change) => change.op.as_ref().map_or(FeatureLevel::BASE, ca_level),
         Op::Put(_)
@@ -203,6 +203,11 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         | Op::Auth(_)
         | Op::Console(_)
         | Op::FeatureLevel(_) => FeatureLevel::BASE,
+    };
+
+    match command.requester {
+        Some(_) => of_op.max(FeatureLevel::V0_2),
+        None => of_op,
     }
 }
 

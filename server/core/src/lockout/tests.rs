@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use kvorum_proto::kvorumpb::{
     AuthOp, CaInit, CaOp, CertificateIssued, ClientKey, ClusterKeyUpdate, Command, HostAdmission,
     IssuingCaRecord, JoinToken, Lockout, LockoutAdvance, MemberCaStatus, MemberChange, MemberOp,
-    NewMember, ReplacedKeys, RotationBegin, TokenRole, UserAdd, UserPassword, UserRole, auth_op,
-    ca_op, command, member_op,
+    NewMember, PresentedKey, ReplacedKeys, Requester, RotationBegin, TokenRole, UserAdd,
+    UserPassword, UserRole, auth_op, ca_op, command, member_op, revocation::Subject,
 };
 
 use super::*;
 use crate::backend::RecoveredState;
-use crate::ca::{KeyStep, LockoutStep, key_fingerprint};
+use crate::ca::{CaError, KeyStep, LockoutStep, key_fingerprint, revocation};
 use crate::formation::{FleetHost, plan_admission};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
@@ -28,6 +28,8 @@ struct Cluster {
     random: u64,
     /// Epoch in which the following commands were requested.
     access_epoch: u64,
+    /// Who requests the following commands.
+    requester: Option<Requester>,
 }
 
 fn machine() -> StateMachine {
@@ -53,6 +55,7 @@ impl Cluster {
             index: 0,
             random: seed,
             access_epoch: 0,
+            requester: None,
         };
         cluster.ca(ca_op::Op::Init(CaInit {
             domain: vec![7; 16].into(),
@@ -93,6 +96,7 @@ impl Cluster {
         let command = Command {
             op: Some(op),
             access_epoch: self.access_epoch,
+            requester: self.requester.clone().map(Box::new),
             ..Command::default()
         };
         let applied = self.machine.apply(&mut self.store, context, &command);
@@ -448,4 +452,50 @@ fn removal_replaces_the_cluster_key_before_a_rotation_can_start() {
 
     assert!(cluster.ca(ca_op::Op::ClusterKeyUpdate(cluster.key_update())));
     assert!(rotate(&mut cluster));
+}
+
+/// The member has checked the requester, and the revocation is committed before the request's command.
+#[test]
+fn command_of_a_revoked_requester_is_rejected() {
+    let mut cluster = Cluster::new(1);
+    let key = cluster
+        .machine
+        .ca()
+        .client_keys
+        .values()
+        .next()
+        .expect("issued")
+        .clone();
+    cluster.requester = Some(Requester {
+        key: Some(PresentedKey {
+            sha256: key.sha256,
+            user: key.user,
+            ..PresentedKey::default()
+        }),
+        root_user: String::new(),
+    });
+
+    let admit = || ca_op::Op::HostAdmit("kv3".into());
+    assert!(cluster.ca(admit()));
+    assert!(cluster.ca(ca_op::Op::Revoke(revocation(
+        Subject::Serial(key.serial),
+        "ada"
+    ))));
+    assert!(!cluster.ca(admit()));
+
+    let change = MemberChange {
+        ops: vec![MemberOp {
+            op: Some(member_op::Op::Remove(STOLEN)),
+        }],
+        requester: cluster.requester.clone(),
+        ..MemberChange::default()
+    };
+    let changed = cluster.machine.change_members(&mut cluster.store, &change);
+    assert_eq!(changed.err(), Some(CaError::RequesterRejected.into()));
+
+    cluster.requester = Some(Requester {
+        key: None,
+        root_user: "deleted".into(),
+    });
+    assert!(!cluster.ca(admit()), "this user has no root role");
 }

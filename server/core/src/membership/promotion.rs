@@ -25,6 +25,7 @@ pub fn next_promotion(
     let promotion = |id: crate::types::MemberId| MemberChange {
         is_automatic: false,
         admission: None,
+        requester: None,
         request_id: 0,
         ops: vec![MemberOp {
             op: Some(Op::Promote(id.0)),

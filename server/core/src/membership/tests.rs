@@ -39,6 +39,7 @@ fn change(ops: impl IntoIterator<Item = Op>) -> MemberChange {
     MemberChange {
         is_automatic: false,
         admission: None,
+        requester: None,
         request_id: 7,
         ops: ops.collect(),
         caller: None,
@@ -236,6 +237,7 @@ fn invalid_changes_return_etcd_errors() {
     let unknown_kind = MemberChange {
         is_automatic: false,
         admission: None,
+        requester: None,
         request_id: 1,
         ops: vec![MemberOp { op: None }],
         caller: None,

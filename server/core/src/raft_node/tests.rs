@@ -59,6 +59,7 @@ fn command(request_id: u64) -> Command {
         op: None,
         proposal_id: None,
         access_epoch: 0,
+        requester: None,
         caller: None,
     }
 }
@@ -120,6 +121,7 @@ fn batches_commands_up_to_entry_size() {
             op: Some(Op::Put(put)),
             proposal_id: None,
             access_epoch: 0,
+            requester: None,
             caller: None,
         }
     };

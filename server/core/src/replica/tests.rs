@@ -457,6 +457,7 @@ fn change(ops: Vec<MemberOp>) -> MemberChange {
     MemberChange {
         is_automatic: false,
         admission: None,
+        requester: None,
         request_id: 0,
         ops,
         caller: None,

@@ -137,6 +137,7 @@ impl Replica {
             op: Some(FeatureLevelState { level, next: None }.to_op()),
             proposal_id: None,
             access_epoch: 0,
+            requester: None,
             caller: caller.to_wire(),
         };
         self.propose_command(command, now_ms, out);

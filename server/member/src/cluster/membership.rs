@@ -12,6 +12,7 @@ use kvorum_proto::kvorumpb::{
     MemberChange, MemberOp, MemberUpdate, NewMember, command, member_op::Op,
 };
 
+use crate::auth::admission::Admission;
 use crate::cluster::identity::added_member_id;
 use crate::handle::{ClusterHandle, MemberHandle};
 use crate::peer::is_placeholder;
@@ -350,10 +351,12 @@ impl ClusterHandle<'_> {
         self,
         change: MemberChange,
     ) -> Result<Vec<pb::Member>, Error> {
+        let requester = Admission::current().authorize(self.handle).await?;
         let change = |id: kvorum_core::RequestId| {
             let request_id = id.0;
             ReplicaRequest::ChangeMembership(MemberChange {
                 request_id,
+                requester,
                 ..change
             })
         };

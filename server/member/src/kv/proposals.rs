@@ -14,6 +14,7 @@ use kvorum_proto::kvorumpb::{Command, command::Op};
 use pb::alarm_request::AlarmAction;
 use prost::Message;
 
+use crate::auth::admission::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::memory_budget::{MemoryReservation, REPLY_FREE_BYTES};
@@ -415,10 +416,14 @@ impl MemberHandle {
     /// Proposes a command and waits for its result.
     pub(crate) async fn propose(&self, caller: &AuthInfo, op: Op) -> Result<CommandResult, Error> {
         self.reject_anonymous(caller).await?;
+        let admission = Admission::for_command(&op);
+        let requester = admission.authorize(self).await?;
+
         let command = Command {
             request_id: 0,
             proposal_id: None,
-            access_epoch: crate::auth::admission::access_epoch(&op),
+            access_epoch: admission.epoch(),
+            requester: requester.map(Box::new),
             // Included even while authentication is disabled, because it may be enabled before this command is applied.
             caller: caller.to_wire(),
             op: Some(op),

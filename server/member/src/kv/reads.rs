@@ -11,6 +11,7 @@ use kvorum_core::command_result::RangeResult;
 use kvorum_core::mvcc::{RangeScan, ReadError, validate};
 use kvorum_proto::etcdserverpb as pb;
 
+use crate::auth::admission::Admission;
 use crate::handle::MemberHandle;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
@@ -21,7 +22,8 @@ impl MemberHandle {
     /// Waits until everything acknowledged before this call is visible on this member.
     ///
     /// # Errors
-    /// Returns an error if no leader confirms the read index.
+    /// Returns an error if no leader confirms the read index, or if this task serves an administrative request whose
+    /// credentials are no longer accepted.
     pub async fn read_barrier(&self) -> Result<(), Error> {
         // The only voter acknowledges writes after applying them, so its state is always current.
         if self
@@ -31,7 +33,7 @@ impl MemberHandle {
             .load(Ordering::SeqCst)
             && !self.shared.is_stopping()
         {
-            return Ok(());
+            return Admission::confirm(self);
         }
 
         let metrics = &self.shared.metrics;
@@ -46,7 +48,8 @@ impl MemberHandle {
             Ok(ReplicaResponse::Rejected(error)) | Err(error) => Err(error),
             Ok(_) => mismatched_response(),
         };
-        result.inspect_err(|_| metrics.read_indexes_failed.inc())
+        result.inspect_err(|_| metrics.read_indexes_failed.inc())?;
+        Admission::confirm(self)
     }
 
     /// Returns a range of moderate size, linearizable unless the request is `serializable`. The response needs no

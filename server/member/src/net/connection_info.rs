@@ -1,6 +1,9 @@
 //! Client details of a console connection.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::sync::Arc;
+
+use kvorum_proto::kvorumpb::PresentedKey;
 
 /// Administrator identified by a verified client certificate.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +26,15 @@ pub enum Administrator {
 }
 
 impl Administrator {
+    /// Returns the user if it is an administrator through the root role.
+    #[must_use]
+    pub fn root_user(&self) -> Option<&str> {
+        match self {
+            Self::RootRole(user) => Some(user),
+            Self::Local | Self::Certificate(_) => None,
+        }
+    }
+
     /// Returns the name for the audit log.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -42,6 +54,8 @@ pub struct ConnectionInfo {
     pub local_address: Option<IpAddr>,
     /// Administrator identity from the client certificate, if one was presented.
     pub admin: Option<AdminIdentity>,
+    /// Key of the client certificate, if it is from the cluster CA.
+    pub key: Option<Arc<PresentedKey>>,
 }
 
 impl Default for ConnectionInfo {
@@ -50,6 +64,7 @@ impl Default for ConnectionInfo {
             address: IpAddr::V4(Ipv4Addr::LOCALHOST),
             local_address: None,
             admin: None,
+            key: None,
         }
     }
 }

@@ -4,6 +4,7 @@ use std::{future::pending, rc::Rc, sync::Arc};
 
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::{AdminIdentity, Credential, ca::VerifiedClient};
+use kvorum_proto::kvorumpb::PresentedKey;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::SetOnce;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -133,6 +134,11 @@ impl ClientIdentity {
             Self::Certificate(certificate) | Self::Gateway(Some(certificate)) => Some(certificate),
             Self::Anonymous | Self::Gateway(None) => None,
         }
+    }
+
+    /// Returns the key of the connection if its certificate is from the cluster CA.
+    pub(crate) fn key(&self) -> Option<Arc<PresentedKey>> {
+        Some(Arc::clone(self.certificate()?.cluster_client()?.key()))
     }
 
     /// Returns the user of the certificate: the common name, as in etcd, or the user that the cluster CA has written

@@ -114,6 +114,7 @@ async fn identify(
         credentials: None,
         from: *from,
         cert_user: identity.user().filter(|_| !is_kv).cloned(),
+        key: if is_kv { None } else { identity.key() },
         stream_guard: None,
     };
 

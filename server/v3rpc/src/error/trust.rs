@@ -15,6 +15,7 @@ impl From<CaError> for Status {
             | CaError::TokenRole
             | CaError::KeyRevoked
             | CaError::KeyInUse
+            | CaError::RequesterRejected
             | CaError::UserRevoked => Code::PermissionDenied,
             CaError::TooMany => Code::ResourceExhausted,
             CaError::NotInitialized

@@ -46,6 +46,7 @@ pub(super) async fn respond(
     head.extensions.insert(administrator);
     head.extensions.insert(kvorum_member::ConnectionInfo {
         address: info.from.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
+        key: info.identity.key(),
         ..kvorum_member::ConnectionInfo::default()
     });
     let request = Request::from_parts(head, Body::new(body));

@@ -299,6 +299,7 @@ impl ConnectedClient {
             address: self.remote.ip(),
             local_address: Some(self.reached),
             admin: self.identity.administrator(),
+            key: self.identity.key(),
         }
     }
 

@@ -252,6 +252,7 @@ mod tests {
             address: Ipv4Addr::LOCALHOST.into(),
             local_address: None,
             admin: None,
+            key: None,
         };
 
         let options = ServerOptions {

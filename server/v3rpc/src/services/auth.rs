@@ -28,9 +28,8 @@ impl ServiceContext {
         description: (AuditOperation, impl Into<String>),
         op: Op,
     ) -> Result<Option<ResponseHeader>, Status> {
-        let admission = kvorum_member::Admission::current();
         self.run_audited(caller, description, async move |handle, by| {
-            admission.scope(handle.auth().change(&by, op)).await
+            handle.auth().change(&by, op).await
         })
         .await?;
         Ok(self.header())

@@ -3,7 +3,10 @@
 use std::{net::IpAddr, sync::Arc};
 
 use kvorum_member::{AuthInfo, CallerIdentity, MemberHandle};
-use kvorum_proto::{AuditOperation, kvorumpb::AuditEvent};
+use kvorum_proto::{
+    AuditOperation,
+    kvorumpb::{AuditEvent, PresentedKey},
+};
 use tonic::{Request, Response};
 
 use crate::access::credentials::Credentials;
@@ -25,6 +28,8 @@ pub(crate) struct Caller {
     pub(crate) from: Option<IpAddr>,
     /// User from the certificate of the connection. `None` for calls of the KV service.
     pub(crate) cert_user: Option<Arc<str>>,
+    /// Key of the connection, if it is from the cluster CA. `None` for calls of the KV service.
+    pub(crate) key: Option<Arc<PresentedKey>>,
     /// Counts a blocking call against the client's stream limit.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,
 }

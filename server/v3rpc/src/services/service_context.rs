@@ -1,5 +1,6 @@
 //! State shared by the tonic services: the member, detached tasks, and the audit log.
 
+use kvorum_member::{Administrator, Admission};
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_proto::{AuditOperation, etcdserverpb::ResponseHeader};
 
@@ -35,8 +36,17 @@ impl ServiceContext {
         let event = caller.audit_event(description);
         let handle = self.handle.clone();
         let change = change(handle.clone(), caller.auth_info().clone());
+
+        let administrator = caller.identity.administrator.as_ref();
+        let root_user = administrator.and_then(Administrator::root_user);
+        let admission = Admission::current().relying_on(caller.key.as_deref(), root_user);
+
         let work = |_| async move {
-            let result = change.await.map_err(Into::into)?;
+            let confirmed = async {
+                handle.confirm_admission(true).await?;
+                change.await.map_err(Into::<Status>::into)
+            };
+            let result = admission.scope(confirmed).await?;
             audit::write(&handle, event).await;
             Ok(result)
         };

@@ -132,6 +132,7 @@ impl Simulation {
         let change = MemberChange {
             is_automatic: false,
             admission: None,
+            requester: None,
             request_id: 0,
             ops,
             caller: None,

@@ -46,6 +46,7 @@ pub(crate) fn command(request_id: u64, op: Op) -> Command {
         op: Some(op),
         proposal_id: None,
         access_epoch: 0,
+        requester: None,
         caller: None,
     }
 }

@@ -84,6 +84,7 @@ impl Fixture {
             op: Some(op),
             proposal_id: None,
             access_epoch: 0,
+            requester: None,
             caller: caller.to_wire(),
         };
         let applied = self.state_machine.apply(&mut self.store, context, &command);
@@ -325,6 +326,7 @@ fn cve_2026_33413_member_change_requires_root_on_apply() {
     let change = |caller: AuthInfo| kvorumpb::MemberChange {
         is_automatic: false,
         admission: None,
+        requester: None,
         request_id: 1,
         ops: vec![kvorumpb::MemberOp {
             op: Some(kvorumpb::member_op::Op::Add(add.clone())),

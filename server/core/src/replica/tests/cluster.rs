@@ -408,6 +408,7 @@ impl Cluster {
                 op: Some(op),
                 proposal_id: None,
                 access_epoch: 0,
+                requester: None,
                 caller: caller.to_wire(),
             })
         })

@@ -1,0 +1,118 @@
+//! Access that was ended, on members that are behind and through the commands. The histories of keys are in
+//! `access_model.rs` of the member's crate.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::tls::Files;
+use kvorum_tests::until::until;
+
+/// Returns the status of a request to the admin API on the client port.
+fn admin_status(member: &Member, files: &Files, request: &str, body: &str) -> std::io::Result<u16> {
+    let headers = ["content-type: application/json"];
+    Ok(files
+        .request(member.address(), request, &headers, body)?
+        .status)
+}
+
+#[test]
+fn member_without_state_admits_no_administrator() {
+    let dir = TestDir::new("no-state");
+    let mut first = Member::with_ca(&dir, "a").started();
+    let ada = first.issue(&dir.path().join("ada"), "ada", &["--admin"]);
+    first.run_ok(&["cert", "revoke", "--user", "ada"]);
+
+    let mut joined = Member::with_ca(&dir, "b");
+    joined.join_through(&first, "learner");
+    first.stop();
+    joined.spawn();
+
+    let status = until(|| admin_status(&joined, &ada, "GET /admin/v1/status", ""));
+    assert_eq!(status, 503);
+    assert_eq!(joined.admin("GET /admin/v1/status", None).status, 200);
+}
+
+/// At level 1, because the state machine also checks the requester at level 2.
+#[test]
+fn member_that_missed_a_revocation_makes_no_change_for_its_holder() {
+    let dir = TestDir::new("missed-revocation");
+    let mut cluster = Cluster::with_ca(&dir, 3, &["--max-feature-level=1"]);
+    let ada = cluster.members[2].issue(&dir.path().join("ada"), "ada", &["--admin"]);
+    cluster.stop(2);
+    until(|| succeeded(&cluster.members[0].run_cli(&["cert", "revoke", "--user", "ada"])));
+    cluster.kill(0);
+    cluster.kill(1);
+
+    // Without a quorum, the member can be diagnosed with the certificates that it knows.
+    cluster.spawn(2);
+    let [first, _, behind] = &mut cluster.members[..] else {
+        unreachable!("three members");
+    };
+    let status = until(|| admin_status(behind, &ada, "GET /admin/v1/status", ""));
+    assert_eq!(status, 200);
+
+    // Several requests wait when the quorum returns.
+    let is_done = AtomicBool::new(false);
+    let create_tokens = || {
+        while !is_done.load(Ordering::SeqCst) {
+            let body = r#"{"role": "admin", "name": "planted"}"#;
+            match admin_status(behind, &ada, "POST /admin/v1/ca/tokens", body) {
+                Ok(status) => assert!([403, 503].contains(&status), "{status}"),
+                Err(_) => return,
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        (0..8).for_each(|_| drop(scope.spawn(create_tokens)));
+        first.start();
+        behind.wait_ready();
+        is_done.store(true, Ordering::SeqCst);
+    });
+
+    let tokens = until(|| succeeded(&first.run_cli(&["token", "list"])));
+    assert!(!tokens.contains("planted"), "{tokens}");
+}
+
+#[test]
+fn only_an_administrator_without_a_ttl_renews_and_that_is_audited() {
+    let dir = TestDir::new("admin-ttl");
+    let member = Member::with_ca(&dir, "a").started();
+    let renew = |user: &str| {
+        let args = [
+            "admin",
+            "renew",
+            user,
+            "--new-key",
+            "--endpoints",
+            &member.url(),
+        ];
+        let mut command = member.host.kvorum(&args);
+        succeeded(&output(command.arg("--out-dir").arg(dir.path().join(user))))
+    };
+
+    // The second run finds its files.
+    for _ in 0..2 {
+        member.issue(
+            &dir.path().join("visitor"),
+            "visitor",
+            &["--admin", "--ttl=8h"],
+        );
+    }
+    let error = renew("visitor").expect_err("the access has an end");
+    assert!(error.contains("without the right to renew"), "{error}");
+
+    let ada = member.issue(&dir.path().join("ada"), "ada", &["--admin"]);
+    fs::set_permissions(&ada.key, Permissions::from_mode(0o640)).expect("exists");
+    renew("ada").expect("renews");
+    member.wait_log(|line| {
+        line.contains("for administrator ada, renewed by its holder with a new key")
+    });
+
+    let mode = fs::metadata(&ada.key).expect("exists").permissions().mode();
+    assert_eq!(mode & 0o777, 0o640, "the key has lost its readers");
+}
