@@ -77,6 +77,9 @@ impl RootPin {
 }
 
 impl JoinToken {
+    /// Length of a token's ID, in characters.
+    pub const ID_CHARS: usize = ID_BYTES * 8 / 5;
+
     /// Creates a token with a new ID and secret.
     pub fn generate(pin: RootPin, addresses: &[String]) -> Result<Self, PkiError> {
         if let Some(invalid) = addresses.iter().find(|address| !is_address(address)) {

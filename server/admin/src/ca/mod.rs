@@ -11,7 +11,7 @@ use kvorum_admin_api::{
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
 use kvorum_member::ca::{CaChange, CaRequestError, KeyOrigin};
-use kvorum_pki::Serial;
+use kvorum_pki::{JoinToken, Serial};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     CertificateIssueRequest, CertificateKind, TokenCreateRequest, TokenCreateResponse,
@@ -47,8 +47,16 @@ pub async fn create_token(
     })
 }
 
-/// Revokes the join token with this public ID.
+/// Revokes the join token with this public ID, or with this whole text.
 pub async fn revoke_token(admin: Admin, actor: Actor, id: String) -> Result<(), AdminError> {
+    // The ID goes into the audit log, so it must not be a token, or a part of one that has the secret.
+    let id = JoinToken::parse(&id).map_or(id, |token| token.id);
+    if id.len() > JoinToken::ID_CHARS {
+        return Err(AdminError::unprocessable(
+            "this is neither a token nor the ID of one, and nothing was revoked: `kvorum token list` shows the IDs",
+        ));
+    }
+
     change(admin, actor, CaChange::RevokeToken(id))
         .await
         .map(drop)
