@@ -3,15 +3,18 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Output;
+use std::process::{Command, Output};
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cli::{output, run_cli, succeeded, text, token_of};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, write_private};
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::until::until;
+use serde_json::json;
 use tonic::metadata::MetadataMap;
 
+use super::formation::{as_shop, configure, new_host, path};
 use crate::auth::with_token;
 use crate::support::compare::put;
 
@@ -314,11 +317,195 @@ async fn no_leaks_with_simple_tokens() {
     search(&canaries, &outputs, "simple tokens");
 }
 
+/// Signs in to the console with a link and with the password, and mistypes the password as the user name.
+fn use_console(member: &Member, canaries: &mut LeakCheck) {
+    let link = member.run_ok(&["admin", "login-link"]);
+    let code = link.split(['#', '\n']).nth(1).expect("a link");
+    canaries.add("a setup link", code);
+    canaries.add("a console password", PASSWORD);
+
+    let url = member.console_url();
+    let address = url
+        .trim_start_matches("https://")
+        .parse()
+        .expect("an address");
+    let (host, origin) = (format!("Host: {address}"), format!("origin: {url}"));
+    let headers = [
+        &host,
+        &origin,
+        "x-kvorum: 1",
+        "content-type: application/json",
+    ];
+    for (path, body, status) in [
+        ("setup", json!({"code": code, "password": PASSWORD}), 200),
+        ("setup", json!({"code": code, "password": PASSWORD}), 410),
+        ("login", json!({"user": "root", "password": PASSWORD}), 200),
+        (
+            "login",
+            json!({"user": PASSWORD, "password": PASSWORD}),
+            401,
+        ),
+    ] {
+        let request = format!("POST /admin/v1/{path}");
+        let response = member
+            .admin_files()
+            .request(address, &request, &headers, &body.to_string());
+        let response = response.expect("the console responds");
+        assert_eq!(response.status, status, "{response:?}");
+
+        let cookie = response
+            .head
+            .lines()
+            .find(|line| line.to_lowercase().starts_with("set-cookie"));
+        let signature = cookie.and_then(|line| line.split(';').next()?.rsplit('.').next());
+        assert_eq!(signature.is_some(), status == 200, "{response:?}");
+        signature
+            .into_iter()
+            .for_each(|signature| canaries.add("a session", signature));
+    }
+}
+
+/// Gives the member the credentials of other services, none of which is reachable. Some settings are invalid.
+fn use_services(member: &Member, canaries: &mut LeakCheck) {
+    let file = |name: &str, content: &str| {
+        let file = path(member, name);
+        write_private(&file, content.as_bytes());
+        file.display().to_string()
+    };
+    let token = file("token", "canary-bearer-token");
+    let s3_secret = format!(
+        "backup-s3-secret-key={}",
+        file("s3", "canary-s3-secret-key")
+    );
+    let recovery_key = path(member, "recovery.key").display().to_string();
+    let backups = path(member, "backups").display().to_string();
+
+    for args in [
+        &["backup", "setup", &backups, "--recovery-key", &recovery_key][..],
+        &[
+            "config",
+            "set",
+            "backup-s3-access-key=kvorum",
+            "--from-file",
+            &s3_secret,
+        ],
+        &[
+            "notify",
+            "add",
+            "ops",
+            "--webhook",
+            "http://127.0.0.1:1/canary-webhook-path",
+            "--token-file",
+            &token,
+        ],
+    ] {
+        member.run_ok(args);
+    }
+    for args in [
+        &["notify", "test", "ops"][..],
+        &[
+            "config",
+            "set",
+            "backup-s3-endpoint=ftp://kvorum:canary-url-password@127.0.0.1:1",
+        ],
+        &[
+            "config",
+            "set",
+            "backup-target=s3://kvorum:canary-url-password@bucket/prefix",
+        ],
+        &[
+            "config",
+            "set",
+            "notification-channels=http://127.0.0.1:1/canary-webhook-path",
+        ],
+    ] {
+        let output = member.run_cli(args);
+        assert!(!output.status.success(), "{args:?}: {}", text(&output));
+    }
+
+    canaries.add("a credential of a service", "canary-bearer-token");
+    canaries.add("a credential of a service", "canary-s3-secret-key");
+    canaries.add("a password in a URL", "canary-url-password");
+    canaries.add("the path of a webhook", "canary-webhook-path");
+    for name in ["recovery.key", "secret"] {
+        let content = fs::read_to_string(path(member, name)).expect("exists");
+        let lines = content
+            .lines()
+            .filter(|line| line.len() >= 32 && !line.starts_with('#'));
+        lines.for_each(|line| canaries.add(name, line));
+    }
+}
+
+/// A host of an unattended site, which starts twice before anyone opens its console.
+#[test]
+fn no_leaks_in_the_log_and_the_bundle_of_a_site() {
+    let dir = TestDir::new("canaries-site");
+    let mut outputs = Outputs::default();
+    let mut canaries = LeakCheck::default();
+
+    let mut host = new_host(&dir, "a").flags([
+        "--log-level=debug",
+        "--bcrypt-cost=4",
+        "--listen-console-url=https://127.0.0.1:0",
+        "--health-ping-url=http://127.0.0.1:1/canary-heartbeat-id",
+    ]);
+    configure(&host, std::slice::from_ref(&host), "/shop/", "");
+    canaries.add("the URL of the heartbeat", "canary-heartbeat-id");
+
+    // The welcome message goes to the log too.
+    for (flags, last_line) in [
+        (&["--welcome"][..], "admin login-link"),
+        (&[], "no administrator yet"),
+    ] {
+        host.spawn_with(flags);
+        host.wait_log(|line| line.contains(last_line));
+        until(|| as_shop(&host, &["put", "/shop/k", "v"]));
+        host.stop();
+
+        let log = host.log();
+        assert!(!log.contains("/setup#"), "{log}");
+        outputs.add("an earlier log", log);
+    }
+
+    host.start();
+    use_console(&host, &mut canaries);
+    use_services(&host, &mut canaries);
+    use_process(&host, &mut canaries, &mut Outputs::default());
+    canaries.add_keys(&path(&host, "shop/shop.key"));
+    let token = host.run_ok(&["token", "create"]);
+    canaries.add(
+        "a join token",
+        token_of(&token).split('.').nth(2).expect("a secret"),
+    );
+
+    // Whoever cancels a leaked token has its whole text at hand, or most of it.
+    let token = token_of(&token);
+    let truncated = host.run_cli(&["token", "revoke", &token[..token.len() / 2]]);
+    assert!(!truncated.status.success(), "{}", text(&truncated));
+    host.run_ok(&["token", "revoke", token]);
+
+    // Its audit event names the key, which the log may show and the bundle must not.
+    let put = json!({"key": {"base64": "L2F1ZGl0ZWQta2V5"}, "value": {"base64": ""}, "expected_revision": 0});
+    assert_eq!(host.admin("POST /admin/v1/key", Some(&put)).status, 200);
+    host.wait_log(|line| line.contains("/audited-key"));
+
+    let bundle = path(&host, "support.tar.gz");
+    output(&mut host.cli_with_settings(&["doctor", "--bundle", &bundle.to_string_lossy()]));
+    let bundle =
+        succeeded(&output(Command::new("tar").arg("-xzOf").arg(bundle))).expect("a bundle");
+    assert!(!bundle.contains("audited-key"), "{bundle}");
+    outputs.add("the bundle", bundle);
+
+    host.stop();
+    outputs.add("the log", host.log());
+    search(&canaries, &outputs, "a site");
+}
+
 #[test]
 fn jwt_is_rejected_with_the_cluster_ca() {
     let dir = TestDir::new("jwt-with-ca");
     let key = dir.path().join("jwt.key");
-    kvorum_tests::process::write_private(&key, JWT_SECRET);
+    write_private(&key, JWT_SECRET);
 
     let setting = format!(
         "--auth-token=jwt,priv-key={},sign-method=HS256",
