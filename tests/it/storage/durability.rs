@@ -114,6 +114,14 @@ fn renamed_and_created_files_are_synced() {
     run("save", first, &["snapshot", "save", &path("saved.db")]);
     run("ctl", first, &["ctl", "snapshot", "save", &path("ctl.db")]);
 
+    // Before the rebuild, because a rebuilt member that leads at once can start a timeline and be stopped without a snapshot.
+    let restored = Member::with_ca(&dir, "restored");
+    run(
+        "restore",
+        &restored,
+        &["restore", "--from", &path("backups"), &key],
+    );
+
     cluster.stop(2);
     fs::write(cluster.members[2].data_dir.join("state.redb"), "garbage").expect("writes");
     cluster.members[2].wrapper = tracer.wrapper("rebuild");
@@ -125,12 +133,6 @@ fn renamed_and_created_files_are_synced() {
     (0..3).for_each(|index| cluster.stop(index));
     let recover = ["recover", "force-single", "--sole-survivor"];
     run("recover", &cluster.members[0], &recover);
-    let restored = Member::with_ca(&dir, "restored");
-    run(
-        "restore",
-        &restored,
-        &["restore", "--from", &path("backups"), &key],
-    );
 
     let key_file = path("recovery.key");
     let is_key_synced = |call: &Call| call.name == "fsync" && call.file == key_file;
