@@ -188,8 +188,13 @@ async fn releases_memory_after_large_responses() {
             ));
         }
 
-        lists.join_all().await;
-        (resident() > before + 2 * MARGIN)
+        // On a slow host, the member releases memory before the last client has read its response.
+        let mut peak = 0;
+        while let Some(listed) = lists.join_next().await {
+            listed.expect("the list succeeds");
+            peak = peak.max(resident());
+        }
+        (peak > before + 2 * MARGIN)
             .then_some(())
             .ok_or("memory did not grow")
     })
