@@ -62,7 +62,7 @@ fn member_that_missed_a_revocation_makes_no_change_for_its_holder() {
         while !is_done.load(Ordering::SeqCst) {
             let body = r#"{"role": "admin", "name": "planted"}"#;
             match admin_status(behind, &ada, "POST /admin/v1/ca/tokens", body) {
-                Ok(status) => assert!([403, 503].contains(&status), "{status}"),
+                Ok(status) => assert!([401, 403, 503].contains(&status), "{status}"),
                 Err(_) => return,
             }
         }

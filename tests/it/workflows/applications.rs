@@ -330,10 +330,7 @@ fn second_run_succeeds_only_if_nothing_differs() {
             &["x", " --read-only", " --ttl 1d", " --enable-auth"],
         ),
         ("app add late --no-credentials --prefix /late/", &["x"]),
-        (
-            "admin add web --ttl 2d",
-            &[" --managed", " --owner 4242"],
-        ),
+        ("admin add web --ttl 2d", &[" --managed", " --owner 4242"]),
         (
             "app add api --managed --out-dir api --all-keys",
             &[" --read-only", " --ttl 1d"],
