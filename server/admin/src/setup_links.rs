@@ -39,7 +39,11 @@ pub async fn create(
     }
 
     let user = request.user.as_deref().unwrap_or(ROOT_USER);
-    let created = new_link(&admin.member, console_url, false, user, &actor.name).await;
+    // The page of the first administrator's link also sets up the cluster, and that link ends once there is one.
+    let first_run = user == ROOT_USER
+        && admin.catch_up().await
+        && !admin.member.auth().store().has_administrator();
+    let created = new_link(&admin.member, console_url, first_run, user, &actor.name).await;
     created.map_err(|error| match error {
         ConsoleRequestError::Rejected(error) => {
             AdminError::unprocessable(format!("{user:?}: {error}"))
