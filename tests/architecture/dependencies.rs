@@ -106,6 +106,7 @@ const RULES: &[Rule] = &[
         workspace: &["kvorum-ids", "kvorum-proto"],
         only: Some(&[
             "bytes",
+            "crc32c",
             "data-encoding",
             "prost",
             "raft",

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
+use data_encoding::HEXLOWER;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use sha2::{Digest as _, Sha256};
@@ -100,9 +101,9 @@ fn replace_references(text: &[u8], renamed: &[(&str, String)]) -> Vec<u8> {
 
 /// Returns the name with a content hash: `kvorum.js` becomes `kvorum-1f0c….js`.
 fn hashed_name(name: &str, bytes: &[u8]) -> String {
-    let hash = Sha256::digest(bytes);
+    let hash = HEXLOWER.encode(&Sha256::digest(bytes));
     let (stem, extension) = name.rsplit_once('.').unwrap_or((name, ""));
-    format!("{stem}-{hash:.16x}.{extension}")
+    format!("{stem}-{hash:.16}.{extension}")
 }
 
 /// Writes a file and its compressed copies. Returns the size of the smallest copy.

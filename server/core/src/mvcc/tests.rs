@@ -270,7 +270,7 @@ fn txn_is_serializable_if_all_ranges_are() {
     assert!(!is_serializable(&txn(vec![], vec![])), "no ranges");
 }
 
-/// Bitwise CRC-32C, to verify the tables.
+/// Bitwise CRC-32C, independent of the library.
 fn crc32c_of(bytes: &[u8]) -> u32 {
     let mut crc = u32::MAX;
     for byte in bytes {

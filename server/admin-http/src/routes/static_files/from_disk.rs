@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
+use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 
@@ -86,7 +87,7 @@ pub(super) static MANUAL: LazyLock<Vec<Asset>> = LazyLock::new(|| {
 fn asset(name: String, plain: Vec<u8>, gzip: Option<Vec<u8>>) -> Asset {
     Asset {
         name: name.leak(),
-        etag: format!("\"{:.16x}\"", Sha256::digest(&plain)).leak(),
+        etag: format!("\"{:.16}\"", HEXLOWER.encode(&Sha256::digest(&plain))).leak(),
         plain: plain.leak(),
         brotli: None,
         gzip: gzip.map(|bytes| &*bytes.leak()),
