@@ -18,7 +18,7 @@ const ALLOWED_FILES: [&str; 4] = [
     // The log and the state store, on which the simulator cuts the power.
     "server/storage/src/disk/real.rs",
     // Works on directory descriptors, so that root follows no planted link.
-    "server/pki/src/secret_files.rs",
+    "server/pki/src/secret_files/mod.rs",
     // Measures the latency of a sync on a file that it then removes.
     "server/kvorum/src/commands/doctor/host.rs",
 ];

@@ -1,5 +1,5 @@
 //! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
-//! (`dependencies.rs`), cargo features (`features.rs`), import cycles (`module_cycles.rs`) and where files are synced
+//! (`dependencies.rs`), cargo features (`features.rs`), import cycles (`module_cycles/`) and where files are synced
 //! (`durability.rs`).
 
 mod dependencies;

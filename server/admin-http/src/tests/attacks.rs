@@ -5,7 +5,7 @@
 //! | subject | tests |
 //! |---|---|
 //! | first run | `rejects_reused_expired_or_unneeded_link`, `short_password_does_not_consume_link`; over the admin
-//! socket: `tests/it/console.rs` |
+//! socket: `tests/it/console/mod.rs` |
 //! | password | `login/password.rs`, `unknown_user_is_indistinguishable` |
 //! | session | `prevents_session_fixation`, `login.rs` (logout, password change, expiry); across members:
 //! `tests/it/console/cluster.rs` |

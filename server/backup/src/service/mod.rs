@@ -402,6 +402,4 @@ impl BackupTask {
 }
 
 #[cfg(test)]
-mod simulation;
-#[cfg(test)]
 mod tests;

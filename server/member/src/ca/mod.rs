@@ -8,8 +8,6 @@
 //! Private keys exist only in the members' files and, encrypted, in the replicated state. Each member signs its own
 //! certificates, and only while it is in the member list.
 
-#[cfg(test)]
-mod access_model;
 mod admin;
 mod catch_up;
 mod certificate_manager;
@@ -30,7 +28,7 @@ mod renewal;
 mod replacement;
 mod rotation;
 #[cfg(test)]
-mod ten_years;
+mod tests;
 mod validate;
 
 pub use crate::ca_key_store::{CaRequestError, CertificateLifetimes, MemberCertError};

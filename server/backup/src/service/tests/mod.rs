@@ -1,5 +1,7 @@
 //! Backs up a running member under random writes, and restores it from intact and from manipulated files.
 
+mod simulation;
+
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -17,9 +17,10 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, CertificatePurpose, KeyPair, certificates_from_pem, csr};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CaInit, CaOp, CertificateKind, ClientKey, KeyRenewal, ManagedCertificate, Revocation,
-    ca_op::Op, revocation::Subject,
 };
 use kvorum_tests::scale::{scaled, seed_or};
 use prost::Message as _;
@@ -27,13 +28,15 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::issue::ClientCertificateOrder;
-use super::key_changes::cluster_key_update;
-use super::managed::{Due, Managed};
-use super::options::{CaOptions, CertUse};
-use super::renewal::ClusterView;
-use super::rotation::{Leader, at, start_op};
-use super::{CertificateLifetimes, CertificateManager, create_ca, migrate_ca, saved_cluster_key};
+use crate::ca::issue::ClientCertificateOrder;
+use crate::ca::key_changes::cluster_key_update;
+use crate::ca::managed::{Due, Managed};
+use crate::ca::options::{CaOptions, CertUse};
+use crate::ca::renewal::ClusterView;
+use crate::ca::rotation::{Leader, at, start_op};
+use crate::ca::{
+    CertificateLifetimes, CertificateManager, create_ca, migrate_ca, saved_cluster_key,
+};
 use crate::ca_key_store::der;
 use crate::clocks::monotonic::system_unix_ms;
 use crate::clocks::wall::WallClock;

@@ -18,23 +18,25 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, KeyPair, csr};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CaInit, CertificateKind, ClientKey, KeyHost, Lockout, LockoutAdvance, ManagedCertificate,
-    MemberCaStatus, ca_op::Op, revocation::Subject,
+    MemberCaStatus,
 };
 use kvorum_tests::rng::Rng;
 use kvorum_tests::scale::{scaled, seed_or};
 use prost::Message as _;
 use tokio::sync::watch;
 
-use super::issue::ClientCertificateOrder;
-use super::key_changes::{cluster_key_update, replaced_keys};
-use super::keys_in_use::KeysInUse;
-use super::managed::{Due, Managed, is_recorded};
-use super::pki_dir::PkiDir;
-use super::renewal::ClusterView;
-use super::rotation::{Leader, at, start_op};
-use super::{CaOptions, CertificateLifetimes, ClientCertAuthenticator, create_ca};
+use crate::ca::issue::ClientCertificateOrder;
+use crate::ca::key_changes::{cluster_key_update, replaced_keys};
+use crate::ca::keys_in_use::KeysInUse;
+use crate::ca::managed::{Due, Managed, is_recorded};
+use crate::ca::pki_dir::PkiDir;
+use crate::ca::renewal::ClusterView;
+use crate::ca::rotation::{Leader, at, start_op};
+use crate::ca::{CaOptions, CertificateLifetimes, ClientCertAuthenticator, create_ca};
 use crate::ca_key_store::{CaKeyStore, key_digest};
 use crate::clocks::wall::WallClock;
 

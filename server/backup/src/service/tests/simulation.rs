@@ -15,13 +15,13 @@ use kvorum_member::Error;
 use kvorum_pki::recovery_key::{BackupKey, RecoveryKey};
 use kvorum_tests::scale::{scaled, seed_or};
 
-use super::error::BackupError;
-use super::writer::{History, UploadedSnapshot, Writer};
 use crate::catalog::{RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, SnapshotFile, TimelineId,
 };
 use crate::keys::MemberKeys;
+use crate::service::error::BackupError;
+use crate::service::writer::{History, UploadedSnapshot, Writer};
 use crate::site::Site;
 use crate::target::BackupTarget;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Command;
 
-use super::{command, try_parse};
+use crate::cli::{command, try_parse};
 use crate::commands::ctl::UNLISTED_SHORTCUTS;
 
 /// Commands that keep etcd's interface.

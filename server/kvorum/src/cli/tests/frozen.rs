@@ -55,7 +55,7 @@ fn syntax(arg: &Arg) -> String {
 #[test]
 fn commands() {
     let mut lines = Vec::new();
-    describe(&super::command(), "kvorum", &mut lines);
+    describe(&crate::cli::command(), "kvorum", &mut lines);
     assert_frozen("commands", lines);
 }
 

@@ -334,10 +334,10 @@ mod tests {
 
     #[test]
     fn examples_use_the_image_of_this_version() {
-        let compose = include_str!("../../compose.yaml");
+        let compose = include_str!("../../../compose.yaml");
         assert!(compose.contains(&format!("localhost/kvorum:{VERSION}\n")));
 
-        let chart = include_str!("../../helm/Chart.yaml");
+        let chart = include_str!("../../../helm/Chart.yaml");
         assert!(chart.contains(&format!("version: {VERSION}\nappVersion: {VERSION}\n")));
     }
 }
