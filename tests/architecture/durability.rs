@@ -14,11 +14,11 @@ const CALLS: [&str; 6] = [
 ];
 
 const ALLOWED_FILES: [&str; 4] = [
-    "server/durable/src/lib.rs",
+    "server/common/durable/src/lib.rs",
     // The log and the state store, on which the simulator cuts the power.
-    "server/storage/src/disk/real.rs",
+    "server/database/storage/src/disk/real.rs",
     // Works on directory descriptors, so that root follows no planted link.
-    "server/pki/src/secret_files/mod.rs",
+    "server/common/pki/src/secret_files/mod.rs",
     // Measures the latency of a sync on a file that it then removes.
     "server/kvorum/src/commands/doctor/host.rs",
 ];

@@ -26,7 +26,7 @@ fn go() {
 #[test]
 #[ignore = "slow tier"]
 fn go_with_jwts() {
-    let keys = repo_path("server/member/src/auth_tokens/jwt");
+    let keys = repo_path("server/database/member/src/auth_tokens/jwt");
     let key = |name| keys.join(name).display().to_string();
     let dir = TestDir::new("go-client-jwt-key");
     let public = key("rsa_test_public.pem");

@@ -69,7 +69,7 @@ pub(super) fn read(files: &[(&str, &str)]) -> Vec<Import> {
     modules.imports()
 }
 
-/// Returns the path of the module in a file such as `server/core/src/mvcc/store.rs`.
+/// Returns the path of the module in a file such as `server/database/core/src/mvcc/store.rs`.
 fn module_path(file: &str) -> ModulePath {
     let inner = file.split_once("/src/").map_or(file, |(_, inner)| inner);
     let inner = inner.strip_suffix(".rs").unwrap_or(inner);

@@ -13,7 +13,7 @@ pub(crate) struct KnownCycle {
 
 pub(crate) const KNOWN_CYCLES: &[KnownCycle] = &[
     KnownCycle {
-        krate: "server/member",
+        krate: "server/database/member",
         modules: &[
             "auth", "cluster", "handle", "inspect", "kv", "metrics", "runtime", "settings",
         ],
@@ -33,7 +33,7 @@ pub(crate) const KNOWN_CYCLES: &[KnownCycle] = &[
                  `runtime` update those parts; untying them would split every topic into two folders",
     },
     KnownCycle {
-        krate: "server/member",
+        krate: "server/database/member",
         modules: &[
             "peer::connection",
             "peer::inbound",

@@ -403,7 +403,7 @@ mod tests {
         for (name, findings) in [
             ("ui", 1),
             ("ui/logic", 1),
-            ("server/core", 1),
+            ("server/database/core", 1),
             ("tests/sim", 0),
         ] {
             let cyclic = [

@@ -127,7 +127,7 @@ fn forge(files: &mut Files, kind: u8, input: &mut Input<'_>) {
     }
 }
 
-/// See `server/storage/src/raft_log/segment.rs` for the format.
+/// See `server/database/storage/src/raft_log/segment.rs` for the format.
 fn seal_header(bytes: &mut [u8]) {
     let Some(header) = bytes.get(..64) else {
         return;
@@ -136,7 +136,7 @@ fn seal_header(bytes: &mut [u8]) {
     overwrite(bytes, 12, &crc.to_le_bytes());
 }
 
-/// See `server/storage/src/raft_log/frame.rs` for the format.
+/// See `server/database/storage/src/raft_log/frame.rs` for the format.
 fn seal_frame(bytes: &mut [u8], start: usize) {
     let (Some(id), Some(header)) = (bytes.get(16..32), bytes.get(start..start + 48)) else {
         return;

@@ -178,7 +178,7 @@ fn forge(all: &mut Chunks, kind: u8, input: &mut Input<'_>) {
     }
 }
 
-/// Recomputes the checksum. See `server/storage/src/state_store/snapshot/mod.rs` for the format.
+/// Recomputes the checksum. See `server/database/storage/src/state_store/snapshot/mod.rs` for the format.
 fn seal(chunk: &mut [u8]) {
     if let Some(rest) = chunk.get(8..) {
         let crc = crc32c::crc32c(rest);

@@ -81,7 +81,8 @@ fn write_keys(dir: &Path) {
         write(&format!("{name}.key"), &key.serialize_pem());
     }
 
-    let token_key = include_str!("../../../server/member/src/auth_tokens/jwt/rsa_test_key.pem");
+    let token_key =
+        include_str!("../../../server/database/member/src/auth_tokens/jwt/rsa_test_key.pem");
     write("jwt-token.pem", token_key);
 }
 

@@ -219,7 +219,10 @@ fn certificate_users_require_client_cert_auth() {
 
 #[test]
 fn world_readable_key_only_warns() {
-    let keys = concat!(env!("CARGO_MANIFEST_DIR"), "/../member/src/auth_tokens/jwt");
+    let keys = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../database/member/src/auth_tokens/jwt"
+    );
     let key = std::env::temp_dir().join(format!("kvorum-etcd-{}.key", std::process::id()));
     std::fs::copy(format!("{keys}/rsa_test_key.pem"), &key).expect("copied");
     std::fs::set_permissions(&key, Permissions::from_mode(0o644)).expect("chmod");

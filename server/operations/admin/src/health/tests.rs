@@ -346,7 +346,7 @@ fn counts_only_recent_unplanned_leader_changes() {
 fn manual_has_a_section_for_each_check() {
     let path = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../assets/manual/health-checks.md"
+        "/../../../assets/manual/health-checks.md"
     );
     let page = std::fs::read_to_string(path).expect("the page exists");
     let sections = page.lines().filter_map(|line| line.strip_prefix("### "));

@@ -28,7 +28,7 @@ fn main() -> io::Result<()> {
 
     println!("cargo:rustc-cfg=embedded_files");
     println!("cargo:rerun-if-env-changed=KVORUM_CONSOLE_BUNDLE");
-    println!("cargo:rerun-if-changed=../../assets");
+    println!("cargo:rerun-if-changed=../../../assets");
     println!("cargo:rerun-if-changed={PLACEHOLDER}");
 
     let dist = dist()?;
@@ -48,7 +48,7 @@ fn main() -> io::Result<()> {
     code.push_str("];\nconst MANUAL: &[Asset] = &[\n");
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let manual = out.join("manual");
-    for (name, bytes) in manual::files(&from_manifest("../../assets"))? {
+    for (name, bytes) in manual::files(&from_manifest("../../../assets"))? {
         let path = manual.join(&name);
         fs::create_dir_all(path.parent().unwrap_or(&manual))?;
         fs::write(&path, &bytes)?;
@@ -80,7 +80,7 @@ fn dist() -> io::Result<PathBuf> {
     if let Some(path) = env::var_os("KVORUM_CONSOLE_BUNDLE") {
         return Ok(PathBuf::from(path));
     }
-    let dist = from_manifest("../../target/bundles/console");
+    let dist = from_manifest("../../../target/bundles/console");
     fs::create_dir_all(&dist)?;
     dist.canonicalize()
 }

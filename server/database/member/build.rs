@@ -38,8 +38,8 @@ fn earliest_plausible_time() -> Duration {
 }
 
 fn generate_peer_services() -> Result<(), Box<dyn Error>> {
-    println!("cargo::rerun-if-changed=../proto/proto");
-    let descriptors = protox::compile(["transport.proto"], ["../proto/proto"])?;
+    println!("cargo::rerun-if-changed=../../common/proto/proto");
+    let descriptors = protox::compile(["transport.proto"], ["../../common/proto/proto"])?;
     let mut builder = tonic_prost_build::configure()
         .build_transport(false)
         .codec_path("crate::peer::codec::ChecksumCodec");

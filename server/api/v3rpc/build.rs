@@ -14,8 +14,8 @@ const HANDWRITTEN_SERVICE: &str = "KV";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    println!("cargo::rerun-if-changed=../proto/proto");
-    let mut descriptors = protox::compile(FILES, ["../proto/proto"])?;
+    println!("cargo::rerun-if-changed=../../common/proto/proto");
+    let mut descriptors = protox::compile(FILES, ["../../common/proto/proto"])?;
     for file in &mut descriptors.file {
         // Comments are keyed by method index, which the filtering below changes.
         file.source_code_info = None;

@@ -1,6 +1,6 @@
 //! Restore of a cluster that keeps its CA.
 
-#[path = "../../member/tests/ca/host.rs"]
+#[path = "../../../database/member/tests/ca/host.rs"]
 #[allow(dead_code, reason = "shared with the CA tests of kvorum-member")]
 mod host;
 

@@ -7,7 +7,7 @@ use axum::http::StatusCode;
 use super::harness::TestConsole;
 use super::{console, fetch};
 
-const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets/manual");
+const MANUAL: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../assets/manual");
 
 /// Returns the paths of all pages.
 fn pages() -> Vec<String> {

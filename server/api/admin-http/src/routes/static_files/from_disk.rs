@@ -15,7 +15,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Asset, PAGE, manual};
 
-const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
+const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
 
 /// Stands in for the console, and reloads itself until that is built.
 static PENDING: LazyLock<[Asset; 2]> = LazyLock::new(|| {

@@ -274,7 +274,7 @@ mod tests {
 
     const PAGE: &str = concat!(
         env!("CARGO_MANIFEST_DIR"),
-        "/../../assets/manual/clients.md"
+        "/../../../assets/manual/clients.md"
     );
 
     #[test]

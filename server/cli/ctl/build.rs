@@ -2,10 +2,10 @@
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
-    println!("cargo::rerun-if-changed=../proto/proto");
+    println!("cargo::rerun-if-changed=../../common/proto/proto");
     let descriptors = protox::compile(
         ["rpc.proto", "lock.proto", "election.proto"],
-        ["../proto/proto"],
+        ["../../common/proto/proto"],
     )?;
     let mut builder = tonic_prost_build::configure()
         .build_server(false)
