@@ -18,17 +18,17 @@ struct Rule {
 }
 
 const SERVER: &[&str] = &[
-    "kvorum-ids",
+    "kvorum-types",
     "kvorum-settings",
     "kvorum-admin-api",
     "kvorum-proto",
     "kvorum-core",
-    "kvorum-durable",
+    "kvorum-host",
     "kvorum-storage",
     "kvorum-etcd-files",
     "kvorum-backup",
     "kvorum-notify",
-    "kvorum-outbound",
+    "kvorum-net",
     "kvorum-pki",
     "kvorum-member",
     "kvorum-memcmp",
@@ -59,7 +59,7 @@ const TELEMETRY: &[&str] = &["log", "metrics", "prometheus", "tracing"];
 
 const RULES: &[Rule] = &[
     Rule {
-        krate: "kvorum-ids",
+        krate: "kvorum-types",
         workspace: &[],
         only: Some(&["serde", "utoipa"]),
         deny_direct: &[],
@@ -67,7 +67,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-admin-api",
-        workspace: &["kvorum-ids"],
+        workspace: &["kvorum-types"],
         // utoipa is optional, and only the server enables it.
         only: Some(&["base64", "serde", "serde_urlencoded", "utoipa"]),
         deny_direct: &[],
@@ -81,7 +81,7 @@ const RULES: &[Rule] = &[
         deny_transitive: &[],
     },
     Rule {
-        krate: "kvorum-durable",
+        krate: "kvorum-host",
         workspace: &[],
         only: Some(&[]),
         deny_direct: &[],
@@ -103,7 +103,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-core",
-        workspace: &["kvorum-ids", "kvorum-proto"],
+        workspace: &["kvorum-types", "kvorum-proto"],
         only: Some(&[
             "bytes",
             "crc32c",
@@ -134,7 +134,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-storage",
-        workspace: &["kvorum-core", "kvorum-durable", "kvorum-proto"],
+        workspace: &["kvorum-core", "kvorum-host", "kvorum-proto"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[
@@ -162,10 +162,10 @@ const RULES: &[Rule] = &[
         workspace: &[
             "kvorum-admin-api",
             "kvorum-core",
-            "kvorum-durable",
+            "kvorum-host",
             "kvorum-etcd-files",
             "kvorum-member",
-            "kvorum-outbound",
+            "kvorum-net",
             "kvorum-pki",
             "kvorum-proto",
             "kvorum-storage",
@@ -178,13 +178,13 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-notify",
-        workspace: &["kvorum-admin-api", "kvorum-outbound"],
+        workspace: &["kvorum-admin-api", "kvorum-net"],
         only: None,
         deny_direct: &[],
         deny_transitive: &["aws-lc-rs", "native-tls", "openssl", "reqwest"],
     },
     Rule {
-        krate: "kvorum-outbound",
+        krate: "kvorum-net",
         workspace: &[],
         only: None,
         deny_direct: &[],
@@ -192,7 +192,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-pki",
-        workspace: &["kvorum-outbound"],
+        workspace: &["kvorum-net"],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],
@@ -202,8 +202,8 @@ const RULES: &[Rule] = &[
         workspace: &[
             "kvorum-admin-api",
             "kvorum-core",
-            "kvorum-durable",
-            "kvorum-outbound",
+            "kvorum-host",
+            "kvorum-net",
             "kvorum-pki",
             "kvorum-proto",
             "kvorum-etcd-files",
@@ -255,12 +255,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ctl",
-        workspace: &[
-            "kvorum-durable",
-            "kvorum-outbound",
-            "kvorum-pki",
-            "kvorum-proto",
-        ],
+        workspace: &["kvorum-host", "kvorum-net", "kvorum-pki", "kvorum-proto"],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

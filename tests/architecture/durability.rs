@@ -14,7 +14,7 @@ const CALLS: [&str; 6] = [
 ];
 
 const ALLOWED_FILES: [&str; 4] = [
-    "server/common/durable/src/lib.rs",
+    "server/common/host/src/durable.rs",
     // The log and the state store, on which the simulator cuts the power.
     "server/database/storage/src/disk/real.rs",
     // Works on directory descriptors, so that root follows no planted link.
@@ -33,7 +33,10 @@ fn renames_and_syncs_use_the_durable_crate() {
     let mut allowed = ALLOWED_FILES;
     found.sort_unstable();
     allowed.sort_unstable();
-    assert_eq!(found, allowed, "use kvorum_durable in the other files");
+    assert_eq!(
+        found, allowed,
+        "use kvorum_host::durable in the other files"
+    );
 }
 
 /// Returns `true` if the code before a file's unit tests contains one of the calls.

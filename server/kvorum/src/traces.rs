@@ -29,7 +29,7 @@ impl Traces {
                 uri.host().unwrap_or_default(),
                 uri.port_u16().unwrap_or(80)
             );
-            let socket = kvorum_outbound::connect(&server).await?;
+            let socket = kvorum_net::connect(&server).await?;
             socket.set_nodelay(true).map(|()| TokioIo::new(socket))
         });
         let channel = Endpoint::from_shared(config.url.clone())?

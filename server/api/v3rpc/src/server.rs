@@ -4,17 +4,19 @@
 //! connections and distributes them round-robin. The console's connections are served in the same way, but on
 //! the thread of the caller, so that its requests cannot delay clients.
 
-use std::{io, rc::Rc, sync::Arc, thread, time::Duration};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
 
 use axum::Router;
-use kvorum_member::{MemberHandle, MemoryBudget, REPLY_FREE_BYTES, stream_socket};
-use tokio::{
-    net::{TcpStream, UnixListener, UnixStream},
-    runtime::{Builder, LocalOptions, LocalRuntime},
-    sync::{mpsc, watch},
-    task::JoinSet,
-    time::timeout,
-};
+use kvorum_member::{MemberHandle, MemoryBudget, REPLY_FREE_BYTES};
+use kvorum_net::stream_socket;
+use tokio::net::{TcpStream, UnixListener, UnixStream};
+use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
+use tokio::sync::{mpsc, watch};
+use tokio::task::JoinSet;
+use tokio::time::timeout;
 
 use crate::access::cert_connections::CertConnections;
 use crate::context::{IoContext, SharedState};
@@ -192,7 +194,7 @@ impl IoThread {
 }
 
 /// Serves the HTTP/1 requests of one listener by `router`, until `stop` becomes true and the connections have ended.
-/// Each request has a [`kvorum_member::ConnectionInfo`] in its extensions, and a [`kvorum_member::ConnectionSlot`], with
+/// Each request has a [`kvorum_member::ConnectionInfo`] in its extensions, and a [`kvorum_net::ConnectionSlot`], with
 /// which the router protects the connections of authenticated clients from eviction.
 ///
 /// Runs on the current thread, whose runtime must be a [`LocalRuntime`].

@@ -5,7 +5,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::Secret;

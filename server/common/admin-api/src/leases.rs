@@ -1,6 +1,6 @@
 //! Leases, and the locks and elections built on them.
 
-use kvorum_ids::LeaseId;
+use kvorum_types::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, ClientOrigin};

@@ -1,6 +1,6 @@
 //! Lockout of a stolen host: the review of all that has access, its confirmation, and the remaining tasks.
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::AuditEvent;

@@ -1,6 +1,6 @@
 //! Store maintenance: compaction and snapshot verification.
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// History that a compaction keeps.

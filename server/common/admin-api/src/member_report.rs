@@ -1,6 +1,6 @@
 //! Per-member responses to a cluster-wide query.
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 /// One member's response to a query.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::assessment::health::member_label;

@@ -1,6 +1,6 @@
 //! Status of one member: identity, Raft state, storage and load.
 
-use kvorum_ids::{ClusterId, MemberId};
+use kvorum_types::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use crate::health_check::HealthCheck;

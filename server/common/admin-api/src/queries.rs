@@ -2,7 +2,7 @@
 //!
 //! A key or prefix is given either as text, or as base64 in the parameter whose name ends in `64`.
 
-use kvorum_ids::{LeaseId, MemberId};
+use kvorum_types::{LeaseId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use crate::history::events::EventKind;

@@ -1,6 +1,6 @@
 //! Watches of all clients, and the live tail of a key or prefix.
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, ClientOrigin};

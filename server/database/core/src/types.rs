@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-pub use kvorum_ids::{ClusterId, LeaseId, MemberId};
+pub use kvorum_types::{ClusterId, LeaseId, MemberId};
 
 /// Position of one change in the history of the store.
 ///

@@ -10,6 +10,8 @@ use kvorum_core::backend::RecoveredState;
 use kvorum_core::raft_node::RaftNodeOptions;
 use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOptions};
 use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
+use kvorum_host::MonotonicClock;
+use kvorum_host::rw_lock::RwLock;
 use kvorum_storage::DataDir;
 use kvorum_storage::data_dir::{OpenLog, OpenState};
 use parking_lot::Mutex;
@@ -17,7 +19,6 @@ use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
-use crate::clocks::monotonic::MonotonicClock;
 use crate::exit_reason::ExitReason;
 use crate::handle::MemberHandle;
 use crate::inspect::notices::Notices;
@@ -40,7 +41,6 @@ use crate::runtime::state::{
 };
 use crate::runtime::store_thread::StoreThread;
 use crate::runtime::{peer_bridge, store_recovery};
-use crate::rw_lock::RwLock;
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;

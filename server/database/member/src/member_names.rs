@@ -5,9 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_host::rw_lock::RwLock;
 use kvorum_proto::etcdserverpb::Member;
-
-use crate::rw_lock::RwLock;
 
 /// Log fields that refer to a member. Any other field, such as `member_id`, keeps the ID.
 pub const LOG_FIELDS: [&str; 3] = ["leader", "member", "peer"];

@@ -6,16 +6,17 @@
 //! durable. A member without known peers cannot be replaced and fails to start.
 
 use std::collections::BTreeSet;
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, Error, MemberId};
+use kvorum_host::durable;
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
     PeerMembersRequest, PeerMembersResponse, PeerReplaceRequest, PeerReplaceResponse, PeerRequest,
-    peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
 };
 use kvorum_storage::data_dir::{CORRUPT, IDENTITY, LOG, Marker, PKI, STATE};
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StorageError, StoredIdentity};
@@ -351,7 +352,7 @@ fn open_or_quarantine(path: &Path) -> Result<DataDir, StartError> {
 fn quarantine_member(dir: &Path, old: MemberId, stored: Option<&StoredIdentity>) -> io::Result<()> {
     quarantine_files(dir, &FILES)?;
     if stored.is_some_and(|stored| stored.member_id == old) {
-        kvorum_durable::copy(&dir.join(IDENTITY), &dir.join(CORRUPT).join(IDENTITY))?;
+        durable::copy(&dir.join(IDENTITY), &dir.join(CORRUPT).join(IDENTITY))?;
     }
     Ok(())
 }
@@ -374,12 +375,12 @@ fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
             Ok(_) => fs::remove_file(&to)?,
         }
 
-        kvorum_durable::rename(&from, &to)?;
+        durable::rename(&from, &to)?;
     }
 
     // An earlier attempt may have been killed between its last rename and the sync.
-    kvorum_durable::sync_dir(&quarantine)?;
-    kvorum_durable::sync_dir(dir)
+    durable::sync_dir(&quarantine)?;
+    durable::sync_dir(dir)
 }
 
 /// Retries a request until a peer returns a response that `parse` accepts. Repeated errors are logged once.

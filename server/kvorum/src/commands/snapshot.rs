@@ -8,6 +8,7 @@ use clap::{Args, Subcommand, value_parser};
 use kvorum_admin_api::{Empty, endpoints, format};
 use kvorum_backup::{check_snapshot, snapshot_status};
 use kvorum_ctl::{Endpoint, save_snapshot};
+use kvorum_host::durable;
 use kvorum_pki::safe_path;
 use serde_json::json;
 
@@ -122,9 +123,9 @@ fn download(client: &AdminClient, path: &Path) -> Result<()> {
 
     let mut save = || {
         client.download(endpoints::DownloadSnapshot, &Empty {}, &mut file)?;
-        kvorum_durable::sync_output(&file, &part)?;
+        durable::sync_output(&file, &part)?;
         check_snapshot(&part).map_err(|error| anyhow!(error))?;
-        Ok(kvorum_durable::rename_output(&part, path)?)
+        Ok(durable::rename_output(&part, path)?)
     };
     save().inspect_err(|_| drop(safe_path::remove_file(&part)))
 }

@@ -87,7 +87,7 @@ fn find_own<'a>(
 
 fn is_local(host: &FleetHost) -> bool {
     let network = HostNetwork::read();
-    let mut addresses = kvorum_outbound::resolve_blocking(&host.host, 0)
+    let mut addresses = kvorum_net::resolve_blocking(&host.host, 0)
         .into_iter()
         .flatten();
     addresses

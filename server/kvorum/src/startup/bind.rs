@@ -137,7 +137,7 @@ pub(crate) fn check_resolvable(settings: &Config) -> Result<()> {
 }
 
 fn resolve(host: &str) -> Result<Vec<SocketAddr>> {
-    let addresses = kvorum_outbound::resolve_blocking(host, 0);
+    let addresses = kvorum_net::resolve_blocking(host, 0);
     addresses.map_err(|error| anyhow!("--advertise: failed to resolve {host}: {error}"))
 }
 

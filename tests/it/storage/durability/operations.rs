@@ -1,4 +1,4 @@
-//! The exact system calls of each function of `kvorum_durable`. In the trace of a member, a later sync of the same
+//! The exact system calls of each function of `kvorum_host::durable`. In the trace of a member, a later sync of the same
 //! directory could hide a missing one.
 
 use std::fs::{self, File};
@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, io};
 
+use kvorum_host::durable;
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::process::TestDir;
 
@@ -17,12 +18,12 @@ const DIR_VARIABLE: &str = "DURABLE_OPERATIONS_DIR";
 fn operate(dir: &Path) -> io::Result<()> {
     let path = |name: &str| dir.join(name);
 
-    kvorum_durable::write(&path("a/written"), b"content")?;
-    kvorum_durable::replace(&path("a/replaced"), &path("a/new"), b"content")?;
-    kvorum_durable::copy(&path("a/written"), &path("b/copied"))?;
-    kvorum_durable::rename(&path("a/written"), &path("b/moved"))?;
-    kvorum_durable::sync_output(&File::create(path("a/part"))?, &path("a/part"))?;
-    kvorum_durable::rename_output(&path("a/part"), &path("a/output"))
+    durable::write(&path("a/written"), b"content")?;
+    durable::replace(&path("a/replaced"), &path("a/new"), b"content")?;
+    durable::copy(&path("a/written"), &path("b/copied"))?;
+    durable::rename(&path("a/written"), &path("b/moved"))?;
+    durable::sync_output(&File::create(path("a/part"))?, &path("a/part"))?;
+    durable::rename_output(&path("a/part"), &path("a/output"))
 }
 
 #[test]

@@ -13,7 +13,8 @@ use axum::response::Response;
 use axum::routing::get;
 use kvorum_admin::time::unix_s;
 use kvorum_admin_api::ErrorCode;
-use kvorum_member::{ConnectionInfo, ConnectionSlot};
+use kvorum_member::ConnectionInfo;
+use kvorum_net::ConnectionSlot;
 use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 

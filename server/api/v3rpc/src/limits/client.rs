@@ -5,19 +5,16 @@
 //! connections are throttled (`paced_reads`), so calls are rejected only if the member makes no progress. Other clients
 //! are unaffected. Streams and blocking calls hold a permit only while they are active, and their number is bounded.
 
-use std::{
-    collections::HashMap,
-    mem,
-    net::IpAddr,
-    ops::Deref,
-    sync::{
-        Arc, Mutex, PoisonError, Weak,
-        atomic::{AtomicUsize, Ordering},
-    },
-    time::Duration,
-};
+use std::collections::HashMap;
+use std::mem;
+use std::net::IpAddr;
+use std::ops::Deref;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
 
-use kvorum_member::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES, address_prefix};
+use kvorum_member::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
+use kvorum_net::address_prefix;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::access::client_identity::ClientIdentity;

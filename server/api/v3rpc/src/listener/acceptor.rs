@@ -1,16 +1,13 @@
 //! Accepts connections and distributes them round-robin to the I/O threads.
 
-use std::{
-    collections::HashMap,
-    io,
-    net::{IpAddr, SocketAddr, TcpStream},
-    sync::{Arc, Mutex, PoisonError},
-    time::Duration,
-};
+use std::collections::HashMap;
+use std::io;
+use std::net::{IpAddr, SocketAddr, TcpStream};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
-use kvorum_member::{
-    ConnectionSlot, UnauthenticatedConnections, address_prefix, stream_socket::Acceptor,
-};
+use kvorum_net::stream_socket::Acceptor;
+use kvorum_net::{ConnectionSlot, UnauthenticatedConnections, address_prefix};
 use rustix::net::sockopt::set_socket_linger;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 

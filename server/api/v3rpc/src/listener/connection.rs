@@ -1,22 +1,19 @@
 //! Accepted connection: detects TLS by the first byte and HTTP/2 or HTTP/1 by the preface, each within a timeout.
 
-use std::{
-    io::{self, Cursor},
-    net::{IpAddr, Ipv4Addr, SocketAddr},
-    rc::Rc,
-    sync::Arc,
-    time::Duration,
-};
+use std::io::{self, Cursor};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
-use kvorum_member::{ConnectionSlot, ca::explain_tls, stream_socket};
+use kvorum_member::ca::explain_tls;
+use kvorum_net::{ConnectionSlot, stream_socket};
 use rustls::server::Acceptor;
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite},
-    net::{TcpStream, UnixStream},
-    time::{Instant, timeout_at},
-};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 
 use crate::access::cert_connections::CertConnections;

@@ -96,7 +96,7 @@ pub(crate) async fn serve_router(
     router: Router,
     (client, slot): (
         kvorum_member::ConnectionInfo,
-        Option<kvorum_member::ConnectionSlot>,
+        Option<kvorum_net::ConnectionSlot>,
     ),
     socket: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
     options: &ServerOptions,

@@ -1,21 +1,20 @@
 //! Limits of a listener that serves a router, as the console's does.
 
-use std::{net::SocketAddr, time::Duration};
+use std::net::SocketAddr;
+use std::time::Duration;
 
-use axum::{Extension, Router, routing::get};
-use kvorum_member::{ConnectionInfo, ConnectionSlot};
+use axum::routing::get;
+use axum::{Extension, Router};
+use kvorum_member::ConnectionInfo;
+use kvorum_net::ConnectionSlot;
 use kvorum_v3rpc::{Listener, ListenerScope, ListenerTls, ServerOptions, serve_router};
-use tokio::{
-    io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt},
-    net::TcpStream,
-    sync::watch,
-    task::JoinHandle,
-};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
 
-use crate::{
-    endpoints::connect_tls,
-    test_server::{TestServer, self_signed, start_server},
-};
+use crate::endpoints::connect_tls;
+use crate::test_server::{TestServer, self_signed, start_server};
 
 const REQUEST: &[u8] = b"GET / HTTP/1.1\r\nhost: localhost\r\n\r\n";
 /// Response body: the router returns the client's address.

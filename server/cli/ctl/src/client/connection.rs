@@ -290,7 +290,7 @@ impl Endpoint {
     pub(super) async fn dial(&self) -> Result<TcpStream, ConnectError> {
         let (_, authority) = self.authority();
         let connect = async {
-            let stream = kvorum_outbound::connect(authority).await?;
+            let stream = kvorum_net::connect(authority).await?;
             stream.set_nodelay(true)?;
             io::Result::Ok(stream)
         };

@@ -4,6 +4,7 @@ use std::fmt::Display;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
+use kvorum_host::durable;
 use kvorum_pki::safe_path;
 use kvorum_proto::etcdserverpb::SnapshotRequest;
 
@@ -40,7 +41,7 @@ pub(crate) async fn save<E: Display>(
     let saved = async {
         let version = receive(client, &part).await?;
         check(&part).map_err(Failure::error)?;
-        kvorum_durable::rename_output(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
+        durable::rename_output(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
         Ok(version)
     };
     let saved = saved.await;
@@ -76,6 +77,6 @@ async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
     if remaining != Some(0) {
         return Err(Failure::error("the snapshot stream ended unexpectedly"));
     }
-    kvorum_durable::sync_output(&out, part).map_err(|e| io_failure("sync", part, &e))?;
+    durable::sync_output(&out, part).map_err(|e| io_failure("sync", part, &e))?;
     Ok(version)
 }

@@ -7,7 +7,7 @@ mod traffic;
 pub use series::Series;
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::{ByteString, MemberReport};

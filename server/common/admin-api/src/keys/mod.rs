@@ -2,7 +2,7 @@
 
 pub(crate) mod mask;
 
-use kvorum_ids::LeaseId;
+use kvorum_types::LeaseId;
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;

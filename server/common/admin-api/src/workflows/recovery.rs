@@ -1,6 +1,6 @@
 //! Recovery plan for a cluster without a quorum.
 
-use kvorum_ids::ClusterId;
+use kvorum_types::ClusterId;
 use serde::{Deserialize, Serialize};
 
 use crate::format;

@@ -42,7 +42,7 @@ pub(super) enum AcmeError {
         error: Box<ProtocolError>,
     },
     #[error("console-acme-ca-file: {0}")]
-    Roots(#[from] kvorum_outbound::RootsError),
+    Roots(#[from] kvorum_net::RootsError),
     #[error(
         "the CA failed to validate {name}. It always connects to port 443 of {name}: check that the DNS record points \
          to this console, that the console listens on port 443 or that port is forwarded to it, and that the firewall \

@@ -16,7 +16,7 @@ pub(super) async fn order(
     store: &AcmeStore,
     resolver: &AcmeResolver,
 ) -> Result<(), AcmeError> {
-    let client_config = kvorum_outbound::tls_config(options.directory_ca_pem.as_deref())?;
+    let client_config = kvorum_net::tls_config(options.directory_ca_pem.as_deref())?;
     let url = &options.directory_url;
 
     // Connect first, because the errors of an order do not distinguish a rejection from an unreachable CA.

@@ -19,7 +19,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::net::connection_info::address_prefix;
+use kvorum_net::address_prefix;
 
 /// The per-network and per-user limits are this multiple of the limit for one user at one address.
 const WIDE_LIMIT_FACTOR: u64 = 5;

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use kvorum_core::auth::{AuthEvent, AuthStore};
+use kvorum_host::rw_lock::RwLock;
 use tokio::sync::watch;
-
-use crate::rw_lock::RwLock;
 
 /// Callback for issued and revoked tokens, in log order. Runs on the replica thread.
 pub type AuthListener = Box<dyn Fn(&AuthEvent) + Send + Sync>;

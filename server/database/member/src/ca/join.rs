@@ -430,7 +430,7 @@ async fn dial(address: &str, config: ClientConfig) -> Result<TlsStream<TcpStream
     let name = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
     let connecting = async {
         connector
-            .connect(name, kvorum_outbound::connect(address).await?)
+            .connect(name, kvorum_net::connect(address).await?)
             .await
     };
     let error = match timeout(HANDSHAKE_TIMEOUT, connecting).await {

@@ -1,6 +1,3 @@
-//! Monotonic clock for timeouts and leases, and the wall clock for certificates and timestamps.
-//!
-//! Start reading at [`monotonic`].
+//! The wall clock for certificates and timestamps.
 
-pub(crate) mod monotonic;
 pub(crate) mod wall;

@@ -1,21 +1,20 @@
 //! Wall clock of a member: its own readings and those of its peers, combined by [`TimeEstimator`].
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use std::{fs, io};
 
 use kvorum_core::MemberId;
+use kvorum_host::durable;
 use kvorum_storage::data_dir::CLOCK;
 
 pub use kvorum_core::cluster_time::ClusterTime;
 use kvorum_core::cluster_time::TimeEstimator;
+use kvorum_host::MonotonicClock;
 use parking_lot::Mutex;
 use rustls_pki_types::UnixTime;
-
-use crate::clocks::monotonic::{MonotonicClock, system_unix_ms};
 
 /// Earliest plausible time, as `build.rs` determines it. A clock before this time is wrong.
 const EARLIEST_UNIX_MS: i64 = include!(concat!(env!("OUT_DIR"), "/earliest_unix_ms.rs"));
@@ -100,7 +99,7 @@ impl WallClock {
     /// Saves the settled time atomically.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
         let text = format!("{}\n", self.time().settled_ms);
-        kvorum_durable::replace(
+        durable::replace(
             &data_dir.join(CLOCK[0]),
             &data_dir.join(CLOCK[1]),
             text.as_bytes(),
@@ -113,4 +112,11 @@ impl rustls::time_provider::TimeProvider for WallClock {
         let now = Duration::from_millis(self.time().now_ms.unsigned_abs());
         Some(UnixTime::since_unix_epoch(now))
     }
+}
+
+/// Returns the system clock in Unix milliseconds, or 0 before the epoch. It may be wrong: base decisions on
+/// `WallClock`.
+pub(crate) fn system_unix_ms() -> i64 {
+    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
+    since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }

@@ -11,8 +11,7 @@ use bytes::{Bytes, BytesMut};
 use kvorum_core::Revision;
 use kvorum_core::backend::{BackendError, Record, RecordReader};
 use kvorum_core::mvcc::encoding::ARENA_BYTES;
-
-use crate::rw_lock::RwLock;
+use kvorum_host::rw_lock::RwLock;
 
 /// Memory of an entry in the map and in the queue, which are less than half full after they have grown.
 const ENTRY_BYTES: usize =

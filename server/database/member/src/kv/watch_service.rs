@@ -8,6 +8,7 @@ use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
+use kvorum_host::rw_lock::RwLock;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
@@ -16,7 +17,6 @@ use crate::kv::recent_watches::RecentWatches;
 use crate::kv::watcher_memory::WatcherMemory;
 use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::ReplicaChannel;
-use crate::rw_lock::RwLock;
 
 #[derive(Debug)]
 struct OpenStream {

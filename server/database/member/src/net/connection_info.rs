@@ -1,8 +1,9 @@
 //! Client details of a console connection.
 
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
+use kvorum_net::address_prefix;
 use kvorum_proto::kvorumpb::PresentedKey;
 
 /// Administrator identified by a verified client certificate.
@@ -77,19 +78,6 @@ impl ConnectionInfo {
             IpAddr::V6(network) if !network.is_loopback() => format!("{network}/64"),
             address => address.to_string(),
         }
-    }
-}
-
-/// Returns the prefix that identifies a client: the full IPv4 address, or the /64 of an IPv6 address, because clients
-/// choose the remaining bits themselves.
-#[must_use]
-pub fn address_prefix(address: IpAddr) -> IpAddr {
-    match address.to_canonical() {
-        IpAddr::V6(address) if !address.is_loopback() => {
-            let network = address.to_bits() & !u128::from(u64::MAX);
-            Ipv6Addr::from_bits(network).into()
-        }
-        other => other,
     }
 }
 

@@ -2,5 +2,3 @@
 
 pub(crate) mod client_origin;
 pub(crate) mod connection_info;
-pub mod stream_socket;
-pub(crate) mod unauthenticated;

@@ -234,10 +234,10 @@ async fn connect(
 
 async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, TransportError> {
     if url.is_unix {
-        return Ok(crate::net::stream_socket::connect_unix(&url.host).await?);
+        return Ok(kvorum_net::stream_socket::connect_unix(&url.host).await?);
     }
 
-    let socket = kvorum_outbound::connect(&format!("{}:{}", url.host, url.port)).await?;
+    let socket = kvorum_net::connect(&format!("{}:{}", url.host, url.port)).await?;
     socket.set_nodelay(true)?;
 
     // Lets the kernel detect a peer that stops acknowledging data. Some sandboxes lack the option; pings still work there.

@@ -13,6 +13,8 @@ use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
+use kvorum_net::stream_socket::{Acceptor, set_nodelay};
+use kvorum_net::{address_prefix, select_victim};
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection as Reason, HandshakeRequest,
     JoinRequest, JoinResponse, PeerMessage, PeerPong, PeerRequest, PeerResponse, SnapshotPart,
@@ -42,10 +44,7 @@ use super::outbound::{PINGS, ping_ticks};
 use super::tls::{Caller, PeerTls, PresentedCertificate, wait_revoked};
 use super::transport_state::TransportState;
 use super::{PeerEvent, rpc, snapshot};
-use crate::clocks::monotonic::system_unix_ms;
-use crate::net::connection_info::address_prefix;
-use crate::net::stream_socket::{Acceptor, set_nodelay};
-use crate::net::unauthenticated::select_victim;
+use crate::clocks::wall::system_unix_ms;
 use crate::version::supported_levels;
 
 /// Maximum number of unauthenticated connections: those without an accepted call, and those of joining hosts.

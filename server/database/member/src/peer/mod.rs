@@ -180,7 +180,7 @@ impl Peers {
         let state = Arc::new(TransportState::new(options, streams.handle.clone()));
         for listener in listeners {
             let _context = handshakes.handle.enter();
-            let socket = crate::net::stream_socket::Acceptor::new(listener.socket)?;
+            let socket = kvorum_net::stream_socket::Acceptor::new(listener.socket)?;
             tokio::spawn(inbound::accept(state.clone(), socket, listener.tls));
         }
 

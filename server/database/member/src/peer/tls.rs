@@ -26,7 +26,7 @@ use tokio::sync::watch;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector, client, server};
 
 use super::error::TransportError;
-use crate::clocks::monotonic::system_unix_ms;
+use crate::clocks::wall::system_unix_ms;
 
 /// Reloadable TLS configuration for peer connections. No connections are possible until one is set.
 #[derive(Clone, Default)]

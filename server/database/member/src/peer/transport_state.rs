@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
+use kvorum_host::rw_lock::RwLock;
 use kvorum_proto::kvorumpb::HandshakeRequest;
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
@@ -22,7 +23,6 @@ use super::send_queue::SendQueue;
 use super::snapshot::{IncomingSnapshot, SnapshotStaging};
 use super::tls::PeerTls;
 use super::{HostRequest, IncomingRequest, PeerEvent, PeerOptions, outbound};
-use crate::rw_lock::RwLock;
 
 /// How long a peer may report another leader before it counts as offline. Pongs that cross an election do so briefly.
 const APART_MAX: Duration = Duration::from_secs(3);

@@ -6,7 +6,7 @@ use kvorum_admin_api::format;
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
 use prometheus::IntGauge;
 
-use crate::clocks::monotonic::system_unix_ms;
+use crate::clocks::wall::system_unix_ms;
 use crate::inspect::notices::NoticeKind;
 use crate::metric_families::gauge;
 use crate::runtime::state::MemberState;

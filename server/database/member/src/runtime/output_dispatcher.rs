@@ -9,12 +9,13 @@ use kvorum_core::command_result::CommandResult;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::replica::{ApplyObserver, ReplicaOutput, ReplicaResponse, StoreAccess};
 use kvorum_core::{ApplyResult, RequestId, StateMachine};
-use kvorum_proto::kvorumpb::{AuditEvent, Command, command::Op};
+use kvorum_host::rw_lock::RwLock;
+use kvorum_proto::kvorumpb::command::Op;
+use kvorum_proto::kvorumpb::{AuditEvent, Command};
 
 use crate::runtime::audit_lines;
 use crate::runtime::replica_channel::{INITIAL_CAPACITY, channel_of};
 use crate::runtime::state::{MemberState, ReplicatedView};
-use crate::rw_lock::RwLock;
 
 /// Store shared with readers.
 pub(crate) struct SharedStore<'a>(pub(crate) &'a RwLock<MvccStore>);

@@ -14,6 +14,8 @@ use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_log::{Entry, HardState, LogRead, LogRetention};
 use kvorum_core::replica::SnapshotRequest;
 use kvorum_core::{Index, MemberId, StateMachine, Term};
+use kvorum_host::MonotonicClock;
+use kvorum_host::rw_lock::RwLock;
 use kvorum_pki::Validity;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{StagedDatabase, StateStore, StoredMember};
@@ -23,7 +25,6 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
 use crate::ca_key_store::CaKeyStore;
-use crate::clocks::monotonic::MonotonicClock;
 use crate::clocks::wall::WallClock;
 use crate::cluster::identity::MemberIdentity;
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
@@ -46,7 +47,6 @@ use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};
-use crate::rw_lock::RwLock;
 use crate::settings::state::SettingsState;
 
 /// Input of the replica thread.

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use futures_util::future::BoxFuture;
 use kvorum_admin_api::settings::LocalSetting;
 use kvorum_core::console::SettingsTable;
+use kvorum_host::rw_lock::RwLock;
 use kvorum_settings::{
     AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES, SettingTopic,
 };
@@ -15,7 +16,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::options::{CompactionPolicy, MemberOptions};
-use crate::rw_lock::RwLock;
 use crate::settings::values::{self, InvalidValue};
 use crate::settings::view::SettingsView;
 

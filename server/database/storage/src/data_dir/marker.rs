@@ -7,6 +7,8 @@ use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
+use kvorum_host::durable;
+
 /// A marker file in a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Marker {
@@ -97,9 +99,9 @@ impl Marker {
     pub fn set(self, dir: &Path, text: &str) -> io::Result<()> {
         let path = dir.join(self.name());
         if self.is_set(dir) {
-            kvorum_durable::replace(&path, &dir.join(self.temporary_name()), text.as_bytes())
+            durable::replace(&path, &dir.join(self.temporary_name()), text.as_bytes())
         } else {
-            kvorum_durable::write(&path, text.as_bytes())
+            durable::write(&path, text.as_bytes())
         }
     }
 
@@ -112,7 +114,7 @@ impl Marker {
             return Ok(());
         }
         fs::remove_file(dir.join(self.name()))?;
-        kvorum_durable::sync_dir(dir)
+        durable::sync_dir(dir)
     }
 }
 

@@ -20,6 +20,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_host::durable;
+
 pub use identity::{MemberOrigin, StoredIdentity, StoredMember};
 pub use layout::{
     ACME, BACKUP_SPOOL, CLOCK, CORRUPT, IDENTITY, LOCK, LOG, PKI, REPLACED, STATE, is_host_entry,
@@ -305,7 +307,7 @@ fn create_dir(path: &Path) -> Result<PathBuf, DataDirError> {
                 .mode(DIR_MODE)
                 .create(path);
             created.map_err(|e| unwritable(path, "create", e))?;
-            let synced = kvorum_durable::sync_parent(path);
+            let synced = durable::sync_parent(path);
             synced.map_err(|e| StorageError::io(path, "sync the directory of", e))?;
         }
         Err(e) => return Err(StorageError::io(path, "stat", e).into()),

@@ -8,6 +8,8 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use kvorum_host::durable;
+
 use super::marker::{Marker, may_exist};
 use super::{DIR_MODE, DataDir, IDENTITY, REPLACED, is_host_entry, is_own_entry};
 use crate::error::StorageError;
@@ -39,8 +41,8 @@ fn move_member(dir: &Path, replaced: &Path, is_kept: bool) -> io::Result<PathBuf
         .recursive(true)
         .mode(DIR_MODE)
         .create(&kept)?;
-    kvorum_durable::sync_dir(replaced)?;
-    kvorum_durable::sync_dir(dir)?;
+    durable::sync_dir(replaced)?;
+    durable::sync_dir(dir)?;
 
     let mut names = Vec::new();
     for entry in fs::read_dir(dir)? {
@@ -51,7 +53,7 @@ fn move_member(dir: &Path, replaced: &Path, is_kept: bool) -> io::Result<PathBuf
     // Without the identity, the rest counts as corrupt.
     names.sort_by_key(|name| (name != IDENTITY, name == Marker::Fenced.name()));
     for name in names {
-        kvorum_durable::rename(&dir.join(&name), &kept.join(&name))?;
+        durable::rename(&dir.join(&name), &kept.join(&name))?;
     }
     if is_kept {
         return Ok(kept);
@@ -61,7 +63,7 @@ fn move_member(dir: &Path, replaced: &Path, is_kept: bool) -> io::Result<PathBuf
     if may_exist(&last) {
         fs::remove_dir_all(&last)?;
     }
-    kvorum_durable::rename(&kept, &last)?;
+    durable::rename(&kept, &last)?;
     Ok(last)
 }
 

@@ -6,6 +6,7 @@ use std::os::unix::fs::{FileExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kvorum_host::durable;
 use rustix::fs::OFlags;
 
 use super::{Disk, DiskFile, OpenMode, SyncMethod};
@@ -115,7 +116,7 @@ impl Disk for RealDisk {
     }
 
     fn sync_dir(&self) -> io::Result<()> {
-        kvorum_durable::sync_dir(&self.dir)
+        durable::sync_dir(&self.dir)
     }
 
     fn path(&self, name: &str) -> PathBuf {

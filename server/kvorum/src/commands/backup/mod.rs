@@ -13,6 +13,7 @@ use kvorum_admin_api::backups::{BackupState, BackupTestRequest};
 use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::{Empty, endpoints, format};
 use kvorum_backup::format_time;
+use kvorum_host::durable;
 use kvorum_pki::safe_path;
 use kvorum_settings::BACKUP_TARGET;
 
@@ -227,7 +228,7 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
         )?;
         let bytes = file.metadata()?.len();
         ensure!(snapshot.bytes == bytes, "the download was interrupted");
-        kvorum_durable::sync_output(&file, path)?;
+        durable::sync_output(&file, path)?;
         Ok(format!(
             "Wrote {} to {}.\n",
             format::bytes(bytes),

@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{Empty, endpoints};
+use kvorum_host::durable;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::safe_path;
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, BACKUP_TARGET};
@@ -49,7 +50,7 @@ pub(in crate::commands) fn read_recovery_key(path: &Path) -> Result<RecoveryKey>
 fn write_new(path: &Path, text: &str) -> Result<()> {
     let written = safe_path::create_new(path).and_then(|mut file| {
         file.write_all(text.as_bytes())?;
-        kvorum_durable::sync_output(&file, path)
+        durable::sync_output(&file, path)
     });
     written.with_context(|| format!("failed to write {}", path.display()))
 }

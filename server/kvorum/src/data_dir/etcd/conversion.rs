@@ -4,6 +4,7 @@ use std::fs;
 
 use anyhow::{Result, bail};
 use kvorum_backup::{ConvertedMember, FIRST_WAL_FILE, convert_to_etcd};
+use kvorum_host::durable;
 use kvorum_storage::data_dir::IDENTITY;
 
 use super::files::{self, failed};
@@ -44,7 +45,7 @@ impl EtcdDir {
                 return Err(error.into());
             }
         };
-        kvorum_durable::sync_dir(&staging).map_err(failed("sync", &staging))?;
+        durable::sync_dir(&staging).map_err(failed("sync", &staging))?;
         if converted.is_unchanged {
             self.restore_etcd_files()?;
         }

@@ -6,7 +6,8 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Result;
-use kvorum_durable::sync_parent;
+use kvorum_host::durable;
+use kvorum_host::durable::sync_parent;
 
 /// Returns a `map_err` adapter that adds the context "failed to `action` `path`".
 pub(super) fn failed(action: &str, path: &Path) -> impl FnOnce(io::Error) -> anyhow::Error + use<> {
@@ -49,7 +50,7 @@ pub(super) fn remove_dir(dir: &Path) -> Result<()> {
 }
 
 pub(super) fn rename(from: &Path, to: &Path) -> Result<()> {
-    kvorum_durable::rename(from, to).map_err(failed("move", from))
+    durable::rename(from, to).map_err(failed("move", from))
 }
 
 /// Moves a file or directory into `dir`, which is created if necessary.
@@ -61,8 +62,7 @@ pub(super) fn move_into(path: &Path, dir: &Path) -> Result<()> {
 /// Creates or replaces a file atomically, with its directory.
 pub(super) fn write(path: &Path, content: &[u8]) -> Result<()> {
     path.parent().map_or(Ok(()), create_dir)?;
-    kvorum_durable::replace(path, &path.with_extension("tmp"), content)
-        .map_err(failed("write", path))
+    durable::replace(path, &path.with_extension("tmp"), content).map_err(failed("write", path))
 }
 
 /// Returns `dir/name`, or `dir/name.2` and so on if that exists.

@@ -18,6 +18,7 @@ use kvorum_etcd_files::bbolt::{ConfState, EtcdSnapshotWriter, SnapshotTables};
 use kvorum_etcd_files::wal::{
     EtcdWal, FIRST_WAL_FILE, WalEntry, WalSnapshot, encode_snap_file, encode_wal,
 };
+use kvorum_host::durable;
 use kvorum_member::internals::etcd_tables;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
@@ -282,7 +283,7 @@ fn encode_as_root(request: Request) -> Bytes {
 fn write_file(path: &Path, content: &[u8]) -> Result<(), StorageError> {
     let write = |mut file: File| {
         file.write_all(content)?;
-        kvorum_durable::sync_file(&file, path)
+        durable::sync_file(&file, path)
     };
     let created = fs::OpenOptions::new()
         .write(true)

@@ -18,16 +18,16 @@ use kvorum_core::console::{ConsoleStore, RECOVERY_RECORD};
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
+use kvorum_host::durable;
 use kvorum_member::ca::has_certificate_for;
 use kvorum_member::internals::known_member;
-use kvorum_proto::AuditOperation;
-use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut, console_op::Op};
-use kvorum_storage::DataDirError;
+use kvorum_proto::kvorumpb::console_op::Op;
+use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut};
+use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use kvorum_storage::data_dir::{CORRUPT, IDENTITY, Marker, STATE};
 use kvorum_storage::{
-    DataDir, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore, StateStoreOptions,
-    StoredIdentity, catch_panic, salvage,
+    DataDir, DataDirError, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore,
+    StateStoreOptions, StoredIdentity, catch_panic, salvage,
 };
 
 use super::initial_state::initial_metadata;
@@ -171,14 +171,14 @@ fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, Offlin
         }
     }
     fs::create_dir_all(&staging).map_err(failed)?;
-    kvorum_durable::copy(&path.join(STATE), &kept.join(STATE)).map_err(failed)?;
+    durable::copy(&path.join(STATE), &kept.join(STATE)).map_err(failed)?;
 
     let lost = salvage(dir.state_disk(), Arc::new(RealDisk::new(&staging)))?;
 
     // After a crash, the member must not run on the incomplete state as if nothing had happened.
     Marker::Fenced
         .set(path, INTERRUPTED)
-        .and_then(|()| kvorum_durable::rename(&staging.join(STATE), &path.join(STATE)))
+        .and_then(|()| durable::rename(&staging.join(STATE), &path.join(STATE)))
         .and_then(|()| fs::remove_dir(&staging))
         .map_err(failed)?;
 

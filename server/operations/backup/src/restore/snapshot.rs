@@ -21,9 +21,11 @@ use kvorum_core::{ClusterId, Index, LeaseId, MemberId, Term};
 use kvorum_etcd_files::bbolt::{
     ChecksumPolicy, SnapshotItem, SnapshotSummary, SnapshotTables, read_snapshot,
 };
+use kvorum_host::durable;
 use kvorum_member::SiteState;
 use kvorum_member::internals::known_member;
-use kvorum_proto::etcdserverpb::{AlarmRequest, alarm_request::AlarmAction};
+use kvorum_proto::etcdserverpb::AlarmRequest;
+use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::leasepb::Lease;
 use kvorum_storage::data_dir::{IDENTITY, LOCK, Marker, is_host_entry};
 use kvorum_storage::temp_file::is_temp_file;
@@ -143,7 +145,7 @@ pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
 
     clear(dir);
     // Without a durable marker, an interrupted restore would be indistinguishable from a corrupt member.
-    kvorum_durable::sync_dir(dir).map_err(failed)?;
+    durable::sync_dir(dir).map_err(failed)?;
     Ok(lock)
 }
 

@@ -46,7 +46,7 @@ pub(super) fn read(
     let ca = view.get(BACKUP_S3_CA);
     if ca
         .as_deref()
-        .is_some_and(|pem| kvorum_outbound::tls_config(Some(pem.as_bytes())).is_err())
+        .is_some_and(|pem| kvorum_net::tls_config(Some(pem.as_bytes())).is_err())
     {
         return Err(invalid(BACKUP_S3_CA, "expected certificates in PEM format"));
     }

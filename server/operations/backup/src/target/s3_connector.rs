@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
-use kvorum_outbound::RequestError;
+use kvorum_net::RequestError;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -73,15 +73,14 @@ impl S3Connector {
     fn tls_config(&self) -> Result<Arc<ClientConfig>, Box<dyn std::error::Error + Send + Sync>> {
         let file = std::env::var_os(CA_FILE).filter(|path| !path.is_empty() && self.ca.is_none());
         let Some(path) = file.map(PathBuf::from) else {
-            return Ok(kvorum_outbound::tls_config(
+            return Ok(kvorum_net::tls_config(
                 self.ca.as_deref().map(str::as_bytes),
             )?);
         };
 
         let pem = std::fs::read(&path).map_err(|error| error.to_string());
-        let config = pem.and_then(|pem| {
-            kvorum_outbound::tls_config(Some(&pem)).map_err(|error| error.to_string())
-        });
+        let config = pem
+            .and_then(|pem| kvorum_net::tls_config(Some(&pem)).map_err(|error| error.to_string()));
         Ok(config.map_err(|reason| S3ConnectError::CaFile { path, reason })?)
     }
 }
@@ -105,18 +104,16 @@ struct S3Client(Arc<ClientConfig>);
 impl HttpService for S3Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default().to_owned();
-        let response = kvorum_outbound::send(request, &self.0)
-            .await
-            .map_err(|error| {
-                // `object_store` repeats an interrupted request only if it is idempotent.
-                let is_sent = matches!(error, RequestError::Http(_));
-                let kind = if is_sent {
-                    HttpErrorKind::Interrupted
-                } else {
-                    HttpErrorKind::Connect
-                };
-                HttpError::new(kind, S3ConnectError::new(host, error))
-            })?;
+        let response = kvorum_net::send(request, &self.0).await.map_err(|error| {
+            // `object_store` repeats an interrupted request only if it is idempotent.
+            let is_sent = matches!(error, RequestError::Http(_));
+            let kind = if is_sent {
+                HttpErrorKind::Interrupted
+            } else {
+                HttpErrorKind::Connect
+            };
+            HttpError::new(kind, S3ConnectError::new(host, error))
+        })?;
 
         let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))

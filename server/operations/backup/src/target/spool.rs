@@ -6,6 +6,7 @@ use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
+use kvorum_host::durable;
 use kvorum_storage::data_dir::BACKUP_SPOOL;
 
 use crate::format::{ChangeLog, Mark};
@@ -118,7 +119,7 @@ impl Spool {
         self.create_dir()?;
         check_free_space(&self.dir, content.len() as u64)?;
         let path = self.path(file);
-        kvorum_durable::replace(&path, &path.with_extension("part"), content)?;
+        durable::replace(&path, &path.with_extension("part"), content)?;
         self.files.insert(file, content.len() as u64);
         Ok(())
     }

@@ -35,7 +35,7 @@ pub(super) async fn send(
         SmtpSecurity::Starttls => (None, Some(tls_parameters(&settings.host).await?)),
         SmtpSecurity::None => (None, None),
     };
-    let addresses = kvorum_outbound::resolve(&settings.host, settings.port).await;
+    let addresses = kvorum_net::resolve(&settings.host, settings.port).await;
     let addresses = addresses.map_err(|error| smtp_error(error.to_string()))?;
 
     let connection =

@@ -28,7 +28,7 @@ pub enum DeliveryError {
     #[error(transparent)]
     Channel(#[from] ChannelError),
     #[error(transparent)]
-    Request(#[from] kvorum_outbound::RequestError),
+    Request(#[from] kvorum_net::RequestError),
     #[error("no response within {} s", TIMEOUT.as_secs())]
     Timeout,
     #[error("the server responded with {0}; redirects are not followed, so enter the final URL")]

@@ -1,6 +1,6 @@
 //! The order of the restarts, and the conditions that block the next one.
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
 use crate::health::member_label;

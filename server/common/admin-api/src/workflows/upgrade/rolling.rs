@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_ids::MemberId;
+use kvorum_types::MemberId;
 
 use super::plan::{BinaryState, RestartMemberRequest, UpgradeMember, UpgradePlan};
 use crate::MemberRole;

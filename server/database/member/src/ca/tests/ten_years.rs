@@ -38,8 +38,7 @@ use crate::ca::{
     CertificateLifetimes, CertificateManager, create_ca, migrate_ca, saved_cluster_key,
 };
 use crate::ca_key_store::der;
-use crate::clocks::monotonic::system_unix_ms;
-use crate::clocks::wall::WallClock;
+use crate::clocks::wall::{WallClock, system_unix_ms};
 
 const DAY_S: i64 = 24 * 3600;
 const YEAR_S: i64 = 365 * DAY_S;

@@ -14,6 +14,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{LogLevel, LogPage, MemberReport, SettingReport, StatusReport, endpoints};
+use kvorum_host::durable;
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use kvorum_pki::safe_path;
 use serde_json::{Map, Value, json};
@@ -58,7 +59,7 @@ pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<
 
     let file = safe_path::create_new(path)
         .with_context(|| format!("failed to create {}", path.display()))?;
-    let written = archive(file, &files).and_then(|file| kvorum_durable::sync_output(&file, path));
+    let written = archive(file, &files).and_then(|file| durable::sync_output(&file, path));
     if let Err(error) = written {
         let _ = safe_path::remove_file(path);
         return Err(error).with_context(|| format!("failed to write {}", path.display()));

@@ -1,9 +1,7 @@
-//! IDs of clusters, members and leases, shared by the state machine, the admin API and the console.
+//! IDs of clusters, members and leases.
 //!
 //! An ID has one text form, which is also its JSON form: hexadecimal, as etcdctl prints it. JSON numbers would not do,
 //! because many readers round integers above 2^53.
-
-#![warn(missing_docs)]
 
 use std::fmt;
 use std::str::FromStr;

@@ -16,15 +16,15 @@ thread_local! {
 
 /// Like [`parking_lot::RwLock`]. In a debug build, locking panics if the thread already holds the lock.
 #[derive(Debug, Default)]
-pub(crate) struct RwLock<T>(parking_lot::RwLock<T>);
+pub struct RwLock<T>(parking_lot::RwLock<T>);
 
 impl<T> RwLock<T> {
-    pub(crate) const fn new(value: T) -> Self {
+    pub const fn new(value: T) -> Self {
         Self(parking_lot::RwLock::new(value))
     }
 
     #[track_caller]
-    pub(crate) fn read(&self) -> Guard<RwLockReadGuard<'_, T>> {
+    pub fn read(&self) -> Guard<RwLockReadGuard<'_, T>> {
         let address = self.enter();
         Guard {
             inner: self.0.read(),
@@ -33,7 +33,7 @@ impl<T> RwLock<T> {
     }
 
     #[track_caller]
-    pub(crate) fn write(&self) -> Guard<RwLockWriteGuard<'_, T>> {
+    pub fn write(&self) -> Guard<RwLockWriteGuard<'_, T>> {
         let address = self.enter();
         Guard {
             inner: self.0.write(),
@@ -54,7 +54,7 @@ impl<T> RwLock<T> {
 }
 
 /// Access to the value of an [`RwLock`], which is released on drop.
-pub(crate) struct Guard<G> {
+pub struct Guard<G> {
     inner: G,
     address: usize,
 }

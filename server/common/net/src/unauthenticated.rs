@@ -5,7 +5,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,16 +13,12 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
-use super::connection_info::address_prefix;
-
 /// A connection is safe from eviction for this long, multiplied by the limit. A burst of real clients thus waits for its
 /// turn, while a flood still leaves the listener's backlog at a thousand connections per second.
 const GRACE_PER_CONNECTION: Duration = Duration::from_millis(1);
 
 /// Selects the connection to close among unauthenticated ones, given with their source, oldest first.
-pub(crate) fn select_victim<T>(
-    connections: impl Iterator<Item = (IpAddr, T)> + Clone,
-) -> Option<T> {
+pub fn select_victim<T>(connections: impl Iterator<Item = (IpAddr, T)> + Clone) -> Option<T> {
     let mut counts = BTreeMap::<IpAddr, usize>::new();
     for (source, _) in connections.clone() {
         *counts.entry(source).or_default() += 1;
@@ -157,6 +153,19 @@ impl Slot {
 impl Drop for Slot {
     fn drop(&mut self) {
         self.release();
+    }
+}
+
+/// Returns the prefix that identifies a client: the full IPv4 address, or the /64 of an IPv6 address, because clients
+/// choose the remaining bits themselves.
+#[must_use]
+pub fn address_prefix(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) if !address.is_loopback() => {
+            let network = address.to_bits() & !u128::from(u64::MAX);
+            Ipv6Addr::from_bits(network).into()
+        }
+        other => other,
     }
 }
 
