@@ -11,10 +11,9 @@ use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
 use kvorum_member::ca::CertificateManager;
-use kvorum_member::{
-    ExitReason, Member, MemberHandle, NoticeKind, arbiter, data_loss, self_replacement,
-};
+use kvorum_member::{ExitReason, Member, MemberHandle, arbiter, data_loss, self_replacement};
 use kvorum_pki::local_socket;
+use kvorum_telemetry::NoticeKind;
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};

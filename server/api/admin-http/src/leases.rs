@@ -15,9 +15,10 @@ use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
     LockReport, MemberReport, MemberResponse,
 };
-use kvorum_member::{AuthInfo, ClientOrigin, ConnectionInfo, Error, RequestType};
-use kvorum_proto::AuditOperation;
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_member::{AuthInfo, ConnectionInfo, Error};
+use kvorum_proto::{AuditOperation, etcdserverpb as pb};
+use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::history::RequestType;
 
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;

@@ -1,15 +1,14 @@
 //! State shared by the connections of one I/O thread.
 
-use std::{
-    cell::Cell,
-    rc::Rc,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::{MemberHandle, MemoryBudget, TrafficRecorder};
+use kvorum_member::{MemberHandle, MemoryBudget};
+use kvorum_telemetry::clients::TrafficRecorder;
 
 use crate::access::cert_connections::CertConnections;
 use crate::error::Status;
@@ -71,7 +70,7 @@ impl IoContext {
             stop,
         } = shared;
         let detached_tasks = DetachedTasks::new(stop.clone());
-        let history = handle.new_request_counters();
+        let history = handle.telemetry().history().new_request_counters();
 
         Self {
             message_limits: MessageLimits {
@@ -82,7 +81,7 @@ impl IoContext {
             routes: Routes::new(&metrics, &history),
             services: Services::new(&handle, &detached_tasks),
             bytes: Rc::new(ByteMetrics::new(&metrics, history)),
-            traffic: handle.new_traffic_recorder(),
+            traffic: handle.telemetry().traffic().new_recorder(),
             cert_connections: Rc::new(CertConnections::new(&handle, &options)),
             versions: ClientVersions::new(&metrics),
             started_at: Instant::now(),

@@ -8,6 +8,19 @@ mod audit;
 pub mod descriptor;
 mod duration;
 mod methods;
+
+/// Returns the deepest folder that contains both keys.
+#[must_use]
+pub fn common_folder<'a>(first: &'a [u8], second: &[u8]) -> &'a [u8] {
+    let shared = first
+        .iter()
+        .zip(second)
+        .take_while(|(left, right)| left == right)
+        .count();
+    let end = first[..shared].iter().rposition(|byte| *byte == b'/');
+    &first[..end.map_or(0, |end| end + 1)]
+}
+
 #[cfg(test)]
 mod tests;
 

@@ -10,14 +10,13 @@ use kvorum_core::backend::BackendError;
 use kvorum_core::watch::{HistoryPage, HistoryReader as _, WatchResponseHeader};
 use kvorum_core::{Error, Term};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_telemetry::{MemberStatus, Notices};
 use tokio::time::MissedTickBehavior;
 
 use crate::clocks::wall::{ClusterTime, WallClock};
 use crate::cluster::identity::MemberIdentity;
-use crate::inspect::notices::Notices;
 use crate::kv::history::StoreHistory;
 use crate::kv::watch_service::WatchService;
-use crate::member_status::MemberStatus;
 use crate::peer::PeerStatus;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::ReplicaChannel;
@@ -270,7 +269,7 @@ impl MemberHandle {
     /// Returns the conditions of this member that need attention.
     #[must_use]
     pub fn notices(&self) -> &Notices {
-        &self.shared.notices
+        self.shared.telemetry.notices()
     }
 
     /// Returns the memory budget for large responses.

@@ -14,6 +14,8 @@ use kvorum_host::MonotonicClock;
 use kvorum_host::rw_lock::RwLock;
 use kvorum_storage::DataDir;
 use kvorum_storage::data_dir::{OpenLog, OpenState};
+use kvorum_telemetry::Telemetry;
+use kvorum_telemetry::history::History;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, mpsc, watch};
 
@@ -21,13 +23,8 @@ use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
 use crate::exit_reason::ExitReason;
 use crate::handle::MemberHandle;
-use crate::inspect::notices::Notices;
 use crate::kv::read_cache::ReadCache;
 use crate::member_files;
-use crate::metrics::collector::MetricsCollector;
-use crate::metrics::instruments::MemberMetrics;
-use crate::metrics::recorder::Recorder;
-use crate::metrics::sampler::{self, HistoryWriter};
 use crate::options::MemberOptions;
 use crate::peer::Peers;
 use crate::random::random;
@@ -40,7 +37,7 @@ use crate::runtime::state::{
     MemberState, PublishedStatus, ReplicaInput, ReplicatedView, StoreInput,
 };
 use crate::runtime::store_thread::StoreThread;
-use crate::runtime::{peer_bridge, store_recovery};
+use crate::runtime::{peer_bridge, sampler, store_recovery};
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;
@@ -86,14 +83,13 @@ impl Member {
         replica.set_known_members(opened.members.iter().map(|member| member.id));
         let published = published(&restored);
         let recycler = log.recycler();
-        let metrics = MemberMetrics::new(&peers.registry());
-        let gauges = MetricsCollector::new(&metrics.registry, opened.identity.member_id);
 
         let timeout = MemberOptions::LARGE_REQUEST_TIMEOUT;
         let receive_bytes = options.large_request_bytes / 4;
         let response_bytes = options.large_request_bytes - receive_bytes;
         let authentication = Authenticator::new(&options.auth);
-        let (recorder, history) = Recorder::open(&opened.dir.state_disk());
+        let (history, history_writer) = History::open(&opened.dir.state_disk());
+        let telemetry = Telemetry::new(&peers.registry(), opened.identity.member_id, history);
         let (inputs, received) = mpsc::unbounded_channel();
         let shared = Arc::new(MemberState {
             settings: SettingsState::new(&options),
@@ -122,17 +118,8 @@ impl Member {
             watcher_memory: Arc::default(),
             channels: RwLock::default(),
             hubs: RwLock::default(),
-            metrics,
-            notices: Notices::default(),
+            telemetry,
             quota_compaction: Arc::default(),
-            gauges: Mutex::new(gauges),
-            recorder: Mutex::new(recorder),
-            recent_commits: Mutex::default(),
-            denials: Mutex::default(),
-            slow_requests: Mutex::default(),
-            deletions: Mutex::default(),
-            traffic: Mutex::default(),
-            lease_renewals: Mutex::default(),
             store_thread: BatchQueue::default(),
             console_queries: Mutex::default(),
             stopping: AtomicBool::new(false),
@@ -150,8 +137,13 @@ impl Member {
         let replica = ReplicaThread::new(shared.clone(), replica);
         peer_bridge::start(&shared, &opened.members);
         let dir = Arc::new(Mutex::new(opened.dir));
-        let history = HistoryWriter::new(history);
-        let store = StoreThread::new(shared.clone(), recycler, flushed, dir.clone(), history);
+        let store = StoreThread::new(
+            shared.clone(),
+            recycler,
+            flushed,
+            dir.clone(),
+            history_writer,
+        );
 
         Ok(Self {
             replica: shared.peers.run_replica(replica.run(received)),

@@ -9,7 +9,8 @@ use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{LogLevel, LogLine, format};
-use kvorum_member::{AUDIT_LOG_TARGET, member_names};
+use kvorum_member::AUDIT_LOG_TARGET;
+use kvorum_telemetry::member_names;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};

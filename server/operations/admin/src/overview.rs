@@ -127,7 +127,7 @@ impl OverviewReader {
     pub(crate) fn overview(&self) -> Overview {
         let is_starting = !self.handle.is_ready();
         let status = self.handle.status();
-        let metrics = self.handle.inspector().latest_metrics();
+        let metrics = self.handle.telemetry().history().latest();
         let members = self.handle.members();
         let local_id = self.handle.identity().member_id.0;
         let leader = members.iter().find(|member| member.id == status.leader);
@@ -165,7 +165,7 @@ impl OverviewReader {
                 applied_index: status.applied,
                 puts_per_s: metrics.puts_per_s,
                 gets_per_s: metrics.gets_per_s,
-                cluster: self.handle.inspector().cluster_activity(),
+                cluster: self.handle.telemetry().history().cluster_activity(),
                 sync: metrics.sync,
                 apply: metrics.stages.apply,
                 watchers: status.watchers,

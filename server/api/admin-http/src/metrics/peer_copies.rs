@@ -7,7 +7,7 @@ use kvorum_admin_api::{
     HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember,
 };
 use kvorum_core::MemberId;
-use kvorum_member::PeerHistory;
+use kvorum_telemetry::history::PeerHistory;
 
 /// Fetches the copies for the span of `response`.
 pub(super) async fn fetch(

@@ -5,9 +5,10 @@ use std::time::{Duration, Instant};
 use kvorum_admin::health::stuck_watchers::StuckWatchers;
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
-use kvorum_member::{AuthInfo, ClientOrigin, NoticeKind};
+use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use kvorum_telemetry::{ClientOrigin, NoticeKind};
 use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole, wait_until};

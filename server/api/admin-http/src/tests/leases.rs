@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use axum::http::StatusCode;
 use kvorum_admin_api::{AuditPage, ErrorCode, LeaseId, LeaseRef, LeaseReport, LockReport};
-use kvorum_member::{AuthInfo, ClientOrigin};
+use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::LeaseKeepAliveRequest;
+use kvorum_telemetry::ClientOrigin;
 use serde_json::json;
 
 use super::harness::{DegradedCluster, PASSWORD, TestConsole, wait_until};

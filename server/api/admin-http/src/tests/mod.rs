@@ -25,19 +25,20 @@ mod watches;
 use axum::body::Body;
 use axum::http::{HeaderMap, Request, StatusCode};
 use futures_util::StreamExt;
+use harness::{DegradedCluster, TestConsole, TestMember, member_options};
 use http_body_util::BodyExt;
 use kvorum_admin_api::{
     ChangeKind, DiskReport, ErrorBody, ErrorCode, KeyDetail, KeyHistory, KeyListing, LeaderChange,
     LeaderChangeCause, MemberReport, MemberResponse, Overview, OverviewEvent, base64,
 };
-use kvorum_member::{AuthInfo, NoticeKind};
+use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::CompactionRequest;
+use kvorum_telemetry::NoticeKind;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tower::ServiceExt;
 
 use crate::ConsoleOptions;
-use harness::{DegradedCluster, TestConsole, TestMember, member_options};
 
 /// Starts a console with the sample keys and login disabled.
 async fn console() -> TestConsole {

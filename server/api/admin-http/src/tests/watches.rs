@@ -6,9 +6,10 @@ use futures_util::StreamExt;
 use kvorum_admin_api::{
     AuditPage, ErrorCode, MemberReport, SessionState, TailMessage, WatchReport,
 };
-use kvorum_member::{AuthInfo, ClientOrigin};
+use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
+use kvorum_telemetry::ClientOrigin;
 use serde_json::json;
 use tower::ServiceExt;
 

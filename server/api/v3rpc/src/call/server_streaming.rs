@@ -1,20 +1,18 @@
 //! Streaming calls: access checks, flow-controlled responses, and the events that terminate a stream.
 
+use std::cell::{Cell, RefCell};
+use std::future::{pending, poll_fn};
 use std::net::IpAddr;
-use std::{
-    cell::{Cell, RefCell},
-    future::{pending, poll_fn},
-    pin::Pin,
-    rc::Rc,
-    sync::Arc,
-    task::{Context, Poll},
-    time::Duration,
-};
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::ClientOrigin;
+use kvorum_telemetry::ClientOrigin;
 
 use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;

@@ -5,8 +5,9 @@ use std::time::Instant;
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::mvcc::txn;
-use kvorum_member::{AuthInfo, CompletedRequest, SLOW_REQUEST};
+use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::request_op::Request as Operation;
+use kvorum_telemetry::clients::{CompletedRequest, SLOW_REQUEST};
 use prost::Message;
 
 use crate::connection::info::ConnectionInfo;
@@ -40,7 +41,7 @@ pub(crate) fn record(cx: &IoContext, route: &Route, call: CompletedCall<'_>) {
     };
 
     let client = call.connection.origin(call.headers);
-    cx.handle.record_slow_request(CompletedRequest {
+    cx.handle.telemetry().record_slow_request(CompletedRequest {
         method: route.name,
         range: operation.and_then(range_of).unwrap_or_default(),
         client: client.with_user(call.auth_info),

@@ -1,7 +1,7 @@
 //! Attributes unary calls to their client and key prefix, for the console's Clients page.
 
 use http::{HeaderValue, header};
-use kvorum_member::TrafficSample;
+use kvorum_telemetry::clients::TrafficSample;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 
 use crate::call::slow_request::CompletedCall;

@@ -1,9 +1,10 @@
 //! Origin and identity of a connection.
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, header};
-use kvorum_member::ClientOrigin;
+use kvorum_telemetry::ClientOrigin;
 
 use crate::access::client_identity::ClientIdentity;
 use crate::connection::calls::CallExecutor;

@@ -1,25 +1,21 @@
 //! Responses of any size: encoding, memory reservations, and sending to clients that may be slow.
 
-use std::{
-    any::Any,
-    cell::{Cell, RefCell},
-    rc::{Rc, Weak},
-    sync::Arc,
-    time::Duration,
-};
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::Error;
 use kvorum_member::{
-    AuthInfo, Deletion, EncodedRange, MemberHandle, MemoryReservation, REPLY_FREE_BYTES,
-    RangeOutput,
+    AuthInfo, EncodedRange, MemberHandle, MemoryReservation, REPLY_FREE_BYTES, RangeOutput,
 };
 use kvorum_proto::etcdserverpb::response_op::Response::{ResponseDeleteRange, ResponseTxn};
 use kvorum_proto::etcdserverpb::{DeleteRangeRequest, ResponseHeader};
-use prost::{
-    Message,
-    encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len},
-};
+use kvorum_telemetry::clients::Deletion;
+use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 
 use crate::connection::calls::{OpenCall, Watchdog};
 use crate::connection::info::ConnectionInfo;

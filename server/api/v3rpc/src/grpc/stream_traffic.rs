@@ -3,7 +3,9 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use kvorum_member::{AuthInfo, ClientOrigin, TrafficRecorder, TrafficSample};
+use kvorum_member::AuthInfo;
+use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::clients::{TrafficRecorder, TrafficSample};
 
 /// Counts the messages of one stream.
 pub(crate) struct StreamTraffic {

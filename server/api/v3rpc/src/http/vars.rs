@@ -2,7 +2,8 @@
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode};
-use kvorum_member::{MemberHandle, MemberStatus};
+use kvorum_member::MemberHandle;
+use kvorum_telemetry::MemberStatus;
 
 use super::{go_error, quoted, text};
 use crate::connection::info::ConnectionInfo;
@@ -27,7 +28,7 @@ pub(super) fn vars(handle: &MemberHandle, info: &ConnectionInfo) -> Response<Byt
         .collect();
 
     // Of Go's memory statistics, only `Sys` has an equivalent here.
-    let memory = kvorum_member::resident_bytes()
+    let memory = kvorum_telemetry::history::resident_bytes()
         .map(|bytes| format!(r#""Sys":{bytes}"#))
         .unwrap_or_default();
     let body = format!(

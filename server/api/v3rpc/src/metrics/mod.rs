@@ -7,18 +7,17 @@
 mod per_thread;
 pub(crate) mod process;
 
-use std::{
-    borrow::Cow,
-    cell::{OnceCell, RefCell},
-    rc::Rc,
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::borrow::Cow;
+use std::cell::{OnceCell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use kvorum_member::STATUS_CODE_NAMES;
-use kvorum_member::metric_families::{counter, counters, gauge, gauges, histograms};
-use kvorum_member::{RequestCounters, RequestType};
 use kvorum_proto::Method;
+use kvorum_telemetry::history::{RequestCounters, RequestType};
+use kvorum_telemetry::metrics::families::{counter, counters, gauge, gauges, histograms};
+use per_thread::{LazyCounter, PerThread};
 use prometheus::{
     GaugeVec, Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, Registry,
 };
@@ -26,7 +25,6 @@ use prometheus::{
 use crate::error::Code;
 use crate::metrics::process::ProcessCollector;
 use crate::version::SERVER_VERSION;
-use per_thread::{LazyCounter, PerThread};
 
 /// Prometheus' default buckets, which etcd uses for this histogram.
 const DEFAULT_BUCKETS: [f64; 11] = [

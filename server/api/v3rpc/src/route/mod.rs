@@ -4,17 +4,19 @@
 
 mod table;
 
-use std::{collections::HashMap, rc::Rc, sync::Arc};
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
 
 use http::Uri;
 use kvorum_core::Error;
-use kvorum_member::RequestCounters;
 use kvorum_proto::{METHODS, Method};
+use kvorum_telemetry::history::RequestCounters;
+use table::RPCS;
 
 use crate::access::rule::AccessRule;
 use crate::error::Status;
 use crate::metrics::{MethodMetrics, ServerMetrics};
-use table::RPCS;
 
 /// Kind of an RPC.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

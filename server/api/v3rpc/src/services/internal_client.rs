@@ -3,16 +3,17 @@
 //! Blocking calls hold a call permit only during each step, not while they wait for other clients. So a client whose
 //! calls are all blocked can still make the calls that unblock them.
 
-use std::{net::IpAddr, sync::Arc};
+use std::net::IpAddr;
+use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use kvorum_core::Error;
 use kvorum_core::auth::required_permissions;
-use kvorum_member::{AuthInfo, ClientOrigin, MemberHandle, WatchStream};
-use kvorum_proto::{
-    etcdserverpb::{self as pb, watch_request::RequestUnion},
-    mvccpb::Event,
-};
+use kvorum_member::{AuthInfo, MemberHandle, WatchStream};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::mvccpb::Event;
+use kvorum_telemetry::ClientOrigin;
 use prost::Message as _;
 use tokio::sync::SemaphorePermit;
 

@@ -2,10 +2,12 @@
 
 use std::sync::Arc;
 
-use futures_util::{StreamExt as _, stream::FuturesOrdered};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesOrdered;
 use kvorum_core::Error;
-use kvorum_member::{ClientOrigin, MemberHandle};
+use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb::*;
+use kvorum_telemetry::ClientOrigin;
 use tonic::Request;
 
 use crate::access::credentials::Credentials;

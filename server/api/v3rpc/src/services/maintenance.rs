@@ -1,11 +1,11 @@
 //! Maintenance service: status, alarms, hashes, leadership.
 
 use kvorum_core::{Error, MemberId};
-use kvorum_member::MemberStatus;
 use kvorum_proto::AuditOperation;
-use kvorum_proto::etcdserverpb::{
-    alarm_request::AlarmAction, downgrade_request::DowngradeAction, *,
-};
+use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
+use kvorum_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use kvorum_proto::etcdserverpb::*;
+use kvorum_telemetry::MemberStatus;
 use semver::Version;
 use tonic::{Request, Response};
 

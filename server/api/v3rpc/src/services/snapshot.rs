@@ -1,8 +1,9 @@
 //! `Maintenance.Snapshot`: the file in chunks, followed by its checksum. As in etcd, responses have no header.
 
-use kvorum_member::{ClientOrigin, MemberHandle};
+use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
+use kvorum_telemetry::ClientOrigin;
 
 use crate::access::credentials::Credentials;
 use crate::error::Status;

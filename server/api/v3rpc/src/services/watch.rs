@@ -3,14 +3,13 @@
 //! The member encodes the responses in two parts, of which the second is shared by all watchers that get the same
 //! events. Small responses that are ready at the same time are sent together.
 
-use std::{
-    future::poll_fn,
-    pin::pin,
-    task::{Context, Poll},
-};
+use std::future::poll_fn;
+use std::pin::pin;
+use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
-use kvorum_member::{ClientOrigin, MemberHandle, WatchFrame, WatchStream};
+use kvorum_member::{MemberHandle, WatchFrame, WatchStream};
+use kvorum_telemetry::ClientOrigin;
 
 use crate::access::credentials::Credentials;
 use crate::error::Status;

@@ -9,8 +9,8 @@ use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, AuthStore};
 use kvorum_core::ca::{CaError, CaState};
 
+use crate::auth::connection_info::Administrator;
 use crate::handle::AuthHandle;
-use crate::net::connection_info::Administrator;
 
 /// Auth revision of a credential that no change of users or roles makes stale. Permissions are still checked against
 /// the latest roles. Clients without a token do not retry after `AuthOldRevision`, so one application's setup would

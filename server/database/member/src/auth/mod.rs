@@ -6,6 +6,7 @@
 pub(crate) mod admission;
 pub(crate) mod authentication;
 pub(crate) mod authenticator;
+pub(crate) mod connection_info;
 pub(crate) mod identity;
 pub(crate) mod login_rate_limit;
 pub(crate) mod password_hasher;

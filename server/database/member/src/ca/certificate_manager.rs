@@ -9,10 +9,13 @@ use kvorum_core::ca::{CaError, CaState};
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::secret_files::{CLUSTER_KEY, PENDING_CA};
 use kvorum_pki::{CertificateChain, TrustStore};
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::{
-    CaInit, CertificateKind, ClientKey, KeyHost, KeyRenewal, MemberCaStatus, ca_op::Op,
-    client_key::IssuedBy,
+    CaInit, CertificateKind, ClientKey, KeyHost, KeyRenewal, MemberCaStatus,
 };
+use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::metrics::families::gauges;
 use prost::Message as _;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -27,8 +30,6 @@ use super::rotation::Leader;
 use super::{formation, join_server, managed};
 use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der, key_digest};
 use crate::handle::MemberHandle;
-use crate::inspect::notices::NoticeKind;
-use crate::metric_families::gauges;
 use crate::peer::HostRequest;
 
 /// Maximum number of queued join requests.

@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio_rustls::StartHandshake;
 
 use super::keys_in_use::{KeysInUse, OpenConnection};
+use crate::auth::connection_info::AdminIdentity;
 use crate::clocks::wall::WallClock;
 use crate::handle::CaHandle;
-use crate::net::connection_info::AdminIdentity;
 
 /// Client identified by a certificate from the cluster CA.
 #[derive(Debug)]

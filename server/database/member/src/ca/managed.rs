@@ -20,6 +20,7 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, ClientKey, KeyHost, KeyRenewal, LastRecord, ManagedCertificate,
 };
+use kvorum_telemetry::NoticeKind;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
@@ -30,7 +31,6 @@ use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der};
 use crate::cluster::identity::u64_prefix;
 use crate::handle::MemberHandle;
-use crate::inspect::notices::NoticeKind;
 
 /// Prefix of the files in `pki/`, one for each managed certificate.
 const PREFIX: &str = "managed-";

@@ -45,7 +45,11 @@ impl Inspector {
         let disk = fs.map(|fs| (fs.f_blocks * fs.f_frsize, fs.f_bavail * fs.f_frsize));
         let (disk_size_bytes, disk_free_bytes) = disk.unwrap_or_default();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let (_, points) = self.history(now.unwrap_or_default().as_secs(), WINDOW_S);
+        let (_, points) = self
+            .handle
+            .telemetry()
+            .history()
+            .points(now.unwrap_or_default().as_secs(), WINDOW_S);
         let db_size = bytes(status.db_size);
 
         let quota = bytes(status.quota);

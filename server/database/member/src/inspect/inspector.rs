@@ -1,11 +1,11 @@
 //! The console's view of a member, separate from the request API in [`MemberHandle`].
 
-use kvorum_admin_api::TrafficReport;
+use kvorum_admin_api::LeaderChange;
+use kvorum_admin_api::applications::Denial;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 
 use crate::handle::MemberHandle;
-use crate::inspect::traffic::TrafficRecorder;
 use crate::kv::history::{KeyVersion, StoreHistory};
 
 /// Reports and administrative operations that only the console needs. Cheap to create and clone.
@@ -22,27 +22,23 @@ impl MemberHandle {
             handle: self.clone(),
         }
     }
-
-    /// Creates a recorder whose counts appear in [`Inspector::traffic`]. It lives as long as the member.
-    #[must_use]
-    pub fn new_traffic_recorder(&self) -> TrafficRecorder {
-        let recorder = TrafficRecorder::new();
-        self.shared.traffic.lock().push(recorder.clone());
-        recorder
-    }
 }
 
 impl Inspector {
-    /// Returns the busiest clients and prefixes of this member. The span is shortened by up to 30 seconds, to the start
-    /// of an interval. One that ended `age_s` seconds ago is extended to whole intervals instead.
+    /// Returns the leader changes that this member has recorded, oldest first.
     #[must_use]
-    pub fn traffic(&self, span_s: u64, age_s: Option<u64>) -> TrafficReport {
-        let recorders = self.handle.shared.traffic.lock().clone();
-        TrafficReport::sum(
-            recorders
-                .iter()
-                .flat_map(|recorder| recorder.reports(span_s, age_s)),
-        )
+    pub fn leader_changes(&self) -> Vec<LeaderChange> {
+        self.handle
+            .telemetry()
+            .history()
+            .leader_changes(&self.handle.members())
+    }
+
+    /// Returns the denials of the last day that would happen again.
+    #[must_use]
+    pub fn denials(&self) -> Vec<Denial> {
+        let denials = self.handle.telemetry().denials();
+        denials.current(&self.handle.auth().store(), self.handle.time().now_ms)
     }
 
     /// Returns the latest `limit` retained changes of a key, including deletions, oldest first.

@@ -6,11 +6,11 @@ use kvorum_admin_api::{ByteString, LeaseRenewal, LeaseReport, LeaseSummary};
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::lease::{self, LeaseStatus};
 use kvorum_core::{Error, LeaseId};
+use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::clients::Renewal;
 
 use crate::handle::MemberHandle;
 use crate::inspect::inspector::Inspector;
-use crate::inspect::recent_renewals::Renewal;
-use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 impl Inspector {
@@ -37,8 +37,8 @@ impl Inspector {
     #[must_use]
     pub fn lease_renewals(&self, ids: &[i64]) -> Vec<Option<LeaseRenewal>> {
         let now_ms = self.handle.shared.clock.now_ms();
-        let renewals = self.handle.shared.lease_renewals.lock();
-        let describe = |renewal: &Renewal| {
+        let renewals = self.handle.telemetry().renewals();
+        let describe = |renewal: Renewal| {
             let client = renewal.client.without_port().with_user(&renewal.auth_info);
             LeaseRenewal {
                 client: kvorum_admin_api::ClientOrigin {
@@ -77,7 +77,7 @@ impl MemberHandle {
             at_ms,
             expires_ms: at_ms + ttl_ms,
         };
-        self.shared.lease_renewals.lock().record(lease, renewal);
+        self.telemetry().renewals().record(lease, renewal);
     }
 }
 

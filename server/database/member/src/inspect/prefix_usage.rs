@@ -3,6 +3,7 @@
 use kvorum_admin_api::{ByteString, PrefixUsage, StorageUsage};
 use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_core::{Error, Revision};
+use kvorum_proto::common_folder;
 
 use crate::inspect::inspector::Inspector;
 use crate::inspect::prefix_listing::READ_BATCH;
@@ -12,17 +13,6 @@ pub(crate) const RECORD_BYTES: u64 = 33;
 /// Maximum number of folders, and of keys, in the response.
 const FOLDERS_MAX: usize = 100;
 const KEYS_MAX: usize = 10;
-
-/// Returns the deepest folder that contains both keys.
-pub(super) fn common_folder<'a>(first: &'a [u8], second: &[u8]) -> &'a [u8] {
-    let shared = first
-        .iter()
-        .zip(second)
-        .take_while(|(left, right)| left == right)
-        .count();
-    let end = first[..shared].iter().rposition(|byte| *byte == b'/');
-    &first[..end.map_or(0, |end| end + 1)]
-}
 
 /// Usage of a key or a folder.
 #[derive(Debug, Default)]

@@ -7,9 +7,9 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 use kvorum_core::watch::{WatcherKey, WatcherLag, WatcherStatus};
+use kvorum_telemetry::ClientOrigin;
 
 use crate::inspect::inspector::Inspector;
-use crate::net::client_origin::ClientOrigin;
 
 /// Maximum number of clients in a list.
 const CLIENTS_MAX: usize = 1000;

@@ -38,7 +38,7 @@ impl MaintenanceHandle<'_> {
             .authorize(caller, &[RequiredPermission::RootRole])?;
         let start = Instant::now();
         let result = self.hash_at(revision).await;
-        let metrics = &self.handle.shared.metrics;
+        let metrics = self.handle.shared.telemetry.metrics();
         metrics
             .hash_rev_seconds
             .observe(start.elapsed().as_secs_f64());
@@ -153,7 +153,7 @@ impl MaintenanceHandle<'_> {
             .authorize(caller, &[RequiredPermission::RootRole])?;
         let start = Instant::now();
         let result = self.hash_at(0).await;
-        let metrics = &self.handle.shared.metrics;
+        let metrics = self.handle.shared.telemetry.metrics();
         metrics.hash_seconds.observe(start.elapsed().as_secs_f64());
         Ok(result?.hash)
     }
@@ -170,7 +170,13 @@ impl MaintenanceHandle<'_> {
             Err(Error::Stopped)
         } else {
             // Record a zero-duration defragmentation.
-            self.handle.shared.metrics.disk.defrag.observe(0.0);
+            self.handle
+                .shared
+                .telemetry
+                .metrics()
+                .disk
+                .defrag
+                .observe(0.0);
             Ok(())
         }
     }

@@ -89,8 +89,11 @@ impl MemberHandle {
         }
 
         let elapsed = start.elapsed();
-        self.shared.metrics.record_range(elapsed, result.is_ok());
-        self.shared.metrics.apply.count_if_slow(elapsed);
+        self.shared
+            .telemetry
+            .metrics()
+            .record_range(elapsed, result.is_ok());
+        self.shared.telemetry.metrics().apply.count_if_slow(elapsed);
         self.finish_read(caller, permit, || required_permissions::range(&request))?;
         result
     }
@@ -230,7 +233,11 @@ impl MemberHandle {
             match Box::pin(self.read_txn_once(request, reservation)).await {
                 Err(Error::Compacted) if restarts < RESTARTS_MAX => restarts += 1,
                 result => {
-                    self.shared.metrics.apply.count_if_slow(start.elapsed());
+                    self.shared
+                        .telemetry
+                        .metrics()
+                        .apply
+                        .count_if_slow(start.elapsed());
                     self.finish_read(caller, permit, || required_permissions::txn(request))?;
                     return result;
                 }
@@ -257,7 +264,7 @@ impl MemberHandle {
             succeeded: read_txn.succeeded,
             responses,
         };
-        self.shared.metrics.read_txn(&read_txn.ops);
+        self.shared.telemetry.metrics().read_txn(&read_txn.ops);
         Ok(response)
     }
 

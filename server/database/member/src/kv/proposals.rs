@@ -3,20 +3,19 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use kvorum_core::alarm;
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::mvcc::MvccStore;
-use kvorum_core::mvcc::{txn, validate, write_cost};
-use kvorum_core::{Error, LeaseId};
+use kvorum_core::mvcc::{MvccStore, txn, validate, write_cost};
+use kvorum_core::{Error, LeaseId, alarm};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{Command, command::Op};
+use kvorum_proto::kvorumpb::Command;
+use kvorum_proto::kvorumpb::command::Op;
+use kvorum_telemetry::ClientOrigin;
 use pb::alarm_request::AlarmAction;
 use prost::Message;
 
 use crate::auth::admission::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
-use crate::net::client_origin::ClientOrigin;
 use crate::runtime::memory_budget::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 use crate::runtime::{client_memory, free_space};
@@ -448,10 +447,14 @@ impl MemberHandle {
             .await;
         drop(pending);
 
-        match result.inspect_err(|_| self.shared.metrics.proposals_failed.inc())? {
+        match result.inspect_err(|_| self.shared.telemetry.metrics().proposals_failed.inc())? {
             ReplicaResponse::Applied(result) => {
                 if is_write {
-                    self.shared.metrics.commits.total.record(start.elapsed());
+                    self.shared
+                        .telemetry
+                        .metrics()
+                        .commits
+                        .record(start.elapsed());
                 }
                 result
             }

@@ -180,7 +180,8 @@ impl RangeStream {
         let read = self.read_pairs(with_count).await;
         self.handle
             .shared
-            .metrics
+            .telemetry
+            .metrics()
             .record_range(start.elapsed(), read.is_ok());
         read
     }

@@ -36,7 +36,7 @@ impl MemberHandle {
             return Admission::confirm(self);
         }
 
-        let metrics = &self.shared.metrics;
+        let metrics = self.shared.telemetry.metrics();
         let start = Instant::now();
         let response = self.call_replica(ReplicaRequest::ReadIndex).await;
         if start.elapsed() > SLOW_READ_INDEX {
@@ -71,8 +71,11 @@ impl MemberHandle {
         let start = Instant::now();
         let result = self.read_range(&request).await;
         let elapsed = start.elapsed();
-        self.shared.metrics.record_range(elapsed, result.is_ok());
-        self.shared.metrics.apply.count_if_slow(elapsed);
+        self.shared
+            .telemetry
+            .metrics()
+            .record_range(elapsed, result.is_ok());
+        self.shared.telemetry.metrics().apply.count_if_slow(elapsed);
         self.finish_read(caller, permit, || required_permissions::range(&request))?;
         result
     }

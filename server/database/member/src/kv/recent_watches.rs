@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::net::client_origin::ClientOrigin;
+use kvorum_telemetry::ClientOrigin;
 
 /// Slot length, and number of slots in the window.
 const SLOT_MS: u64 = 10_000;

@@ -9,13 +9,13 @@ use kvorum_core::backend::BackendError;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
 use kvorum_host::rw_lock::RwLock;
+use kvorum_telemetry::ClientOrigin;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use crate::auth::shared_store::SharedAuthStore;
 use crate::kv::recent_watches::RecentWatches;
 use crate::kv::watcher_memory::WatcherMemory;
-use crate::net::client_origin::ClientOrigin;
 use crate::runtime::replica_channel::ReplicaChannel;
 
 #[derive(Debug)]

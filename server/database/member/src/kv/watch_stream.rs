@@ -6,11 +6,12 @@ use std::sync::atomic::Ordering;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::watch::{StreamId, WatchFrame, watcher_bytes};
 use kvorum_core::{Error, Term};
-use kvorum_proto::etcdserverpb::{self as pb, watch_request::RequestUnion};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_telemetry::ClientOrigin;
 use tokio::sync::Notify;
 
 use crate::handle::MemberHandle;
-use crate::net::client_origin::ClientOrigin;
 use crate::runtime::client_memory;
 
 /// A client's watch stream: accepts requests and returns encoded responses.
@@ -144,7 +145,8 @@ impl WatchStream {
         if let Some(frame) = &frame {
             self.handle
                 .shared
-                .metrics
+                .telemetry
+                .metrics()
                 .events
                 .inc_by(frame.events as u64);
         }

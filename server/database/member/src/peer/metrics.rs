@@ -3,10 +3,9 @@
 use std::time::Instant;
 
 use kvorum_core::MemberId;
+use kvorum_telemetry::metrics::families::{ExponentialBuckets, counters, gauges, histograms};
 use prometheus::core::Collector as _;
 use prometheus::{GaugeVec, HistogramVec, IntCounterVec, Registry};
-
-use crate::metric_families::{ExponentialBuckets, counters, gauges, histograms};
 
 /// All metrics of the transport, by peer.
 pub(crate) struct PeerMetrics {

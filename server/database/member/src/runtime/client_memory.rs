@@ -9,9 +9,8 @@ use std::sync::atomic::Ordering;
 
 use kvorum_admin_api::format;
 use kvorum_core::Error;
+use kvorum_telemetry::{ClientOrigin, NoticeKind};
 
-use crate::inspect::notices::NoticeKind;
-use crate::net::client_origin::ClientOrigin;
 use crate::runtime::state::MemberState;
 
 /// Memory for the tail of the log and for entries on their way to the disk and the peers, in bytes.
@@ -43,7 +42,12 @@ pub(crate) fn admit_watcher(
         return Ok(());
     }
 
-    if shared.notices.get(NoticeKind::TooManyWatchers).is_none() {
+    if shared
+        .telemetry
+        .notices()
+        .get(NoticeKind::TooManyWatchers)
+        .is_none()
+    {
         let notice = format!(
             "Watchers have reached their share of memory-limit, and new ones are rejected. The first was from {}, on a \
              stream with {}. Check that client for a leak, or raise memory-limit.",
@@ -51,7 +55,8 @@ pub(crate) fn admit_watcher(
             format::plural(stream_watchers as u64, "watcher", "watchers"),
         );
         shared
-            .notices
+            .telemetry
+            .notices()
             .set(NoticeKind::TooManyWatchers, Some(notice));
     }
     Err(Error::TooManyWatchers)
@@ -68,7 +73,12 @@ pub(crate) fn admit_lease(
         return Ok(());
     }
 
-    if shared.notices.get(NoticeKind::TooManyLeases).is_none() {
+    if shared
+        .telemetry
+        .notices()
+        .get(NoticeKind::TooManyLeases)
+        .is_none()
+    {
         let client = ClientOrigin {
             user: user.unwrap_or_default().to_owned(),
             ..ClientOrigin::default()
@@ -79,7 +89,10 @@ pub(crate) fn admit_lease(
             format::count(leases as u64),
             describe(&client),
         );
-        shared.notices.set(NoticeKind::TooManyLeases, Some(notice));
+        shared
+            .telemetry
+            .notices()
+            .set(NoticeKind::TooManyLeases, Some(notice));
     }
     Err(Error::TooManyLeases)
 }
@@ -105,7 +118,7 @@ pub(crate) fn refresh(shared: &MemberState) {
         (NoticeKind::TooManyLeases, lease_bytes),
     ] {
         if bytes < share_bytes(shared, true) / 2 {
-            shared.notices.set(kind, None);
+            shared.telemetry.notices().set(kind, None);
         }
     }
 

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::format;
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
+use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::metrics::families::gauge;
 use prometheus::IntGauge;
 
 use crate::clocks::wall::system_unix_ms;
-use crate::inspect::notices::NoticeKind;
-use crate::metric_families::gauge;
 use crate::runtime::state::MemberState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,7 +29,7 @@ impl ClockMonitor {
     pub(crate) fn new(shared: &MemberState) -> Self {
         Self {
             offset: gauge(
-                &shared.metrics.registry,
+                &shared.telemetry.metrics().registry,
                 "kvorum_clock_offset_seconds",
                 "Offset of this member's clock from the cluster time; 0 if within one minute.",
             ),
@@ -42,8 +42,11 @@ impl ClockMonitor {
         let now = Instant::now();
         if now >= self.next_check {
             self.next_check = now + CHECK_INTERVAL;
-            shared.notices.set(NoticeKind::Clock, self.check(shared));
-            shared.notices.set(
+            shared
+                .telemetry
+                .notices()
+                .set(NoticeKind::Clock, self.check(shared));
+            shared.telemetry.notices().set(
                 NoticeKind::ServerCertificate,
                 shared.server_certificate_error(),
             );

@@ -81,7 +81,7 @@ impl DefragScheduler {
                 self.copy = None;
                 let expected = self.expected_bytes.max(needed_bytes(shared).1);
                 self.false_gain_bytes = stored_bytes(shared).saturating_sub(expected);
-                let metrics = &shared.metrics.disk;
+                let metrics = &shared.telemetry.metrics().disk;
                 metrics.defrag.observe(elapsed.as_secs_f64());
 
                 tracing::info!(

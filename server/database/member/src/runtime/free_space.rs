@@ -11,11 +11,11 @@ use kvorum_core::Error;
 use kvorum_core::backend::stored_bytes_max;
 use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
+use kvorum_telemetry::NoticeKind;
 use tokio::time::{Instant, timeout_at};
 
 use crate::handle::MemberHandle;
 use crate::inspect::disk_report;
-use crate::inspect::notices::NoticeKind;
 use crate::runtime::state::MemberState;
 
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
@@ -164,7 +164,11 @@ pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Erro
 pub(crate) fn check_index_memory(shared: &MemberState) {
     let bytes = shared.store.read().index_bytes();
     let percent = bytes / (shared.options.index_bytes_max / 100).max(1);
-    let is_warned = shared.notices.get(NoticeKind::MemoryLimit).is_some();
+    let is_warned = shared
+        .telemetry
+        .notices()
+        .get(NoticeKind::MemoryLimit)
+        .is_some();
     let threshold = if is_warned {
         WARNING_RESET_PERCENT
     } else {
@@ -178,7 +182,10 @@ pub(crate) fn check_index_memory(shared: &MemberState) {
             shared.options.index_bytes_max >> 20
         )
     });
-    shared.notices.set(NoticeKind::MemoryLimit, notice);
+    shared
+        .telemetry
+        .notices()
+        .set(NoticeKind::MemoryLimit, notice);
 }
 
 /// Quota warning, logged once until the store has become smaller.
@@ -214,7 +221,8 @@ impl QuotaWarning {
         }
 
         shared
-            .metrics
+            .telemetry
+            .metrics()
             .free_space
             .quota_warning
             .set(i64::from(self.warned));
@@ -256,7 +264,12 @@ pub(crate) fn set_disk_full(shared: &MemberState, full: bool) {
         return;
     }
 
-    shared.metrics.free_space.disk_full.set(i64::from(full));
+    shared
+        .telemetry
+        .metrics()
+        .free_space
+        .disk_full
+        .set(i64::from(full));
     if full {
         tracing::error!(
             "the disk is almost full: writes that need more space are rejected, deletes and reads continue; free some \

@@ -27,7 +27,10 @@ fn append(
     since_ms.store(0, Ordering::Relaxed);
 
     let stats = stats?;
-    shared.metrics.wal_synced(start.elapsed(), &stats);
+    shared
+        .telemetry
+        .metrics()
+        .wal_synced(start.elapsed(), &stats);
     if stats.rolled > 0 {
         shared.published.log_rolled.store(true, Ordering::Relaxed);
     }

@@ -46,7 +46,7 @@ impl ApplyMetricsObserver {
     /// Records the end of a pass.
     pub(crate) fn finish_pass(&mut self) {
         let writes = std::mem::take(&mut self.writes);
-        self.shared.metrics.applied(writes);
+        self.shared.telemetry.metrics().applied(writes);
     }
 }
 
@@ -78,7 +78,7 @@ impl ApplyObserver for ApplyMetricsObserver {
         let end = Instant::now();
         let elapsed = end - std::mem::replace(&mut self.start, end);
         let Some(op) = &command.op else { return };
-        let metrics = &self.shared.metrics;
+        let metrics = self.shared.telemetry.metrics();
         metrics.apply.record(op, applied.result.is_ok(), elapsed);
         metrics.ops.add(&applied.ops);
 
@@ -122,7 +122,7 @@ impl OutputDispatcher {
         self.responses.resize_with(channels.len(), Vec::new);
         for (id, response) in out.responses.drain(..) {
             if matches!(response, ReplicaResponse::Renewed(1..)) {
-                self.shared.metrics.leases.renewed.inc();
+                self.shared.telemetry.metrics().leases.renewed.inc();
             }
             let channel = channel_of(id, self.shared.run_id);
             if let Some(responses) = channel.and_then(|channel| self.responses.get_mut(channel)) {

@@ -8,17 +8,17 @@ use bytes::Bytes;
 use kvorum_core::MemberId;
 use kvorum_core::replica::SnapshotRequest;
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{
-    PeerMembersResponse, PeerMessage, PeerStatusResponse, peer_message::Body,
-    peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
-};
+use kvorum_proto::kvorumpb::peer_message::Body;
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
+use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerStatusResponse};
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
+use kvorum_telemetry::member_names;
 use tower::BoxError;
 
 use crate::cluster::identity::{known_member, member_of};
 use crate::cluster::member_replacement::{self, ReplacementHandle};
 use crate::inspect::console_queries;
-use crate::member_names;
 use crate::peer::{
     IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, Peers, SnapshotChunks,
     SnapshotSink,

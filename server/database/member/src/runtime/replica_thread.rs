@@ -14,14 +14,12 @@ use kvorum_core::replica::{
 use kvorum_core::{Index, MemberId, StateMachine};
 use kvorum_proto::kvorumpb::{PeerMessage, RaftMessage};
 use kvorum_storage::{StagedDatabase, StorageError};
+use kvorum_telemetry::metrics::{CommitTimeline, ReplicaPass};
+use kvorum_telemetry::{NoticeKind, member_names};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::cluster::{data_loss, fence};
 use crate::exit_reason::ExitReason;
-use crate::inspect::leader_changes;
-use crate::inspect::notices::NoticeKind;
-use crate::member_names;
-use crate::metrics::commit_timeline::{CommitTimeline, ReplicaPass};
 use crate::peer::{PeerEvent, PeerRequestError, Staged};
 use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher, SharedStore};
 use crate::runtime::peer_bridge;
@@ -66,7 +64,10 @@ impl ReplicaThread {
         dispatcher.publish_view(replica.state_machine());
         if replica.has_log_loss() {
             let notice = data_loss::waiting_notice(&shared.options.data_dir);
-            shared.notices.set(NoticeKind::LogDamaged, Some(notice));
+            shared
+                .telemetry
+                .notices()
+                .set(NoticeKind::LogDamaged, Some(notice));
         }
 
         let out = ReplicaOutput {
@@ -266,7 +267,7 @@ impl ReplicaThread {
                 applied_index: applied.0,
             };
             self.timeline
-                .advance(pass, &shared.metrics.commits, &shared.recent_commits);
+                .advance(pass, &shared.telemetry.metrics().commits);
             self.drain()?;
             if !more {
                 break;
@@ -333,7 +334,11 @@ impl ReplicaThread {
         }
 
         for election in self.out.elections.drain(..) {
-            leader_changes::record(&self.shared, election);
+            let view = self.shared.view.read().clone();
+            self.shared
+                .telemetry
+                .history()
+                .record_election(election, &view.members);
         }
 
         if std::mem::take(&mut self.out.view_changed) {
@@ -412,7 +417,10 @@ impl ReplicaThread {
             if let LossOutcome::Lost(index) = outcome {
                 data_loss::report_lost_entries(&self.shared.options.data_dir, index);
             }
-            self.shared.notices.set(NoticeKind::LogDamaged, None);
+            self.shared
+                .telemetry
+                .notices()
+                .set(NoticeKind::LogDamaged, None);
             self.shared.log.push(LogInput::ClearLoss);
             peer_bridge::set_members(&self.shared);
         }
@@ -528,7 +536,7 @@ impl ReplicaThread {
         published.term.store(leadership.term.0, Ordering::SeqCst);
         if before != leadership.leader && leadership.leader != 0 {
             published.leader_changes.fetch_add(1, Ordering::Relaxed);
-            self.shared.metrics.leader_changes.inc();
+            self.shared.telemetry.metrics().leader_changes.inc();
             tracing::info!(
                 leader = %MemberId(leadership.leader),
                 term = leadership.term.0,

@@ -1,11 +1,10 @@
 //! State shared by all threads of a member.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use kvorum_admin_api::SlowRequest;
 use kvorum_core::backend::BackendError;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
@@ -19,6 +18,7 @@ use kvorum_host::rw_lock::RwLock;
 use kvorum_pki::Validity;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{StagedDatabase, StateStore, StoredMember};
+use kvorum_telemetry::Telemetry;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
@@ -29,18 +29,9 @@ use crate::clocks::wall::WallClock;
 use crate::cluster::identity::MemberIdentity;
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
 use crate::inspect::console_query::ConsoleQuery;
-use crate::inspect::deletions::DeletionSeries;
-use crate::inspect::denials::Denials;
-use crate::inspect::notices::Notices;
-use crate::inspect::recent_renewals::RecentRenewals;
-use crate::inspect::traffic::TrafficRecorder;
 use crate::kv::read_cache::ReadCache;
 use crate::kv::watch_service::WatchService;
 use crate::kv::watcher_memory::WatcherMemory;
-use crate::metrics::collector::MetricsCollector;
-use crate::metrics::commit_timeline::RecentCommits;
-use crate::metrics::instruments::MemberMetrics;
-use crate::metrics::recorder::Recorder;
 use crate::options::MemberOptions;
 use crate::peer::{PeerEvent, Peers};
 use crate::runtime::batch_queue::BatchQueue;
@@ -210,20 +201,9 @@ pub(crate) struct MemberState {
     pub(crate) channels: RwLock<Vec<Arc<ReplicaChannel>>>,
     /// Watch services of all I/O threads.
     pub(crate) hubs: RwLock<Vec<Arc<WatchService>>>,
-    pub(crate) metrics: MemberMetrics,
-    pub(crate) notices: Notices,
+    pub(crate) telemetry: Telemetry,
     /// Held during a compaction that makes space for writes.
     pub(crate) quota_compaction: Arc<tokio::sync::Mutex<()>>,
-    pub(crate) gauges: Mutex<MetricsCollector>,
-    /// Metrics history and leader changes for the console.
-    pub(crate) recorder: Mutex<Recorder>,
-    pub(crate) recent_commits: Mutex<RecentCommits>,
-    pub(crate) slow_requests: Mutex<VecDeque<SlowRequest>>,
-    pub(crate) denials: Mutex<Denials>,
-    pub(crate) deletions: Mutex<DeletionSeries>,
-    /// One recorder for each I/O thread.
-    pub(crate) traffic: Mutex<Vec<TrafficRecorder>>,
-    pub(crate) lease_renewals: Mutex<RecentRenewals>,
     pub(crate) store_thread: BatchQueue<StoreInput>,
     /// Delivers queries from other members to this member's console.
     pub(crate) console_queries: Mutex<Option<mpsc::Sender<ConsoleQuery>>>,

@@ -11,9 +11,9 @@ use kvorum_core::{Index, Revision};
 use kvorum_storage::{
     DataDir, DataDirError, SegmentRecycler, StorageError, StoredIdentity, StoredMember,
 };
+use kvorum_telemetry::history::HistoryWriter;
 use parking_lot::Mutex;
 
-use crate::metrics::sampler::HistoryWriter;
 use crate::runtime::catch_up::{self, SentSnapshots};
 use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
@@ -128,7 +128,12 @@ impl StoreThread {
                 Err(error) => return self.shared.fail(error),
             }
 
-            self.history.tick(&self.shared);
+            let telemetry = &self.shared.telemetry;
+            self.history.tick(
+                telemetry.history(),
+                telemetry.metrics(),
+                self.shared.is_stopping(),
+            );
             clock.tick(&self.shared);
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
@@ -334,7 +339,10 @@ impl StoreThread {
             page: VecDeque::new(),
         };
         let stats = self.shared.state.flush(pages, &plan.metadata)?;
-        self.shared.metrics.flushed(start.elapsed(), &stats);
+        self.shared
+            .telemetry
+            .metrics()
+            .flushed(start.elapsed(), &stats);
         while self.shared.store.write().finish_flush(plan.to) {}
         let spare_bytes = self.shared.store.read().spare_cache_bytes();
         self.shared.read_cache.resize(spare_bytes);
@@ -377,7 +385,7 @@ impl StoreThread {
             return Ok(());
         };
 
-        let metrics = &self.shared.metrics.compaction;
+        let metrics = &self.shared.telemetry.metrics().compaction;
         let mut removed = Vec::new();
         let start = Instant::now();
         let more = self

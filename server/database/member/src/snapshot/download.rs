@@ -182,7 +182,7 @@ type Sender = mpsc::Sender<Result<SnapshotChunk, SnapshotError>>;
 fn run(shared: Arc<MemberState>, sender: &Sender, permit: OwnedSemaphorePermit) {
     let start = Instant::now();
     let written = write_temp_file(&shared, sender);
-    let seconds = shared.metrics.disk.snapshot.clone();
+    let seconds = shared.telemetry.metrics().disk.snapshot.clone();
 
     // Release the member state, so that a slow client does not keep it alive.
     drop(shared);

@@ -6,12 +6,15 @@ use bytes::{Buf as _, Bytes};
 use kvorum_core::MemberId;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::{
-    AuthEvent, AuthInfo, ClientOrigin, Error, MemberHandle, MembershipError, Replacement,
-    RequiredPermission, SnapshotError, WatchStream,
+    AuthEvent, AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
+    SnapshotError, WatchStream,
 };
-use kvorum_proto::authpb::{Permission, permission::Type};
+use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{self, auth_op::Op};
+use kvorum_proto::kvorumpb;
+use kvorum_proto::kvorumpb::auth_op::Op;
+use kvorum_telemetry::ClientOrigin;
 use pb::request_op::Request as Operation;
 use prost::Message as _;
 

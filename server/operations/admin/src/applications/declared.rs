@@ -5,10 +5,12 @@ use std::time::Duration;
 
 use kvorum_admin_api::ErrorCode;
 use kvorum_core::auth::AuthStore;
-use kvorum_member::{AuthInfo, MemberHandle, NoticeKind};
+use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::Permission;
-use kvorum_proto::kvorumpb::{UserAdd, UserRole, auth_op::Op};
+use kvorum_proto::kvorumpb::auth_op::Op;
+use kvorum_proto::kvorumpb::{UserAdd, UserRole};
+use kvorum_telemetry::NoticeKind;
 
 use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
 use crate::audit::{Actor, AuditRecord};

@@ -8,8 +8,9 @@ use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
     format,
 };
-use kvorum_member::{MemberHandle, NoticeKind};
+use kvorum_member::MemberHandle;
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
+use kvorum_telemetry::NoticeKind;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::error_rate::error_rate;
@@ -128,7 +129,7 @@ impl MemberChecks {
             i64::MAX => 0,
             quota => quota.unsigned_abs(),
         };
-        let latest = inspector.latest_metrics();
+        let latest = self.handle.telemetry().history().latest();
         let disk_free_bytes = (latest.unix_s > 0).then_some(latest.disk_free_bytes);
 
         self.update_forecast(disk_free_bytes.unwrap_or_default())
@@ -138,7 +139,11 @@ impl MemberChecks {
             .await;
 
         let now_ms = unix_ms();
-        let (_, points) = inspector.history(now_ms / 1000, WINDOW_S);
+        let (_, points) = self
+            .handle
+            .telemetry()
+            .history()
+            .points(now_ms / 1000, WINDOW_S);
         let mut results = self.notices();
         results.extend(self.disk_space());
         results.extend(slow_disk(

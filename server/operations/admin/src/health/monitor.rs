@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use kvorum_admin_api::MemberReport;
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
-use kvorum_member::metric_families::gauges;
-use kvorum_member::{MemberHandle, NoticeKind};
+use kvorum_member::MemberHandle;
 use kvorum_settings::{DISMISSED_ADVICE, NOTIFICATION_CHANNELS};
+use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::metrics::families::gauges;
 use tokio::sync::watch;
 use tokio::time::timeout;
 

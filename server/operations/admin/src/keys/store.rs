@@ -11,16 +11,16 @@ use kvorum_core::mvcc::listing_outline::ListingOutline;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::key_search::{KeySearchRequest, KeySearchResult};
 use kvorum_member::prefix_listing::{KeyListing, KeyListingEntry};
-use kvorum_member::{
-    AuthInfo, ClientOrigin, Error, MemberHandle, RequestCounters, RequestType, RequiredPermission,
-    TrafficRecorder, TrafficSample, WatchStream,
-};
+use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::compare::TargetUnion;
 use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::kvorumpb::ChangeStamp;
 use kvorum_proto::mvccpb::{Event, KeyValue};
+use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::clients::{TrafficRecorder, TrafficSample};
+use kvorum_telemetry::history::{RequestCounters, RequestType};
 use prost::Message as _;
 
 use crate::audit::Actor;
@@ -99,8 +99,8 @@ pub struct KeyStore {
 impl KeyStore {
     pub(crate) fn new(member: MemberHandle) -> Self {
         Self {
-            requests: member.new_request_counters(),
-            traffic: member.new_traffic_recorder(),
+            requests: member.telemetry().history().new_request_counters(),
+            traffic: member.telemetry().traffic().new_recorder(),
             member,
         }
     }

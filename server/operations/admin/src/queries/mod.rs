@@ -162,7 +162,7 @@ async fn serve_locally(
             span_s,
             since_unix_s,
         } => {
-            let (step_s, mut points) = inspector.history(end_unix_s, span_s);
+            let (step_s, mut points) = handle.telemetry().history().points(end_unix_s, span_s);
             points.retain(|point| point.unix_s >= since_unix_s);
             json((step_s, points))
         }
@@ -171,11 +171,18 @@ async fn serve_locally(
             span_s,
             since_unix_s,
             reachable,
-        } => json(inspector.peer_histories(end_unix_s, span_s, since_unix_s, &reachable)),
+        } => json(handle.telemetry().history().peer_histories(
+            end_unix_s,
+            span_s,
+            since_unix_s,
+            &reachable,
+        )),
         MemberQuery::Leaders => json(inspector.leader_changes()),
-        MemberQuery::SlowRequests => json(inspector.slow_requests()),
+        MemberQuery::SlowRequests => json(handle.telemetry().slow_requests()),
         MemberQuery::Denials => json(inspector.denials()),
-        MemberQuery::Traffic { span_s, age_s } => json(inspector.traffic(span_s, age_s)),
+        MemberQuery::Traffic { span_s, age_s } => {
+            json(handle.telemetry().traffic().report(span_s, age_s))
+        }
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
             let report = tokio::task::spawn_blocking(move || inspector.disk_report()).await;

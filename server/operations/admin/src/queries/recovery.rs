@@ -2,8 +2,9 @@
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::recovery::LogStatus;
-use kvorum_member::{MemberHandle, NoticeKind};
+use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb::AlarmType;
+use kvorum_telemetry::NoticeKind;
 use serde::{Deserialize, Serialize};
 
 use crate::process::ProcessInfo;

@@ -180,7 +180,7 @@ fn summary(watched: Watched<'_>, watches: &[&ClientWatch]) -> Option<WatchSummar
     })
 }
 
-fn origin(client: &kvorum_member::ClientOrigin) -> ClientOrigin {
+fn origin(client: &kvorum_telemetry::ClientOrigin) -> ClientOrigin {
     ClientOrigin {
         address: client.address_text(),
         user: client.user.clone(),

@@ -1,6 +1,6 @@
 //! The text that a support bundle may contain. Anything not listed here is omitted, including future additions.
 
-use kvorum_member::member_names;
+use kvorum_telemetry::member_names;
 
 use crate::commands::doctor::finding::{Finding, Outcome};
 

@@ -3,44 +3,40 @@
 //! Recording a measurement is a few relaxed atomic additions and never blocks. Values that are part of the member's
 //! state are not stored here but read at scrape time; see [`super::collector`].
 
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kvorum_core::mvcc::OpCounts;
 use kvorum_storage::{AppendStats, FlushStats};
-use parking_lot::Mutex;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge, Registry};
 
-use crate::metric_families::{ExponentialBuckets, counter, gauge, histogram, histograms};
 use crate::metrics::apply::ApplyMetrics;
 use crate::metrics::commit_timeline::CommitMetrics;
+use crate::metrics::families::{ExponentialBuckets, counter, gauge, histogram, histograms};
 use crate::metrics::latency::LatencyHistogram;
-use crate::metrics::requests::RequestCounters;
 
 /// Counters and latencies of a member.
-pub(crate) struct MemberMetrics {
-    pub(crate) registry: Registry,
+pub struct MemberMetrics {
+    pub registry: Registry,
     pub(crate) writes: AtomicU64,
     pub(crate) reads: AtomicU64,
-    /// Client requests of each I/O thread.
-    pub(crate) requests: Mutex<Vec<Arc<RequestCounters>>>,
     pub(crate) sync: LatencyHistogram,
-    pub(crate) commits: CommitMetrics,
-    pub(crate) apply: ApplyMetrics,
-    pub(crate) ops: OpMetrics,
-    pub(crate) disk: DiskMetrics,
-    pub(crate) free_space: FreeSpaceMetrics,
-    pub(crate) leases: LeaseMetrics,
-    pub(crate) compaction: CompactionMetrics,
+    pub commits: CommitMetrics,
+    pub apply: ApplyMetrics,
+    pub ops: OpMetrics,
+    pub disk: DiskMetrics,
+    pub free_space: FreeSpaceMetrics,
+    pub leases: LeaseMetrics,
+    pub compaction: CompactionMetrics,
     range_seconds: RangeMetrics,
-    pub(crate) hash_seconds: Histogram,
-    pub(crate) hash_rev_seconds: Histogram,
-    pub(crate) proposals_failed: IntCounter,
-    pub(crate) leader_changes: IntCounter,
-    pub(crate) slow_read_indexes: IntCounter,
-    pub(crate) read_indexes_failed: IntCounter,
-    pub(crate) events: IntCounter,
+    pub hash_seconds: Histogram,
+    pub hash_rev_seconds: Histogram,
+    pub proposals_failed: IntCounter,
+    pub leader_changes: IntCounter,
+    pub slow_read_indexes: IntCounter,
+    pub read_indexes_failed: IntCounter,
+    pub events: IntCounter,
 }
 
 impl std::fmt::Debug for MemberMetrics {
@@ -56,7 +52,6 @@ impl MemberMetrics {
         Self {
             writes: AtomicU64::new(0),
             reads: AtomicU64::new(0),
-            requests: Mutex::default(),
             sync: LatencyHistogram::default(),
             commits: CommitMetrics::default(),
             apply: ApplyMetrics::new(registry),
@@ -107,7 +102,7 @@ impl MemberMetrics {
         }
     }
 
-    pub(crate) fn wal_synced(&self, elapsed: Duration, stats: &AppendStats) {
+    pub fn wal_synced(&self, elapsed: Duration, stats: &AppendStats) {
         self.sync.record(elapsed);
         self.disk.wal_fsync.observe(stats.syncing.as_secs_f64());
         self.disk.wal_write.observe(stats.encoding.as_secs_f64());
@@ -115,7 +110,7 @@ impl MemberMetrics {
         self.disk.wal_bytes.add(bytes);
     }
 
-    pub(crate) fn flushed(&self, elapsed: Duration, stats: &FlushStats) {
+    pub fn flushed(&self, elapsed: Duration, stats: &FlushStats) {
         let disk = &self.disk;
         disk.commit.observe(elapsed.as_secs_f64());
         disk.commit_spill.observe(stats.changing.as_secs_f64());
@@ -123,19 +118,19 @@ impl MemberMetrics {
     }
 
     /// Records the applied writes of one pass of the replica thread.
-    pub(crate) fn applied(&self, writes: u64) {
+    pub fn applied(&self, writes: u64) {
         self.writes.fetch_add(writes, Ordering::Relaxed);
     }
 
     /// Records a range request.
-    pub(crate) fn record_range(&self, elapsed: Duration, ok: bool) {
+    pub fn record_range(&self, elapsed: Duration, ok: bool) {
         self.range_seconds.record(elapsed, ok);
         self.reads.fetch_add(ok.into(), Ordering::Relaxed);
         self.ops.ranges.inc();
     }
 
     /// Records a read-only transaction.
-    pub(crate) fn read_txn(&self, ops: &OpCounts) {
+    pub fn read_txn(&self, ops: &OpCounts) {
         self.reads.fetch_add(1, Ordering::Relaxed);
         self.ops.add(ops);
     }
@@ -175,9 +170,9 @@ impl RangeMetrics {
 }
 
 /// Operations on the store.
-pub(crate) struct OpMetrics {
+pub struct OpMetrics {
     ranges: IntCounter,
-    pub(crate) puts: IntCounter,
+    pub puts: IntCounter,
     deletes: IntCounter,
     txns: IntCounter,
     put_bytes: IntGauge,
@@ -206,7 +201,7 @@ impl OpMetrics {
         }
     }
 
-    pub(crate) fn add(&self, ops: &OpCounts) {
+    pub fn add(&self, ops: &OpCounts) {
         let counters = [
             (&self.ranges, ops.ranges),
             (&self.puts, ops.puts),
@@ -225,15 +220,15 @@ impl OpMetrics {
 }
 
 /// Raft log and state store.
-pub(crate) struct DiskMetrics {
+pub struct DiskMetrics {
     wal_fsync: Histogram,
     wal_write: Histogram,
     wal_bytes: IntGauge,
     commit: Histogram,
     commit_spill: Histogram,
     commit_write: Histogram,
-    pub(crate) defrag: Histogram,
-    pub(crate) snapshot: Histogram,
+    pub defrag: Histogram,
+    pub snapshot: Histogram,
 }
 
 impl DiskMetrics {
@@ -283,12 +278,12 @@ impl DiskMetrics {
 }
 
 /// Lease counters.
-pub(crate) struct LeaseMetrics {
-    pub(crate) granted: IntCounter,
-    pub(crate) revoked: IntCounter,
-    pub(crate) renewed: IntCounter,
-    pub(crate) expired: IntCounter,
-    pub(crate) ttl: Histogram,
+pub struct LeaseMetrics {
+    pub granted: IntCounter,
+    pub revoked: IntCounter,
+    pub renewed: IntCounter,
+    pub expired: IntCounter,
+    pub ttl: Histogram,
 }
 
 impl LeaseMetrics {
@@ -325,12 +320,12 @@ impl LeaseMetrics {
 }
 
 /// Compaction metrics.
-pub(crate) struct CompactionMetrics {
-    pub(crate) keys: IntCounter,
-    pub(crate) last: IntGauge,
-    pub(crate) index_pause: Histogram,
-    pub(crate) db_pause: Histogram,
-    pub(crate) total: Histogram,
+pub struct CompactionMetrics {
+    pub keys: IntCounter,
+    pub last: IntGauge,
+    pub index_pause: Histogram,
+    pub db_pause: Histogram,
+    pub total: Histogram,
 }
 
 impl CompactionMetrics {
@@ -440,13 +435,13 @@ fn register_placeholder_metrics(registry: &Registry) {
 
 /// Metrics of disk space and quota.
 #[derive(Debug)]
-pub(crate) struct FreeSpaceMetrics {
-    pub(crate) quota_warning: IntGauge,
-    pub(crate) disk_full: IntGauge,
+pub struct FreeSpaceMetrics {
+    pub quota_warning: IntGauge,
+    pub disk_full: IntGauge,
 }
 
 impl FreeSpaceMetrics {
-    pub(crate) fn new(registry: &Registry) -> Self {
+    pub fn new(registry: &Registry) -> Self {
         Self {
             quota_warning: gauge(
                 registry,

@@ -1,13 +1,14 @@
 //! Log of recent slow requests.
 
+use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use kvorum_admin_api::{ByteString, SlowRequest};
+use parking_lot::Mutex;
 
-use crate::handle::MemberHandle;
-use crate::inspect::inspector::Inspector;
-use crate::net::client_origin::ClientOrigin;
+use crate::clients::origin::ClientOrigin;
+use crate::metrics::commit_timeline::CommitMetrics;
 
 /// Latency from which a request counts as slow. (etcd: --warning-apply-duration)
 pub const SLOW_REQUEST: Duration = Duration::from_millis(100);
@@ -37,18 +38,20 @@ fn key_prefix(key: &[u8]) -> ByteString {
     ByteString::new(key.get(..KEY_BYTES).unwrap_or(key))
 }
 
-impl MemberHandle {
-    /// Records a slow request that has just completed.
-    pub fn record_slow_request(&self, request: CompletedRequest) {
+/// The most recent slow requests, oldest first.
+#[derive(Debug, Default)]
+pub(crate) struct SlowRequests(Mutex<VecDeque<SlowRequest>>);
+
+impl SlowRequests {
+    /// Records a request that has just completed.
+    pub(crate) fn record(&self, request: CompletedRequest, commits: &CommitMetrics) {
         let completed = Instant::now();
         let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let (key, range_end) = &request.range;
-        let commits = self.shared.recent_commits.lock();
 
         // A failed write may be in any batch, or in none.
         let stages = (request.is_write && request.error.is_none())
-            .then(|| commits.stages(request.arrived, completed));
-        drop(commits);
+            .then(|| commits.stages_of(request.arrived, completed));
 
         let slow = SlowRequest {
             unix_ms: u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or_default(),
@@ -65,20 +68,16 @@ impl MemberHandle {
             error: request.error,
         };
 
-        let mut requests = self.shared.slow_requests.lock();
+        let mut requests = self.0.lock();
         if requests.len() == CAPACITY {
             requests.pop_front();
         }
 
         requests.push_back(slow);
     }
-}
 
-impl Inspector {
-    /// Returns recent slow requests, newest first.
-    #[must_use]
-    pub fn slow_requests(&self) -> Vec<SlowRequest> {
-        let requests = self.handle.shared.slow_requests.lock();
-        requests.iter().rev().cloned().collect()
+    /// Returns the requests, newest first.
+    pub(crate) fn list(&self) -> Vec<SlowRequest> {
+        self.0.lock().iter().rev().cloned().collect()
     }
 }

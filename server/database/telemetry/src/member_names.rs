@@ -15,14 +15,14 @@ pub const LOG_FIELDS: [&str; 3] = ["leader", "member", "peer"];
 static NAMES: RwLock<BTreeMap<u64, String>> = RwLock::new(BTreeMap::new());
 
 /// Records the names of these members. A member that has never started may have none.
-pub(crate) fn record(members: &[Member]) {
+pub fn record(members: &[Member]) {
     let named = members.iter().filter(|member| !member.name.is_empty());
     let named = named.map(|member| (member.id, member.name.clone()));
     NAMES.write().extend(named);
 }
 
 /// Returns the name of a member, if it is known.
-pub(crate) fn get(id: u64) -> Option<String> {
+pub fn get(id: u64) -> Option<String> {
     NAMES.read().get(&id).cloned()
 }
 

@@ -6,25 +6,25 @@ use kvorum_proto::etcdserverpb as pb;
 use prometheus::{GaugeVec, IntGauge, Registry};
 
 use crate::member_status::MemberStatus;
-use crate::metric_families::{gauge, gauges};
+use crate::metrics::families::{gauge, gauges};
 
 /// Values of one scrape.
-pub(crate) struct MetricsSnapshot {
-    pub(crate) member_id: MemberId,
-    pub(crate) members: Vec<pb::Member>,
-    pub(crate) status: MemberStatus,
-    pub(crate) quota_bytes: i64,
-    pub(crate) is_leader: bool,
-    pub(crate) is_learner: bool,
-    pub(crate) auth_revision: u64,
-    pub(crate) pending: usize,
-    pub(crate) open_reads: usize,
-    pub(crate) hubs: WatchCounts,
+pub struct MetricsSnapshot {
+    pub member_id: MemberId,
+    pub members: Vec<pb::Member>,
+    pub status: MemberStatus,
+    pub quota_bytes: i64,
+    pub is_leader: bool,
+    pub is_learner: bool,
+    pub auth_revision: u64,
+    pub pending: usize,
+    pub open_reads: usize,
+    pub hubs: WatchCounts,
 }
 
 /// Watcher counts of all I/O threads.
 #[derive(Default)]
-pub(crate) struct WatchCounts {
+pub struct WatchCounts {
     streams: usize,
     watchers: usize,
     unsynced: usize,
@@ -32,7 +32,7 @@ pub(crate) struct WatchCounts {
 }
 
 impl WatchCounts {
-    pub(crate) fn add(&mut self, hub: &WatchHub) {
+    pub fn add(&mut self, hub: &WatchHub) {
         self.streams += hub.streams();
         self.watchers += hub.watchers();
         self.unsynced += hub.unsynced();

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kvorum_core::auth::AuthInfo;
+use parking_lot::Mutex;
 
-use crate::net::client_origin::ClientOrigin;
+use crate::clients::origin::ClientOrigin;
 
 /// Maximum number of leases. When it is reached, the older half is removed.
 const LEASES_MAX: usize = 200_000;
@@ -14,24 +15,40 @@ const PURGE_INTERVAL_MS: u64 = 60_000;
 
 /// Renewal of a lease by a client of this member.
 #[derive(Clone, Debug)]
-pub(crate) struct Renewal {
+pub struct Renewal {
     /// The client, shared by all renewals of its stream.
-    pub(crate) client: Arc<ClientOrigin>,
-    pub(crate) auth_info: AuthInfo,
-    pub(crate) at_ms: u64,
+    pub client: Arc<ClientOrigin>,
+    pub auth_info: AuthInfo,
+    pub at_ms: u64,
     /// Time at which the lease expires unless it is renewed again.
-    pub(crate) expires_ms: u64,
+    pub expires_ms: u64,
 }
 
 /// Renewals of the leases that may still exist.
 #[derive(Debug, Default)]
-pub(crate) struct RecentRenewals {
+pub struct RecentRenewals(Mutex<RenewalTable>);
+
+impl RecentRenewals {
+    /// Replaces the last renewal of a lease.
+    pub fn record(&self, lease: i64, renewal: Renewal) {
+        self.0.lock().record(lease, renewal);
+    }
+
+    /// Returns the last renewal of a lease.
+    #[must_use]
+    pub fn get(&self, lease: i64) -> Option<Renewal> {
+        self.0.lock().get(lease).cloned()
+    }
+}
+
+#[derive(Debug, Default)]
+struct RenewalTable {
     leases: BTreeMap<i64, Renewal>,
     purge_ms: u64,
 }
 
-impl RecentRenewals {
-    pub(crate) fn record(&mut self, lease: i64, renewal: Renewal) {
+impl RenewalTable {
+    fn record(&mut self, lease: i64, renewal: Renewal) {
         let now_ms = renewal.at_ms;
         if now_ms >= self.purge_ms {
             self.purge_ms = now_ms + PURGE_INTERVAL_MS;
@@ -47,7 +64,7 @@ impl RecentRenewals {
         self.leases.insert(lease, renewal);
     }
 
-    pub(crate) fn get(&self, lease: i64) -> Option<&Renewal> {
+    fn get(&self, lease: i64) -> Option<&Renewal> {
         self.leases.get(&lease)
     }
 }
@@ -58,7 +75,7 @@ mod tests {
 
     #[test]
     fn keeps_last_renewal_until_expiry() {
-        let mut recent = RecentRenewals::default();
+        let mut recent = RenewalTable::default();
         let renewal = |at_ms, ttl_ms| Renewal {
             client: Arc::default(),
             auth_info: AuthInfo::internal(),

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use kvorum_admin_api::{RequestRates, STATUS_CODE_NAMES};
 
+use crate::history::interval::SecondTotals;
 use crate::metrics::latency::LatencyHistogram;
-use crate::metrics::recorder::SecondTotals;
 
 /// Type of a client request, in the order of [`RequestRates`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,8 +4,10 @@ use std::time::Duration;
 
 use kvorum_admin_api::{LeaderChangeCause, RoundTrip};
 use kvorum_core::MemberId;
-use kvorum_storage::MemDisk;
+use kvorum_storage::{MemDisk, SlotFile};
 
+use super::election_slot::RecordedElection;
+use super::interval::{IntervalTotals, SecondTotals};
 use super::*;
 use crate::metrics::latency::LatencyHistogram;
 

@@ -44,17 +44,42 @@ pub struct TrafficSample<'a> {
     pub sent_bytes: usize,
 }
 
+/// Traffic of all threads of a member.
+#[derive(Debug, Default)]
+pub struct Traffic(Mutex<Vec<TrafficRecorder>>);
+
+impl Traffic {
+    /// Creates a recorder whose counts appear in [`Self::report`] for as long as the member lives.
+    #[must_use]
+    pub fn new_recorder(&self) -> TrafficRecorder {
+        let recorder = TrafficRecorder::new();
+        self.0.lock().push(recorder.clone());
+        recorder
+    }
+
+    /// Returns the busiest clients and prefixes. The span is shortened by up to 30 seconds, to the start of an interval.
+    /// One that ended `age_s` seconds ago is extended to whole intervals instead.
+    #[must_use]
+    pub fn report(&self, span_s: u64, age_s: Option<u64>) -> TrafficReport {
+        let recorders = self.0.lock().clone();
+        let reports = recorders
+            .iter()
+            .flat_map(|recorder| recorder.reports(span_s, age_s));
+        TrafficReport::sum(reports)
+    }
+}
+
 /// Counts the traffic of one thread.
 #[derive(Clone, Debug)]
-pub struct TrafficRecorder(Arc<Mutex<Traffic>>);
+pub struct TrafficRecorder(Arc<Mutex<ThreadTraffic>>);
 
 impl TrafficRecorder {
-    pub(super) fn new() -> Self {
-        Self(Arc::new(Mutex::new(Traffic::new(Instant::now()))))
+    fn new() -> Self {
+        Self(Arc::new(Mutex::new(ThreadTraffic::new(Instant::now()))))
     }
 
     /// Returns reports whose sum is the average over the `span_s` seconds that ended `age_s` seconds ago, or now.
-    pub(super) fn reports(&self, span_s: u64, age_s: Option<u64>) -> Vec<TrafficReport> {
+    fn reports(&self, span_s: u64, age_s: Option<u64>) -> Vec<TrafficReport> {
         let mut traffic = self.0.lock();
         match age_s {
             None => traffic.reports(span_s, Instant::now()),
@@ -69,7 +94,7 @@ impl TrafficRecorder {
 }
 
 #[derive(Debug)]
-struct Traffic {
+struct ThreadTraffic {
     started: Instant,
     /// Number of the open interval since `started`.
     interval: u64,
@@ -89,7 +114,7 @@ struct ClosedInterval {
     prefixes: Vec<Row>,
 }
 
-impl Traffic {
+impl ThreadTraffic {
     fn new(now: Instant) -> Self {
         Self {
             started: now,
@@ -240,7 +265,7 @@ mod tests {
     #[test]
     fn heavy_hitters_survive_flood_of_unique_clients() {
         let start = Instant::now();
-        let mut traffic = Traffic::new(start);
+        let mut traffic = ThreadTraffic::new(start);
         for millisecond in 0..100_000_u64 {
             let now = start + Duration::from_millis(millisecond);
             let unique = millisecond.to_string();
@@ -276,7 +301,7 @@ mod tests {
     #[test]
     fn old_traffic_leaves_span_and_memory() {
         let start = Instant::now();
-        let mut traffic = Traffic::new(start);
+        let mut traffic = ThreadTraffic::new(start);
         traffic.record(&range("early", b"a", 1), start);
 
         let mut clients = |span_s, now_s| {

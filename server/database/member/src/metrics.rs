@@ -1,32 +1,47 @@
-//! Metrics scraping.
+//! Connects a member to its telemetry.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use kvorum_core::auth::{AuthInfo, RequiredPermission};
+use kvorum_telemetry::Telemetry;
+use kvorum_telemetry::clients::DeniedRequest;
+use kvorum_telemetry::metrics::{MetricsSnapshot, WatchCounts};
 use prometheus::proto::MetricFamily;
 
 use crate::handle::MemberHandle;
-use crate::metrics::collector::{MetricsSnapshot, WatchCounts};
-use crate::metrics::requests::RequestCounters;
 use crate::runtime::replica_channel::ReplicaChannel;
 
 impl MemberHandle {
-    /// Creates the request counters of one I/O thread. They feed the metrics history until the member stops.
+    /// Returns what this member measures and remembers about itself and its clients.
     #[must_use]
-    pub fn new_request_counters(&self) -> Arc<RequestCounters> {
-        let counters = Arc::default();
-        self.shared
-            .metrics
-            .requests
-            .lock()
-            .push(Arc::clone(&counters));
-        counters
+    pub fn telemetry(&self) -> &Telemetry {
+        &self.shared.telemetry
+    }
+
+    /// Records that a request was denied. `operation` is its RPC method, and `required` are the permissions that it needs.
+    pub fn record_denial(
+        &self,
+        caller: &AuthInfo,
+        address: Option<IpAddr>,
+        operation: &str,
+        required: &[RequiredPermission<'_>],
+    ) {
+        let request = DeniedRequest {
+            caller,
+            address,
+            operation,
+            required,
+        };
+        let denials = self.telemetry().denials();
+        denials.record(request, &self.auth().store(), self.time().now_ms);
     }
 
     /// Returns the registry for the metrics of other crates; `gather` returns them with the member's own.
     #[must_use]
     pub fn registry(&self) -> &prometheus::Registry {
-        &self.shared.metrics.registry
+        &self.shared.telemetry.metrics().registry
     }
 
     /// Returns all metrics with current values, sorted by name.
@@ -51,10 +66,7 @@ impl MemberHandle {
             hubs,
         };
 
-        // Serializes scrapes, so that they do not see partly updated gauges.
-        let gauges = self.shared.gauges.lock();
-        gauges.refresh(&snapshot);
-        self.shared.metrics.registry.gather()
+        self.shared.telemetry.gather(&snapshot)
     }
 }
 

@@ -8,6 +8,7 @@ use kvorum_core::raft_log::LogBatch;
 use kvorum_proto::kvorumpb::forwarded_request::Request;
 use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::{ForwardedRequest, PeerMessage};
+use parking_lot::Mutex;
 
 use crate::metrics::latency::LatencyHistogram;
 
@@ -16,10 +17,28 @@ const RECENT: usize = 4096;
 
 /// Write latencies.
 #[derive(Debug, Default)]
-pub(crate) struct CommitMetrics {
+pub struct CommitMetrics {
     /// From the proposal to its result.
     pub(crate) total: LatencyHistogram,
     pub(crate) stages: CommitStages<LatencyHistogram>,
+    recent: Mutex<RecentCommits>,
+}
+
+impl CommitMetrics {
+    /// Records the time from a proposal to its result.
+    pub fn record(&self, elapsed: Duration) {
+        self.total.record(elapsed);
+    }
+
+    /// Returns the stage durations in milliseconds of a write that arrived and completed at these times, or `None` if
+    /// it is too old or was never written.
+    pub(crate) fn stages_of(
+        &self,
+        arrived: Instant,
+        completed: Instant,
+    ) -> Option<CommitStages<f64>> {
+        self.recent.lock().stages(arrived, completed)
+    }
 }
 
 /// Timestamps of an in-flight log batch.
@@ -46,7 +65,7 @@ struct AppliedBatch {
 
 /// Most recently applied batches.
 #[derive(Debug, Default)]
-pub(crate) struct RecentCommits(VecDeque<AppliedBatch>);
+struct RecentCommits(VecDeque<AppliedBatch>);
 
 impl RecentCommits {
     fn push(&mut self, batch: AppliedBatch) {
@@ -56,9 +75,7 @@ impl RecentCommits {
         self.0.push_back(batch);
     }
 
-    /// Returns the stage durations in milliseconds of a write that arrived and completed at these times, or `None` if
-    /// it is too old or was never written.
-    pub(crate) fn stages(&self, arrived: Instant, completed: Instant) -> Option<CommitStages<f64>> {
+    fn stages(&self, arrived: Instant, completed: Instant) -> Option<CommitStages<f64>> {
         // The write is in the first batch submitted after its arrival.
         let index = self.0.partition_point(|batch| batch.submitted < arrived);
         let batch = self.0.get(index)?;
@@ -82,28 +99,28 @@ impl RecentCommits {
 
 /// Timing and outcome of one pass of the replica.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReplicaPass {
-    pub(crate) start: Instant,
-    pub(crate) end: Instant,
-    pub(crate) committed_index: u64,
-    pub(crate) applied_index: u64,
+pub struct ReplicaPass {
+    pub start: Instant,
+    pub end: Instant,
+    pub committed_index: u64,
+    pub applied_index: u64,
 }
 
 /// Batches that have not been applied yet.
 #[derive(Debug, Default)]
-pub(crate) struct CommitTimeline {
+pub struct CommitTimeline {
     open: VecDeque<BatchTimes>,
     first_request: Option<Instant>,
 }
 
 impl CommitTimeline {
     /// Records that proposals have arrived.
-    pub(crate) fn requested(&mut self, at: Instant) {
+    pub fn requested(&mut self, at: Instant) {
         self.first_request.get_or_insert(at);
     }
 
     /// Records proposals forwarded by a follower, if the message has any. Forwarding time is not counted.
-    pub(crate) fn received(&mut self, message: &PeerMessage) {
+    pub fn received(&mut self, message: &PeerMessage) {
         let is_proposal =
             |request: &ForwardedRequest| matches!(request.request, Some(Request::Propose(_)));
         if let Some(Body::Forward(forward)) = &message.body
@@ -114,12 +131,12 @@ impl CommitTimeline {
     }
 
     /// Discards the arrival time of proposals that produced no batch.
-    pub(crate) fn forget_requests(&mut self) {
+    pub fn forget_requests(&mut self) {
         self.first_request = None;
     }
 
     /// Records that a batch was submitted to the log.
-    pub(crate) fn submitted(&mut self, batch: &LogBatch, is_leader: bool) {
+    pub fn submitted(&mut self, batch: &LogBatch, is_leader: bool) {
         if let [first, .., last] | [first @ last] = batch.entries.as_slice() {
             // A new leader replaces entries that were never committed.
             while self
@@ -139,7 +156,7 @@ impl CommitTimeline {
     }
 
     /// Records that the batches up to this number are on disk.
-    pub(crate) fn synced(&mut self, number: u64) {
+    pub fn synced(&mut self, number: u64) {
         if self.open.is_empty() {
             return;
         }
@@ -150,12 +167,7 @@ impl CommitTimeline {
     }
 
     /// Advances the batches that a pass has committed or applied.
-    pub(crate) fn advance(
-        &mut self,
-        pass: ReplicaPass,
-        metrics: &CommitMetrics,
-        recent: &parking_lot::Mutex<RecentCommits>,
-    ) {
+    pub fn advance(&mut self, pass: ReplicaPass, metrics: &CommitMetrics) {
         let ReplicaPass {
             start,
             end,
@@ -192,7 +204,7 @@ impl CommitTimeline {
             stages.log_sync.record(done.log_sync);
             stages.replication.record(done.replication);
             stages.apply.record(done.apply);
-            recent.lock().push(done);
+            metrics.recent.lock().push(done);
         }
     }
 }

@@ -3,10 +3,11 @@
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use kvorum_proto::kvorumpb::{auth_op, command::Op};
+use kvorum_proto::kvorumpb::auth_op;
+use kvorum_proto::kvorumpb::command::Op;
 use prometheus::{Histogram, HistogramVec, IntCounter, Registry};
 
-use crate::metric_families::{ExponentialBuckets, counter, histograms};
+use crate::metrics::families::{ExponentialBuckets, counter, histograms};
 
 /// Commands that take longer count as slow. (etcd: --warning-apply-duration)
 const SLOW: Duration = Duration::from_millis(100);
@@ -43,7 +44,7 @@ const NAMES: [&str; 27] = [
 ];
 
 /// Apply duration histograms. As in etcd, a series is created by its first command.
-pub(crate) struct ApplyMetrics {
+pub struct ApplyMetrics {
     family: HistogramVec,
     series: [[OnceLock<Histogram>; 2]; NAMES.len()],
     slow: IntCounter,
@@ -89,7 +90,7 @@ const fn auth_index(op: Option<&auth_op::Op>) -> usize {
 }
 
 impl ApplyMetrics {
-    pub(crate) fn new(registry: &Registry) -> Self {
+    pub fn new(registry: &Registry) -> Self {
         Self {
             family: histograms(
                 registry,
@@ -107,7 +108,7 @@ impl ApplyMetrics {
         }
     }
 
-    pub(crate) fn record(&self, op: &Op, ok: bool, elapsed: Duration) {
+    pub fn record(&self, op: &Op, ok: bool, elapsed: Duration) {
         let index = name_index(op);
         let (Some(series), Some(name)) = (self.series.get(index), NAMES.get(index)) else {
             return;
@@ -124,7 +125,7 @@ impl ApplyMetrics {
     }
 
     /// Counts a command that took longer than `SLOW`.
-    pub(crate) fn count_if_slow(&self, elapsed: Duration) {
+    pub fn count_if_slow(&self, elapsed: Duration) {
         if elapsed > SLOW {
             self.slow.inc();
         }

@@ -32,14 +32,14 @@ pub(crate) struct SecondTotals {
 
 /// State at the end of an interval.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Gauges {
-    pub(crate) is_leader: bool,
-    pub(crate) watchers: u32,
-    pub(crate) keys: u32,
-    pub(crate) db_size: u64,
-    pub(crate) db_size_in_use: u64,
-    pub(crate) disk_free_bytes: u64,
-    pub(crate) memory_bytes: u64,
+pub struct Gauges {
+    pub is_leader: bool,
+    pub watchers: u32,
+    pub keys: u32,
+    pub db_size: u64,
+    pub db_size_in_use: u64,
+    pub disk_free_bytes: u64,
+    pub memory_bytes: u64,
 }
 
 /// Sum of the per-second samples in an interval.

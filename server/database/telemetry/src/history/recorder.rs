@@ -1,15 +1,4 @@
-//! Metrics history for the console: one point per second for ten minutes, per ten seconds for six hours, and per minute
-//! for two weeks, plus the recent leader changes and copies of the peers' recent points.
-//!
-//! The history is kept in memory and in a fixed-size file, so a restart leaves only a gap for the downtime. Errors in
-//! that file never prevent the member from starting.
-
-mod election_slot;
-mod interval;
-mod peer_copies;
-mod point_slot;
-mod process_usage;
-mod tiers;
+//! The slots of the history in memory, and which of them are not in the file yet.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -17,15 +6,11 @@ use std::sync::Arc;
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
 use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 
-use interval::{IntervalTotals, merge};
-use peer_copies::PeerCopies;
-use tiers::{Selection, TIERS, Tier};
-
-pub(crate) use election_slot::RecordedElection;
-pub(crate) use interval::{Gauges, SecondTotals};
-pub use peer_copies::PeerHistory;
-pub use process_usage::resident_bytes;
-pub(crate) use process_usage::{cpu_time_us, written_bytes};
+use super::election_slot::{self, RecordedElection};
+use super::interval::{Gauges, IntervalTotals, SecondTotals, merge};
+use super::peer_copies::PeerCopies;
+use super::point_slot;
+use super::tiers::{Selection, TIERS, Tier};
 
 /// Election slots follow the point slots and are indexed by term.
 const FIRST_ELECTION: usize = TIERS[2].end();
@@ -237,6 +222,3 @@ impl Recorder {
         self.unwritten.range(FIRST_ELECTION..).next().is_some()
     }
 }
-
-#[cfg(test)]
-mod tests;

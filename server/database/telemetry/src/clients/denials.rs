@@ -10,9 +10,7 @@ use kvorum_admin_api::applications::Denial;
 use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange};
 use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use kvorum_core::mvcc::interval::Interval;
-
-use crate::handle::MemberHandle;
-use crate::inspect::inspector::Inspector;
+use parking_lot::Mutex;
 
 const USERS_MAX: usize = 100;
 /// Different denials that are kept for a user. This also limits the log lines per user and interval.
@@ -21,9 +19,76 @@ const KEY_BYTES_MAX: usize = 256;
 const LOG_INTERVAL_MS: u64 = 60_000;
 const RETENTION_MS: u64 = 24 * 3600 * 1000;
 
+/// Request that lacked a permission.
+#[derive(Clone, Copy, Debug)]
+pub struct DeniedRequest<'a> {
+    pub caller: &'a AuthInfo,
+    pub address: Option<IpAddr>,
+    /// RPC method, such as `Range`.
+    pub operation: &'a str,
+    /// All permissions that the request needs.
+    pub required: &'a [RequiredPermission<'a>],
+}
+
+/// Recently denied requests of a member's clients.
+#[derive(Debug, Default)]
+pub struct Denials(Mutex<DenialTable>);
+
+impl Denials {
+    /// Records a denial, and logs it unless it repeats a recent one. `store` has the permissions that were checked.
+    pub fn record(&self, request: DeniedRequest<'_>, store: &AuthStore, now_unix_ms: i64) {
+        let DeniedRequest {
+            caller,
+            address,
+            operation,
+            required,
+        } = request;
+
+        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health.
+        if operation == "Range" && required.contains(&RequiredPermission::read(b"health", &[])) {
+            return;
+        }
+        let Some(user) = caller.user_name() else {
+            return;
+        };
+
+        let denial = Denial {
+            user: user.chars().take(KEY_BYTES_MAX).collect(),
+            operation: operation.to_owned(),
+            missing: first_missing(store, user, required),
+            count: 1,
+            last_unix_ms: now_unix_ms / 1000 * 1000,
+            address: address
+                .map(|address| address.to_canonical().to_string())
+                .unwrap_or_default(),
+        };
+        if self.0.lock().add(denial.clone()) {
+            let missing = denial.describe_missing().escape_debug().to_string();
+            tracing::warn!(
+                user = denial.user,
+                operation,
+                missing,
+                address = denial.address,
+                "permission denied"
+            );
+        }
+    }
+
+    /// Returns the denials of the last day that would happen again with the permissions in `store`.
+    #[must_use]
+    pub fn current(&self, store: &AuthStore, now_unix_ms: i64) -> Vec<Denial> {
+        let table = self.0.lock();
+        let all = table.0.values().flat_map(|user| &user.recent);
+        let current = all.filter(|denial| {
+            denial.last_unix_ms.abs_diff(now_unix_ms) < RETENTION_MS && !is_resolved(store, denial)
+        });
+        current.cloned().collect()
+    }
+}
+
 /// Recent denials by user.
 #[derive(Debug, Default)]
-pub(crate) struct Denials(BTreeMap<String, UserDenials>);
+struct DenialTable(BTreeMap<String, UserDenials>);
 
 #[derive(Debug, Default)]
 struct UserDenials {
@@ -34,7 +99,7 @@ struct UserDenials {
     interval_start_ms: i64,
 }
 
-impl Denials {
+impl DenialTable {
     /// Adds one denied request. Returns `true` if it is to be logged.
     fn add(&mut self, mut denial: Denial) -> bool {
         if self.0.len() >= USERS_MAX && !self.0.contains_key(&denial.user) {
@@ -116,62 +181,6 @@ fn is_resolved(store: &AuthStore, denial: &Denial) -> bool {
         })
 }
 
-impl MemberHandle {
-    /// Records that a request was denied. `operation` is its RPC method, and `required` are the permissions that it needs.
-    pub fn record_denial(
-        &self,
-        caller: &AuthInfo,
-        address: Option<IpAddr>,
-        operation: &str,
-        required: &[RequiredPermission<'_>],
-    ) {
-        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health.
-        if operation == "Range" && required.contains(&RequiredPermission::read(b"health", &[])) {
-            return;
-        }
-        let Some(user) = caller.user_name() else {
-            return;
-        };
-
-        let denial = Denial {
-            user: user.chars().take(KEY_BYTES_MAX).collect(),
-            operation: operation.to_owned(),
-            missing: first_missing(&self.auth().store(), user, required),
-            count: 1,
-            last_unix_ms: self.time().now_s().saturating_mul(1000),
-            address: address
-                .map(|address| address.to_canonical().to_string())
-                .unwrap_or_default(),
-        };
-        if self.shared.denials.lock().add(denial.clone()) {
-            let missing = denial.describe_missing().escape_debug().to_string();
-            tracing::warn!(
-                user = denial.user,
-                operation,
-                missing,
-                address = denial.address,
-                "permission denied"
-            );
-        }
-    }
-}
-
-impl Inspector {
-    /// Returns the denials of the last day that would happen again.
-    #[must_use]
-    pub fn denials(&self) -> Vec<Denial> {
-        let store = self.handle.auth().store();
-        let now_ms = self.handle.time().now_s().saturating_mul(1000);
-
-        let denials = self.handle.shared.denials.lock();
-        let all = denials.0.values().flat_map(|user| &user.recent);
-        let current = all.filter(|denial| {
-            denial.last_unix_ms.abs_diff(now_ms) < RETENTION_MS && !is_resolved(&store, denial)
-        });
-        current.cloned().collect()
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,7 +197,7 @@ mod tests {
 
     #[test]
     fn flood_is_bounded_and_hides_no_other_user() {
-        let mut denials = Denials::default();
+        let mut denials = DenialTable::default();
         assert!(denials.add(denial("quiet", 0, 0)));
         assert!(!denials.add(denial("quiet", 0, 1)), "logged already");
 

@@ -1,0 +1,93 @@
+//! Metrics thread: adds a point to the history every second, and exchanges points with the peers.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use kvorum_storage::DataDir;
+use kvorum_telemetry::history::{Gauges, PeerTraffic, Sampler, resident_bytes};
+
+use crate::runtime::state::MemberState;
+
+/// Samples the metrics every second until the member stops. Runs on its own thread, because the other threads may be
+/// blocked on the disk just when the metrics matter most.
+pub(crate) fn run(shared: &Arc<MemberState>) {
+    let metrics = shared.telemetry.metrics();
+    let history = shared.telemetry.history();
+    let mut sampler = Sampler::new(metrics, &peer_traffic(shared));
+
+    while !shared.is_stopping() {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = now.unwrap_or_default();
+
+        // Returns early when the member stops.
+        std::thread::park_timeout(Duration::from_secs(now.as_secs() + 1).saturating_sub(now));
+        let end = SystemTime::now().duration_since(UNIX_EPOCH);
+        let end = end.unwrap_or_default().as_secs();
+        if end == now.as_secs() {
+            continue;
+        }
+
+        let leader = shared.published.leader.load(Ordering::Relaxed);
+        let gauges = gauges(shared, leader);
+        sampler.sample(history, metrics, &peer_traffic(shared), &gauges, end);
+        exchange_with_peers(shared, end);
+    }
+}
+
+fn peer_traffic(shared: &MemberState) -> PeerTraffic {
+    let connected = shared
+        .peers
+        .statuses()
+        .into_iter()
+        .filter(|peer| peer.is_connected);
+    let round_trips = connected.filter_map(|peer| Some((peer.id, peer.round_trip?)));
+
+    PeerTraffic {
+        bytes: shared.peers.transferred_bytes(),
+        round_trips: round_trips.collect(),
+    }
+}
+
+/// Offers the latest point to the peers, and stores the points that they have sent.
+fn exchange_with_peers(shared: &MemberState, now_unix_s: u64) {
+    let feed = shared.peers.history_feed();
+    let statuses = shared.peers.statuses();
+    let view = Arc::clone(&shared.view.read());
+    let history = shared.telemetry.history();
+    feed.publish(history.latest_slot());
+
+    for (peer, slot) in feed.take_received() {
+        history.add_peer_point(peer, &slot);
+    }
+
+    for status in statuses {
+        if let Some(member) = view.members.iter().find(|member| member.id == status.id.0) {
+            history.set_peer_status(status.id, &member.name, status.is_connected, now_unix_s);
+        }
+    }
+}
+
+fn gauges(shared: &MemberState, leader: u64) -> Gauges {
+    let channels = shared.channels.read();
+    let watchers: usize = channels
+        .iter()
+        .map(|channel| channel.watchers.load(Ordering::Relaxed))
+        .sum();
+    drop(channels);
+
+    let store = shared.store.read();
+    let keys = store.key_count();
+    let size = *store.size();
+    drop(store);
+
+    Gauges {
+        is_leader: leader == shared.identity.member_id.0,
+        watchers: u32::try_from(watchers).unwrap_or(u32::MAX),
+        keys: u32::try_from(keys).unwrap_or(u32::MAX),
+        db_size: u64::try_from(size.total()).unwrap_or_default(),
+        db_size_in_use: u64::try_from(size.in_use()).unwrap_or_default(),
+        disk_free_bytes: DataDir::free_bytes(&shared.options.data_dir).unwrap_or_default(),
+        memory_bytes: resident_bytes().unwrap_or_default(),
+    }
+}

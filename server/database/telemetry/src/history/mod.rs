@@ -1,0 +1,141 @@
+//! Metrics history for the console: one point per second for ten minutes, per ten seconds for six hours, and per minute
+//! for two weeks, plus the recent leader changes and copies of the peers' recent points.
+//!
+//! The history is kept in memory and in a fixed-size file, so a restart leaves only a gap for the downtime. Errors in
+//! that file never prevent the member from starting.
+//!
+//! Start reading at [`History`]. A [`Sampler`] adds a point every second, and a [`HistoryWriter`] saves them.
+
+mod election_slot;
+mod interval;
+mod leader_changes;
+mod peer_copies;
+mod point_slot;
+mod process_usage;
+mod recorder;
+mod requests;
+mod sampler;
+#[cfg(test)]
+mod tests;
+mod tiers;
+mod writer;
+
+use std::sync::Arc;
+
+use kvorum_admin_api::{ClusterActivity, HistoryPoint, LeaderChange, explain};
+use kvorum_core::MemberId;
+use kvorum_core::replica::LeaderElection;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_storage::{Disk, SlotData};
+use parking_lot::Mutex;
+
+use leader_changes::with_current_names;
+use recorder::Recorder;
+
+pub use interval::Gauges;
+pub use peer_copies::PeerHistory;
+pub use process_usage::resident_bytes;
+pub use requests::{RequestCounters, RequestType};
+pub use sampler::{PeerTraffic, Sampler};
+pub use writer::HistoryWriter;
+
+/// Recorded metrics and leader changes of a member, and copies of its peers' recent points.
+#[derive(Debug)]
+pub struct History {
+    recorder: Mutex<Recorder>,
+    /// Client requests of each I/O thread since the last sample.
+    requests: Mutex<Vec<Arc<RequestCounters>>>,
+}
+
+impl History {
+    /// Reads the history file, and returns the history with its writer. A missing or corrupt file gives an empty history.
+    #[must_use]
+    pub fn open(disk: &Arc<dyn Disk>) -> (Self, HistoryWriter) {
+        let (recorder, file) = Recorder::open(disk);
+        let history = Self {
+            recorder: Mutex::new(recorder),
+            requests: Mutex::default(),
+        };
+        (history, HistoryWriter::new(file))
+    }
+
+    /// Creates the request counters of one I/O thread. They are sampled for as long as the member lives.
+    #[must_use]
+    pub fn new_request_counters(&self) -> Arc<RequestCounters> {
+        let counters = Arc::default();
+        self.requests.lock().push(Arc::clone(&counters));
+        counters
+    }
+
+    /// Records and logs an election, unless it is already known.
+    pub fn record_election(&self, election: LeaderElection, members: &[pb::Member]) {
+        let recorded = leader_changes::to_record(election);
+        let is_new = self.recorder.lock().push_election(&recorded);
+        if is_new {
+            let change = with_current_names(recorded, members);
+            let explanation = explain::explain_leader_change(&change);
+            tracing::info!(term = change.term, explanation, "leader changed");
+        }
+    }
+
+    /// Returns the recorded leader changes, oldest first, with the names in `members`.
+    #[must_use]
+    pub fn leader_changes(&self, members: &[pb::Member]) -> Vec<LeaderChange> {
+        let elections = self.recorder.lock().elections();
+        let named = |election| with_current_names(election, members);
+        elections.into_iter().map(named).collect()
+    }
+
+    /// Returns the step in seconds, and the metrics of the `span_s` seconds before `end_unix_s`, oldest first.
+    #[must_use]
+    pub fn points(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
+        self.recorder.lock().history(end_unix_s, span_s)
+    }
+
+    /// Returns the metrics of the last full second.
+    #[must_use]
+    pub fn latest(&self) -> HistoryPoint {
+        self.recorder.lock().latest().clone()
+    }
+
+    /// Returns the last full second in the form that peers receive.
+    #[must_use]
+    pub fn latest_slot(&self) -> SlotData {
+        self.recorder.lock().latest_slot()
+    }
+
+    /// Stores a point that a peer has sent.
+    pub fn add_peer_point(&self, peer: MemberId, slot: &SlotData) {
+        self.recorder.lock().peers.push(peer, slot);
+    }
+
+    /// Updates the name and the connection state of a peer. The minutes around a lost connection are preserved.
+    pub fn set_peer_status(&self, peer: MemberId, name: &str, is_connected: bool, now_unix_s: u64) {
+        self.recorder
+            .lock()
+            .peers
+            .set_status(peer, name, is_connected, now_unix_s);
+    }
+
+    /// Returns the copies of the peers' points in the same span as [`Self::points`], without those before
+    /// `since_unix_s`. Of the peers in `reachable`, returns only the minutes before their earlier failures.
+    #[must_use]
+    pub fn peer_histories(
+        &self,
+        end_unix_s: u64,
+        span_s: u64,
+        since_unix_s: u64,
+        reachable: &[u64],
+    ) -> Vec<PeerHistory> {
+        let recorder = self.recorder.lock();
+        recorder
+            .peers
+            .histories(end_unix_s, span_s, since_unix_s, reachable)
+    }
+
+    /// Returns the requests, errors and watchers of all members, from the points that the peers have sent.
+    #[must_use]
+    pub fn cluster_activity(&self) -> ClusterActivity {
+        self.recorder.lock().cluster_activity()
+    }
+}

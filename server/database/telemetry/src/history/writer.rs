@@ -1,0 +1,67 @@
+//! Saves the history, rarely enough to spare flash storage.
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use kvorum_storage::SlotFile;
+
+use super::History;
+use crate::metrics::MemberMetrics;
+
+/// Interval between writes to the file on an idle member. Each rewrites seven or eight disk pages: 850 KB in an hour.
+const IDLE_INTERVAL: Duration = Duration::from_secs(128);
+/// Interval between writes to the file on a member that is applying writes.
+const BUSY_INTERVAL: Duration = Duration::from_secs(8);
+
+/// Writes the metrics history to its file.
+#[derive(Debug)]
+pub struct HistoryWriter {
+    file: Option<SlotFile>,
+    written: Instant,
+    /// Number of applied writes when the file was last written.
+    puts: u64,
+    has_failed: bool,
+}
+
+impl HistoryWriter {
+    pub(super) fn new(file: Option<SlotFile>) -> Self {
+        Self {
+            file,
+            written: Instant::now(),
+            puts: 0,
+            has_failed: false,
+        }
+    }
+
+    /// Writes pending slots if they are due or the member is stopping. A failure is logged once and is not fatal.
+    pub fn tick(&mut self, history: &History, metrics: &MemberMetrics, is_stopping: bool) {
+        let Some(file) = &self.file else { return };
+        let puts = metrics.writes.load(Ordering::Relaxed);
+        let interval = if puts == self.puts {
+            IDLE_INTERVAL
+        } else {
+            BUSY_INTERVAL
+        };
+
+        let mut recorder = history.recorder.lock();
+        let is_due = is_stopping || recorder.has_new_election();
+        if !is_due && self.written.elapsed() < interval {
+            return;
+        }
+
+        let series = recorder.take_unwritten();
+        drop(recorder);
+        self.written = Instant::now();
+        self.puts = puts;
+        let result = series
+            .iter()
+            .try_for_each(|(first, slots)| file.write(*first, slots));
+        if let Err(error) = &result
+            && !self.has_failed
+        {
+            tracing::warn!(%error, "failed to write metrics history");
+        }
+
+        self.has_failed = result.is_err();
+    }
+}

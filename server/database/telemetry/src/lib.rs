@@ -1,0 +1,22 @@
+//! What a member measures and remembers about itself and its clients. No request depends on any of it.
+//!
+//! The member owns one [`Telemetry`] and reports to it. This crate knows nothing of the member, so its tests need none.
+//!
+//! | Folder | Content |
+//! |---|---|
+//! | [`metrics`] | Prometheus metrics |
+//! | [`history`] | the console's two weeks of metrics, and the leader changes |
+//! | [`clients`] | bounded tables about clients: traffic, slow and denied requests, deletions, lease renewals |
+
+pub mod clients;
+pub mod history;
+pub mod member_names;
+mod member_status;
+pub mod metrics;
+mod notices;
+mod telemetry;
+
+pub use clients::ClientOrigin;
+pub use member_status::MemberStatus;
+pub use notices::{NoticeKind, Notices};
+pub use telemetry::Telemetry;
