@@ -1,31 +1,28 @@
 //! Member with a cluster CA, and clients with its certificates.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
 
-use kvorum_member::peer::{PeerOptions, Peers};
-use kvorum_member::{
-    Member, MemberHandle, MemberOptions,
-    ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager, KeyOrigin, create_ca},
+use kvorum_member::ca::{
+    CaChange, CaOptions, CertificateLifetimes, CertificateManager, KeyOrigin, create_ca,
 };
+use kvorum_member::{Member, MemberHandle, MemberOptions};
+use kvorum_peer::{PeerOptions, Peers};
 use kvorum_pki::{KeyPair, csr, secret_files};
-use kvorum_proto::kvorumpb::{
-    CertificateIssueRequest, CertificateKind, client_key::IssuedBy, revocation::Subject,
-};
-use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
-use rustls::{
-    ClientConfig, RootCertStore,
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject as _},
-};
-use tokio::net::TcpStream;
-use tokio_rustls::{TlsConnector, client::TlsStream};
-
+use kvorum_proto::kvorumpb::client_key::IssuedBy;
+use kvorum_proto::kvorumpb::revocation::Subject;
+use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
+use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
 
 use crate::administrators::add_application;
 
@@ -95,7 +92,7 @@ impl InProcessMember {
             names: vec!["127.0.0.1".into()],
             client_cert_auth: false,
             serves_clients: false,
-            clock: kvorum_member::WallClock::default(),
+            clock: kvorum_peer::WallClock::default(),
         };
         create_ca(&options, "a").expect("a CA");
 

@@ -8,8 +8,8 @@ use std::os::unix::net::{UnixListener, UnixStream};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
-use kvorum_member::peer::PeerListener;
 use kvorum_net::stream_socket::from_unix_listener;
+use kvorum_peer::PeerListener;
 use kvorum_v3rpc::{Listener, ListenerScope, ListenerTls};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, listen, socket_with, sockopt};

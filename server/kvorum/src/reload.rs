@@ -9,7 +9,7 @@ use kvorum_admin::DeclaredApplication;
 use kvorum_admin_api::SettingReport;
 use kvorum_member::SettingsHandle;
 use kvorum_member::ca::CertificateManager;
-use kvorum_member::peer::PeerTls;
+use kvorum_peer::PeerTls;
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_pki::{CertificateChain, ReloadableTls, Validity};
 use kvorum_settings::{self as catalog, LOG_LEVEL};

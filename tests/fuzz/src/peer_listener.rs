@@ -9,13 +9,14 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use kvorum_core::{ClusterId, MemberId};
-use kvorum_member::peer::{
+use kvorum_peer::{
     LocalMember, PeerEvent, PeerIdentity, PeerListener, PeerOptions, Peers, SnapshotSink, Staged,
 };
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::{
     HandshakeRequest, PeerMembersRequest, PeerMessage, PeerRequest, RaftEntry, RaftMessage,
-    SnapshotPart, peer_message::Body, peer_request,
+    SnapshotPart, peer_request,
 };
 use prost::Message;
 

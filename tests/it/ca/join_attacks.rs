@@ -9,11 +9,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Instant;
 
-use kvorum_member::peer::send_join_request;
+use kvorum_peer::send_join_request;
 use kvorum_pki::{CertificateSubject, JoinToken, KeyPair, KeyPairChain, Validity, csr};
-use kvorum_proto::kvorumpb::{
-    JoinErrorCode, JoinRequest, TokenRole, join_response::Result as JoinResult,
-};
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
+use kvorum_proto::kvorumpb::{JoinErrorCode, JoinRequest, TokenRole};
 use kvorum_tests::cli::text;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};

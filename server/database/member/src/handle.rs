@@ -9,15 +9,14 @@ use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::backend::BackendError;
 use kvorum_core::watch::{HistoryPage, HistoryReader as _, WatchResponseHeader};
 use kvorum_core::{Error, Term};
+use kvorum_peer::{ClusterTime, PeerStatus, WallClock};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_telemetry::{MemberStatus, Notices};
 use tokio::time::MissedTickBehavior;
 
-use crate::clocks::wall::{ClusterTime, WallClock};
 use crate::cluster::identity::MemberIdentity;
 use crate::kv::history::StoreHistory;
 use crate::kv::watch_service::WatchService;
-use crate::peer::PeerStatus;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::ReplicaChannel;
 use crate::runtime::state::{MemberState, ReplicaInput};

@@ -12,6 +12,7 @@ use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOp
 use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
 use kvorum_host::MonotonicClock;
 use kvorum_host::rw_lock::RwLock;
+use kvorum_peer::{Peers, supported_levels};
 use kvorum_storage::DataDir;
 use kvorum_storage::data_dir::{OpenLog, OpenState};
 use kvorum_telemetry::Telemetry;
@@ -26,7 +27,6 @@ use crate::handle::MemberHandle;
 use crate::kv::read_cache::ReadCache;
 use crate::member_files;
 use crate::options::MemberOptions;
-use crate::peer::Peers;
 use crate::random::random;
 use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::log_writer::LogWriter;
@@ -41,7 +41,7 @@ use crate::runtime::{peer_bridge, sampler, store_recovery};
 use crate::settings::state::SettingsState;
 use crate::snapshot::download::SNAPSHOTS_MAX;
 use crate::start_error::StartError;
-use crate::version::{CLUSTER_VERSION, supported_levels};
+use crate::version::CLUSTER_VERSION;
 
 /// A running member.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ impl Member {
         // A sole voter's files may be an old copy from before its cluster grew, so give the other members one election
         // timeout to connect. A new cluster, which starts in term 1, and a member without a peer listener need not
         // wait.
-        let may_have_grown = peers.has_listener && start.hard_state.term > 1;
+        let may_have_grown = peers.has_listener() && start.hard_state.term > 1;
         let delay_ms = replica.election_timeout_ms * u64::from(may_have_grown);
         let mut replica = Replica::new(replica, start, machine)
             .map_err(|error| StartError::Recovery(error.to_string()))?;

@@ -6,6 +6,7 @@ use kvorum_core::raft_node::RaftStart;
 use kvorum_core::start_decision::{
     Certificates, FileState, Fleet, IdentityFile, Refusal, StartDecision, StartEvidence,
 };
+use kvorum_peer::{Peers, supported_levels};
 use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::{
     IDENTITY, LOG, Marker, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, PKI, STATE,
@@ -19,12 +20,10 @@ use crate::cluster::bootstrap::verify_existing_member;
 use crate::cluster::identity::MemberIdentity;
 use crate::cluster::{data_loss, fence, initial_state};
 use crate::options::{ClusterState, MemberOptions};
-use crate::peer::Peers;
 use crate::random::random;
 use crate::runtime::store_recovery;
 use crate::self_replacement;
 use crate::start_error::StartError;
-use crate::version::supported_levels;
 
 /// A member's open files and recovered state.
 pub(crate) struct OpenedStorage {

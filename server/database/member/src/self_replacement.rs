@@ -13,6 +13,7 @@ use std::{fs, io};
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, Error, MemberId};
 use kvorum_host::durable;
+use kvorum_peer::{LocalMember, PeerIdentity, PeerRequestError, Peers};
 use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
@@ -24,7 +25,6 @@ use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StorageError, StoredId
 use crate::ca::{ReplacementCert, has_certificate_for};
 use crate::cluster::identity::known_member;
 use crate::options::MemberOptions;
-use crate::peer::{LocalMember, PeerIdentity, PeerRequestError, Peers};
 use crate::random::random;
 use crate::start_error::StartError;
 
@@ -178,7 +178,7 @@ pub(crate) fn has_peers(
     peers: &Peers,
     stored: Option<&StoredIdentity>,
 ) -> bool {
-    peers.has_listener && !other_peer_urls(options, stored).is_empty()
+    peers.has_listener() && !other_peer_urls(options, stored).is_empty()
 }
 
 /// Marks the directory as corrupt, and rebuilds this member. The directory must not be open.
@@ -215,7 +215,7 @@ fn other_peer_urls(options: &MemberOptions, stored: Option<&StoredIdentity>) -> 
 pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(), StartError> {
     let dir = &options.data_dir;
     let marker = RebuildMarker::load(dir).map_err(|e| prepare_error(dir, e))?;
-    let Some(mut marker) = marker.filter(|_| peers.has_listener) else {
+    let Some(mut marker) = marker.filter(|_| peers.has_listener()) else {
         return Ok(());
     };
 

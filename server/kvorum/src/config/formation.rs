@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use kvorum_core::formation::{FleetHost, HostList};
-use kvorum_member::peer::FormationOptions;
+use kvorum_peer::FormationOptions;
 use kvorum_pki::tls::BootstrapSecret;
 use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS};
 use zeroize::Zeroizing;

@@ -1,6 +1,6 @@
 //! Peer transport settings.
 
-use kvorum_member::peer::PeerTls;
+use kvorum_peer::PeerTls;
 use kvorum_pki::tls::TlsPolicy;
 use kvorum_settings as catalog;
 

@@ -11,8 +11,8 @@ use kvorum_core::formation::HostList;
 use kvorum_core::start_decision::Fleet;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
-use kvorum_member::peer::FormationOptions;
 use kvorum_notify::{Channels, Heartbeat};
+use kvorum_peer::FormationOptions;
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::tls::TlsPolicy;
 use kvorum_settings as catalog;
@@ -20,7 +20,6 @@ use kvorum_v3rpc::Access;
 use rustls::ServerConfig;
 
 use super::advertise::AdvertiseAddress;
-use super::backup;
 use super::backup::BackupConfig;
 use super::cluster::{self, ClusterSettings};
 use super::error::ConfigError;
@@ -32,7 +31,9 @@ use super::takeover::{self, SkippedChecks};
 use super::traces::{self, TraceConfig};
 use super::url::{ClientAddress, ListenUrl, ListenUrls, Scheme};
 use super::user_dir::is_writable;
-use super::{auth, compaction, console_url, declared, formation, http_access, logging, units};
+use super::{
+    auth, backup, compaction, console_url, declared, formation, http_access, logging, units,
+};
 use crate::config::certificates::ca::{self, CaConfig};
 use crate::config::certificates::{acme, plaintext, tls, tls_policy};
 use crate::data_dir::etcd::EtcdDir;

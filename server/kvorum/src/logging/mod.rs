@@ -344,7 +344,7 @@ mod tests {
             caller: "a.rs:1".to_owned(),
             fields,
         };
-        let recent = record.line("kvorum_member::peer::hub").expect("a line");
+        let recent = record.line("kvorum_peer::hub").expect("a line");
         assert_eq!(recent.component, "member");
         assert_eq!(recent.text, "say \"hi\"\n count=3 urls=http://[::1]:1");
 

@@ -1,7 +1,7 @@
 //! Opens the member's files, and starts its replica.
 
-use kvorum_member::peer::Peers;
 use kvorum_member::{Member, MemberOptions};
+use kvorum_peer::Peers;
 use tracing::info;
 
 use super::{failure, transport};

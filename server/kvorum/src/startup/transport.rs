@@ -3,7 +3,7 @@
 use std::io;
 
 use kvorum_member::ca::CertificateManager;
-use kvorum_member::peer::{PeerListener, PeerOptions, Peers};
+use kvorum_peer::{PeerListener, PeerOptions, Peers};
 
 use crate::config::Config;
 use crate::listeners::AdvertisedUrls;

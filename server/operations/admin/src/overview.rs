@@ -84,7 +84,7 @@ impl OverviewReader {
             let peer = peers.iter().find(|peer| peer.id.0 == member.id);
             let offline = self.handle.cluster().offline(MemberId(member.id));
             let build = if member.id == local_id {
-                Some(kvorum_member::own_build())
+                Some(kvorum_peer::own_build())
             } else {
                 peer.and_then(|peer| peer.build.clone())
             };

@@ -9,8 +9,8 @@ use kvorum_admin_api::{
     RevocationTarget,
 };
 use kvorum_member::ca::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
-use kvorum_member::peer::{PeerListener, PeerOptions};
-use kvorum_member::{AuthInfo, MemberOptions, WallClock, planned_identity};
+use kvorum_member::{AuthInfo, MemberOptions, planned_identity};
+use kvorum_peer::{PeerListener, PeerOptions, WallClock};
 use serde_json::json;
 
 use super::harness::{PASSWORD, TestConsole, TestMember, member_options, wait_until};

@@ -13,14 +13,14 @@ use kvorum_core::MemberId;
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::auth_tokens::AuthOptions;
 use kvorum_member::console_changes::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
-use kvorum_member::peer::{PeerListener, PeerOptions, Peers};
 use kvorum_member::{AuthInfo, InitialMember, Member, MemberHandle, MemberOptions};
-use kvorum_proto::authpb::{Permission, permission::Type};
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_peer::{PeerListener, PeerOptions, Peers};
+use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::{
     AuthEnable, RoleGrant, SetupLinkCreate, UserAdd, UserRole, auth_op, console_op,
 };
-use kvorum_proto::prefix_range_end;
+use kvorum_proto::{etcdserverpb as pb, prefix_range_end};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 

@@ -1,24 +1,19 @@
 //! Member with a client listener, in its own temporary directory.
 
-use std::{
-    net::{SocketAddr, TcpListener},
-    path::PathBuf,
-    sync::{
-        Arc,
-        atomic::{AtomicU32, Ordering},
-    },
-    time::Duration,
-};
+use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::Duration;
 
-use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{AuthInfo, Member, MemberHandle, MemberOptions};
-use kvorum_proto::{etcdserverpb::RangeRequest, mvccpb::KeyValue};
+use kvorum_peer::{PeerOptions, Peers};
+use kvorum_proto::etcdserverpb::RangeRequest;
+use kvorum_proto::mvccpb::KeyValue;
 use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
 use prost::Message;
-use rustls::{
-    ServerConfig,
-    pki_types::{CertificateDer, PrivatePkcs8KeyDer},
-};
+use rustls::ServerConfig;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use tokio::sync::watch;
 
 static DIRECTORIES: AtomicU32 = AtomicU32::new(0);

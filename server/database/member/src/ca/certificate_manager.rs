@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kvorum_core::ca::{CaError, CaState};
 use kvorum_core::{Error, MemberId};
+use kvorum_peer::HostRequest;
 use kvorum_pki::secret_files::{CLUSTER_KEY, PENDING_CA};
 use kvorum_pki::{CertificateChain, TrustStore};
 use kvorum_proto::kvorumpb::ca_op::Op;
@@ -30,7 +31,6 @@ use super::rotation::Leader;
 use super::{formation, join_server, managed};
 use crate::ca_key_store::{CaKeyStore, CaRequestError, MemberCertError, der, key_digest};
 use crate::handle::MemberHandle;
-use crate::peer::HostRequest;
 
 /// Maximum number of queued join requests.
 const JOIN_QUEUE_LEN: usize = 16;
@@ -85,7 +85,7 @@ impl CertificateManager {
 
     /// Returns the clock of the listeners, which the peer transport must share.
     #[must_use]
-    pub fn clock(&self) -> &crate::clocks::wall::WallClock {
+    pub fn clock(&self) -> &kvorum_peer::WallClock {
         &self.options.clock
     }
 

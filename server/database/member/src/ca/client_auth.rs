@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use kvorum_core::ca::{CaState, KeyRejection};
+use kvorum_peer::WallClock;
 use kvorum_pki::{CertificateError, CertificateIdentity, Serial, TrustStore, Validity};
 use kvorum_proto::kvorumpb::PresentedKey;
 use rustls_pki_types::CertificateDer;
@@ -14,7 +15,6 @@ use tokio_rustls::StartHandshake;
 
 use super::keys_in_use::{KeysInUse, OpenConnection};
 use crate::auth::connection_info::AdminIdentity;
-use crate::clocks::wall::WallClock;
 use crate::handle::CaHandle;
 
 /// Client identified by a certificate from the cluster CA.

@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_core::{ClusterId, MemberId};
+use kvorum_peer::send_join_request;
 use kvorum_pki::secret_files::{self as on_disk, JOINING_KEY};
 use kvorum_pki::tls::{describe_io_error, renewal_client_config};
 use kvorum_pki::{JoinToken, KeyPair, KeyPairChain, PkiError, TrustDomain, csr};
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::{
     JoinAccepted, JoinErrorCode, JoinFailure, JoinRequest, Renewal, TokenRole,
-    join_response::Result as JoinResult,
 };
 use kvorum_storage::data_dir::PKI;
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StoredIdentity};
@@ -26,7 +27,6 @@ use tokio_rustls::client::TlsStream;
 use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CertificateLifetimes, MemberCertError, der, received};
 use crate::cluster::identity::known_member;
-use crate::peer::send_join_request;
 
 /// Timeout for connecting and completing the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);

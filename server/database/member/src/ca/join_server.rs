@@ -4,18 +4,19 @@ use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CaError, CaState, TOKEN_LIFETIME_MAX_S};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::membership::Role;
-use kvorum_core::membership::peer_urls;
+use kvorum_core::membership::{Role, peer_urls};
 use kvorum_core::{Error, MemberId};
+use kvorum_peer::IncomingJoin;
 use kvorum_pki::{CertificateChain, csr};
-use kvorum_proto::AuditOperation;
-use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::client_key::IssuedBy;
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::{
     AuditEvent, CertificateKind, ClientKey, JoinAccepted, JoinErrorCode, JoinFailure, JoinRequest,
     JoinToken, KeyRenewal, MemberCaStatus, MemberOp, NewMember, Renewal, TokenRedeem,
-    TokenRedeemed, TokenRole, ca_op::Op, client_key::IssuedBy, join_response::Result as JoinResult,
-    member_op,
+    TokenRedeemed, TokenRole, member_op,
 };
+use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use sha2::{Digest as _, Sha256};
 use subtle::ConstantTimeEq as _;
 
@@ -25,7 +26,6 @@ use crate::ca_key_store::{CaRequestError, der, key_digest, to_bytes};
 use crate::cluster::identity::u64_prefix;
 use crate::cluster::membership::MembershipError;
 use crate::handle::MemberHandle;
-use crate::peer::IncomingJoin;
 
 /// Maximum length of a member name in bytes.
 const NAME_BYTES_MAX: usize = 256;

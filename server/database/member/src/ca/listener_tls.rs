@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_peer::{PeerTls, PeerTlsConfig, TrustedPeers};
 use kvorum_pki::{PkiError, ReloadableTls, TrustStore, tls};
 use rustls::ServerConfig;
 use tokio::sync::watch;
@@ -10,7 +11,6 @@ use super::client_auth::ClientCertAuthenticator;
 use super::keys_in_use::KeysInUse;
 use super::options::{CaOptions, CertUse};
 use super::renewal::MemberCerts;
-use crate::peer::{PeerTls, PeerTlsConfig, TrustedPeers};
 
 /// ALPN protocols of the console.
 const CONSOLE_PROTOCOLS: &[&[u8]] = &[b"http/1.1"];

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use kvorum_core::ca::CaState;
+use kvorum_peer::WallClock;
 use kvorum_pki::seal::ClusterKey;
 use kvorum_pki::secret_files::{self as on_disk, PENDING_CA};
 use kvorum_pki::{MEMBER_CERT_LIFETIME_S, RootCa, TrustDomain, Validity};
@@ -18,7 +19,6 @@ use super::replacement::member_subject;
 use crate::ca_key_store::{
     CaKeyStore, CertificateLifetimes, MemberCertError, der, sealed_issuer, sealed_root,
 };
-use crate::clocks::wall::WallClock;
 
 /// Names included in addition to the peer URL hosts. The running member adds any others.
 const LOOPBACK: [&str; 3] = ["localhost", "127.0.0.1", "::1"];

@@ -4,11 +4,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum_core::MemberId;
-use kvorum_pki::secret_files as on_disk;
-use kvorum_pki::{CertificateSubject, IssuingCa, KeyPairChain, Validity};
+use kvorum_peer::{ClusterTime, WallClock};
+use kvorum_pki::{CertificateSubject, IssuingCa, KeyPairChain, Validity, secret_files as on_disk};
 
 use crate::ca_key_store::{CaKeyStore, CertificateLifetimes, MemberCertError};
-use crate::clocks::wall::{ClusterTime, WallClock};
 
 /// User of the administrator certificate that each member has.
 pub(super) const ROOT_USER: &str = "root";

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use kvorum_core::ca::CaState;
 use kvorum_core::membership::ClusterMembership;
+use kvorum_peer::ClusterTime;
 use kvorum_pki::secret_files::ADMIN_PEM;
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, PkiError, Validity, spki_sha256};
 use kvorum_proto::etcdserverpb as pb;
@@ -11,7 +12,6 @@ use kvorum_proto::etcdserverpb as pb;
 use super::options::{CaOptions, CertUse};
 use super::pki_dir::PkiDir;
 use crate::ca_key_store::{CaKeyStore, MemberCertError, der};
-use crate::clocks::wall::ClusterTime;
 
 /// A node certificate is replaced if it expires more than this long after a new one would. Below that margin the
 /// current clock may be the wrong one, and clients would reject the replacement.

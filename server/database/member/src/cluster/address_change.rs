@@ -8,13 +8,13 @@ use std::time::Duration;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::membership::{PeerUrl, peer_urls};
 use kvorum_core::{Error, MemberId};
+use kvorum_peer::placeholder_url;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{PeerRequest, PeerStatusRequest, peer_request, peer_response};
 use tokio::time::{sleep, timeout};
 
 use crate::cluster::membership::MembershipError;
 use crate::handle::ClusterHandle;
-use crate::peer::placeholder_url;
 
 /// How often the member list is compared with this member's address.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -4,16 +4,15 @@ use std::sync::{Arc, OnceLock};
 
 use kvorum_core::MemberId;
 use kvorum_core::auth::AuthInfo;
-use kvorum_proto::kvorumpb::{
-    PeerRedirect, PeerReplaceRequest, PeerReplaceResponse, peer_request::Request as RequestBody,
-    peer_response::Response as ResponseBody,
-};
+use kvorum_peer::IncomingRequest;
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
+use kvorum_proto::kvorumpb::{PeerRedirect, PeerReplaceRequest, PeerReplaceResponse};
 
 use crate::ca_key_store::CaRequestError;
 use crate::cluster::membership::{MembershipError, Replacement};
 use crate::handle::MemberHandle;
 use crate::kv::watch_service::WatchService;
-use crate::peer::IncomingRequest;
 use crate::runtime::replica_channel::ReplicaChannel;
 use crate::runtime::state::MemberState;
 

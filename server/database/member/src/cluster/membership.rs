@@ -7,15 +7,14 @@ use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::membership::{PeerUrl, peer_urls};
 use kvorum_core::{Error, MemberId};
+use kvorum_peer::is_placeholder;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{
-    MemberChange, MemberOp, MemberUpdate, NewMember, command, member_op::Op,
-};
+use kvorum_proto::kvorumpb::member_op::Op;
+use kvorum_proto::kvorumpb::{MemberChange, MemberOp, MemberUpdate, NewMember, command};
 
 use crate::auth::admission::Admission;
 use crate::cluster::identity::added_member_id;
 use crate::handle::{ClusterHandle, MemberHandle};
-use crate::peer::is_placeholder;
 use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// Error from a membership change.

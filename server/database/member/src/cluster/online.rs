@@ -6,9 +6,9 @@
 use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
+use kvorum_peer::stalled_since;
 
 use crate::handle::ClusterHandle;
-use crate::peer::stalled_since;
 
 /// Time after which a member that this one has reached would have connected back.
 const CALLBACK_TIMEOUT: Duration = Duration::from_secs(3);

@@ -6,15 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::MemberId;
-use kvorum_proto::kvorumpb::{
-    PeerConsoleRequest, PeerRequest, peer_request::Request as RequestBody,
-    peer_response::Response as ResponseBody,
-};
+use kvorum_peer::{IncomingRequest, PeerRequestError};
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
+use kvorum_proto::kvorumpb::{PeerConsoleRequest, PeerRequest};
 use tokio::sync::mpsc;
 
 use crate::inspect::console_query::ConsoleQuery;
 use crate::inspect::inspector::Inspector;
-use crate::peer::{IncomingRequest, PeerRequestError};
 use crate::runtime::state::MemberState;
 
 /// Maximum number of queued queries. Further ones are rejected.

@@ -1,9 +1,9 @@
 //! Query received from another member's console.
 
 use bytes::Bytes;
-use kvorum_proto::kvorumpb::{PeerConsoleResponse, peer_response::Response as ResponseBody};
-
-use crate::peer::IncomingRequest;
+use kvorum_peer::IncomingRequest;
+use kvorum_proto::kvorumpb::PeerConsoleResponse;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 
 /// Query from another member's console. Dropping it without a response rejects it.
 #[derive(Debug)]

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::format;
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
+use kvorum_peer::system_unix_ms;
 use kvorum_telemetry::NoticeKind;
 use kvorum_telemetry::metrics::families::gauge;
 use prometheus::IntGauge;
 
-use crate::clocks::wall::system_unix_ms;
 use crate::runtime::state::MemberState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);

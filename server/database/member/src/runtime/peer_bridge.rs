@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use bytes::Bytes;
 use kvorum_core::MemberId;
 use kvorum_core::replica::SnapshotRequest;
+use kvorum_peer::{IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, Peers};
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
@@ -14,15 +14,10 @@ use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerStatusResponse};
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
 use kvorum_telemetry::member_names;
-use tower::BoxError;
 
 use crate::cluster::identity::{known_member, member_of};
 use crate::cluster::member_replacement::{self, ReplacementHandle};
 use crate::inspect::console_queries;
-use crate::peer::{
-    IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, Peers, SnapshotChunks,
-    SnapshotSink,
-};
 use crate::runtime::state::{MemberState, ReplicaInput, StoreInput};
 use crate::version::CLUSTER_VERSION;
 
@@ -80,7 +75,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
 fn connect(peers: &Peers, members: &[Member], removed: &BTreeSet<MemberId>) {
     member_names::record(members);
 
-    if peers.has_listener {
+    if peers.has_listener() {
         peers.set_members(members, removed);
     }
 }
@@ -193,31 +188,5 @@ fn status(shared: &MemberState) -> PeerStatusResponse {
         applied: published.applied.load(Ordering::SeqCst),
         server_version: CLUSTER_VERSION.into(),
         is_learner: view.members.iter().any(|m| m.id == id && m.is_learner),
-    }
-}
-
-impl SnapshotChunks for SnapshotReader {
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, BoxError> {
-        Ok(Self::next_chunk(self)?)
-    }
-
-    fn resume(&mut self, number: u64) -> bool {
-        Self::resume(self, number)
-    }
-}
-
-impl SnapshotSink for SnapshotWriter {
-    fn next_chunk_number(&self) -> u64 {
-        self.next_chunk_number()
-    }
-
-    fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError> {
-        self.write_chunk(chunk)?;
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>) -> Result<crate::peer::Staged, BoxError> {
-        let staged = Self::finish(*self)?;
-        Ok(Box::new(staged))
     }
 }

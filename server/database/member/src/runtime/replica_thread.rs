@@ -12,6 +12,7 @@ use kvorum_core::replica::{
     ApplyError, Divergence, LossOutcome, Replica, ReplicaOutput, ReplicaRequest,
 };
 use kvorum_core::{Index, MemberId, StateMachine};
+use kvorum_peer::{PeerEvent, PeerRequestError, Staged};
 use kvorum_proto::kvorumpb::{PeerMessage, RaftMessage};
 use kvorum_storage::{StagedDatabase, StorageError};
 use kvorum_telemetry::metrics::{CommitTimeline, ReplicaPass};
@@ -20,7 +21,6 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::cluster::{data_loss, fence};
 use crate::exit_reason::ExitReason;
-use crate::peer::{PeerEvent, PeerRequestError, Staged};
 use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher, SharedStore};
 use crate::runtime::peer_bridge;
 use crate::runtime::state::{LogInput, MemberState, ReplicaInput, StoreInput};

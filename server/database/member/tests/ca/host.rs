@@ -11,8 +11,8 @@ use kvorum_member::ca::{
     CaChange, CaOptions, CertificateLifetimes, CertificateManager, JoinError, JoinOptions,
     create_ca, join,
 };
-use kvorum_member::peer::{PeerListener, PeerOptions, Peers};
 use kvorum_member::{AuthInfo, Member, MemberHandle, MemberOptions};
+use kvorum_peer::{PeerListener, PeerOptions, Peers};
 use kvorum_pki::JoinToken;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
@@ -184,7 +184,7 @@ impl TestHost {
             names: vec!["127.0.0.1".into(), "localhost".into()],
             client_cert_auth: true,
             serves_clients: false,
-            clock: kvorum_member::WallClock::default(),
+            clock: kvorum_peer::WallClock::default(),
         }
     }
 

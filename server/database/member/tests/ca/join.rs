@@ -6,11 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_member::ca::{CaChange, JoinError};
-use kvorum_member::peer::send_join_request;
+use kvorum_peer::send_join_request;
 use kvorum_pki::{JoinToken, KeyPair, Serial, csr};
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
+use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     AuditEvent, JoinErrorCode, JoinRequest, TokenCreateRequest, TokenRole,
-    join_response::Result as JoinResult, revocation::Subject,
 };
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -8,15 +8,15 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::ca::self_issuer;
 use kvorum_member::ca::{CaChange, CaOptions, CertificateLifetimes, CertificateManager};
-use kvorum_member::peer::{
-    LocalMember, PeerEvent, PeerIdentity, PeerOptions, PeerRequestError, Peers,
-};
 use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_peer::{LocalMember, PeerEvent, PeerIdentity, PeerOptions, PeerRequestError, Peers};
 use kvorum_pki::{Serial, secret_files};
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
+use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     PeerMembersRequest, PeerReplaceRequest, PeerRequest, PeerStatusRequest, TokenCreateRequest,
-    TokenRole, peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
-    revocation::Subject,
+    TokenRole,
 };
 
 use crate::host::{TIMEOUT, TestHost, eventually, three_member_cluster, until};
@@ -41,7 +41,7 @@ fn impersonate(
         names: vec!["127.0.0.1".into()],
         client_cert_auth: true,
         serves_clients: false,
-        clock: kvorum_member::WallClock::default(),
+        clock: kvorum_peer::WallClock::default(),
     });
 
     let manager = manager.expect("the files are in order");

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{AuthInfo, Member, MemberOptions};
+use kvorum_peer::{PeerOptions, Peers};
 use kvorum_proto::etcdserverpb as pb;
 
 use super::Running;

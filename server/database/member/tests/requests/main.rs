@@ -8,8 +8,8 @@ mod large_responses;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{Member, MemberHandle, MemberOptions};
+use kvorum_peer::{PeerOptions, Peers};
 
 /// Running member, stopped on drop.
 struct Running {

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_member::peer::PeerTls;
+use kvorum_peer::PeerTls;
 use kvorum_pki::tls::{CertificateFileError, CertificateFiles, TlsPolicy, TrustedCa};
 use kvorum_settings as catalog;
 use rustls::ServerConfig;

@@ -12,7 +12,7 @@ use std::time::Duration;
 use kvorum_admin_http::socket;
 use kvorum_member::arbiter;
 use kvorum_member::ca::{FormationProgress, OldFiles, WaitingHost};
-use kvorum_member::peer::{PeerOptions, PeerTls, Peers};
+use kvorum_peer::{PeerOptions, PeerTls, Peers};
 use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
 use kvorum_storage::data_dir::{Marker, PKI};
 use sd_notify::NotifyState;

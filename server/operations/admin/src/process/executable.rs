@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::upgrade::BinaryState;
 use kvorum_core::feature_level::{FeatureLevel, SupportedLevels};
-use kvorum_member::{MemberHandle, supported_levels};
+use kvorum_member::MemberHandle;
+use kvorum_peer::supported_levels;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_admin_api::{LogRequest, MemberProcess, MemberReport, MemberResponse, base64};
 use kvorum_core::MemberId;
-use kvorum_member::peer::PeerRequestError;
 use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
 use kvorum_member::{AuthInfo, Error, MemberHandle};
+use kvorum_peer::PeerRequestError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 

@@ -9,7 +9,7 @@ use kvorum_core::state_machine::ApplyResult;
 use kvorum_core::{ApplyContext, Index, StateMachine, Term};
 use kvorum_member::MemberOptions;
 use kvorum_member::internals::{recover_machine, recover_store};
-use kvorum_member::supported_levels;
+use kvorum_peer::supported_levels;
 use kvorum_proto::kvorumpb::Command;
 
 use super::inspect::OfflineMember;

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::backups::BackupInventory;
-use kvorum_member::{MemberHandle, WallClock};
+use kvorum_member::MemberHandle;
+use kvorum_peer::WallClock;
 use kvorum_telemetry::metrics::families::gauge;
 use prometheus::{IntGauge, Registry};
 use tracing::error;

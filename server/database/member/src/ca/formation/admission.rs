@@ -3,18 +3,20 @@
 use kvorum_core::ca::CaError;
 use kvorum_core::formation::{FleetHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
+use kvorum_peer::IncomingFormation;
 use kvorum_pki::{csr, shell_quote};
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::{
     FormationRequest, HostAdmission, JoinAccepted, JoinErrorCode, JoinFailure, JoinResponse,
-    MemberHost, ca_op::Op, formation_response::Result as FormationResult,
-    join_response::Result as JoinResult,
+    MemberHost,
 };
 
 use super::waiting_host::query;
 use crate::ca::join_server::{accepted_by, new_member_id, reason, rejected};
 use crate::ca_key_store::CaRequestError;
 use crate::handle::{CaHandle, MemberHandle};
-use crate::peer::IncomingFormation;
 
 /// Maximum length of an unlisted name in a message.
 const NAME_CHARS_MAX: usize = 64;

@@ -8,11 +8,11 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::{Applicant, FleetHost, HostList, HostState, Step, WaitReason};
+use kvorum_peer::{HostRequest, Peers, TransportError, supported_levels};
 use kvorum_pki::{KeyPair, PkiError, csr};
-use kvorum_proto::kvorumpb::{
-    FormationRequest, JoinErrorCode, JoinResponse, formation_response::Result as FormationResult,
-    join_response::Result as JoinResult,
-};
+use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
+use kvorum_proto::kvorumpb::{FormationRequest, JoinErrorCode, JoinResponse};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -20,8 +20,6 @@ use tokio::time::timeout;
 use super::old_files::OldFiles;
 use crate::ca::join::{JoinError, install};
 use crate::ca_key_store::MemberCertError;
-use crate::peer::{HostRequest, Peers, TransportError};
-use crate::version::supported_levels;
 
 /// Long enough for a name server that times out once.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(12);

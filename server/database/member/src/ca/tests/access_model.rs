@@ -15,6 +15,7 @@ use kvorum_core::ca::{
 };
 use kvorum_core::feature_level::{FeatureLevel, ca_level};
 use kvorum_core::membership::ClusterMembership;
+use kvorum_peer::WallClock;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, KeyPair, csr};
 use kvorum_proto::etcdserverpb as pb;
@@ -38,7 +39,6 @@ use crate::ca::renewal::ClusterView;
 use crate::ca::rotation::{Leader, at, start_op};
 use crate::ca::{CaOptions, CertificateLifetimes, ClientCertAuthenticator, create_ca};
 use crate::ca_key_store::{CaKeyStore, key_digest};
-use crate::clocks::wall::WallClock;
 
 const LIFETIME_S: i64 = 90 * 24 * 3600;
 /// The application that every box declares.

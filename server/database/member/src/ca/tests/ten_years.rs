@@ -14,6 +14,7 @@ use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaState};
 use kvorum_core::cluster_time::{ClusterTime, TimeEstimator};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
+use kvorum_peer::{WallClock, system_unix_ms};
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, CertificatePurpose, KeyPair, certificates_from_pem, csr};
 use kvorum_proto::etcdserverpb as pb;
@@ -38,7 +39,6 @@ use crate::ca::{
     CertificateLifetimes, CertificateManager, create_ca, migrate_ca, saved_cluster_key,
 };
 use crate::ca_key_store::der;
-use crate::clocks::wall::{WallClock, system_unix_ms};
 
 const DAY_S: i64 = 24 * 3600;
 const YEAR_S: i64 = 365 * DAY_S;

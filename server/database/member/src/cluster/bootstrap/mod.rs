@@ -13,16 +13,15 @@ use std::time::Duration;
 
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, MemberId};
+use kvorum_peer::Peers;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{
-    PeerMembersRequest, PeerMembersResponse, PeerRequest, peer_request::Request as RequestBody,
-    peer_response::Response as ResponseBody,
-};
+use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
+use kvorum_proto::kvorumpb::{PeerMembersRequest, PeerMembersResponse, PeerRequest};
 use kvorum_storage::{MemberOrigin, StoredIdentity, StoredMember};
 
 use crate::cluster::identity::{cluster_id, known_member, member_id};
 use crate::options::{ClusterState, InitialMember, MemberOptions};
-use crate::peer::Peers;
 use crate::start_error::BootstrapError;
 use crate::version::CLUSTER_VERSION;
 

@@ -9,8 +9,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use fastrand::Rng;
 use kvorum_core::auth::AuthInfo;
-use kvorum_member::peer::{PeerOptions, Peers};
 use kvorum_member::{Member, MemberOptions};
+use kvorum_peer::{PeerOptions, Peers};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::response_op::Response;
@@ -18,7 +18,8 @@ use kvorum_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp,
     TxnRequest,
 };
-use kvorum_proto::kvorumpb::{Revocation, revocation::Subject};
+use kvorum_proto::kvorumpb::Revocation;
+use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_tests::scale::seed_or;
 use prost::Message as _;

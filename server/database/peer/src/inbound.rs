@@ -1,7 +1,6 @@
 //! Inbound connections from members and joining hosts. Unauthenticated connections are limited in number and duration.
 
-use std::collections::BTreeSet;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -14,7 +13,6 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
 use kvorum_net::stream_socket::{Acceptor, set_nodelay};
-use kvorum_net::{address_prefix, select_victim};
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection as Reason, HandshakeRequest,
     JoinRequest, JoinResponse, PeerMessage, PeerPong, PeerRequest, PeerResponse, SnapshotPart,
@@ -24,7 +22,6 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use tokio::task::AbortHandle;
 use tokio::time::{Instant, Interval, timeout_at};
 use tokio_rustls::StartHandshake;
 use tokio_util::io::InspectReader;
@@ -33,24 +30,22 @@ use tonic::metadata::{MetadataMap, MetadataValue};
 use tonic::{Code, Request, Response, Status, Streaming};
 use tower::ServiceExt as _;
 
-use super::codec::MESSAGE_BYTES_MAX;
-use super::connection::BoxedPeerIo;
-use super::error::{TransportError, describe};
-use super::generated::peer_transport_server::{PeerTransport, PeerTransportServer};
-use super::handshake::{self, CallKind, SERVER_VERSION};
-use super::history_feed::FeedPosition;
-use super::metrics::label;
-use super::outbound::{PINGS, ping_ticks};
-use super::tls::{Caller, PeerTls, PresentedCertificate, wait_revoked};
-use super::transport_state::TransportState;
-use super::{PeerEvent, rpc, snapshot};
-use crate::clocks::wall::system_unix_ms;
-use crate::version::supported_levels;
+use crate::codec::MESSAGE_BYTES_MAX;
+use crate::connection::BoxedPeerIo;
+use crate::error::{TransportError, describe};
+use crate::feature_levels::supported_levels;
+use crate::generated::peer_transport_server::{PeerTransport, PeerTransportServer};
+use crate::handshake::{CallKind, SERVER_VERSION};
+use crate::history_feed::FeedPosition;
+use crate::inbound_connections::AcceptedCall;
+use crate::metrics::label;
+use crate::outbound::{PINGS, ping_ticks};
+use crate::requests::JoinOrigin;
+use crate::tls::{Caller, PeerTls, PresentedCertificate, wait_revoked};
+use crate::transport_state::TransportState;
+use crate::wall_clock::system_unix_ms;
+use crate::{PeerEvent, handshake, rpc, snapshot};
 
-/// Maximum number of unauthenticated connections: those without an accepted call, and those of joining hosts.
-const PENDING_MAX: usize = 64;
-/// Maximum number of concurrent calls of one kind from one member, excluding message streams.
-const CALLS_MAX: usize = 8;
 /// Maximum message size for a joining host.
 const JOIN_BYTES_MAX: usize = 64 << 10;
 /// Maximum request size. tonic reads the request before its handshake is checked, so any client can make a member
@@ -66,94 +61,6 @@ const WINDOW_BYTES: u32 = 16 << 20;
 const FRAME_BYTES: u32 = 1 << 20;
 /// Delay after `accept` fails, for example because file descriptors are exhausted.
 const RETRY_AFTER: Duration = Duration::from_millis(50);
-
-/// Call on a connection. The member is 0 if it is unknown.
-type AcceptedCall = (MemberId, CallKind);
-
-struct InboundConnection {
-    number: u64,
-    /// Remote IPv4 address or IPv6 network.
-    source: IpAddr,
-    /// `None` until a call was accepted.
-    call: Option<AcceptedCall>,
-    task: AbortHandle,
-}
-
-impl InboundConnection {
-    fn is_unauthenticated(&self) -> bool {
-        self.call.is_none_or(|(_, kind)| kind == CallKind::Join)
-    }
-}
-
-/// Open connections, oldest first.
-#[derive(Default)]
-pub(crate) struct InboundConnections {
-    opened: u64,
-    open: Vec<InboundConnection>,
-}
-
-impl InboundConnections {
-    /// Adds a connection. At the limit of unauthenticated connections, evicts the oldest one from the address that has
-    /// the most. Members make their call immediately, so a flood from another address does not affect them.
-    fn open(&mut self, from: IpAddr, serve: impl FnOnce(u64) -> AbortHandle) {
-        self.open.retain(|other| !other.task.is_finished());
-        let unauthenticated = self.open.iter().enumerate();
-        let unauthenticated = unauthenticated.filter(|(_, other)| other.is_unauthenticated());
-        let unauthenticated = unauthenticated.map(|(index, other)| (other.source, index));
-        if unauthenticated.clone().count() >= PENDING_MAX
-            && let Some(index) = select_victim(unauthenticated)
-        {
-            self.open.remove(index).task.abort();
-        }
-
-        self.opened += 1;
-        self.open.push(InboundConnection {
-            number: self.opened,
-            source: address_prefix(from),
-            call: None,
-            task: serve(self.opened),
-        });
-    }
-
-    /// Accepts the call of a connection. A message stream replaces the member's previous one.
-    fn accept(&mut self, number: u64, call: AcceptedCall) -> Result<(), Reason> {
-        let is_same = |other: &&InboundConnection| other.call == Some(call);
-        let others = self.open.iter().filter(is_same);
-        let others = others.filter(|other| !other.task.is_finished());
-        match call.1 {
-            CallKind::Control | CallKind::Append => others.for_each(|other| other.task.abort()),
-            // Already limited as unauthenticated connections. Rejecting the latest would let any client lock out all
-            // joining hosts.
-            CallKind::Join => {}
-            _ if others.count() >= CALLS_MAX => return Err(Reason::Busy),
-            _ => {}
-        }
-
-        let own = self.open.iter_mut().find(|other| other.number == number);
-        own.ok_or(Reason::Busy)?.call = Some(call);
-        Ok(())
-    }
-
-    /// Returns `true` if a member has a message stream to this one.
-    pub(crate) fn has_stream(&self) -> bool {
-        let mut open = self
-            .open
-            .iter()
-            .filter(|connection| !connection.task.is_finished());
-        open.any(|connection| matches!(connection.call, Some((_, CallKind::Control))))
-    }
-
-    pub(crate) fn close_removed(&mut self, removed: &BTreeSet<MemberId>) {
-        for connection in &self.open {
-            if connection
-                .call
-                .is_some_and(|(from, _)| removed.contains(&from))
-            {
-                connection.task.abort();
-            }
-        }
-    }
-}
 
 /// Accepts connections for as long as the runtime runs.
 pub(crate) async fn accept(state: Arc<TransportState>, listener: Acceptor, is_tls: bool) {
@@ -175,7 +82,7 @@ pub(crate) async fn accept(state: Arc<TransportState>, listener: Acceptor, is_tl
 }
 
 /// Connection before its handshake.
-pub(super) enum NewConnection {
+pub(crate) enum NewConnection {
     Plain(TcpStream),
     Tls(TcpStream),
     /// Accepted on the client port, and negotiated the join protocol.
@@ -183,7 +90,7 @@ pub(super) enum NewConnection {
 }
 
 /// Serves a connection in a task of the current runtime.
-pub(super) fn serve(state: &Arc<TransportState>, connection: NewConnection, remote: SocketAddr) {
+pub(crate) fn serve(state: &Arc<TransportState>, connection: NewConnection, remote: SocketAddr) {
     let remote = SocketAddr::new(remote.ip().to_canonical(), remote.port());
     state.inbound.lock().open(remote.ip(), |number| {
         let service = PeerService {
@@ -566,7 +473,7 @@ impl PeerTransport for PeerService {
         accepted
             .map_err(|_| Status::permission_denied("this connection cannot be used to join"))?;
 
-        let origin = rpc::JoinOrigin {
+        let origin = JoinOrigin {
             address: self.remote,
             is_client_port: self.is_client_port,
             certificate: match &self.caller {
@@ -593,90 +500,5 @@ impl PeerTransport for PeerService {
         let request = request.into_inner();
         let response = rpc::handle_formation(&self.state, request, self.remote, options.clone());
         response.await.map(Response::new)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Registry with connections whose tasks run until they are aborted.
-    #[derive(Default)]
-    struct Registry {
-        inbound: InboundConnections,
-        tasks: Vec<tokio::task::JoinHandle<()>>,
-    }
-
-    impl Registry {
-        fn open(&mut self) -> u64 {
-            self.open_from(1)
-        }
-
-        fn open_from(&mut self, host: u8) -> u64 {
-            let task = tokio::spawn(std::future::pending());
-            self.inbound
-                .open([192, 0, 2, host].into(), |_| task.abort_handle());
-            self.tasks.push(task);
-            self.tasks.len() as u64
-        }
-
-        fn call(&mut self, from: u64, kind: CallKind) -> Result<(), Reason> {
-            let number = self.open();
-            self.inbound.accept(number, (MemberId(from), kind))
-        }
-
-        /// Returns the indexes of the connections that were closed.
-        async fn closed(&self) -> Vec<usize> {
-            tokio::task::yield_now().await;
-            let is_closed = |index: &usize| self.tasks[*index].is_finished();
-            (0..self.tasks.len()).filter(is_closed).collect()
-        }
-    }
-
-    #[tokio::test]
-    async fn message_stream_replaces_previous_one() {
-        let mut registry = Registry::default();
-        for (from, kind) in [
-            (1, CallKind::Append),
-            (1, CallKind::Control),
-            (2, CallKind::Append),
-        ] {
-            registry.call(from, kind).expect("accepted");
-        }
-
-        assert_eq!(registry.closed().await, [0; 0]);
-        registry.call(1, CallKind::Append).expect("accepted");
-        assert_eq!(registry.closed().await, [0]);
-
-        registry.inbound.close_removed(&[MemberId(1)].into());
-        assert_eq!(registry.closed().await, [0, 1, 3]);
-    }
-
-    #[tokio::test]
-    async fn limits_requests_per_member() {
-        let mut registry = Registry::default();
-        for _ in 0..CALLS_MAX {
-            registry.call(1, CallKind::Request).expect("accepted");
-        }
-
-        assert_eq!(registry.call(1, CallKind::Request), Err(Reason::Busy));
-        registry.call(1, CallKind::Append).expect("accepted");
-        registry.call(2, CallKind::Request).expect("accepted");
-        registry.tasks[0].abort();
-        registry.closed().await;
-        registry.call(1, CallKind::Request).expect("one has ended");
-    }
-
-    #[tokio::test]
-    async fn flood_evicts_its_own_oldest_connections() {
-        let mut registry = Registry::default();
-        registry.call(1, CallKind::Append).expect("accepted");
-        registry.open_from(2);
-        for _ in 0..PENDING_MAX / 2 {
-            registry.call(0, CallKind::Join).expect("accepted");
-            registry.open();
-        }
-        registry.call(0, CallKind::Join).expect("accepted");
-        assert_eq!(registry.closed().await, [2, 3]);
     }
 }

@@ -14,25 +14,20 @@ use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc};
 use tokio_util::sync::CancellationToken;
 
-use super::addresses::PeerAddresses;
-use super::handshake::{PROTOCOL, PROTOCOL_MIN, PeerIdentity, SERVER_VERSION};
-use super::history_feed::HistoryFeed;
-use super::inbound::InboundConnections;
-use super::metrics::{PeerMetrics, label};
-use super::send_queue::SendQueue;
-use super::snapshot::{IncomingSnapshot, SnapshotStaging};
-use super::tls::PeerTls;
-use super::{HostRequest, IncomingRequest, PeerEvent, PeerOptions, outbound};
+use crate::addresses::PeerAddresses;
+use crate::handshake::{PROTOCOL, PROTOCOL_MIN, PeerIdentity, SERVER_VERSION};
+use crate::history_feed::HistoryFeed;
+use crate::inbound_connections::InboundConnections;
+use crate::metrics::{PeerMetrics, label};
+use crate::send_queue::SendQueue;
+use crate::snapshot_storage::{IncomingSnapshot, SnapshotStaging};
+use crate::tls::PeerTls;
+use crate::{HostRequest, IncomingRequest, PeerEvent, PeerOptions};
 
 /// How long a peer may report another leader before it counts as offline. Pongs that cross an election do so briefly.
 const APART_MAX: Duration = Duration::from_secs(3);
 /// How long a log write may be pending before its member counts as offline.
 const LOG_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Capacity in bytes of one peer's control and append queues.
-const CONTROL_BYTES_MAX: usize = 4 << 20;
-const APPEND_BYTES_MAX: usize = 32 << 20;
-/// Maximum number of peers that are known only because they connected.
-const LEARNED_MAX: usize = 16;
 /// Maximum number of concurrent outbound snapshots.
 const SENDING_MAX: usize = 2;
 /// Number of distinct rejections that are remembered, so that each is logged once.
@@ -54,7 +49,7 @@ pub struct LogProgress {
 }
 
 /// Returns the start of a log write that has been pending for `log_wait`, if that counts as a stalled disk.
-pub(crate) fn stalled_since(log_wait: Duration) -> Option<Instant> {
+pub fn stalled_since(log_wait: Duration) -> Option<Instant> {
     let now = Instant::now();
     (log_wait >= LOG_WAIT_MAX).then(|| now.checked_sub(log_wait).unwrap_or(now))
 }
@@ -109,15 +104,15 @@ pub struct PeerStatus {
     /// Time since which the peer has not followed this member's leader.
     pub(crate) apart_since: Option<Instant>,
     /// True if the last attempt to connect failed because one side rejected the other's certificate.
-    pub(crate) is_untrusted: bool,
+    pub is_untrusted: bool,
     /// Start of the peer's pending log write, if its disk has stalled.
-    pub(crate) stalled_since: Option<Instant>,
+    pub stalled_since: Option<Instant>,
 }
 
 impl PeerStatus {
     /// Returns the time since which the peer has exchanged no Raft messages with this member's leader, or `None` if it
     /// does. A connection alone proves nothing: the peer may be cut off from the leader, or have a history of its own.
-    pub(crate) fn unreachable_since(&self) -> Option<Instant> {
+    pub fn unreachable_since(&self) -> Option<Instant> {
         let apart_since = self
             .apart_since
             .filter(|since| since.elapsed() >= APART_MAX);
@@ -150,7 +145,7 @@ pub(crate) struct RemotePeer {
     pub(crate) status: Mutex<PeerStatus>,
     /// Whether the peer is known only from an inbound connection, not from the member list.
     pub(crate) is_learned: bool,
-    removed: CancellationToken,
+    pub(crate) removed: CancellationToken,
 }
 
 impl RemotePeer {
@@ -271,32 +266,6 @@ impl TransportState {
         }
     }
 
-    /// Handles an inbound stream from a member of this cluster. Connects back to an unknown member, so that it gets
-    /// responses.
-    pub(crate) fn learn(self: &Arc<Self>, hello: &HandshakeRequest) {
-        let id = MemberId(hello.from);
-        if hello.is_announcement {
-            if let Some(peer) = self.peers.read().get(&id) {
-                peer.addresses.lock().set_announced(&hello.peer_urls);
-            }
-            self.set_hint(id, &hello.peer_urls);
-        }
-
-        let mut peers = self.peers.write();
-        if let Some(known) = peers.get(&id) {
-            return known.retry.notify_waiters();
-        }
-
-        let learned = peers.values().filter(|peer| peer.is_learned).count();
-        // It may have been removed since its handshake.
-        if learned < LEARNED_MAX && !self.removed.read().contains(&id) {
-            let peer = id.to_string();
-            let urls = &hello.peer_urls;
-            tracing::info!(peer, ?urls, "unknown member connected");
-            peers.insert(id, self.connect(id, urls, true));
-        }
-    }
-
     /// Records that a peer is at these URLs.
     pub(crate) fn set_hint(&self, id: MemberId, urls: &[String]) {
         let peer = self.peers.read().get(&id).cloned();
@@ -347,47 +316,6 @@ impl TransportState {
     /// of this member's previous process within one idle timeout.
     pub(crate) fn duplicate_timeout(&self) -> Duration {
         2 * self.idle_timeout()
-    }
-
-    /// Opens the streams to a peer, and keeps them open.
-    pub(crate) fn connect(
-        self: &Arc<Self>,
-        id: MemberId,
-        urls: &[String],
-        is_learned: bool,
-    ) -> Arc<RemotePeer> {
-        let sent_bytes = self.metrics.sent_bytes.with_label_values(&label(id));
-        let mut addresses = PeerAddresses::default();
-        addresses.set_listed(urls);
-        let peer = Arc::new(RemotePeer {
-            id,
-            addresses: Mutex::new(addresses),
-            run_id: AtomicU64::default(),
-            control: SendQueue::new(CONTROL_BYTES_MAX, sent_bytes.clone()),
-            append: SendQueue::new(APPEND_BYTES_MAX, sent_bytes),
-            retry: Notify::new(),
-            status: Mutex::new(PeerStatus {
-                id,
-                is_connected: false,
-                since: Instant::now(),
-                behind: None,
-                is_awaiting_replacement: false,
-                apart_since: None,
-                stalled_since: None,
-                is_untrusted: false,
-                round_trip: None,
-                build: None,
-            }),
-            is_learned,
-            removed: CancellationToken::new(),
-        });
-        for channel in [PeerChannel::Control, PeerChannel::Append] {
-            let running = outbound::run(self.clone(), peer.clone(), channel);
-            let running = peer.removed.clone().run_until_cancelled_owned(running);
-            self.runtime.spawn(running);
-        }
-
-        peer
     }
 
     pub(crate) fn disconnect(&self, peer: &RemotePeer) {

@@ -18,20 +18,26 @@
 mod addresses;
 mod codec;
 mod connection;
+mod dial;
 mod error;
+mod feature_levels;
 mod handshake;
 mod history_feed;
 mod inbound;
+mod inbound_connections;
 mod metrics;
 mod outbound;
+mod requests;
 mod rpc;
 mod runtime_thread;
 mod send_queue;
 mod snapshot;
+mod snapshot_storage;
 #[cfg(test)]
 mod tests;
 mod tls;
 mod transport_state;
+mod wall_clock;
 
 /// Client and server of the service in `transport.proto`.
 #[allow(
@@ -65,24 +71,24 @@ use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio_rustls::StartHandshake;
 
-use crate::clocks::wall::WallClock;
-
-pub(crate) use addresses::{is_placeholder, placeholder_url};
+pub use addresses::{is_placeholder, placeholder_url};
 pub use connection::send_join_request;
 pub use error::TransportError;
+pub use feature_levels::supported_levels;
 pub use handshake::{PeerIdentity, own_build};
-use history_feed::HistoryFeed;
+pub use history_feed::HistoryFeed;
 pub use kvorum_pki::tls::{CertificateFileError, CertificateFiles};
-pub(crate) use rpc::{HostRequest, IncomingFormation, IncomingJoin};
-pub use rpc::{IncomingRequest, PeerRequestError};
+pub use requests::{HostRequest, IncomingFormation, IncomingJoin, JoinOrigin};
+pub use requests::{IncomingRequest, PeerRequestError};
 use runtime_thread::RuntimeThread;
 use send_queue::SendQueue;
-pub use snapshot::{SnapshotChunks, SnapshotSink, SnapshotStaging, Staged};
+pub use snapshot_storage::{SnapshotChunks, SnapshotSink, SnapshotStaging, Staged};
 pub use tls::{FormationOptions, PeerTls};
-pub(crate) use tls::{PeerTlsConfig, TrustedPeers};
+pub use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
-pub(crate) use transport_state::stalled_since;
+pub use transport_state::stalled_since;
 pub use transport_state::{LocalMember, LogProgress, PeerStatus};
+pub use wall_clock::{ClusterTime, WallClock, system_unix_ms};
 
 /// Listener for peer connections.
 #[derive(Debug)]
@@ -154,7 +160,7 @@ pub enum PeerEvent {
 pub struct Peers {
     state: Arc<TransportState>,
     /// True if other members can connect.
-    pub(crate) has_listener: bool,
+    has_listener: bool,
     /// Accepts connections, and serves joining hosts.
     handshakes: RuntimeThread,
     /// Runs the message streams, all other inbound calls, and the replica.
@@ -194,7 +200,7 @@ impl Peers {
     }
 
     /// Runs the replica on the message stream thread. The returned channel closes when the replica stops.
-    pub(crate) fn run_replica(
+    pub fn run_replica(
         &self,
         running: impl Future<Output = ()> + Send + 'static,
     ) -> sync_mpsc::Receiver<Infallible> {
@@ -206,22 +212,29 @@ impl Peers {
         ended
     }
 
+    /// Returns `true` if other members can connect.
+    pub const fn has_listener(&self) -> bool {
+        self.has_listener
+    }
+
     /// Returns the metrics registry, which the transport shares with the member.
     #[must_use]
     pub fn registry(&self) -> Registry {
         self.state.options.registry.clone()
     }
 
-    pub(crate) fn history_feed(&self) -> &HistoryFeed {
+    /// Returns the metrics points that travel with the pings.
+    pub fn history_feed(&self) -> &HistoryFeed {
         &self.state.history
     }
 
     /// Returns the bytes received from and sent to all peers.
-    pub(crate) fn transferred_bytes(&self) -> [u64; 2] {
+    pub fn transferred_bytes(&self) -> [u64; 2] {
         self.state.metrics.transferred_bytes()
     }
 
-    pub(crate) fn clock(&self) -> &WallClock {
+    /// Returns the wall clock, which includes the readings of the peers.
+    pub fn clock(&self) -> &WallClock {
         &self.state.options.clock
     }
 
@@ -258,7 +271,7 @@ impl Peers {
     }
 
     /// Returns `true` if peer certificates are issued by the cluster CA and therefore identify their member.
-    pub(crate) fn has_own_tls(&self) -> bool {
+    pub fn has_own_tls(&self) -> bool {
         let tls = self.state.options.tls.as_ref();
         tls.is_some_and(PeerTls::is_own)
     }
@@ -269,18 +282,18 @@ impl Peers {
     }
 
     /// Starts accepting join requests.
-    pub(crate) fn serve_joins(&self, joins: mpsc::Sender<HostRequest>) {
+    pub fn serve_joins(&self, joins: mpsc::Sender<HostRequest>) {
         // Set once, as a member has one certificate manager.
         let _set = self.state.joins.set(joins);
     }
 
     /// Returns the fleet's hosts and their secret.
-    pub(crate) fn formation(&self) -> Option<Arc<FormationOptions>> {
+    pub fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.state.tls.formation()
     }
 
     /// Sends a request to the fleet host at `url`, from the current runtime. Only the handshake has a timeout.
-    pub(crate) async fn request_formation(
+    pub async fn request_formation(
         &self,
         url: &str,
         request: FormationRequest,
@@ -290,7 +303,7 @@ impl Peers {
     }
 
     /// Takes over a client port connection if it negotiates the join protocol; otherwise returns it.
-    pub(crate) fn take_enrollment(
+    pub fn take_enrollment(
         &self,
         hello: StartHandshake<TcpStream>,
         remote: SocketAddr,
@@ -310,7 +323,7 @@ impl Peers {
 
     /// Deduplicates and rate-limits log lines about unauthenticated clients. Returns `true` if this one should be
     /// logged.
-    pub(crate) fn should_log(&self, key: String) -> bool {
+    pub fn should_log(&self, key: String) -> bool {
         self.state.should_log(key)
     }
 
@@ -359,12 +372,12 @@ impl Peers {
     }
 
     /// Dials a peer at these URLs first, until the member list has new ones for it.
-    pub(crate) fn set_hint(&self, id: MemberId, urls: &[String]) {
+    pub fn set_hint(&self, id: MemberId, urls: &[String]) {
         self.state.set_hint(id, urls);
     }
 
     /// Returns the connected peers whose announced URLs differ from the member list.
-    pub(crate) fn moved_peers(&self) -> Vec<(MemberId, Vec<String>)> {
+    pub fn moved_peers(&self) -> Vec<(MemberId, Vec<String>)> {
         let peers = self.state.peers.read();
         let connected = peers
             .values()
@@ -375,7 +388,7 @@ impl Peers {
     }
 
     /// Returns `true` if a peer is connected at an address of the member list.
-    pub(crate) fn is_at_listed_url(&self, id: MemberId) -> bool {
+    pub fn is_at_listed_url(&self, id: MemberId) -> bool {
         let peer = self.state.peers.read().get(&id).cloned();
         peer.is_some_and(|peer| {
             !peer.addresses.lock().has_hint() && peer.status.lock().is_connected
@@ -383,17 +396,17 @@ impl Peers {
     }
 
     /// Returns `true` if any other member is connected to this one's peer port.
-    pub(crate) fn has_inbound_stream(&self) -> bool {
+    pub fn has_inbound_stream(&self) -> bool {
         self.state.inbound.lock().has_stream()
     }
 
     /// Returns how long peers must reject this process as a duplicate before that is certain.
-    pub(crate) fn duplicate_timeout(&self) -> Duration {
+    pub fn duplicate_timeout(&self) -> Duration {
         self.state.duplicate_timeout()
     }
 
     /// Returns the URLs at which this member is reached; none without a listener.
-    pub(crate) fn own_urls(&self) -> &[String] {
+    pub fn own_urls(&self) -> &[String] {
         if self.has_listener {
             &self.state.options.advertise_urls
         } else {
@@ -402,12 +415,12 @@ impl Peers {
     }
 
     /// Returns `true` if this member's own URLs take precedence over the member list.
-    pub(crate) fn announces_urls(&self) -> bool {
+    pub fn announces_urls(&self) -> bool {
         self.state.announces_urls.load(Ordering::SeqCst)
     }
 
     /// Gives this member's own URLs precedence over the member list from now on.
-    pub(crate) fn announce_urls(&self) {
+    pub fn announce_urls(&self) {
         self.state.announces_urls.store(true, Ordering::SeqCst);
     }
 

@@ -6,7 +6,7 @@ use kvorum_core::replica::PeerBuild;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::kvorumpb::{HandshakeRejection as Reason, HandshakeRequest};
 
-use crate::version::supported_levels;
+use crate::feature_levels::supported_levels;
 
 /// Protocol version of this build, and the oldest one that it supports.
 pub(crate) const PROTOCOL: u32 = 5;

@@ -184,7 +184,7 @@ fn resumes_interrupted_transfer() {
     let produced = fixture.produced.load(Ordering::SeqCst);
     // Each cut loses at most the chunks in flight.
     assert!(
-        produced <= count + 3 * (crate::peer::snapshot::WINDOW + 1),
+        produced <= count + 3 * (crate::snapshot::WINDOW + 1),
         "{produced} chunks were produced for {count}"
     );
 }

@@ -13,7 +13,7 @@ use prost::Message;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::codec::MESSAGE_BYTES_MAX;
+use crate::codec::MESSAGE_BYTES_MAX;
 
 /// Queue of one peer and channel.
 pub(crate) struct SendQueue {

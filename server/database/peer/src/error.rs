@@ -74,7 +74,7 @@ pub enum TransportError {
 }
 
 impl TransportError {
-    pub(super) fn tls(error: &io::Error) -> Self {
+    pub(crate) fn tls(error: &io::Error) -> Self {
         Self::Tls(describe_io_error(error))
     }
 }
@@ -92,7 +92,7 @@ impl From<hyper::Error> for TransportError {
 }
 
 /// Returns the message of an error's root cause, which HTTP/2 errors hide.
-pub(super) fn describe(error: &(dyn Error + 'static)) -> String {
+pub(crate) fn describe(error: &(dyn Error + 'static)) -> String {
     let mut cause = error;
     while let Some(source) = cause.source() {
         cause = source;

@@ -22,16 +22,16 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status, Streaming};
 use tower::BoxError;
 
-use super::PeerEvent;
-use super::connection::{PeerClient, call_peer};
-use super::error::describe;
-use super::metrics::SnapshotTimer;
-use super::outbound::jittered;
-use super::transport_state::{RemotePeer, TransportState};
+use crate::PeerEvent;
+use crate::connection::{PeerClient, call_peer};
+use crate::error::describe;
+use crate::outbound::jittered;
+use crate::snapshot_storage::{IncomingSnapshot, SnapshotChunks};
+use crate::transport_state::{RemotePeer, TransportState};
 
 /// Maximum number of chunks in flight: 16 MiB, which is the HTTP/2 window, and fills 400 Mbit/s at a round trip of 300
 /// ms.
-pub(super) const WINDOW: u64 = 64;
+pub(crate) const WINDOW: u64 = 64;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// A chunk waits while more than this many bytes of Raft messages are queued, for at most `YIELD_STEPS` steps.
 const URGENT_BYTES: usize = 64 << 10;
@@ -39,31 +39,6 @@ const YIELD_STEPS: u32 = 20;
 const YIELD_STEP: Duration = Duration::from_millis(5);
 /// Time without progress after which another sender may preempt a transfer.
 const STALL_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A staged state, complete and durable.
-pub type Staged = Box<dyn std::any::Any + Send>;
-
-/// Source of a snapshot's chunks. Its methods may block.
-pub trait SnapshotChunks: Send {
-    /// Returns the next chunk, or `None` after the last. An error aborts the snapshot.
-    fn next_chunk(&mut self) -> Result<Option<Bytes>, BoxError>;
-    /// Rewinds to an earlier chunk. Returns `false` if no such chunk was produced.
-    fn resume(&mut self, number: u64) -> bool;
-}
-
-/// Creates the sink for a new snapshot and discards the previous one. May block. Fails if the disk is full or another
-/// snapshot is about to be installed.
-pub type SnapshotStaging = Arc<dyn Fn() -> Result<Box<dyn SnapshotSink>, BoxError> + Send + Sync>;
-
-/// Sink of a snapshot's chunks. Its methods may block.
-pub trait SnapshotSink: Send {
-    /// Returns the number of the next chunk.
-    fn next_chunk_number(&self) -> u64;
-    /// Writes a chunk. An error aborts the snapshot.
-    fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError>;
-    /// Verifies that the snapshot is complete and makes it durable.
-    fn finish(self: Box<Self>) -> Result<Staged, BoxError>;
-}
 
 /// Converts a storage error into the status that makes the sender give up.
 fn storage_failure(error: BoxError) -> Status {
@@ -208,15 +183,6 @@ async fn yield_to_raft_messages(peer: &RemotePeer) {
         }
         sleep(YIELD_STEP).await;
     }
-}
-
-/// Snapshot being received. Its lock is held during disk I/O, so async tasks must use `try_lock`.
-pub(crate) struct IncomingSnapshot {
-    /// Sender and number of the transfer.
-    id: (MemberId, u64),
-    sink: Box<dyn SnapshotSink>,
-    last_progress: Instant,
-    timer: SnapshotTimer,
 }
 
 /// Returns a response for each part of a snapshot. A part that has arrived is handled even if the connection breaks.

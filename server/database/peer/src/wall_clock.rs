@@ -69,7 +69,7 @@ impl WallClock {
     }
 
     /// Returns each peer's clock offset from `time` in milliseconds.
-    pub(crate) fn peer_offsets(&self, time: ClusterTime) -> Vec<(MemberId, i64)> {
+    pub fn peer_offsets(&self, time: ClusterTime) -> Vec<(MemberId, i64)> {
         let readings = self.0.lock();
         let offsets = readings
             .peer_times()
@@ -87,7 +87,7 @@ impl WallClock {
     }
 
     /// Restores the settled time saved by the previous run, if it is readable.
-    pub(crate) fn load(&self, data_dir: &Path) {
+    pub fn load(&self, data_dir: &Path) {
         let saved = fs::read_to_string(data_dir.join(CLOCK[0])).ok();
         if let Some(settled_ms) = saved.and_then(|text| text.trim().parse().ok()) {
             let mut readings = self.0.lock();
@@ -97,7 +97,7 @@ impl WallClock {
     }
 
     /// Saves the settled time atomically.
-    pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
+    pub fn save(&self, data_dir: &Path) -> io::Result<()> {
         let text = format!("{}\n", self.time().settled_ms);
         durable::replace(
             &data_dir.join(CLOCK[0]),
@@ -116,7 +116,7 @@ impl rustls::time_provider::TimeProvider for WallClock {
 
 /// Returns the system clock in Unix milliseconds, or 0 before the epoch. It may be wrong: base decisions on
 /// `WallClock`.
-pub(crate) fn system_unix_ms() -> i64 {
+pub fn system_unix_ms() -> i64 {
     let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
     since.map_or(0, |d| i64::try_from(d.as_millis()).unwrap_or(i64::MAX))
 }

@@ -25,8 +25,8 @@ use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector, client, server};
 
-use super::error::TransportError;
-use crate::clocks::wall::system_unix_ms;
+use crate::error::TransportError;
+use crate::wall_clock::system_unix_ms;
 
 /// Reloadable TLS configuration for peer connections. No connections are possible until one is set.
 #[derive(Clone, Default)]
@@ -45,18 +45,18 @@ pub struct FormationOptions {
 }
 
 /// This member's certificates and the certificates that it accepts. Always replaced together.
-pub(crate) struct PeerTlsConfig {
+pub struct PeerTlsConfig {
     /// For connections from members.
-    pub(crate) server: Arc<ServerConfig>,
+    pub server: Arc<ServerConfig>,
     /// For joining hosts; `None` while this member cannot sign.
-    pub(crate) join: Option<Arc<ServerConfig>>,
+    pub join: Option<Arc<ServerConfig>>,
     /// For connections to members.
-    pub(crate) client: Arc<ClientConfig>,
-    pub(crate) trusted: TrustedPeers,
+    pub client: Arc<ClientConfig>,
+    pub trusted: TrustedPeers,
 }
 
 /// Accepted certificates of peers.
-pub(crate) enum TrustedPeers {
+pub enum TrustedPeers {
     /// Certificates of the cluster CA, which name the member.
     Members(Arc<TrustStore>),
     /// Certificates that the operator's files permit.
@@ -87,7 +87,7 @@ pub(crate) struct PresentedCertificate {
 
 /// Remote side of an accepted connection.
 #[derive(Clone)]
-pub(super) enum Caller {
+pub(crate) enum Caller {
     /// Member, with its certificate unless the connection is plaintext.
     Member(Option<PresentedCertificate>),
     /// User of the join protocol, with its verified client certificate, if it has presented one.
@@ -97,7 +97,7 @@ pub(super) enum Caller {
 }
 
 /// Returns `true` if the client hello offers the join protocol.
-pub(super) fn is_join(hello: &StartHandshake<TcpStream>) -> bool {
+pub(crate) fn is_join(hello: &StartHandshake<TcpStream>) -> bool {
     PeerAlpn::from_client_hello(hello.client_hello().alpn()) == PeerAlpn::Join
 }
 
@@ -136,7 +136,7 @@ impl PeerTls {
         *self.formation.lock() = options;
     }
 
-    pub(crate) fn formation(&self) -> Option<Arc<FormationOptions>> {
+    pub fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.formation.lock().clone()
     }
 
@@ -173,17 +173,17 @@ impl PeerTls {
 
     /// Replaces the configuration. Open connections stay, unless it rejects their certificate: the configuration changes with
     /// every certificate that is issued to a client.
-    pub(crate) fn set(&self, config: PeerTlsConfig) {
+    pub fn set(&self, config: PeerTlsConfig) {
         self.config.send_replace(Some(Arc::new(config)));
     }
 
     /// Moves the message streams to new connections, after this member's certificate was replaced.
-    pub(crate) fn move_streams(&self) {
+    pub fn move_streams(&self) {
         self.renewals.send_modify(|_| ());
     }
 
     /// Moves the message streams if a peer has reported a new certificate.
-    pub(crate) fn set_latest_serials(&self, latest: LatestSerials) {
+    pub fn set_latest_serials(&self, latest: LatestSerials) {
         self.renewals.send_if_modified(|known| {
             let is_new = *known != latest;
             *known = latest;
@@ -210,7 +210,7 @@ impl PeerTls {
     }
 
     /// Reads the first message of a handshake.
-    pub(super) async fn read_hello(
+    pub(crate) async fn read_hello(
         socket: TcpStream,
     ) -> Result<StartHandshake<TcpStream>, TransportError> {
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await;
@@ -218,7 +218,7 @@ impl PeerTls {
     }
 
     /// Completes the handshake of a member, or of a host that joins, enrolls or renews its certificate.
-    pub(super) async fn accept(
+    pub(crate) async fn accept(
         &self,
         hello: StartHandshake<TcpStream>,
     ) -> Result<(AcceptedStream, Caller), TransportError> {
@@ -251,7 +251,7 @@ impl PeerTls {
         Ok((stream, caller))
     }
 
-    pub(super) async fn connect(
+    pub(crate) async fn connect(
         &self,
         host: &str,
         socket: TcpStream,
@@ -268,7 +268,7 @@ impl PeerTls {
 }
 
 /// Converts the error of a handshake with a bootstrap secret.
-pub(super) fn formation_error(error: &std::io::Error) -> TransportError {
+pub(crate) fn formation_error(error: &std::io::Error) -> TransportError {
     if BootstrapSecret::is_mismatch(error) {
         TransportError::DifferentSecret
     } else if error.kind() == std::io::ErrorKind::UnexpectedEof {
@@ -279,7 +279,7 @@ pub(super) fn formation_error(error: &std::io::Error) -> TransportError {
 }
 
 /// Completes once the certificate is no longer accepted.
-pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> TransportError {
+pub(crate) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> TransportError {
     let Some(presented) = presented else {
         return pending().await;
     };
@@ -298,7 +298,7 @@ pub(super) async fn wait_revoked(presented: Option<&PresentedCertificate>) -> Tr
 }
 
 /// Completes once a member has received a new certificate since the connection was opened.
-pub(super) async fn wait_renewed(presented: Option<&PresentedCertificate>) {
+pub(crate) async fn wait_renewed(presented: Option<&PresentedCertificate>) {
     match presented.map(|presented| presented.changes.renewals.clone()) {
         // The sender lives as long as the transport.
         Some(mut renewals) => drop(renewals.changed().await),
@@ -357,7 +357,7 @@ impl PeerTlsConfig {
 }
 
 /// Converts a TLS error on an outbound peer connection.
-pub(super) fn dial_error(error: &std::io::Error) -> TransportError {
+pub(crate) fn dial_error(error: &std::io::Error) -> TransportError {
     let text = describe_dial_error(error);
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(

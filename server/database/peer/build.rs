@@ -42,7 +42,7 @@ fn generate_peer_services() -> Result<(), Box<dyn Error>> {
     let descriptors = protox::compile(["transport.proto"], ["../../common/proto/proto"])?;
     let mut builder = tonic_prost_build::configure()
         .build_transport(false)
-        .codec_path("crate::peer::codec::ChecksumCodec");
+        .codec_path("crate::codec::ChecksumCodec");
     for package in ["authpb", "etcdserverpb", "kvorumpb", "mvccpb"] {
         builder = builder.extern_path(format!(".{package}"), format!("::kvorum_proto::{package}"));
     }

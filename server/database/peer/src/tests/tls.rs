@@ -13,7 +13,7 @@ use rcgen::{
 use super::super::tls::{PeerTlsConfig, TrustedPeers};
 use super::super::{CertificateFileError, CertificateFiles, PeerTls};
 use super::harness::{FaultyProxy, TIMEOUT, TestMember, TestMemberConfig, eventually};
-use crate::clocks::wall::system_unix_ms;
+use crate::wall_clock::system_unix_ms;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 

@@ -28,11 +28,11 @@ use tonic::metadata::MetadataValue;
 use tonic::{Request, Response, Status};
 use tower::util::BoxService;
 
-use super::codec::MESSAGE_BYTES_MAX;
-use super::error::TransportError;
-use super::generated::peer_transport_client::PeerTransportClient;
-use super::tls::{PresentedCertificate, dial_error, formation_error};
-use super::transport_state::{RemotePeer, TransportState};
+use crate::codec::MESSAGE_BYTES_MAX;
+use crate::error::TransportError;
+use crate::generated::peer_transport_client::PeerTransportClient;
+use crate::tls::{PresentedCertificate, dial_error, formation_error};
+use crate::transport_state::{RemotePeer, TransportState};
 
 /// HTTP/2 ping interval on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
@@ -181,7 +181,7 @@ pub async fn send_join_request(
 }
 
 /// Sends a request to a host that proves to have the same bootstrap secret.
-pub(super) async fn send_formation_request(
+pub(crate) async fn send_formation_request(
     state: &TransportState,
     url: &str,
     request: FormationRequest,

@@ -11,12 +11,12 @@ use kvorum_core::membership::PeerUrl;
 const HINT_URLS_MAX: usize = 8;
 
 /// Returns the URL that is listed for a member whose address another member has taken. It never resolves (RFC 2606).
-pub(crate) fn placeholder_url(id: MemberId) -> String {
+pub fn placeholder_url(id: MemberId) -> String {
     format!("https://moved-{:x}.invalid:2380", id.0)
 }
 
 /// Returns `true` for a URL from [`placeholder_url`].
-pub(crate) fn is_placeholder(url: &PeerUrl) -> bool {
+pub fn is_placeholder(url: &PeerUrl) -> bool {
     url.host.starts_with("moved-") && url.host.ends_with(".invalid")
 }
 

@@ -11,14 +11,14 @@ use tokio::sync::oneshot;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
 
 /// Runs tasks until it is dropped.
-pub(super) struct RuntimeThread {
-    pub(super) handle: Handle,
+pub(crate) struct RuntimeThread {
+    pub(crate) handle: Handle,
     stop: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl RuntimeThread {
-    pub(super) fn start(name: &str) -> io::Result<Self> {
+    pub(crate) fn start(name: &str) -> io::Result<Self> {
         let runtime = Builder::new_current_thread()
             .enable_all()
             .max_blocking_threads(8)

@@ -14,14 +14,14 @@ use tokio::net::TcpStream;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 use tonic::Streaming;
 
-use super::PeerEvent;
-use super::connection::{Call, PeerClient, call_peer, is_refused, is_untrusted, rejection};
-use super::error::{TransportError, describe};
-use super::history_feed::FeedPosition;
-use super::metrics::label;
-use super::send_queue::{QueueInput, QueuedMessages};
-use super::tls::{wait_renewed, wait_revoked};
-use super::transport_state::{RemotePeer, TransportState};
+use crate::PeerEvent;
+use crate::connection::{Call, PeerClient, call_peer, is_refused, is_untrusted, rejection};
+use crate::error::{TransportError, describe};
+use crate::history_feed::FeedPosition;
+use crate::metrics::label;
+use crate::send_queue::{QueueInput, QueuedMessages};
+use crate::tls::{wait_renewed, wait_revoked};
+use crate::transport_state::{RemotePeer, TransportState};
 
 /// Number of pings per idle timeout.
 pub(crate) const PINGS: u32 = 4;

@@ -17,14 +17,14 @@ const RECEIVED_MAX: usize = 16 * RECENT_MAX;
 
 /// Points on their way between the sampler and the peers.
 #[derive(Debug, Default)]
-pub(crate) struct HistoryFeed {
+pub struct HistoryFeed {
     /// This member's latest points, numbered from 1.
     recent: Mutex<VecDeque<(u64, SlotData)>>,
     received: Mutex<Vec<(MemberId, SlotData)>>,
 }
 
 /// Last point that was sent or received on one stream.
-pub(super) struct FeedPosition {
+pub(crate) struct FeedPosition {
     number: u64,
     point: SlotData,
 }
@@ -40,7 +40,7 @@ impl Default for FeedPosition {
 
 impl HistoryFeed {
     /// Offers a point to all peers.
-    pub(crate) fn publish(&self, point: SlotData) {
+    pub fn publish(&self, point: SlotData) {
         let mut recent = self.recent.lock();
         let number = recent.back().map_or(1, |(number, _)| number + 1);
         if recent.len() == RECENT_MAX {
@@ -51,12 +51,12 @@ impl HistoryFeed {
     }
 
     /// Takes the points that peers have sent, oldest first.
-    pub(crate) fn take_received(&self) -> Vec<(MemberId, SlotData)> {
+    pub fn take_received(&self) -> Vec<(MemberId, SlotData)> {
         std::mem::take(&mut self.received.lock())
     }
 
     /// Encodes the points after `position`, and advances it.
-    pub(super) fn encode_new(&self, position: &mut FeedPosition) -> Vec<Bytes> {
+    pub(crate) fn encode_new(&self, position: &mut FeedPosition) -> Vec<Bytes> {
         let recent = self.recent.lock();
         let sent = position.number;
         let encode = |&(number, point): &(u64, SlotData)| {
@@ -71,7 +71,7 @@ impl HistoryFeed {
     }
 
     /// Decodes the points of a pong.
-    pub(super) fn receive(
+    pub(crate) fn receive(
         &self,
         from: MemberId,
         position: &mut FeedPosition,

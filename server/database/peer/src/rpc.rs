@@ -7,113 +7,29 @@ use std::time::Duration;
 
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection, JoinRequest, JoinResponse,
-    PeerRequest, PeerResponse, formation_response::Result as FormationResult,
-    join_response::Result as JoinResult, peer_response::Response as ResponseBody,
+    PeerRequest, PeerResponse,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::Status;
 
-use super::connection::{PeerClient, call, rejection};
-use super::error::TransportError;
-use super::outbound::jittered;
-use super::tls::FormationOptions;
-use super::transport_state::TransportState;
+use crate::connection::{PeerClient, call, rejection};
+use crate::error::TransportError;
+use crate::outbound::jittered;
+use crate::requests::{
+    HostRequest, IncomingFormation, IncomingJoin, IncomingRequest, JoinOrigin, PeerRequestError,
+};
+use crate::tls::FormationOptions;
+use crate::transport_state::TransportState;
 
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Delay between attempts while members are starting or have no leader.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum number of redirects to a leader.
 const REDIRECTS_MAX: u32 = 4;
-
-/// Error from a peer request.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum PeerRequestError {
-    /// No peer responded in time.
-    #[error("failed to reach a peer: {0}")]
-    Unreachable(String),
-    /// A member rejected the request.
-    #[error("{0}")]
-    Rejected(String),
-    /// A peer is connected to another process with this member's ID.
-    #[error(
-        "another process is connected to the cluster with this member's ID: this data directory is a copy. Stop the \
-         other process before starting this one, or delete the copy"
-    )]
-    Duplicate,
-    /// This member is stopping.
-    #[error("the member is stopping")]
-    Stopping,
-}
-
-/// Request received from a peer. Dropping it rejects the request.
-#[derive(Debug)]
-pub struct IncomingRequest {
-    /// Sender, or `None` for a host without a cluster, which may only query the member list.
-    pub from: Option<MemberId>,
-    /// Whether the sender is identified by a certificate from the cluster CA.
-    pub certified: bool,
-    pub request: PeerRequest,
-    responder: oneshot::Sender<PeerResponse>,
-}
-
-impl IncomingRequest {
-    /// Sends the response.
-    pub fn respond(self, response: ResponseBody) {
-        // The peer may have disconnected.
-        let _ = self.responder.send(PeerResponse {
-            response: Some(response),
-        });
-    }
-}
-
-/// Connection on which a join request has arrived.
-pub(crate) struct JoinOrigin {
-    pub(crate) address: SocketAddr,
-    pub(crate) is_client_port: bool,
-    /// Client certificate whose key the sender holds. It may have expired.
-    pub(crate) certificate: Option<rustls_pki_types::CertificateDer<'static>>,
-}
-
-/// Request received from a joining host. Dropping it rejects the request.
-pub(crate) struct IncomingJoin {
-    pub(crate) request: JoinRequest,
-    pub(crate) from: JoinOrigin,
-    responder: oneshot::Sender<JoinResponse>,
-}
-
-impl IncomingJoin {
-    pub(crate) fn respond(self, result: JoinResult) {
-        let result = Some(result);
-        // If the host has disconnected, it will retry.
-        let _ = self.responder.send(JoinResponse { result });
-    }
-}
-
-/// Request received from a host with the bootstrap secret. Dropping it rejects the request.
-pub(crate) struct IncomingFormation {
-    pub(crate) request: FormationRequest,
-    pub(crate) from: SocketAddr,
-    /// Options whose secret the sender has proven.
-    pub(crate) options: Arc<FormationOptions>,
-    responder: oneshot::Sender<FormationResponse>,
-}
-
-impl IncomingFormation {
-    pub(crate) fn respond(self, result: FormationResult) {
-        let result = Some(result);
-        // If the host has disconnected, it will retry.
-        let _ = self.responder.send(FormationResponse { result });
-    }
-}
-
-/// Request of a host that is not a member.
-pub(crate) enum HostRequest {
-    Join(IncomingJoin),
-    Formation(IncomingFormation),
-}
 
 /// Passes a request to the member and waits for its response.
 pub(crate) async fn handle_request(

@@ -1,3 +1,0 @@
-//! The wall clock for certificates and timestamps.
-
-pub(crate) mod wall;

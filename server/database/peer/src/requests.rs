@@ -1,0 +1,102 @@
+//! Requests that the transport hands to its owner, and the errors of those that it sends.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use kvorum_core::MemberId;
+use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
+use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
+use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
+use kvorum_proto::kvorumpb::{
+    FormationRequest, FormationResponse, JoinRequest, JoinResponse, PeerRequest, PeerResponse,
+};
+use tokio::sync::oneshot;
+
+use crate::tls::FormationOptions;
+
+/// Error from a peer request.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum PeerRequestError {
+    /// No peer responded in time.
+    #[error("failed to reach a peer: {0}")]
+    Unreachable(String),
+    /// A member rejected the request.
+    #[error("{0}")]
+    Rejected(String),
+    /// A peer is connected to another process with this member's ID.
+    #[error(
+        "another process is connected to the cluster with this member's ID: this data directory is a copy. Stop the \
+         other process before starting this one, or delete the copy"
+    )]
+    Duplicate,
+    /// This member is stopping.
+    #[error("the member is stopping")]
+    Stopping,
+}
+
+/// Request received from a peer. Dropping it rejects the request.
+#[derive(Debug)]
+pub struct IncomingRequest {
+    /// Sender, or `None` for a host without a cluster, which may only query the member list.
+    pub from: Option<MemberId>,
+    /// Whether the sender is identified by a certificate from the cluster CA.
+    pub certified: bool,
+    pub request: PeerRequest,
+    pub(crate) responder: oneshot::Sender<PeerResponse>,
+}
+
+impl IncomingRequest {
+    /// Sends the response.
+    pub fn respond(self, response: ResponseBody) {
+        // The peer may have disconnected.
+        let _ = self.responder.send(PeerResponse {
+            response: Some(response),
+        });
+    }
+}
+
+/// Connection on which a join request has arrived.
+pub struct JoinOrigin {
+    pub address: SocketAddr,
+    pub is_client_port: bool,
+    /// Client certificate whose key the sender holds. It may have expired.
+    pub certificate: Option<rustls_pki_types::CertificateDer<'static>>,
+}
+
+/// Request received from a joining host. Dropping it rejects the request.
+pub struct IncomingJoin {
+    pub request: JoinRequest,
+    pub from: JoinOrigin,
+    pub(crate) responder: oneshot::Sender<JoinResponse>,
+}
+
+impl IncomingJoin {
+    pub fn respond(self, result: JoinResult) {
+        let result = Some(result);
+        // If the host has disconnected, it will retry.
+        let _ = self.responder.send(JoinResponse { result });
+    }
+}
+
+/// Request received from a host with the bootstrap secret. Dropping it rejects the request.
+pub struct IncomingFormation {
+    pub request: FormationRequest,
+    pub from: SocketAddr,
+    /// Options whose secret the sender has proven.
+    pub options: Arc<FormationOptions>,
+    pub(crate) responder: oneshot::Sender<FormationResponse>,
+}
+
+impl IncomingFormation {
+    pub fn respond(self, result: FormationResult) {
+        let result = Some(result);
+        // If the host has disconnected, it will retry.
+        let _ = self.responder.send(FormationResponse { result });
+    }
+}
+
+/// Request of a host that is not a member.
+pub enum HostRequest {
+    Join(IncomingJoin),
+    Formation(IncomingFormation),
+}
