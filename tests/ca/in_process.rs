@@ -5,9 +5,6 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_member::ca::{
-    CaChange, CaOptions, CertificateLifetimes, CertificateManager, KeyOrigin, create_ca,
-};
 use kvorum_member::{Member, MemberHandle, MemberOptions};
 use kvorum_peer::{PeerOptions, Peers};
 use kvorum_pki::{KeyPair, csr, secret_files};
@@ -16,6 +13,10 @@ use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{WAIT_TIMEOUT, until_async};
+use kvorum_trust::{
+    CaChange, CaOptions, CertificateLifetimes, CertificateManager, KeyOrigin, MemberCa as _,
+    create_ca,
+};
 use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
@@ -30,7 +31,7 @@ use crate::administrators::add_application;
 async fn wait_for_ca(handle: &MemberHandle) {
     let id = handle.identity().member_id;
     until_async(async || {
-        let is_ready = handle.ca().state().member_statuses.contains_key(&id);
+        let is_ready = handle.ca_state().member_statuses.contains_key(&id);
         is_ready.then_some(()).ok_or("the cluster CA is not ready")
     })
     .await;
@@ -203,7 +204,7 @@ impl InProcessMember {
         protocol: &[u8],
     ) -> Arc<ClientConfig> {
         let mut roots = RootCertStore::empty();
-        for root in self.handle.ca().state().roots.values() {
+        for root in self.handle.ca_state().roots.values() {
             let root = CertificateDer::from(root.der.to_vec());
             roots.add(root).expect("a root");
         }

@@ -2,15 +2,15 @@
 
 use std::time::Instant;
 
-use kvorum_proto::{
-    etcdserverpb as pb,
-    kvorumpb::CertificateKind,
-    v3lockpb::{LockRequest, LockResponse},
-};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::CertificateKind;
+use kvorum_proto::v3lockpb::{LockRequest, LockResponse};
 use kvorum_tests::rpc::{Duplex, Rpc};
 use kvorum_tests::until::until_async;
+use kvorum_trust::MemberCa as _;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
-use tonic::{Code, Status, metadata::MetadataMap};
+use tonic::metadata::MetadataMap;
+use tonic::{Code, Status};
 
 use crate::in_process::{ClientCredentials, InProcessMember, expect_end};
 
@@ -273,8 +273,8 @@ async fn revocation_takes_effect_immediately() {
 
 #[tokio::test]
 async fn unrevoke_of_user_and_serial_restores_access() {
-    use kvorum_member::ca::CaChange;
     use kvorum_proto::kvorumpb::revocation::Subject;
+    use kvorum_trust::CaChange;
 
     let cluster = InProcessMember::start().await;
     let credentials = cluster.application("ann").await;

@@ -49,12 +49,10 @@ async fn session_resumption_does_not_bypass_revocation() {
 
     // Takes effect immediately: a session from the previous configuration is checked like a certificate.
     assert_eq!(connect_once(&cluster, &ann_tls).await, None);
-    until_async(
-        async || match handle.ca().state().revoked_serials().count() {
-            1 => Ok(()),
-            count => Err(count),
-        },
-    )
+    until_async(async || match handle.ca_state().revoked_serials().count() {
+        1 => Ok(()),
+        count => Err(count),
+    })
     .await;
 
     // Once the member has swapped its TLS configuration, no earlier session is resumed.

@@ -10,10 +10,10 @@ use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
-use kvorum_member::ca::CertificateManager;
-use kvorum_member::{ExitReason, Member, MemberHandle, arbiter, data_loss, self_replacement};
+use kvorum_member::{ExitReason, Member, MemberHandle, arbiter, data_loss};
 use kvorum_pki::local_socket;
 use kvorum_telemetry::NoticeKind;
+use kvorum_trust::{CertificateManager, replacement};
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
@@ -115,6 +115,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
         )?;
         report_to_systemd(&member)?;
         start_space_management(&member, &settings)?;
+        serve_replacements(&member)?;
 
         let running = RunningServer {
             member,
@@ -235,6 +236,15 @@ fn start_space_management(member: &Member, settings: &Config) -> Result<(), Earl
         });
     }
     tokio::spawn(kvorum_member::auto_compaction::run(handle));
+    Ok(())
+}
+
+/// Starts the task that replaces peers which have lost their data.
+fn serve_replacements(member: &Member) -> Result<(), EarlyExit> {
+    let handle = member
+        .spawn_handle()
+        .map_err(|error| system_error("start a thread", &error))?;
+    tokio::spawn(replacement::serve(handle));
     Ok(())
 }
 
@@ -386,10 +396,10 @@ impl RunningServer<'_> {
                 _ = files.tick() => {
                     self.live.reload_changed_files(&cluster_settings);
                     if let Some(validity) = self.live.server_certificate() {
-                        handle.ca().set_server_certificate(validity);
+                        handle.set_server_certificate(validity);
                     }
                     handle.notices().set(NoticeKind::DataLoss, data_loss::report(&settings.data_dir));
-                    handle.notices().set(NoticeKind::Rebuilt, self_replacement::notice(&settings.data_dir));
+                    handle.notices().set(NoticeKind::Rebuilt, replacement::notice(&settings.data_dir));
                     handle.notices().set(NoticeKind::KeptFiles, data_loss::kept_files_notice(&settings.data_dir));
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
                     if !has_moved && !save_changed_role(&handle, settings) {

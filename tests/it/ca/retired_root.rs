@@ -59,7 +59,7 @@ fn rotation_rejects_forgeries_and_keeps_recorded_keys() {
         let request = csr::create(&KeyPair::generate().expect("random")).expect("signed");
         let addresses = [member.address().to_string()];
         let roots = certificates(&app.roots);
-        let renewed = kvorum_member::ca::renew(&forged, &roots, &addresses, request, true);
+        let renewed = kvorum_trust::renew(&forged, &roots, &addresses, request, true);
         let error = renewed.expect_err("not listed").to_string();
         error.contains("expired too long ago")
     };

@@ -7,8 +7,8 @@ use kvorum_admin_api::{
     PublicCertificateStatus, RevocationList, RevokeJoinTokenRequest,
 };
 use kvorum_member::Administrator;
-use kvorum_member::ca::KeyOrigin;
 use kvorum_pki::acme::AcmeStatus;
+use kvorum_trust::KeyOrigin;
 
 use crate::call::Call;
 use crate::error::ApiError;

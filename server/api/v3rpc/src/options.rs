@@ -1,9 +1,11 @@
 //! Options of the listeners.
 
-use std::{net::TcpListener, sync::Arc, time::Duration};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::time::Duration;
 
 use axum::Router;
-use kvorum_member::ca::ClientCertAuthenticator;
+use kvorum_trust::ClientCertAuthenticator;
 use rustls::ServerConfig;
 use tokio::runtime::Handle;
 use tokio::sync::{SetOnce, watch};

@@ -7,16 +7,23 @@ use std::time::{Duration, Instant};
 
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::backend::BackendError;
+use kvorum_core::ca::CaState;
 use kvorum_core::watch::{HistoryPage, HistoryReader as _, WatchResponseHeader};
-use kvorum_core::{Error, Term};
-use kvorum_peer::{ClusterTime, PeerStatus, WallClock};
+use kvorum_core::{Error, MemberId, Term};
+use kvorum_peer::{ClusterTime, IncomingRequest, PeerStatus, Peers, WallClock};
+use kvorum_pki::Validity;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::PeerReplaceRequest;
 use kvorum_telemetry::{MemberStatus, Notices};
+use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
 use crate::cluster::identity::MemberIdentity;
+use crate::cluster_key::ClusterKeySource;
+use crate::exit_reason::ExitReason;
 use crate::kv::history::StoreHistory;
 use crate::kv::watch_service::WatchService;
+use crate::options::MemberOptions;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::ReplicaChannel;
 use crate::runtime::state::{MemberState, ReplicaInput};
@@ -25,7 +32,7 @@ use crate::runtime::state::{MemberState, ReplicaInput};
 /// future on that thread's runtime.
 ///
 /// The handle itself serves keys, leases, watches and the member's status. Everything else is grouped behind
-/// [`auth`](Self::auth), [`cluster`](Self::cluster), [`ca`](Self::ca) and [`maintenance`](Self::maintenance), which
+/// [`auth`](Self::auth), [`cluster`](Self::cluster) and [`maintenance`](Self::maintenance), which
 /// only borrow the handle, and [`inspector`](Self::inspector).
 #[derive(Clone, Debug)]
 pub struct MemberHandle {
@@ -43,12 +50,6 @@ pub struct AuthHandle<'a> {
 /// API for membership, leadership transfers and upgrades.
 #[derive(Clone, Copy, Debug)]
 pub struct ClusterHandle<'a> {
-    pub(crate) handle: &'a MemberHandle,
-}
-
-/// API for the cluster CA and its certificates.
-#[derive(Clone, Copy, Debug)]
-pub struct CaHandle<'a> {
     pub(crate) handle: &'a MemberHandle,
 }
 
@@ -165,12 +166,6 @@ impl MemberHandle {
         ClusterHandle { handle: self }
     }
 
-    /// Returns the API for the cluster CA and its certificates.
-    #[must_use]
-    pub fn ca(&self) -> CaHandle<'_> {
-        CaHandle { handle: self }
-    }
-
     /// Returns the API for alarms, hashes, defragmentation, snapshots and the change feed for backups.
     #[must_use]
     pub fn maintenance(&self) -> MaintenanceHandle<'_> {
@@ -187,6 +182,63 @@ impl MemberHandle {
     #[must_use]
     pub fn header(&self, revision: i64) -> pb::ResponseHeader {
         self.shared.header(revision)
+    }
+
+    /// Returns the options with which this member was started.
+    #[must_use]
+    pub fn options(&self) -> &MemberOptions {
+        &self.shared.options
+    }
+
+    /// Returns the transport to the peers.
+    #[must_use]
+    pub fn transport(&self) -> &Peers {
+        &self.shared.peers
+    }
+
+    /// Returns the CA state as applied by this member.
+    #[must_use]
+    pub fn ca_state(&self) -> Arc<CaState> {
+        self.shared.ca_state.borrow().clone()
+    }
+
+    /// Returns a receiver that observes every applied change of the CA state.
+    #[must_use]
+    pub fn watch_ca_state(&self) -> watch::Receiver<Arc<CaState>> {
+        self.shared.ca_state.subscribe()
+    }
+
+    /// Gives the member access to the cluster key. A member has one source, so later calls have no effect.
+    pub fn set_key_source(&self, source: Arc<dyn ClusterKeySource>) {
+        self.shared.ca_keys.get_or_init(|| source);
+    }
+
+    /// Returns the source of the cluster key; `None` without a cluster CA.
+    #[must_use]
+    pub fn key_source(&self) -> Option<Arc<dyn ClusterKeySource>> {
+        self.shared.ca_keys.get().cloned()
+    }
+
+    /// Records the validity of the certificate that the client listener presents.
+    pub fn set_server_certificate(&self, validity: Validity) {
+        *self.shared.server_certificate.lock() = Some(validity);
+    }
+
+    /// Returns the reason why clients with a correct clock would reject the client listener's certificate, if any.
+    #[must_use]
+    pub fn server_certificate_error(&self) -> Option<String> {
+        self.shared.server_certificate_error()
+    }
+
+    /// Stops the member. `Member::wait_exit` returns the first reason.
+    pub fn stop_with(&self, reason: ExitReason) {
+        self.shared.end(reason);
+    }
+
+    /// Returns `true` if this member is the leader.
+    #[must_use]
+    pub fn is_leader(&self) -> bool {
+        self.leader() == self.shared.identity.member_id.0
     }
 
     /// Returns the leader known to this member, 0 for none.
@@ -312,6 +364,18 @@ impl MemberHandle {
 }
 
 impl ClusterHandle<'_> {
+    /// Returns `true` if the cluster has removed the member with this ID.
+    #[must_use]
+    pub fn is_removed(self, id: MemberId) -> bool {
+        self.handle.shared.view.read().removed.contains(&id)
+    }
+
+    /// Returns a receiver for the requests of peers that have lost their data, replacing any earlier receiver.
+    #[must_use]
+    pub fn replacement_requests(self) -> mpsc::Receiver<(PeerReplaceRequest, IncomingRequest)> {
+        self.handle.shared.replacement_requests.subscribe()
+    }
+
     /// Returns all members to an authenticated client.
     ///
     /// # Errors

@@ -26,6 +26,7 @@ use crate::exit_reason::ExitReason;
 use crate::handle::MemberHandle;
 use crate::kv::read_cache::ReadCache;
 use crate::member_files;
+use crate::member_files::OpenedStorage;
 use crate::options::MemberOptions;
 use crate::random::random;
 use crate::runtime::batch_queue::BatchQueue;
@@ -60,7 +61,24 @@ impl Member {
     /// # Errors
     /// Returns an error if the data directory is unusable or its data is corrupt.
     pub fn start(options: MemberOptions, peers: Peers) -> Result<Self, StartError> {
-        let opened = member_files::open(&options, &peers)?;
+        Self::run(Self::open(&options, &peers)?, options, peers)
+    }
+
+    /// The first half of [`start`](Self::start): locks and opens the data directory, and bootstraps an empty one.
+    ///
+    /// # Errors
+    /// Returns [`StartError::NeedsReplacement`] if the files are corrupt and there are peers to rebuild them from. The
+    /// directory is then unlocked again.
+    pub fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
+        member_files::open(options, peers)
+    }
+
+    /// The second half of [`start`](Self::start): restores the replica from the opened files, and starts the threads.
+    pub fn run(
+        opened: OpenedStorage,
+        options: MemberOptions,
+        peers: Peers,
+    ) -> Result<Self, StartError> {
         peers.clock().load(&options.data_dir);
         let OpenState {
             state,
@@ -122,6 +140,7 @@ impl Member {
             quota_compaction: Arc::default(),
             store_thread: BatchQueue::default(),
             console_queries: Mutex::default(),
+            replacement_requests: Default::default(),
             stopping: AtomicBool::new(false),
             ended: watch::channel(None).0,
             ready: watch::channel(false).0,

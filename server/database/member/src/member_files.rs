@@ -18,15 +18,15 @@ use kvorum_storage::{
 
 use crate::cluster::bootstrap::verify_existing_member;
 use crate::cluster::identity::MemberIdentity;
+use crate::cluster::known_peers::has_peers;
 use crate::cluster::{data_loss, fence, initial_state};
 use crate::options::{ClusterState, MemberOptions};
 use crate::random::random;
 use crate::runtime::store_recovery;
-use crate::self_replacement;
 use crate::start_error::StartError;
 
 /// A member's open files and recovered state.
-pub(crate) struct OpenedStorage {
+pub struct OpenedStorage {
     pub(crate) dir: DataDir,
     pub(crate) identity: MemberIdentity,
     pub(crate) state: OpenState,
@@ -63,7 +63,7 @@ pub fn inspect(data_dir: &Path) -> Result<(StartEvidence, Option<StoredIdentity>
     ))
 }
 
-/// Opens the data directory, after creating or rebuilding the member if necessary.
+/// Opens the data directory, after creating the member if necessary.
 pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
     let (found, _) = inspect(&options.data_dir)?;
     let fleet = options.fleet();
@@ -73,10 +73,6 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
                 .describe(&options.data_dir)
                 .unwrap_or_default(),
         ));
-    }
-    let is_reexamined = self_replacement::may_be_obsolete(&options.data_dir);
-    if !is_reexamined {
-        self_replacement::resume_rebuild(options, peers)?;
     }
 
     let mut locked = None;
@@ -97,7 +93,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         let evidence = StartEvidence {
             certificates: found.certificates,
             fleet,
-            has_peers: self_replacement::has_peers(options, peers, identity),
+            has_peers: has_peers(options, peers, identity),
             is_join_requested: options.cluster_state == ClusterState::Existing,
             ..files.evidence
         };
@@ -114,15 +110,10 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
                 Some(dir)
             }
             (StartDecision::Run, Some(dir), Some(state), Some(log)) => {
-                if is_reexamined {
-                    self_replacement::remove_marker(dir.path())?;
-                }
                 return finish(dir, state, log, options);
             }
-            (StartDecision::Rebuild, dir, state, log) => {
-                drop((log, state, dir));
-                self_replacement::rebuild(options, peers, &corruption.to_string())?;
-                None
+            (StartDecision::Rebuild, ..) => {
+                return Err(StartError::NeedsReplacement(corruption.to_string()));
             }
             (StartDecision::Rejoin, ..) => {
                 return Err(StartError::Unusable(corruption.to_string()));

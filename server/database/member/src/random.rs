@@ -3,7 +3,7 @@
 use crate::start_error::StartError;
 
 /// Returns a random number from the operating system.
-pub(crate) fn random() -> Result<u64, StartError> {
+pub fn random() -> Result<u64, StartError> {
     let mut bytes = [0; 8];
     getrandom::fill(&mut bytes).map_err(|e| StartError::System {
         context: "failed to get random numbers",

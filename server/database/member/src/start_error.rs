@@ -3,8 +3,6 @@
 use kvorum_core::feature_level::Unsupported;
 use kvorum_storage::{DataDirError, StorageError};
 
-use crate::ca_key_store::MemberCertError;
-
 /// Error that prevents a member from starting.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
@@ -23,12 +21,9 @@ pub enum StartError {
     /// The settings or the cluster do not permit this start.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// The certificate for the member's new ID is unusable.
-    #[error(transparent)]
-    Trust(#[from] MemberCertError),
-    /// This member was replaced under a new ID with a new certificate, and must be started again to use them.
-    #[error("this member was replaced under a new ID: restart it")]
-    MemberReplaced,
+    /// The files are corrupt, for this reason, and the member must be rebuilt from its peers under a new ID.
+    #[error("{0}")]
+    NeedsReplacement(String),
     /// This fleet host cannot run on its files, for this reason, and must rejoin its cluster.
     #[error("{0}")]
     Unusable(String),

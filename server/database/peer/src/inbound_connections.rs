@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use futures_util::stream::StreamExt as _;
 use kvorum_core::MemberId;
 use kvorum_net::{address_prefix, select_victim};
 use kvorum_proto::kvorumpb::HandshakeRejection as Reason;

@@ -6,9 +6,9 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use kvorum_admin_api::{MemberRole, StatusReport, endpoints};
-use kvorum_member::ca::{self, JoinError, JoinOptions, JoinedMember};
 use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
 use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
+use kvorum_trust::{JoinError, JoinOptions, JoinedMember};
 
 use super::client::AdminClient;
 use super::join_token::{JOIN_TIMEOUT, read_token};
@@ -59,7 +59,7 @@ impl JoinArgs {
         let settings = read_settings(&self.settings.flags)?;
 
         let member_id = owner::as_owner(&settings.data_dir, || {
-            Ok(ca::rejoin(&token, &options(&settings))?)
+            Ok(kvorum_trust::rejoin(&token, &options(&settings))?)
         })?;
         Ok(format!(
             "member {:x} has a new certificate and can be started\n",
@@ -181,7 +181,7 @@ fn use_token(token: &JoinToken, settings: &Config) -> Result<JoinedMember> {
     // The name may resolve to a NAT gateway, so it need not be a local address.
     bind::check_resolvable(settings)?;
     owner::as_owner(&settings.data_dir, || {
-        let joined = ca::join(token, &options(settings))?;
+        let joined = kvorum_trust::join(token, &options(settings))?;
         address_monitor::save_address(settings);
         Ok(joined)
     })

@@ -3,17 +3,16 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_member::ca::{CertificateManager, ClientCertAuthenticator};
 use kvorum_pki::acme::{ACME_TLS_ALPN_NAME, AcmeManager, AcmeResolver, AcmeStatus};
 use kvorum_pki::{PkiError, ReloadableTls, tls};
+use kvorum_trust::{CertificateManager, ClientCertAuthenticator};
 use kvorum_v3rpc::ListenerTls;
 use rustls::ServerConfig;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::certificate_names::certificate_names;
-use crate::config::Config;
-use crate::config::InvalidValue;
+use crate::config::{Config, InvalidValue};
 use crate::exit::{ProcessExit, system_error};
 use crate::listeners::AdvertisedUrls;
 

@@ -8,7 +8,8 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
-use kvorum_member::{can_rebuild_from_peers, panic_as_corruption, self_replacement};
+use kvorum_member::{can_rebuild_from_peers, panic_as_corruption};
+use kvorum_trust::replacement;
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
 };
@@ -165,7 +166,7 @@ pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
         .get()
         .map(PathBuf::as_path)
         .unwrap_or(Path::new(""));
-    if let Err(error) = self_replacement::write_rebuild_marker(data_dir, reason) {
+    if let Err(error) = replacement::write_rebuild_marker(data_dir, reason) {
         error!(%error, "failed to mark the data directory for a rebuild; stopping");
         return ProcessExit::DiskFailed;
     }

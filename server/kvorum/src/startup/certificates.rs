@@ -5,12 +5,12 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use kvorum_core::MemberId;
-use kvorum_member::ca::{self, CaOptions, CertificateManager};
 use kvorum_member::{ClusterState, PlannedIdentity, StartError};
 use kvorum_peer::WallClock;
 use kvorum_pki::TrustDomain;
 use kvorum_pki::secret_files::{self, JOINING_KEY, PENDING_CA, SecretFileError};
 use kvorum_storage::data_dir::{IDENTITY, PKI};
+use kvorum_trust::{CaOptions, CertificateManager};
 use tracing::{error, info, warn};
 
 use super::{failure, transport};
@@ -82,7 +82,7 @@ pub(super) fn open(
     })?;
 
     let planned =
-        planned(settings, urls).map_err(|error| failure::not_started(&error, settings))?;
+        planned(settings, urls).map_err(|error| failure::not_started(&error.into(), settings))?;
     let options = options(settings, urls, planned.member_id);
     if dir.join(secret_files::DOMAIN).exists() {
         warn_unreachable(settings, &planned);
@@ -93,7 +93,7 @@ pub(super) fn open(
         failure::rejoin_if_listed(settings, &"their certificates are missing");
         fail(&reason)
     })?;
-    let domain = ca::create_ca(&options, &settings.name).map_err(|error| fail(&error))?;
+    let domain = kvorum_trust::create_ca(&options, &settings.name).map_err(|error| fail(&error))?;
     info!(trust_domain = %domain, directory = %dir.display(), "created the cluster CA");
     Ok(Some(options))
 }
@@ -263,5 +263,5 @@ pub(crate) fn create(settings: &Config) -> Result<TrustDomain> {
     let planned = planned(settings, &urls)?;
     check_files(&dir)?;
     let options = options(settings, &urls, planned.member_id);
-    Ok(ca::create_ca(&options, &settings.name)?)
+    Ok(kvorum_trust::create_ca(&options, &settings.name)?)
 }

@@ -1,9 +1,10 @@
 //! Decides whether a member can start, based on which files exist, before a port is bound or a file is changed.
 
 use kvorum_core::start_decision::{Fleet, Refusal, StartDecision, StartEvidence};
-use kvorum_member::{ClusterState, self_replacement};
+use kvorum_member::ClusterState;
 use kvorum_storage::DataDirError;
 use kvorum_storage::data_dir::{Marker, PKI};
+use kvorum_trust::replacement;
 use sd_notify::NotifyState;
 use tracing::error;
 
@@ -34,7 +35,7 @@ pub(super) fn run(settings: &Config, requires_existing: bool) -> Result<Next, Pr
         StartDecision::Rejoin => {
             let reason = Marker::Fenced
                 .describe(dir)
-                .or_else(|| self_replacement::reason(dir))
+                .or_else(|| replacement::reason(dir))
                 .or_else(process::rejoin_reason);
             return Ok(Next::Rejoin(
                 reason.unwrap_or_else(|| "a file is missing or corrupt".to_owned()),

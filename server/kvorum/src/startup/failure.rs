@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use kvorum_core::start_decision::Fleet;
 use kvorum_member::{BootstrapError, ExitReason, StartError};
+use kvorum_trust::replacement::RebuildError;
 use sd_notify::NotifyState;
 use tracing::error;
 
@@ -35,13 +36,17 @@ pub(super) fn inaccessible(settings: &Config, error: &dyn Display, is_denied: bo
 }
 
 /// Handles a member that cannot start.
-pub(super) fn not_started(error: &StartError, settings: &Config) -> ProcessExit {
+pub(super) fn not_started(error: &RebuildError, settings: &Config) -> ProcessExit {
+    let error = match error {
+        RebuildError::RestartRequired => return process::restart(),
+        RebuildError::Certificate(error) => return inaccessible(settings, error, false),
+        RebuildError::Start(error) => error,
+    };
     if error.is_corruption() || matches!(error, StartError::Unusable(_)) {
         rejoin_if_listed(settings, error);
     }
 
     match error {
-        StartError::MemberReplaced => process::restart(),
         StartError::System { .. } => system_error("start the member", error),
         StartError::Bootstrap(BootstrapError::InvalidConfig(reason)) => {
             error!(reason, "invalid bootstrap configuration");

@@ -2,6 +2,7 @@
 
 use kvorum_member::{Member, MemberOptions};
 use kvorum_peer::Peers;
+use kvorum_trust::replacement;
 use tracing::info;
 
 use super::{failure, transport};
@@ -19,7 +20,7 @@ pub(super) fn start(
     peers: Peers,
 ) -> Result<Member, ProcessExit> {
     let recovering = systemd::extend_start();
-    let member = Member::start(options(settings, urls), peers)
+    let member = replacement::start_member(options(settings, urls), peers)
         .map_err(|error| failure::not_started(&error, settings))?;
     drop(recovering);
     process::opened(&settings.data_dir);

@@ -27,10 +27,11 @@ mod waiting;
 
 use std::sync::Arc;
 
+use decide::Next;
 use kvorum_admin::Executable;
 use kvorum_member::Member;
-use kvorum_member::ca::CertificateManager;
 use kvorum_storage::data_dir::Marker;
+use kvorum_trust::CertificateManager;
 use tracing::{error, info, warn};
 
 use crate::config::Config;
@@ -39,7 +40,6 @@ use crate::exit::{ProcessExit, system_error};
 use crate::host::process;
 use crate::listeners::{AdvertisedUrls, BoundSocket, Listeners};
 use crate::reload::ReadSettings;
-use decide::Next;
 
 /// A member that runs, and whose ports are bound. It serves no client yet.
 pub(crate) struct Started {

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use kvorum_member::ca::CertificateManager;
 use kvorum_peer::{PeerListener, PeerOptions, Peers};
+use kvorum_trust::CertificateManager;
 
 use crate::config::Config;
 use crate::listeners::AdvertisedUrls;

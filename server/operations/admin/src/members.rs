@@ -12,6 +12,7 @@ use kvorum_member::{
 };
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::Member;
+use kvorum_trust::MemberCa as _;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
@@ -178,7 +179,7 @@ where
 /// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.
 async fn reject_with_cluster_ca(admin: &Admin, alternative: &str) -> Result<(), AdminError> {
     admin.member.ca().wait_created().await;
-    if admin.member.ca().state().member_statuses.is_empty() {
+    if admin.member.ca_state().member_statuses.is_empty() {
         return Ok(());
     }
 
@@ -303,7 +304,7 @@ async fn apply(
                 transfer_leadership(admin, actor, successor).await?;
             }
             let removed = cluster.member_remove(&by, id).await;
-            if removed.is_ok() && !member.is_self && admin.member.ca().state().is_initialized() {
+            if removed.is_ok() && !member.is_self && admin.member.ca_state().is_initialized() {
                 // The members retry this by themselves.
                 let _replaced = admin.member.ca().replace_exposed_cluster_key().await;
             }

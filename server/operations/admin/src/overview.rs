@@ -11,6 +11,7 @@ use kvorum_core::MemberId;
 use kvorum_member::{MemberHandle, Offline};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_settings::CLUSTER_NAME;
+use kvorum_trust::MemberCa as _;
 use tokio::sync::watch;
 
 use crate::time::unix_ms;

@@ -1,6 +1,6 @@
 //! Restore of a cluster that keeps its CA.
 
-#[path = "../../../database/member/tests/ca/host.rs"]
+#[path = "../../trust/tests/ca/host.rs"]
 #[allow(dead_code, reason = "shared with the CA tests of kvorum-member")]
 mod host;
 
@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use kvorum_backup::{RestoreOptions, RestoredMember, restore};
 use kvorum_member::AuthInfo;
-use kvorum_member::ca::CaChange;
 use kvorum_pki::{KeyPairChain, parse_identity};
-use kvorum_proto::kvorumpb::{TokenRole, revocation::Subject};
+use kvorum_proto::kvorumpb::TokenRole;
+use kvorum_proto::kvorumpb::revocation::Subject;
+use kvorum_trust::{CaChange, MemberCa as _};
 
 use crate::host::{TempDir, TestHost, until};
 
@@ -84,8 +85,8 @@ async fn restored_cluster_keeps_ca() {
         host.member_id = result.expect("restored").member_id;
     }
 
-    let domain = seed.handle().ca().state().trust_domain().clone();
-    let roots: Vec<_> = seed.handle().ca().state().roots.values().cloned().collect();
+    let domain = seed.handle().ca_state().trust_domain().clone();
+    let roots: Vec<_> = seed.handle().ca_state().roots.values().cloned().collect();
     seed.stop().await;
 
     // No member can reach a quorum before it has verified the others' certificates.
@@ -96,11 +97,11 @@ async fn restored_cluster_keeps_ca() {
     for host in &hosts {
         let handle = host.handle().clone();
         until("all are known again", || {
-            handle.ca().state().member_statuses.len() == 3
+            handle.ca_state().member_statuses.len() == 3
         })
         .await;
 
-        let ca_state = handle.ca().state();
+        let ca_state = handle.ca_state();
         assert_eq!(ca_state.trust_domain(), &domain);
         assert_eq!(ca_state.roots.values().cloned().collect::<Vec<_>>(), roots);
         assert_eq!(ca_state.revoked_users.len(), 1);

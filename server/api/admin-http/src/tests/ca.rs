@@ -8,9 +8,9 @@ use kvorum_admin_api::{
     AuditPage, CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
     RevocationTarget,
 };
-use kvorum_member::ca::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
 use kvorum_member::{AuthInfo, MemberOptions, planned_identity};
 use kvorum_peer::{PeerListener, PeerOptions, WallClock};
+use kvorum_trust::{CaOptions, CertificateLifetimes, CertificateManager, create_ca};
 use serde_json::json;
 
 use super::harness::{PASSWORD, TestConsole, TestMember, member_options, wait_until};
@@ -62,7 +62,7 @@ async fn member_with_ca() -> TestMember {
         .run(member.new_handle())
         .expect("the thread starts");
     wait_until("the CA is initialized", async || {
-        member.handle.ca().state().is_initialized()
+        member.handle.ca_state().is_initialized()
     })
     .await;
     member
@@ -75,12 +75,12 @@ async fn status(browser: &Browser<'_>) -> ClusterCaStatus {
 }
 
 fn trust_domain(member: &TestMember) -> String {
-    format!("{:x}", member.handle.ca().state().trust_domain())
+    format!("{:x}", member.handle.ca_state().trust_domain())
 }
 
 /// Asserts that no token, revocation or rotation exists.
 fn assert_unchanged(member: &TestMember) {
-    let ca = member.handle.ca().state();
+    let ca = member.handle.ca_state();
     assert!(ca.tokens.is_empty() && ca.revoked_users.is_empty() && ca.rotation().is_none());
     assert_eq!(ca.roots.len(), 1);
 }
@@ -151,7 +151,7 @@ async fn applies_and_audits_ca_changes() {
     let skip = json!({"confirm": domain, "skip_unreachable": true});
     change(ROTATE, skip, StatusCode::OK).await;
     wait_until("the rotation finishes", async || {
-        console.member.handle.ca().state().rotation().is_none()
+        console.member.handle.ca_state().rotation().is_none()
     })
     .await;
 

@@ -4,22 +4,19 @@
 //! Revocations take effect as soon as this member has applied them: no later request is served. Other changes, such as
 //! a lockout or a renewal, follow when the member has reloaded its trust store.
 
-use std::{
-    cell::RefCell,
-    error::Error,
-    net::IpAddr,
-    rc::{Rc, Weak},
-    sync::Arc,
-    time::Duration,
-};
+use std::cell::RefCell;
+use std::error::Error;
+use std::net::IpAddr;
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+use std::time::Duration;
 
 use kvorum_core::ca::CaState;
-use kvorum_member::{
-    MemberHandle,
-    ca::{ClientCertAuthenticator, VerifiedClient},
-};
+use kvorum_member::MemberHandle;
+use kvorum_trust::{ClientCertAuthenticator, VerifiedClient};
 use rustls_pki_types::CertificateDer;
-use tokio::{sync::watch, time::interval};
+use tokio::sync::watch;
+use tokio::time::interval;
 
 use crate::access::client_identity::{ClientCertificate, ClientIdentity};
 use crate::error::{Code, Status};
@@ -41,7 +38,7 @@ impl CertConnections {
     pub(crate) fn new(handle: &MemberHandle, options: &ServerOptions) -> Self {
         Self {
             authenticator: options.client_authenticator.clone(),
-            ca_state: RefCell::new(handle.ca().watch_state()),
+            ca_state: RefCell::new(handle.watch_ca_state()),
             certificates: RefCell::default(),
         }
     }

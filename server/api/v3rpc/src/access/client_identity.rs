@@ -1,10 +1,13 @@
 //! Client identity as established by the connection.
 
-use std::{future::pending, rc::Rc, sync::Arc};
+use std::future::pending;
+use std::rc::Rc;
+use std::sync::Arc;
 
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::{AdminIdentity, Credential, ca::VerifiedClient};
+use kvorum_member::{AdminIdentity, Credential};
 use kvorum_proto::kvorumpb::PresentedKey;
+use kvorum_trust::VerifiedClient;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::SetOnce;
 use x509_parser::prelude::{FromDer, X509Certificate};

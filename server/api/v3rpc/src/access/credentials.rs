@@ -69,7 +69,7 @@ impl Credentials {
             return pending().await;
         }
 
-        let mut changes = handle.ca().watch_state();
+        let mut changes = handle.watch_ca_state();
         // An error means that the member has stopped.
         while changes.changed().await.is_ok() {
             // Other errors, such as an expired token, do not end a call.

@@ -96,7 +96,7 @@ pub(super) async fn probe(
 
     if probe == "readyz"
         && checks.len() > 1
-        && let Some(reason) = cx.handle.ca().server_certificate_error()
+        && let Some(reason) = cx.handle.server_certificate_error()
     {
         healthy = false;
         details.push_str(&format!("[-]certificate failed: {reason}\n"));

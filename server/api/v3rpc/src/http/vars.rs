@@ -18,7 +18,7 @@ const FORBIDDEN_TEXT: &str = "kvorum: only administrators may access this endpoi
 /// listeners, unless there is neither authentication nor a cluster CA to identify an administrator.
 pub(super) fn vars(handle: &MemberHandle, info: &ConnectionInfo) -> Response<Bytes> {
     let is_local = info.scope == ListenerScope::Metrics && info.is_loopback;
-    let is_restricted = handle.auth().is_enabled() || handle.ca().state().is_initialized();
+    let is_restricted = handle.auth().is_enabled() || handle.ca_state().is_initialized();
     if is_restricted && !is_local && info.identity.administrator().is_none() {
         return go_error(StatusCode::FORBIDDEN, FORBIDDEN_TEXT);
     }

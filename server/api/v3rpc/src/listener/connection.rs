@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
-use kvorum_member::ca::explain_tls;
 use kvorum_net::{ConnectionSlot, stream_socket};
+use kvorum_pki::tls::describe_io_error;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -151,7 +151,7 @@ async fn serve_socket(
             let handshake_error = |error: io::Error| {
                 let cause = error.get_ref();
                 if cause.is_some_and(|cause| cause.is::<rustls::Error>()) {
-                    reject(cx, config, remote, &explain_tls(&error))
+                    reject(cx, config, remote, &describe_io_error(&error))
                 } else {
                     // Clients that only disconnect, such as port probes, are not logged.
                     error
@@ -167,7 +167,7 @@ async fn serve_socket(
                     if config.scope == ListenerScope::Client
                         && cx.cert_connections.has_cluster_ca() =>
                 {
-                    api.handle.ca().take_enrollment(hello, remote)
+                    api.handle.transport().take_enrollment(hello, remote)
                 }
                 _ => Some(hello),
             };

@@ -115,11 +115,7 @@ impl Admission {
 
 impl Admitted {
     fn check(&self, member: &MemberHandle) -> Result<(), Error> {
-        check_requester(
-            &self.requester,
-            &member.ca().state(),
-            &member.auth().store(),
-        )
+        check_requester(&self.requester, &member.ca_state(), &member.auth().store())
     }
 }
 
@@ -139,7 +135,7 @@ impl MemberHandle {
     pub fn has_joined_state(&self) -> bool {
         let own = self.identity().member_id.0;
         let is_listed = self.members().iter().any(|member| member.id == own);
-        is_listed && (self.shared.ca_keys.get().is_none() || self.ca().state().is_initialized())
+        is_listed && (self.shared.ca_keys.get().is_none() || self.ca_state().is_initialized())
     }
 
     /// Checks the credentials of the current task's request against the cluster's latest state, before it is served.

@@ -56,7 +56,7 @@ pub(crate) fn report_divergence(options: &MemberOptions) {
 }
 
 /// Reports that the files in `kept` are from another history of this site, which its clients may have written to.
-pub(crate) fn report_other_history(data_dir: &Path, kept: &Path) {
+pub fn report_other_history(data_dir: &Path, kept: &Path) {
     let report = format!(
         "This host had other data than the cluster that it has joined, as after a restore, a recovery or a reverted \
          disk. Writes that it had acknowledged may exist only in {}.",

@@ -12,7 +12,7 @@ use crate::options::MemberOptions;
 
 /// Stores the fence, and returns the reason together with the recovery steps. `member` is the name or ID by which the
 /// other members know this host.
-pub(crate) fn set(member: &str, options: &MemberOptions, reason: &str) -> String {
+pub fn set(member: &str, options: &MemberOptions, reason: &str) -> String {
     let dir = &options.data_dir;
     let rejoin = rejoin_steps(member, options);
     let text = if options.fleet() == Fleet::Listed {

@@ -16,7 +16,7 @@ pub struct MemberIdentity {
     pub name: String,
 }
 
-pub(crate) fn u64_prefix(digest: &[u8]) -> u64 {
+pub fn u64_prefix(digest: &[u8]) -> u64 {
     digest
         .iter()
         .take(8)

@@ -333,7 +333,7 @@ impl ClusterHandle<'_> {
         ids.any(|id| id != own && !unreachable.contains(&id) && !self.handle.is_arbiter(id))
     }
 
-    pub(crate) async fn change(
+    pub async fn change(
         self,
         caller: &AuthInfo,
         ops: Vec<MemberOp>,
@@ -346,10 +346,7 @@ impl ClusterHandle<'_> {
         self.request_change(change).await
     }
 
-    pub(crate) async fn request_change(
-        self,
-        change: MemberChange,
-    ) -> Result<Vec<pb::Member>, Error> {
+    pub async fn request_change(self, change: MemberChange) -> Result<Vec<pb::Member>, Error> {
         let requester = Admission::current().authorize(self.handle).await?;
         let change = |id: kvorum_core::RequestId| {
             let request_id = id.0;
@@ -367,7 +364,7 @@ impl ClusterHandle<'_> {
     }
 
     /// Validates and normalizes peer URLs. `owner` is the member that they are for, if it exists.
-    pub(crate) fn checked_urls(
+    pub fn checked_urls(
         self,
         requested_urls: &[String],
         owner: Option<MemberId>,

@@ -3,9 +3,11 @@
 //! A member is online if it can help to commit a write. That is stricter than *connected*, which decides whether a member
 //! may be replaced: one with a stalled disk is not online, but it still has its data.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use kvorum_core::MemberId;
+use kvorum_core::membership::ClusterMembership;
 use kvorum_peer::stalled_since;
 
 use crate::handle::ClusterHandle;
@@ -87,5 +89,28 @@ impl ClusterHandle<'_> {
             .iter()
             .filter(|voter| self.offline(MemberId(voter.id)).is_none());
         (online.count(), voters.len())
+    }
+}
+
+impl ClusterHandle<'_> {
+    /// Returns the member list in the form that the rules of the state machine use.
+    #[must_use]
+    pub fn member_table(self) -> ClusterMembership {
+        ClusterMembership::initial(self.handle.members())
+    }
+
+    /// Returns the members that this member is not connected to.
+    #[must_use]
+    pub fn unreachable_members(self) -> Vec<MemberId> {
+        let connected = self
+            .handle
+            .peers()
+            .into_iter()
+            .filter(|peer| peer.is_connected);
+        let connected: BTreeSet<MemberId> = connected.map(|peer| peer.id).collect();
+        let own = self.handle.shared.identity.member_id;
+        let ids = self.handle.members().into_iter().map(|m| MemberId(m.id));
+        ids.filter(|id| *id != own && !connected.contains(id))
+            .collect()
     }
 }

@@ -413,7 +413,7 @@ impl MemberHandle {
     }
 
     /// Proposes a command and waits for its result.
-    pub(crate) async fn propose(&self, caller: &AuthInfo, op: Op) -> Result<CommandResult, Error> {
+    pub async fn propose(&self, caller: &AuthInfo, op: Op) -> Result<CommandResult, Error> {
         self.reject_anonymous(caller).await?;
         let admission = Admission::for_command(&op);
         let requester = admission.authorize(self).await?;

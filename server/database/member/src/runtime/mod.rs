@@ -18,6 +18,7 @@ pub(crate) mod output_dispatcher;
 pub(crate) mod peer_bridge;
 pub(crate) mod replica_channel;
 pub(crate) mod replica_thread;
+pub(crate) mod request_queue;
 pub(crate) mod sampler;
 pub(crate) mod scrub;
 pub(crate) mod snapshot_install;

@@ -11,12 +11,11 @@ use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
-use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerStatusResponse};
+use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerRedirect, PeerStatusResponse};
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
 use kvorum_telemetry::member_names;
 
 use crate::cluster::identity::{known_member, member_of};
-use crate::cluster::member_replacement::{self, ReplacementHandle};
 use crate::inspect::console_queries;
 use crate::runtime::state::{MemberState, ReplicaInput, StoreInput};
 use crate::version::CLUSTER_VERSION;
@@ -36,7 +35,6 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
     let requests = weak();
     let staging = weak();
     let progress = weak();
-    let replacements = ReplacementHandle::default();
     peers.set_local_member(LocalMember {
         is_awaiting_replacement: false,
         identity,
@@ -47,7 +45,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
         }),
         requests: Arc::new(move |request| {
             if let Some(shared) = requests.upgrade() {
-                handle_request(&shared, &replacements, request);
+                handle_request(&shared, request);
             }
         }),
         staging: Arc::new(move || {
@@ -126,11 +124,7 @@ pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: Snapshot
 }
 
 /// Handles a request from a peer or a joining member.
-fn handle_request(
-    shared: &Arc<MemberState>,
-    replacements: &ReplacementHandle,
-    mut incoming: IncomingRequest,
-) {
+fn handle_request(shared: &Arc<MemberState>, mut incoming: IncomingRequest) {
     if let Some(RequestBody::Console(request)) = incoming
         .request
         .request
@@ -151,8 +145,15 @@ fn handle_request(
         }
         Some(RequestBody::Members(_)) => ResponseBody::Members(members(shared)),
         Some(RequestBody::Status(_)) => ResponseBody::Status(status(shared)),
-        Some(RequestBody::Replace(_)) => {
-            return member_replacement::handle_request(shared, replacements, incoming);
+        Some(RequestBody::Replace(request)) => {
+            if let Some((_, unserved)) = shared
+                .replacement_requests
+                .push((request.clone(), incoming))
+            {
+                // A redirect without a leader makes the peer try another member, and then this one again.
+                unserved.respond(ResponseBody::Redirect(PeerRedirect::default()));
+            }
+            return;
         }
         Some(RequestBody::Console(_)) | None => {
             ResponseBody::Rejected("the request is empty".into())

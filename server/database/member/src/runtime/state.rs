@@ -15,9 +15,10 @@ use kvorum_core::replica::SnapshotRequest;
 use kvorum_core::{Index, MemberId, StateMachine, Term};
 use kvorum_host::MonotonicClock;
 use kvorum_host::rw_lock::RwLock;
-use kvorum_peer::{PeerEvent, Peers, WallClock};
+use kvorum_peer::{IncomingRequest, PeerEvent, Peers, WallClock};
 use kvorum_pki::Validity;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::PeerReplaceRequest;
 use kvorum_storage::{StagedDatabase, StateStore, StoredMember};
 use kvorum_telemetry::Telemetry;
 use parking_lot::Mutex;
@@ -25,8 +26,8 @@ use tokio::sync::{Notify, Semaphore, mpsc, watch};
 
 use crate::auth::authenticator::Authenticator;
 use crate::auth::shared_store::SharedAuthStore;
-use crate::ca_key_store::CaKeyStore;
 use crate::cluster::identity::MemberIdentity;
+use crate::cluster_key::ClusterKeySource;
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
 use crate::inspect::console_query::ConsoleQuery;
 use crate::kv::read_cache::ReadCache;
@@ -37,6 +38,7 @@ use crate::runtime::batch_queue::BatchQueue;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};
+use crate::runtime::request_queue::RequestQueue;
 use crate::settings::state::SettingsState;
 
 /// Input of the replica thread.
@@ -185,7 +187,7 @@ pub(crate) struct MemberState {
     /// CA state; receivers are notified of each change.
     pub(crate) ca_state: watch::Sender<Arc<CaState>>,
     /// Keys of the cluster CA, if there is one.
-    pub(crate) ca_keys: OnceLock<Arc<CaKeyStore>>,
+    pub(crate) ca_keys: OnceLock<Arc<dyn ClusterKeySource>>,
     /// Public half of the recovery key, to which snapshots encrypt the cluster key.
     pub(crate) recovery_recipient: RwLock<Option<kvorum_pki::age_keys::PublicKey>>,
     /// Validity of the certificate of the client listener, if it has one.
@@ -206,6 +208,7 @@ pub(crate) struct MemberState {
     pub(crate) store_thread: BatchQueue<StoreInput>,
     /// Delivers queries from other members to this member's console.
     pub(crate) console_queries: Mutex<Option<mpsc::Sender<ConsoleQuery>>>,
+    pub(crate) replacement_requests: RequestQueue<(PeerReplaceRequest, IncomingRequest)>,
     pub(crate) stopping: AtomicBool,
     pub(crate) ended: watch::Sender<Option<ExitReason>>,
     /// Set once this member has caught up with a leader and knows the cluster version. Never cleared.
@@ -275,6 +278,7 @@ impl MemberState {
     }
 
     pub(crate) fn close_channels(&self) {
+        self.replacement_requests.close();
         for channel in self.channels.read().iter() {
             channel.close();
             channel.wakeup.notify_one();

@@ -84,6 +84,11 @@ impl SettingsHandle {
         self.state().subscribe()
     }
 
+    /// Makes the subscribers read the settings again, because a new cluster key may open more of them.
+    pub fn notify(&self) {
+        self.state().notify();
+    }
+
     /// Replaces the local overrides after the member's configuration was reloaded.
     pub fn set_local(&self, local: BTreeMap<String, LocalSetting>) {
         self.state().set_local(local);

@@ -11,14 +11,14 @@ use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_settings as catalog;
 
-use crate::ca_key_store::CaKeyStore;
+use crate::cluster_key::ClusterKeySource;
 
 /// Immutable view of the effective settings of this member. Debug output shows no values.
 #[derive(Clone)]
 pub struct SettingsView {
     pub(super) table: Arc<SettingsTable>,
     pub(super) local: Arc<BTreeMap<String, LocalSetting>>,
-    pub(super) keys: Option<(Arc<CaKeyStore>, Arc<CaState>)>,
+    pub(super) keys: Option<(Arc<dyn ClusterKeySource>, Arc<CaState>)>,
 }
 
 impl SettingsView {
@@ -85,7 +85,7 @@ impl SettingsView {
 
     pub(super) fn cluster_key(&self) -> Option<ClusterKey> {
         let (keys, ca_state) = self.keys.as_ref()?;
-        keys.cluster_key(ca_state).ok()
+        keys.open_cluster_key(ca_state)
     }
 
     fn replicated(&self, name: &str) -> Option<String> {

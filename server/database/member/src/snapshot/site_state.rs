@@ -83,8 +83,7 @@ fn cluster_key(shared: &MemberState) -> Option<ClusterKey> {
     shared
         .ca_keys
         .get()?
-        .cluster_key(&shared.ca_state.borrow())
-        .ok()
+        .open_cluster_key(&shared.ca_state.borrow())
 }
 
 /// Returns the row with the cluster key, if there are both a cluster key and a recovery key.
@@ -111,7 +110,7 @@ impl MaintenanceHandle<'_> {
     /// rows.
     #[must_use]
     pub fn state_rows(self) -> StateRows {
-        let mut all = native_rows(&self.handle.ca().state(), &self.handle.console());
+        let mut all = native_rows(&self.handle.ca_state(), &self.handle.console());
         all.extend(rows(self.handle.auth().store().to_metadata_writes()));
         all
     }

@@ -13,10 +13,10 @@ use kvorum_admin_api::{
 };
 use kvorum_ctl::extension::Credentials;
 use kvorum_ctl::{CallError, Client, ConnectError, Endpoint, HttpConnection, RpcResult};
-use kvorum_member::self_replacement;
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
 use kvorum_storage::data_dir::Marker;
+use kvorum_trust::replacement;
 use serde::de::DeserializeOwned;
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -303,7 +303,7 @@ impl AdminClient {
                     return Err(ClientError::PermissionDenied { data_dir });
                 }
                 Err(source) => {
-                    let rebuild = self_replacement::reason(&data_dir);
+                    let rebuild = replacement::reason(&data_dir);
                     local_error = Some(match (Marker::Fenced.describe(&data_dir), rebuild) {
                         (Some(reason), _) => ClientError::Fenced(reason),
                         (_, Some(reason)) => ClientError::AwaitingReplacement(reason),

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
-use kvorum_member::ca;
 use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{JoinToken, KeyPair, safe_path};
 
@@ -36,7 +35,7 @@ pub(super) fn enroll<H: Holder>(
         key
     };
 
-    let (bundle, granted) = ca::enroll(token, key, user, no_timer, JOIN_TIMEOUT)?;
+    let (bundle, granted) = kvorum_trust::enroll(token, key, user, no_timer, JOIN_TIMEOUT)?;
     ensure!(
         user == granted.name,
         "the member issued a certificate for {:?} instead of {user:?}",

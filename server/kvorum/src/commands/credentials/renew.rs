@@ -6,8 +6,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail};
-use kvorum_member::ca::{self, JoinError};
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, safe_path, shell_quote};
+use kvorum_trust::JoinError;
 use rustix::process::geteuid;
 
 use super::output_files::{self, OutputFiles};
@@ -124,7 +124,7 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     }
 
     let csr_der = csr::create(&key)?;
-    let granted = ca::renew(&old, &old_roots, &addresses, csr_der, renewal.is_forced)
+    let granted = kvorum_trust::renew(&old, &old_roots, &addresses, csr_der, renewal.is_forced)
         .map_err(|error| match error {
             // A member rejects a revoked user in the TLS handshake, which cannot carry the reason.
             JoinError::RenewalFailed(_) => anyhow!("{error}\nIf a member rejects the certificate, `kvorum cert list` shows whether it is revoked. One that a lockout has rejected is no longer listed"),

@@ -1,7 +1,7 @@
 //! Cluster CA settings and certificate lifetimes.
 
-use kvorum_member::ca::CertificateLifetimes;
 use kvorum_settings as catalog;
+use kvorum_trust::CertificateLifetimes;
 use rustls::pki_types::ServerName;
 
 use super::tls;

@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use kvorum_admin_http::socket;
 use kvorum_member::arbiter;
-use kvorum_member::ca::{FormationProgress, OldFiles, WaitingHost};
 use kvorum_peer::{PeerOptions, PeerTls, Peers};
 use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
 use kvorum_storage::data_dir::{Marker, PKI};
+use kvorum_trust::{FormationProgress, OldFiles, WaitingHost};
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;

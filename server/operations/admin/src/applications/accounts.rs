@@ -9,12 +9,14 @@ use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_pki::is_terminal_control;
-use kvorum_proto::authpb::{Permission, permission::Type};
+use kvorum_proto::authpb::Permission;
+use kvorum_proto::authpb::permission::Type;
+use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{
     AuthEnable, ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
-    auth_op::Op,
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
+use kvorum_trust::MemberCa as _;
 
 use crate::context::Admin;
 use crate::error::AdminError;
@@ -229,7 +231,7 @@ impl Accounts<'_> {
     /// Returns an application that exists.
     pub(super) fn find(&self, name: &str) -> Result<Application, AdminError> {
         check_name(name)?;
-        let all = list(&self.member.auth().store(), &self.member.ca().state());
+        let all = list(&self.member.auth().store(), &self.member.ca_state());
         let found = all.into_iter().find(|application| application.name == name);
         found.ok_or_else(|| {
             let text = format!(
@@ -285,7 +287,7 @@ impl Accounts<'_> {
             )
         } else if store.user(name).is_some() {
             format!("user {name} already exists: manage it on the Users page")
-        } else if self.member.ca().state().is_user_revoked(name) {
+        } else if self.member.ca_state().is_user_revoked(name) {
             format!("user {name} is revoked: run `kvorum cert unrevoke --user={name}`")
         } else {
             return Ok(());
@@ -298,7 +300,7 @@ impl Accounts<'_> {
 
     /// Rejects a name whose existing credentials would gain the new application's permissions.
     pub(super) fn check_no_credentials(&self, name: &str) -> Result<(), AdminError> {
-        let ca_state = self.member.ca().state();
+        let ca_state = self.member.ca_state();
         let now_s = self.member.time().now_s();
         let has_open_token = ca_state.tokens.values().any(|token| {
             matches!(token.role(), TokenRole::Client | TokenRole::Admin)

@@ -5,10 +5,11 @@ use data_encoding::HEXLOWER;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
 use kvorum_admin_api::{ErrorCode, Secret, base64, format};
 use kvorum_member::MemberHandle;
-use kvorum_member::ca::KeyOrigin;
 use kvorum_pki::secret_files::{PUBLIC_MODE, SECRET_MODE};
 use kvorum_pki::{KeyPair, certificates_to_pem, csr};
-use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, client_key::IssuedBy};
+use kvorum_proto::kvorumpb::client_key::IssuedBy;
+use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
+use kvorum_trust::{KeyOrigin, MemberCa as _};
 use rustls::pki_types::CertificateDer;
 
 use super::snippets::{self, Connection};
@@ -107,7 +108,7 @@ impl Issued {
         let Self { mut files, renewal } = self;
         let endpoints = connection.endpoints;
         if endpoints.has_tls() && endpoints.tls.uses_cluster_ca {
-            let ca_state = member.ca().state();
+            let ca_state = member.ca_state();
             let roots = to_pem(ca_state.root_bundle());
             files.push(file("ca.crt", roots, false));
         }

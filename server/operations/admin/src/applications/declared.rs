@@ -11,6 +11,7 @@ use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{UserAdd, UserRole};
 use kvorum_telemetry::NoticeKind;
+use kvorum_trust::MemberCa as _;
 
 use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
 use crate::audit::{Actor, AuditRecord};
@@ -52,7 +53,7 @@ pub async fn reconcile_declared(admin: Admin) {
 
     loop {
         let applications = declared.borrow_and_update().clone();
-        let can_change = member.leader() != 0 && !member.ca().state().is_locking_out();
+        let can_change = member.leader() != 0 && !member.ca_state().is_locking_out();
         let mut failures = Vec::new();
         for application in applications.iter().filter(|_| can_change) {
             if let Err(error) = reconcile(member, application).await {

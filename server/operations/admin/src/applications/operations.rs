@@ -30,7 +30,7 @@ const FAULT_TOLERANT_VOTERS: usize = 3;
 /// Returns the applications with their access, credentials and recent denials.
 pub async fn list(admin: Admin) -> ApplicationsResponse {
     let member = &admin.member;
-    let mut applications = accounts::list(&member.auth().store(), &member.ca().state());
+    let mut applications = accounts::list(&member.auth().store(), &member.ca_state());
     let mut denials = denials(&admin).await;
     for application in &mut applications {
         let own = denials.extract_if(.., |denial| denial.user == application.name);
@@ -75,7 +75,7 @@ async fn denials(admin: &Admin) -> Vec<Denial> {
 #[must_use]
 pub fn setup_progress(admin: &Admin) -> SetupProgress {
     let member = &admin.member;
-    let ca_state = member.ca().state();
+    let ca_state = member.ca_state();
     let mut keys = ca_state.client_keys.values();
     let has_certificate =
         keys.any(|key| key.kind() == CertificateKind::Client && !ca_state.is_key_revoked(key));

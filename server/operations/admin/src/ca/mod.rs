@@ -10,13 +10,14 @@ use kvorum_admin_api::{
 };
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
-use kvorum_member::ca::{CaChange, CaRequestError, KeyOrigin};
 use kvorum_pki::{JoinToken, Serial};
 use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::client_key::IssuedBy;
+use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CertificateIssueRequest, CertificateKind, TokenCreateRequest, TokenCreateResponse,
-    client_key::IssuedBy, revocation::Subject,
 };
+use kvorum_trust::{CaChange, CaRequestError, KeyOrigin, MemberCa as _};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;

@@ -11,10 +11,10 @@ use kvorum_core::{MemberId, ca};
 use kvorum_member::MemberHandle;
 use kvorum_pki::{Serial, Validity, certificates_to_pem, fingerprint};
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{
-    self, ClientKey, JoinToken, KeyRenewal, RootCaRecord, TokenRole, client_key::IssuedBy,
-    revocation::Subject,
-};
+use kvorum_proto::kvorumpb::client_key::IssuedBy;
+use kvorum_proto::kvorumpb::revocation::Subject;
+use kvorum_proto::kvorumpb::{self, ClientKey, JoinToken, KeyRenewal, RootCaRecord, TokenRole};
+use kvorum_trust::MemberCa as _;
 use rustls::pki_types::CertificateDer;
 
 use crate::context::Admin;
@@ -41,7 +41,7 @@ pub async fn status(admin: &Admin) -> Option<ClusterCaStatus> {
     handle.ca().wait_created().await;
     let is_stale = !admin.catch_up().await;
 
-    let ca_state = handle.ca().state();
+    let ca_state = handle.ca_state();
     ca_state
         .is_initialized()
         .then(|| describe(handle, &ca_state, is_stale))

@@ -9,6 +9,7 @@ use kvorum_core::formation::ADMISSION_ACTOR;
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
+use kvorum_trust::MemberCa as _;
 
 /// How long a replacement is shown.
 const REPLACED_WINDOW_MS: u64 = 3600 * 1000;
@@ -70,7 +71,7 @@ pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
 
 /// Returns a warning for each host that keeps replacing its member.
 fn repeated_replacements(handle: &MemberHandle, now_ms: i64) -> Vec<HealthCheck> {
-    let ca_state = handle.ca().state();
+    let ca_state = handle.ca_state();
     let mut hosts: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
     for replacement in ca_state.recent_replacements(now_ms) {
         let (count, last_ms) = hosts.entry(&replacement.name).or_default();

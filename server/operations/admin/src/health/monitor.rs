@@ -8,6 +8,7 @@ use kvorum_member::MemberHandle;
 use kvorum_settings::{DISMISSED_ADVICE, NOTIFICATION_CHANNELS};
 use kvorum_telemetry::NoticeKind;
 use kvorum_telemetry::metrics::families::gauges;
+use kvorum_trust::MemberCa as _;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
@@ -84,7 +85,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
                 reports: &reports.members,
                 wait: handle.cluster().describe_wait(),
                 clock_notice: handle.notices().get(NoticeKind::Clock),
-                last_certificates: handle.describe_last_certificates(),
+                last_certificates: handle.ca().describe_last_certificates(),
                 events,
                 has_channels: has_channels(handle),
                 dismissed: handle.settings().view().list(DISMISSED_ADVICE),

@@ -13,10 +13,10 @@ use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutRequest, Lock
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{ErrorCode, MemberRole, MemberStatus};
 use kvorum_core::lockout::{ExposedSecrets, exposed_secrets};
-use kvorum_member::ca::CaRequestError;
 use kvorum_pki::shell_quote;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::BACKUP_KEY;
+use kvorum_trust::{CaRequestError, MemberCa as _};
 use tokio::time::{sleep, timeout};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
@@ -48,14 +48,14 @@ pub async fn lock_out(
         let name = begun?;
 
         let finished = async {
-            while admin.member.ca().state().is_locking_out() {
+            while admin.member.ca_state().is_locking_out() {
                 sleep(POLL_INTERVAL).await;
             }
         };
         let has_finished = timeout(TIMEOUT, finished).await.is_ok();
 
         // Until the keys are replaced, the thief can start a lockout too.
-        let ca_state = admin.member.ca().state();
+        let ca_state = admin.member.ca_state();
         let own = ca_state.lockout().filter(|lockout| (&lockout.member_name, &lockout.started_by) == (&name, &actor.name));
         match own {
             Some(lockout) if has_finished => Ok(LockoutReport {
@@ -167,7 +167,7 @@ fn tasks(admin: &Admin) -> Vec<String> {
         users,
         mut settings,
     } = exposed_secrets(
-        &member.ca().state(),
+        &member.ca_state(),
         &member.auth().store(),
         &member.console(),
     );
@@ -221,7 +221,7 @@ fn tasks(admin: &Admin) -> Vec<String> {
 
 /// Returns the task to replace the applications' keys that were generated on a stolen host, while any has access.
 fn exposed_keys_task(admin: &Admin) -> Option<String> {
-    let ca_state = admin.member.ca().state();
+    let ca_state = admin.member.ca_state();
     let exposed = ca_state.exposed_keys(admin.member.time().now_s());
     let revocations: BTreeSet<_> = exposed
         .map(|key| {
@@ -247,7 +247,7 @@ fn exposed_keys_task(admin: &Admin) -> Option<String> {
 pub(crate) fn health_check(admin: &Admin) -> Option<HealthCheck> {
     let member = &admin.member;
     let name = CheckName::CompromisedHost;
-    let ca_state = member.ca().state();
+    let ca_state = member.ca_state();
     let Some(lockout) = ca_state.lockout() else {
         let detail = exposed_keys_task(admin)?;
         return Some(HealthCheck::new(

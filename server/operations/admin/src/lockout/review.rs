@@ -12,10 +12,10 @@ use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerpri
 use kvorum_member::console_changes::digest;
 use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{
-    CertificateKind, ClientKey, ClusterSetting, KeyRenewal, cluster_setting::Value,
-};
+use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_proto::kvorumpb::{CertificateKind, ClientKey, ClusterSetting, KeyRenewal};
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
+use kvorum_trust::MemberCa as _;
 
 use crate::audit::api_event;
 use crate::ca::{issuer, origin};

@@ -11,11 +11,12 @@ mod tests;
 
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_settings::BACKUP_TARGET;
+use kvorum_trust::MemberCa as _;
+use situation::{Participant, Situation};
 
 use crate::context::Admin;
 use crate::queries::MemberQuery;
 use crate::queries::recovery::RecoveryReport;
-use situation::{Participant, Situation};
 
 /// Returns the recovery plan, based on the members that this member can reach.
 pub async fn plan(admin: &Admin) -> RecoveryPlan {
@@ -35,7 +36,7 @@ pub async fn plan(admin: &Admin) -> RecoveryPlan {
     plan::plan(&Situation {
         cluster_id: overview.identity.cluster_id,
         now_ms: overview.now.unix_ms,
-        has_ca: admin.member.ca().state().is_initialized(),
+        has_ca: admin.member.ca_state().is_initialized(),
         is_in_fleet: admin.member.ca().is_in_fleet(),
         backup_target: admin.member.settings().get(BACKUP_TARGET),
         members: members.collect(),

@@ -19,7 +19,6 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_core::raft_log::{EntryKind, LogPosition};
 use kvorum_core::{ClusterId, MemberId, StateMachine};
 use kvorum_host::durable;
-use kvorum_member::ca::has_certificate_for;
 use kvorum_member::internals::known_member;
 use kvorum_proto::kvorumpb::console_op::Op;
 use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut};
@@ -29,6 +28,7 @@ use kvorum_storage::{
     DataDir, DataDirError, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore,
     StateStoreOptions, StoredIdentity, catch_panic, salvage,
 };
+use kvorum_trust::has_certificate_for;
 
 use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;

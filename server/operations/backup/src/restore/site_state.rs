@@ -3,15 +3,16 @@
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
-use kvorum_member::internals::{migrate_ca, saved_cluster_key};
 use kvorum_member::settings::seal_purpose;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::etcdserverpb::Member;
-use kvorum_proto::kvorumpb::{ClusterSetting, TaskRecord, cluster_setting::Value};
+use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_proto::kvorumpb::{ClusterSetting, TaskRecord};
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, RESTORE_DRILL};
 use kvorum_storage::data_dir::PKI;
+use kvorum_trust::{migrate_ca, saved_cluster_key};
 
 use super::options::{RestoreOptions, SiteOptions};
 use crate::keys::{KEY_RECORD, MemberKeys};

@@ -7,6 +7,7 @@ use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::{MemberHandle, SITE_RECORD};
 use kvorum_pki::PkiError;
 use kvorum_settings::MEMBERS;
+use kvorum_trust::MemberCa as _;
 use tracing::{debug, info, warn};
 
 use super::error::BackupError;
@@ -158,7 +159,7 @@ impl BackupTask {
         )
         .await?;
         if writer.head != self.own_head {
-            let ca = self.handle.ca().state();
+            let ca = self.handle.ca_state();
             writer
                 .leave_unless_covered_by(&ca, &*self.archive, new_timeline)
                 .await?;

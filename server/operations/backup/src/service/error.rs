@@ -29,7 +29,7 @@ pub enum BackupError {
     #[error(transparent)]
     Pki(#[from] kvorum_pki::PkiError),
     #[error("failed to replace the cluster key: {0}")]
-    ClusterKey(#[from] kvorum_member::ca::CaRequestError),
+    ClusterKey(#[from] kvorum_trust::CaRequestError),
     #[error("the cluster has not saved a backup yet")]
     UnknownFolder,
     #[error("this member has not received the cluster key yet")]

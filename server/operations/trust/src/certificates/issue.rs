@@ -1,0 +1,161 @@
+//! Client certificate issuance and renewal. Every certificate is recorded in the CA state before it is returned, so
+//! that it can be revoked.
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaError, CaState, RenewalError};
+use kvorum_core::membership::PeerUrl;
+use kvorum_member::MemberHandle;
+use kvorum_pki::{CertificateChain, CertificateSubject, Validity};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::{
+    AuditEvent, CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal,
+};
+
+use super::options::seconds;
+use crate::handle::CaHandle;
+use crate::key_store::{CaKeyStore, CaRequestError, CertificateLifetimes, key_digest};
+
+/// Where a client's key was generated. A lockout needs it to tell which keys the thief of a host has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyOrigin {
+    /// On this member's host.
+    ThisHost,
+    /// On the host that has sent the request from this address.
+    Address(IpAddr),
+}
+
+/// Client certificate to be issued.
+#[derive(Debug)]
+pub(crate) struct ClientCertificateOrder {
+    /// Signing request with the public key.
+    pub(crate) csr_der: Bytes,
+    pub(crate) lifetime_s: i64,
+    /// Grant and origin of the key.
+    pub(crate) key: ClientKey,
+    /// Digest of the key whose holder requests a renewal; otherwise empty.
+    pub(crate) renews: Bytes,
+}
+
+impl ClientCertificateOrder {
+    /// Signs the certificate and returns it with the operation that records it.
+    pub(crate) fn sign(
+        self,
+        keys: &CaKeyStore,
+        ca_state: &CaState,
+        now_s: i64,
+    ) -> Result<(CertificateChain, Op), CaRequestError> {
+        let user = self.key.user.clone();
+        let subject = match self.key.kind() {
+            CertificateKind::Client => CertificateSubject::Client { user },
+            CertificateKind::Admin => CertificateSubject::Admin { user },
+            _ => return Err(CaError::Malformed.into()),
+        };
+
+        let validity = Validity::from_now(now_s, self.lifetime_s);
+        let (chain, root) = keys.sign(ca_state, &self.csr_der, &subject, validity)?;
+        let op = record_op(&chain, ClientKey { root, ..self.key }, self.renews);
+        Ok((chain, op))
+    }
+}
+
+/// Returns the lifetime of a key's first certificate unless an administrator chooses one, in seconds.
+pub(crate) fn default_lifetime_s(key: &ClientKey, lifetimes: CertificateLifetimes) -> i64 {
+    match (key.kind(), key.renewal()) {
+        // Files that are copied to an application's host are usually never touched again.
+        (CertificateKind::Client, KeyRenewal::Holder) => APPLICATION_LIFETIME_S,
+        _ => seconds(lifetimes.client),
+    }
+}
+
+/// Returns the operation that records a certificate. `key` supplies the fields that the certificate lacks.
+pub(crate) fn record_op(chain: &CertificateChain, key: ClientKey, renews: Bytes) -> Op {
+    let key = ClientKey {
+        sha256: key_digest(chain),
+        serial: chain.serial.as_bytes().to_vec().into(),
+        not_after_unix_s: chain.validity.not_after_unix,
+        ..key
+    };
+    Op::CertificateIssued(CertificateIssued {
+        key: Some(key),
+        renews,
+    })
+}
+
+/// Returns `true` if one of the member's URLs has this IP address.
+fn advertises(member: &pb::Member, address: IpAddr) -> bool {
+    let urls = member.peer_ur_ls.iter().chain(&member.client_ur_ls);
+    let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
+    urls.any(|url| url.host.parse() == Ok(address))
+}
+
+/// Writes an audit event for a change that has taken effect, and so stands if that fails.
+pub(crate) async fn audit(handle: &MemberHandle, event: AuditEvent) {
+    let AuditEvent {
+        operation, detail, ..
+    } = event.clone();
+    if let Err(error) = handle.audit(event).await {
+        tracing::warn!(%error, operation, detail, "failed to write audit event");
+    }
+}
+
+impl CaHandle<'_> {
+    /// Returns this member as the host of a key.
+    pub(crate) fn own_host(self) -> KeyHost {
+        let own = self.handle.identity();
+        KeyHost {
+            member_name: own.name.clone(),
+            member_id: own.member_id.0,
+        }
+    }
+
+    /// Returns a record that has only the origin of a key.
+    pub(crate) fn key_from(self, origin: KeyOrigin) -> ClientKey {
+        let own = self.handle.identity();
+        let host = |member_id, member_name| KeyHost {
+            member_name,
+            member_id,
+        };
+        let KeyOrigin::Address(address) = origin else {
+            return ClientKey {
+                hosts: vec![self.own_host()],
+                ..ClientKey::default()
+            };
+        };
+
+        // Members that share a host also share its address. This member then stands for all of them.
+        let address = address.to_canonical();
+        let members = self.handle.members().into_iter();
+        let at_address = members.filter(|member| advertises(member, address));
+        let member = at_address.max_by_key(|member| member.id == own.member_id.0);
+        ClientKey {
+            hosts: Vec::from_iter(member.map(|member| host(member.id, member.name))),
+            address: address.to_string(),
+            ..ClientKey::default()
+        }
+    }
+
+    /// Signs and records a client or administrator certificate.
+    pub(crate) async fn issue_to_client(
+        self,
+        keys: &CaKeyStore,
+        ca_state: &CaState,
+        order: ClientCertificateOrder,
+    ) -> Result<CertificateChain, CaRequestError> {
+        // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
+        let now_s = self.handle.time().now_s();
+        let (chain, op) = order.sign(keys, ca_state, now_s)?;
+        self.propose_ca_op(super::rotation::at(now_s, op)).await?;
+        Ok(chain)
+    }
+}
+
+impl From<RenewalError> for CaRequestError {
+    fn from(error: RenewalError) -> Self {
+        Self::Precondition(format!(
+            "{error}: get a new one with `kvorum app add NAME --remote`"
+        ))
+    }
+}

@@ -1,0 +1,307 @@
+//! Tracks the keys with which clients connect to this member, to warn before the access of one ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use kvorum_admin_api::format;
+use kvorum_core::ca::{CaState, access_end, self_issuer};
+use kvorum_proto::kvorumpb::{ClientKey, KeyRenewal};
+use parking_lot::Mutex;
+use prometheus::GaugeVec;
+
+use crate::handle::CaHandle;
+
+const DAY_S: i64 = 24 * 3600;
+/// Maximum number of tracked keys; equal to the capacity of the CA's table.
+const TRACKED_MAX: usize = 1 << 16;
+/// Remaining time below which the status warns about a key.
+const WARNING_S: i64 = 14 * DAY_S;
+/// Maximum number of keys in the warning.
+const NAMED_MAX: usize = 5;
+/// Time after which a missing record is not just this member lagging behind.
+const RECORD_DELAY_S: i64 = 5;
+const REMEDY: &str = "Issue new files and restart the client. Unless the certificate was issued with --no-renewal, `kvorum app \
+                      renew` or `kvorum admin renew` in its directory is enough. Revoke one that is no longer needed.";
+
+/// Held by a connection for as long as it is open.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct OpenConnection(Arc<()>);
+
+/// Use of one key. Times are in Unix seconds.
+#[derive(Debug)]
+struct KeyUse {
+    /// User in the certificate of the first handshake.
+    user: String,
+    /// True once this member has seen the key's record.
+    was_recorded: bool,
+    first_handshake_s: i64,
+    last_handshake_s: i64,
+    /// Last time at which a connection was open.
+    last_open_s: i64,
+    /// Source of the last handshake.
+    address: IpAddr,
+    connections: OpenConnection,
+}
+
+impl KeyUse {
+    fn is_open(&self) -> bool {
+        Arc::strong_count(&self.connections.0) > 1
+    }
+}
+
+/// Keys that had a connection in the last day, by their digest. Shared by all listeners and the certificate manager.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct KeysInUse(Arc<Mutex<BTreeMap<[u8; 32], KeyUse>>>);
+
+impl KeysInUse {
+    /// Records that a client has connected with this key.
+    pub(crate) fn connect(
+        &self,
+        key: [u8; 32],
+        user: &str,
+        address: IpAddr,
+        now_s: i64,
+    ) -> OpenConnection {
+        let mut uses = self.0.lock();
+        if uses.len() >= TRACKED_MAX && !uses.contains_key(&key) {
+            return OpenConnection::default();
+        }
+
+        let used = uses.entry(key).or_insert_with(|| KeyUse {
+            user: user.to_owned(),
+            was_recorded: false,
+            first_handshake_s: now_s,
+            last_handshake_s: now_s,
+            last_open_s: now_s,
+            address,
+            connections: OpenConnection::default(),
+        });
+        used.last_handshake_s = now_s;
+        used.last_open_s = now_s;
+        used.address = address;
+        used.connections.clone()
+    }
+
+    /// Updates the metric, and describes the keys in use whose access ends soon.
+    pub(crate) fn report_expiry(
+        &self,
+        ca_state: &CaState,
+        now_s: i64,
+        metric: &GaugeVec,
+    ) -> Option<String> {
+        let mut in_use = self.in_use(ca_state, now_s);
+        in_use.sort_by_key(|(key, _)| access_end(key));
+
+        // Each user's earliest end is set last.
+        metric.reset();
+        for (key, _) in in_use.iter().rev() {
+            let gauge = metric.with_label_values(&[&key.user]);
+            gauge.set(access_end(key) as f64);
+        }
+
+        let ending = in_use.iter().filter(|(key, _)| ends_soon(key, now_s));
+        let ending = list(ending.map(|(key, address)| {
+            format!("{} at {address} ({})", key.user, describe_end(key, now_s))
+        }));
+        let ending = ending.map(|names| {
+            format!("The access of these clients ends soon, or has ended: {names}. {REMEDY}")
+        });
+
+        let warnings = Vec::from_iter(
+            ending
+                .into_iter()
+                .chain(self.describe_unrecorded(ca_state, now_s)),
+        );
+        (!warnings.is_empty()).then(|| warnings.join(" "))
+    }
+
+    /// Describes the keys that are accepted only for the signature on their certificate. To record them would also
+    /// record a forgery, which a rotation could then no longer end.
+    fn describe_unrecorded(&self, ca_state: &CaState, now_s: i64) -> Option<String> {
+        let mut uses = self.0.lock();
+        for (digest, used) in uses.iter_mut() {
+            // A lockout has dealt with all keys, and has its own list of tasks.
+            used.was_recorded |=
+                ca_state.client_keys.contains_key(&digest[..]) || ca_state.lockout().is_some();
+        }
+
+        let unrecorded = uses.values().filter(|used| {
+            let has_new_files = |other: &KeyUse| {
+                other.was_recorded
+                    && other.user == used.user
+                    && other.first_handshake_s >= used.last_handshake_s
+            };
+            !used.was_recorded
+                && now_s - used.first_handshake_s >= RECORD_DELAY_S
+                && (used.is_open() || !uses.values().any(has_new_files))
+        });
+        let names = list(unrecorded.map(|used| format!("{} at {}", used.user, used.address)))?;
+        Some(format!(
+            "The cluster has no record of the keys of these clients: {names}. They were issued after the state that was \
+             restored, or are forged. Give the clients that you know new files, and then run `kvorum ca rotate`, which \
+             ends the access of all such keys."
+        ))
+    }
+
+    /// Returns the keys in use with their last address, and evicts the others.
+    ///
+    /// A client that connects only now and then, such as a nightly job, counts for a day after each connection. That ends
+    /// early when its user first connects with another key, which is how a restart with new files looks.
+    fn in_use<'a>(&self, ca_state: &'a CaState, now_s: i64) -> Vec<(&'a ClientKey, IpAddr)> {
+        let mut uses = self.0.lock();
+        for used in uses.values_mut().filter(|used| used.is_open()) {
+            used.last_open_s = now_s;
+        }
+        uses.retain(|_, used| used.last_open_s.abs_diff(now_s) < DAY_S.unsigned_abs());
+
+        let recorded = uses.iter().filter_map(|(digest, used)| {
+            let key = ca_state.client_keys.get(&digest[..])?;
+            (!ca_state.is_key_revoked(key) && self_issuer(key).is_none()).then_some((key, used))
+        });
+
+        let mut newest = BTreeMap::new();
+        for (key, used) in recorded.clone() {
+            let arrival = (used.first_handshake_s, access_end(key));
+            let latest = newest.entry(&key.user).or_insert(arrival);
+            *latest = arrival.max(*latest);
+        }
+
+        let current = recorded.filter(|(key, used)| {
+            used.is_open() || (used.last_handshake_s, access_end(key)) >= newest[&key.user]
+        });
+        current.map(|(key, used)| (key, used.address)).collect()
+    }
+}
+
+impl CaHandle<'_> {
+    /// Describes the users whose last key loses its access within a day, whether or not it is in use.
+    #[must_use]
+    pub fn describe_last_certificates(self) -> Option<String> {
+        describe_last(&self.state(), self.handle.time().now_s())
+    }
+}
+
+fn describe_last(ca_state: &CaState, now_s: i64) -> Option<String> {
+    let accepted = ca_state.client_keys.values().filter(|key| {
+        access_end(key) > now_s && self_issuer(key).is_none() && !ca_state.is_key_revoked(key)
+    });
+    let (due, lasting): (Vec<_>, Vec<_>) =
+        accepted.partition(|key| access_end(key) - now_s < DAY_S && ends_soon(key, now_s));
+
+    let lasting: BTreeSet<_> = lasting.iter().map(|key| &key.user).collect();
+    let last = due.iter().filter(|key| !lasting.contains(&key.user));
+    let names = list(last.map(|key| format!("{} ({})", key.user, describe_end(key, now_s))))?;
+    Some(format!(
+        "Client certificates that no running member has seen recently expire within a day: {names}. {REMEDY}"
+    ))
+}
+
+fn describe_end(key: &ClientKey, now_s: i64) -> String {
+    let moment = format::moment(access_end(key).saturating_mul(1000));
+    if access_end(key) < now_s {
+        format!("expired {moment}")
+    } else {
+        moment
+    }
+}
+
+/// Joins the first few names; `None` if there are none.
+fn list(mut all: impl Iterator<Item = String>) -> Option<String> {
+    let mut names: Vec<String> = all.by_ref().take(NAMED_MAX).collect();
+    let more = all.count();
+    if more > 0 {
+        names.push(format!("{more} more"));
+    }
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// Returns `true` if a key warrants a warning. One that is renewed regularly does only once its renewal is overdue.
+fn ends_soon(key: &ClientKey, now_s: i64) -> bool {
+    let is_renewed = match key.renewal() {
+        _ if key.replaced_unix_s != 0 => false,
+        KeyRenewal::Managed | KeyRenewal::Timer => true,
+        KeyRenewal::Holder => key.serial != key.series,
+        KeyRenewal::None => false,
+    };
+    let warning_s = if is_renewed {
+        WARNING_S.min((key.not_after_unix_s - key.issued_unix_s) / 6)
+    } else {
+        WARNING_S
+    };
+    access_end(key) - now_s < warning_s
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_S: i64 = 100 * DAY_S;
+
+    /// Returns a state with a key for each user and remaining time. The digest of the n-th key is all n.
+    fn state(keys: &[(&str, i64)]) -> CaState {
+        let mut ca_state = CaState::default();
+        for (byte, (user, remaining_s)) in (0_u8..).zip(keys) {
+            let key = ClientKey {
+                sha256: vec![byte; 32].into(),
+                user: (*user).to_owned(),
+                certified_until_unix_s: NOW_S + remaining_s,
+                ..ClientKey::default()
+            };
+            ca_state.client_keys.insert(key.sha256.clone(), key);
+        }
+        ca_state
+    }
+
+    #[test]
+    fn names_only_users_without_a_lasting_key() {
+        let ca_state = state(&[
+            ("nightly", 7200),
+            ("renewed", 7200),
+            ("renewed", 90 * DAY_S),
+            ("retired", -60),
+            ("later", 2 * DAY_S),
+        ]);
+
+        let text = describe_last(&ca_state, NOW_S).expect("one is due");
+        let expected = format!(": nightly ({}). ", format::moment((NOW_S + 7200) * 1000));
+        assert!(text.contains(&expected), "{text}");
+    }
+
+    #[test]
+    fn names_a_key_without_a_record_until_it_is_replaced() {
+        let ca_state = state(&[("shop", 90 * DAY_S)]);
+        let keys = KeysInUse::default();
+        let warning = |after_s| keys.describe_unrecorded(&ca_state, NOW_S + after_s);
+
+        drop(keys.connect([9; 32], "shop", [10, 0, 0, 7].into(), NOW_S));
+        assert_eq!(warning(0), None, "the record may be on its way");
+        assert!(warning(60).is_some_and(|text| text.contains("shop at 10.0.0.7")));
+
+        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S + 60));
+        assert_eq!(warning(120), None);
+    }
+
+    #[test]
+    fn warns_until_the_client_connects_with_its_new_key() {
+        let ca_state = state(&[("shop", 7 * DAY_S), ("shop", 90 * DAY_S)]);
+        let metric = GaugeVec::new(prometheus::Opts::new("end", "End."), &["user"]);
+        let metric = metric.expect("valid");
+        let keys = KeysInUse::default();
+        let warning = |after_s| keys.report_expiry(&ca_state, NOW_S + after_s, &metric);
+        assert_eq!(warning(0), None, "no client uses the key");
+
+        let old = keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S);
+        let text = warning(2 * DAY_S).expect("the connection is open");
+        assert!(text.contains("shop at 10.0.0.7 ("), "{text}");
+
+        let _new = keys.connect([1; 32], "shop", [10, 0, 0, 8].into(), NOW_S + 2 * DAY_S);
+        assert!(warning(2 * DAY_S).is_some(), "one host has the old key");
+        drop(old);
+        assert_eq!(warning(2 * DAY_S), None);
+
+        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S + 3 * DAY_S));
+        assert!(warning(3 * DAY_S + 3600).is_some(), "a nightly job has it");
+        assert_eq!(warning(4 * DAY_S), None);
+    }
+}

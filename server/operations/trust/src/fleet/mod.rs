@@ -1,0 +1,12 @@
+//! Carries out the decisions of [`kvorum_core::formation`]: `waiting_host` and `old_files` on a host without a member, and `admission` and
+//! `rival` on a member.
+
+mod admission;
+mod old_files;
+mod rival;
+mod waiting_host;
+
+pub(crate) use admission::respond;
+pub use old_files::OldFiles;
+pub(crate) use rival::watch_for_rival;
+pub use waiting_host::{FormationProgress, WaitingHost};

@@ -1,0 +1,109 @@
+//! Queries the fleet's hosts that are not connected as peers, and stops this member if they run a superior cluster, or one
+//! that rejects it.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvorum_core::MemberId;
+use kvorum_core::formation::{HostState, MajorityRejection, rejection_by_majority, superior_rival};
+use kvorum_member::{ExitReason, MemberHandle, fence};
+use kvorum_proto::kvorumpb::FormationRequest;
+
+use super::admission::own_state;
+use super::waiting_host::query;
+use crate::handle::MemberCa as _;
+
+const QUERY_INTERVAL: Duration = Duration::from_secs(3);
+/// Number of consecutive rounds after which rejected certificates are more than a peer that is catching up.
+const UNTRUSTED_ROUNDS_MIN: u32 = 3;
+
+/// Runs until this member must stop. Sends nothing while all fleet hosts are connected.
+pub(crate) async fn watch_for_rival(handle: MemberHandle) {
+    let mut untrusted_rounds = 0;
+    loop {
+        tokio::time::sleep(QUERY_INTERVAL).await;
+
+        let peers = handle.peers();
+        let is_untrusted = peers.iter().all(|peer| !peer.is_connected)
+            && peers.iter().any(|peer| peer.is_untrusted);
+        untrusted_rounds = if is_untrusted {
+            untrusted_rounds + 1
+        } else {
+            0
+        };
+
+        if let Some(reason) = give_way(&handle, untrusted_rounds >= UNTRUSTED_ROUNDS_MIN).await {
+            return handle.stop_with(reason);
+        }
+    }
+}
+
+/// Returns why this member must give way to the cluster of other hosts, if it must. Fences it unless it was removed.
+async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReason> {
+    let peers = handle.transport();
+    let options = peers.formation()?;
+    // A thief could respond.
+    if handle.ca().has_disabled_secret() {
+        return None;
+    }
+
+    let own = own_state(handle);
+    let name = &handle.identity().name;
+    let unreachable = handle.cluster().unreachable_members();
+    let mut connected = handle.members();
+    connected.retain(|member| !unreachable.contains(&MemberId(member.id)));
+
+    let mut queries = Vec::new();
+    for host in options.hosts.iter() {
+        let is_own = host.name == *name || connected.iter().any(|member| member.name == host.name);
+        let own = own.clone();
+        let request = FormationRequest {
+            name: name.clone(),
+            member_id: handle.identity().member_id.0,
+            ..FormationRequest::default()
+        };
+        queries.push(async move {
+            if is_own {
+                HostState::Member(own)
+            } else {
+                query(peers, request, host).await
+            }
+        });
+    }
+    let states = join_all(queries).await;
+
+    let member = handle.identity().member_id.to_string();
+    let fenced = |reason: &str| {
+        Some(ExitReason::Fenced(fence::set(
+            &member,
+            handle.options(),
+            reason,
+        )))
+    };
+    match rejection_by_majority(&own, &states, is_untrusted) {
+        Some(MajorityRejection::OtherCa) => {
+            return fenced("a majority of the fleet's hosts serve a cluster with another CA");
+        }
+        Some(MajorityRejection::Untrusted) => {
+            return fenced("this member and its cluster reject each other's certificates");
+        }
+        Some(MajorityRejection::Removed) if own.is_serving => {
+            return fenced("the cluster has removed this member, which still serves");
+        }
+        Some(MajorityRejection::Removed) => return Some(ExitReason::Removed),
+        None => {}
+    }
+
+    let rival = superior_rival(&own, &states)?;
+    let is_rival = |state: &HostState| matches!(state, HostState::Member(member) if member.cluster_id == rival);
+    let hosts = options.hosts.iter().zip(&states);
+    let names: Vec<_> = hosts
+        .filter(|(_, state)| is_rival(state))
+        .map(|(host, _)| &*host.name)
+        .collect();
+    fenced(&format!(
+        "another cluster with the same CA serves clients on {}: this site was restored twice, or its old members have \
+         returned after a restore or a recovery",
+        names.join(", ")
+    ))
+}

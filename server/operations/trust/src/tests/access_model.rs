@@ -1,0 +1,687 @@
+//! Random histories of clients' keys, checked against a model of which keys must be accepted and which must not.
+//!
+//! The certificates, the CA state, the changes that a command proposes, the decisions on managed keys and the verification of
+//! a client are real. Members are only IDs on *boxes*, which are hosts with the directory of a declared application.
+
+use std::fs;
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kvorum_core::MemberId;
+use kvorum_core::ca::{
+    CaState, due_host_add, is_lost_with, key_fingerprint, merge_timelines, revocation,
+};
+use kvorum_core::feature_level::{FeatureLevel, ca_level};
+use kvorum_core::membership::ClusterMembership;
+use kvorum_peer::WallClock;
+use kvorum_pki::secret_files::PENDING_CA;
+use kvorum_pki::{CertificateChain, KeyPair, csr};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::ca_op::Op;
+use kvorum_proto::kvorumpb::revocation::Subject;
+use kvorum_proto::kvorumpb::{
+    CaInit, CertificateKind, ClientKey, KeyHost, Lockout, LockoutAdvance, ManagedCertificate,
+    MemberCaStatus,
+};
+use kvorum_tests::rng::Rng;
+use kvorum_tests::scale::{scaled, seed_or};
+use prost::Message as _;
+use tokio::sync::watch;
+
+use crate::certificates::issue::ClientCertificateOrder;
+use crate::certificates::key_changes::{cluster_key_update, replaced_keys};
+use crate::certificates::keys_in_use::KeysInUse;
+use crate::certificates::managed::{Due, Managed, is_recorded};
+use crate::certificates::pki_dir::PkiDir;
+use crate::certificates::renewal::ClusterView;
+use crate::certificates::rotation::{Leader, at, start_op};
+use crate::key_store::{CaKeyStore, key_digest};
+use crate::{CaOptions, CertificateLifetimes, ClientCertAuthenticator, create_ca};
+
+const LIFETIME_S: i64 = 90 * 24 * 3600;
+/// The application that every box declares.
+const DECLARED: &str = "shop";
+const USERS: [&str; 2] = [DECLARED, "web"];
+const BY: &str = "ada";
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Expected {
+    Accepted,
+    Rejected,
+    /// A documented limit applies to a key that a restore has missed.
+    Either,
+}
+
+/// A key in the model.
+struct Key {
+    user: &'static str,
+    /// Index of the key from which it descends, or else its own.
+    series: usize,
+    csr_der: Bytes,
+    /// Its latest certificate.
+    chain: CertificateChain,
+    expected: Expected,
+    /// Its access was ended on purpose, so its box need not replace it.
+    is_ended: bool,
+}
+
+struct HostBox {
+    dir: PathBuf,
+    /// `None` for a spare.
+    member: Option<KeyHost>,
+    /// The settings of its managed certificate, with the index of the key.
+    managed: Option<(Managed, usize)>,
+    /// Its member has checked the certificate at a level at which it can add itself to the record.
+    has_claimed: bool,
+}
+
+struct History {
+    rng: Rng,
+    dir: PathBuf,
+    now_s: i64,
+    level: FeatureLevel,
+    signer: CaKeyStore,
+    ca: CaState,
+    /// The state to which a restore goes back.
+    snapshot: CaState,
+    last_member_id: u64,
+    boxes: Vec<HostBox>,
+    keys: Vec<Key>,
+    /// Revoked users, each with `true` if 0.1.0 has revoked it.
+    barred: Vec<(&'static str, bool)>,
+    steps: Vec<String>,
+}
+
+impl Drop for History {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("{}", self.steps.join("\n"));
+        }
+        fs::remove_dir_all(&self.dir).expect("removes");
+    }
+}
+
+/// The cluster.
+impl History {
+    fn new(seed: u64) -> Self {
+        // Every certificate is synced.
+        let temp = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
+        let temp = temp.map_or_else(std::env::temp_dir, Path::to_owned);
+        let dir = temp.join(format!("kvorum-access-{}-{seed}", std::process::id()));
+        fs::create_dir_all(&dir).expect("creates");
+
+        let options = CaOptions {
+            tls_policy: kvorum_pki::tls::TlsPolicy::default(),
+            pki_dir: dir.join("pki"),
+            member_id: MemberId(1),
+            lifetimes: CertificateLifetimes::default(),
+            names: vec!["127.0.0.1".into()],
+            client_cert_auth: true,
+            serves_clients: true,
+            clock: WallClock::default(),
+        };
+        create_ca(&options, "kv1").expect("creates");
+        let init = fs::read(options.pki_dir.join(PENDING_CA)).expect("exists");
+        let files = PkiDir::open(&options.pki_dir).expect("exists");
+
+        let mut history = Self {
+            rng: Rng::new(seed),
+            now_s: options.clock.time().now_s(),
+            level: [FeatureLevel::BASE, FeatureLevel::V0_2][usize::from(seed.is_multiple_of(2))],
+            signer: files.keys(options.lifetimes).expect("exist"),
+            ca: CaState::default(),
+            snapshot: CaState::default(),
+            last_member_id: 0,
+            boxes: Vec::new(),
+            keys: Vec::new(),
+            barred: Vec::new(),
+            steps: vec![format!("seed {seed}")],
+            dir,
+        };
+        history.apply(Op::Init(CaInit::decode(&init[..]).expect("valid")));
+        for name in ["kv1", "kv2", "kv3"] {
+            let spare = history.new_box();
+            history.join(spare, name);
+        }
+        history.snapshot = history.ca.clone();
+        history
+    }
+
+    fn members(&self) -> Vec<pb::Member> {
+        let hosts = self.boxes.iter().filter_map(|host| host.member.clone());
+        let member = |host: KeyHost| pb::Member {
+            id: host.member_id,
+            name: host.member_name,
+            ..pb::Member::default()
+        };
+        hosts.map(member).collect()
+    }
+
+    fn membership(&self) -> ClusterMembership {
+        ClusterMembership::initial(self.members())
+    }
+
+    fn apply(&mut self, op: Op) {
+        assert!(ca_level(&op) <= self.level, "{op:?}");
+        let members = self.membership();
+        let applied = self
+            .ca
+            .apply(&at(self.now_s, op), &members, &mut Vec::new());
+        applied.expect("a valid change");
+    }
+
+    fn apply_all(&mut self, ops: Vec<Op>) {
+        ops.into_iter().for_each(|op| self.apply(op));
+    }
+
+    /// Lets the members report their certificates, and the leader take its steps, until nothing is due.
+    fn converge(&mut self) {
+        loop {
+            let members = self.members();
+            for member in &members {
+                self.apply(Op::MemberStatus(MemberCaStatus {
+                    member_id: member.id,
+                    bundle_version: self.ca.bundle_version(),
+                    root: self.ca.issuer().expect("initialized").root,
+                    public_key: self.signer.public_key(),
+                    ..MemberCaStatus::default()
+                }));
+            }
+            let update = cluster_key_update(&self.signer, &self.ca, &self.membership());
+            self.apply_all(Vec::from_iter(update.expect("has the key")));
+
+            let view = ClusterView {
+                ca_state: &self.ca,
+                time: WallClock::default().time(),
+                member_name: "",
+                members: &members,
+                is_current: true,
+            };
+            let leader = Leader {
+                keys: &self.signer,
+                view: &view,
+                unreachable: &[],
+                knows_reachable: true,
+                level: self.level,
+            };
+            match leader.next_step().expect("decides") {
+                Some((change, _)) => self.apply(change.op.expect("set")),
+                None => return,
+            }
+        }
+    }
+
+    fn record(&self, key: usize) -> Option<&ClientKey> {
+        self.ca.client_keys.get(&key_digest(&self.keys[key].chain))
+    }
+
+    /// Issues a certificate, and returns the index of its key. A new key joins the `series`, if there is one.
+    fn issue(&mut self, order: ClientCertificateOrder, series: Option<usize>) -> usize {
+        let user = USERS.into_iter().find(|user| *user == order.key.user);
+        let csr_der = order.csr_der.clone();
+        let (chain, op) = order
+            .sign(&self.signer, &self.ca, self.now_s)
+            .expect("signs");
+        self.apply(op);
+
+        let is_same = |key: &Key| key_digest(&key.chain) == key_digest(&chain);
+        if let Some(known) = self.keys.iter().position(is_same) {
+            let key = &mut self.keys[known];
+            key.chain = chain;
+            if key.expected == Expected::Either {
+                key.expected = Expected::Accepted;
+            }
+            return known;
+        }
+
+        self.keys.push(Key {
+            user: user.expect("a known user"),
+            series: series.unwrap_or(self.keys.len()),
+            csr_der,
+            chain,
+            expected: Expected::Accepted,
+            is_ended: false,
+        });
+        self.keys.len() - 1
+    }
+
+    fn is_barred(&self, user: &str) -> bool {
+        self.barred.iter().any(|(barred, _)| *barred == user)
+    }
+
+    /// Checks every key as a listener does.
+    fn check(&self) {
+        let (_sender, trust) = watch::channel(Arc::new(self.signer.trust_store(&self.ca)));
+        let listener = ClientCertAuthenticator {
+            trust,
+            in_use: KeysInUse::default(),
+            clock: WallClock::default(),
+        };
+
+        for (index, key) in self.keys.iter().enumerate() {
+            let client = listener.identify(&key.chain.certificates, Ipv4Addr::LOCALHOST.into());
+            let error = match client {
+                Ok(client) => client
+                    .revocation_error(&self.ca)
+                    .map(|error| error.to_string()),
+                Err(error) => Some(error.to_string()),
+            };
+
+            match key.expected {
+                _ if self.is_barred(key.user) => {
+                    assert!(error.is_some(), "the user of key {index} is revoked")
+                }
+                Expected::Rejected => assert!(error.is_some(), "key {index} is accepted again"),
+                Expected::Accepted => assert_eq!(error, None, "key {index} has lost its access"),
+                Expected::Either => {}
+            }
+        }
+    }
+}
+
+/// The boxes.
+impl History {
+    fn new_box(&mut self) -> usize {
+        let dir = self.dir.join(format!("box{}", self.last_member_id));
+        fs::create_dir(&dir).expect("creates");
+        self.boxes.push(HostBox {
+            dir,
+            member: None,
+            managed: None,
+            has_claimed: false,
+        });
+        self.boxes.len() - 1
+    }
+
+    fn new_member(&mut self, index: usize, name: &str) {
+        self.last_member_id += 1;
+        self.boxes[index].has_claimed = false;
+        self.boxes[index].member = Some(KeyHost {
+            member_name: name.to_owned(),
+            member_id: self.last_member_id,
+        });
+    }
+
+    /// Starts a new member on a box. It keeps the application's key if the cluster accepts it.
+    fn join(&mut self, index: usize, name: &str) {
+        self.new_member(index, name);
+        self.converge();
+
+        let ca = &self.ca;
+        let managed = &mut self.boxes[index].managed;
+        managed.take_if(|(managed, _)| !is_recorded(ca, &managed.0.csr_der, DECLARED));
+        self.run_member(index);
+    }
+
+    /// Does what a member does regularly for its application.
+    fn run_member(&mut self, index: usize) {
+        let host = self.boxes[index].member.clone().expect("a member");
+        let (mut managed, mut key, due) = match self.boxes[index].managed.clone() {
+            Some((mut managed, key)) => {
+                managed.observe(&self.ca).expect("valid");
+                let record = managed.record(&self.ca).expect("valid");
+                let add = record.and_then(|record| due_host_add(record, host.clone(), self.level));
+                self.apply_all(Vec::from_iter(add));
+
+                let due = managed.check(&self.ca, self.now_s).expect("checks");
+                (managed, key, due)
+            }
+            None if self.is_barred(DECLARED) => return,
+            None => {
+                let managed = Managed(ManagedCertificate {
+                    dir: self.boxes[index].dir.display().to_string(),
+                    user: DECLARED.to_owned(),
+                    kind: CertificateKind::Client.into(),
+                    lifetime_s: LIFETIME_S,
+                    ..ManagedCertificate::default()
+                });
+                (managed, usize::MAX, Due::Key)
+            }
+        };
+
+        if due == Due::Key {
+            managed.replace_key().expect("writes");
+        }
+        if due != Due::Nothing {
+            key = self.issue(managed.order(vec![host]), None);
+            managed.install(&self.keys[key].chain).expect("writes");
+            managed.observe(&self.ca).expect("valid");
+        }
+
+        let Key {
+            expected, is_ended, ..
+        } = self.keys[key];
+        assert!(
+            expected == Expected::Accepted || is_ended || self.is_barred(DECLARED),
+            "the application on box {index} has no access with key {key}"
+        );
+        self.boxes[index].managed = Some((managed, key));
+        self.boxes[index].has_claimed = self.level >= FeatureLevel::V0_2;
+    }
+
+    fn pick(&mut self, count: usize) -> usize {
+        usize::try_from(self.rng.below(count as u64)).expect("small")
+    }
+
+    fn pick_box(&mut self, is_member: bool) -> Option<usize> {
+        let all = 0..self.boxes.len();
+        let found: Vec<_> = all
+            .filter(|index| self.boxes[*index].member.is_some() == is_member)
+            .collect();
+        found.get(self.pick(found.len().max(1))).copied()
+    }
+}
+
+/// The commands. Each returns `None` if it does not apply.
+impl History {
+    fn holder_order(user: &str, csr_der: Bytes, renews: Bytes) -> ClientCertificateOrder {
+        ClientCertificateOrder {
+            csr_der,
+            lifetime_s: LIFETIME_S,
+            key: ClientKey {
+                kind: CertificateKind::Client.into(),
+                user: user.to_owned(),
+                ..ClientKey::default()
+            },
+            renews,
+        }
+    }
+
+    fn pick_recorded(&mut self) -> Option<(usize, ClientKey)> {
+        let key = self.pick(self.keys.len());
+        Some((key, self.record(key)?.clone()))
+    }
+
+    fn add(&mut self, user: &str) -> Option<String> {
+        (!self.is_barred(user)).then_some(())?;
+        let key = self.issue(Self::holder_order(user, new_csr(), Bytes::new()), None);
+        Some(format!("issue key {key} to {user}"))
+    }
+
+    /// Any holder tries, also a thief.
+    fn renew(&mut self) -> Option<String> {
+        let (old, record) = self.pick_recorded()?;
+        self.ca
+            .renewable(&record.sha256, self.now_s, self.now_s)
+            .ok()?;
+        assert_eq!(
+            self.keys[old].expected,
+            Expected::Accepted,
+            "key {old} renews"
+        );
+
+        let csr_der = [self.keys[old].csr_der.clone(), new_csr()][self.pick(2)].clone();
+        let order = Self::holder_order(&record.user, csr_der, record.sha256);
+        let key = self.issue(order, Some(self.keys[old].series));
+        Some(format!("renew key {old} as key {key}"))
+    }
+
+    /// Revokes a serial number or undoes that, which affects the recorded keys of its series.
+    fn change_series(&mut self, is_revocation: bool) -> Option<String> {
+        let (key, record) = self.pick_recorded()?;
+        let is_possible =
+            !self.is_barred(&record.user) && self.ca.is_key_revoked(&record) != is_revocation;
+        is_possible.then_some(())?;
+
+        let named = revocation(Subject::Serial(record.serial), BY);
+        let (op, expected) = if is_revocation {
+            (Op::Revoke(named), Expected::Rejected)
+        } else {
+            (Op::Unrevoke(named), Expected::Accepted)
+        };
+        self.apply(op);
+
+        for other in 0..self.keys.len() {
+            if self.keys[other].series != self.keys[key].series {
+                continue;
+            }
+            if self.record(other).is_some() {
+                self.keys[other].expected = expected;
+                self.keys[other].is_ended = is_revocation;
+            } else if self.keys[other].expected == Expected::Accepted || !is_revocation {
+                // The series has the serial number of its first certificate, whose key may be this one.
+                self.keys[other].expected = Expected::Either;
+            }
+        }
+
+        if !is_revocation {
+            self.snapshot = self.ca.clone();
+        }
+        Some(format!("make the series of key {key} {expected:?}"))
+    }
+
+    /// Ends the access of the selected keys in the model. Those without a record need feature level 2.
+    fn end_keys(&mut self, is_selected: impl Fn(&Self, usize) -> bool) {
+        for index in 0..self.keys.len() {
+            if is_selected(self, index) {
+                let is_reached = self.record(index).is_some() || self.level >= FeatureLevel::V0_2;
+                let key = &mut self.keys[index];
+                key.is_ended = true;
+                if is_reached {
+                    key.expected = Expected::Rejected;
+                } else if key.expected == Expected::Accepted {
+                    key.expected = Expected::Either;
+                }
+            }
+        }
+    }
+
+    /// Revokes a user or allows the name again. At level 1, a member with 0.1.0 may do one of the two.
+    fn toggle_user(&mut self, user: &'static str) -> Option<String> {
+        let is_old = self.level == FeatureLevel::BASE && self.pick(2) == 0;
+        let name = revocation(Subject::User(user.to_owned()), BY);
+        let barred = self.barred.iter().position(|(barred, _)| *barred == user);
+
+        let (ops, step) = match barred.map(|index| self.barred.remove(index)) {
+            None if is_old => (vec![Op::Revoke(name)], "revoke with 0.1.0"),
+            None => (self.ca.revoking_user(user, BY, self.level), "revoke"),
+            Some((_, false)) if is_old => (vec![Op::Unrevoke(name)], "unrevoke with 0.1.0"),
+            Some(_) => (
+                self.ca
+                    .unrevoking_user(user, BY, self.level)
+                    .expect("is revoked"),
+                "unrevoke",
+            ),
+        };
+        self.end_keys(|history, key| history.keys[key].user == user);
+        self.apply_all(ops);
+
+        match barred {
+            None => self.barred.push((user, is_old)),
+            Some(_) => self.snapshot = self.ca.clone(),
+        }
+        Some(format!("{step} {user}"))
+    }
+
+    /// Removes an application, whose name anyone can then add again.
+    fn remove(&mut self, user: &str) -> Option<String> {
+        self.end_keys(|history, key| history.keys[key].user == user);
+        self.apply_all(self.ca.ending_keys_of(user, BY, self.level));
+        Some(format!("remove {user}"))
+    }
+
+    fn delete_key_file(&mut self) -> Option<String> {
+        let index = self.pick_box(true)?;
+        self.boxes[index]
+            .managed
+            .take_if(|(_, key)| self.keys[*key].is_ended)?;
+        Some(format!("delete the key on box {index}"))
+    }
+
+    fn rotate(&mut self) -> Option<String> {
+        self.apply(start_op(&self.signer, &self.ca, BY).expect("has the key"));
+        self.converge();
+
+        for key in 0..self.keys.len() {
+            if self.record(key).is_none() && self.keys[key].expected == Expected::Accepted {
+                self.keys[key].expected = Expected::Either;
+            }
+        }
+        self.snapshot = self.ca.clone();
+        Some("rotate".to_owned())
+    }
+
+    /// Replaces a member with a new one: on the same box, on a spare that was a member before, or on a new box.
+    fn swap(&mut self) -> Option<String> {
+        let old = self.pick_box(true)?;
+        let name = self.boxes[old].member.take()?.member_name;
+        let new = match self.pick(4) {
+            0 => self.new_box(),
+            _ => self.pick_box(false)?,
+        };
+
+        self.join(new, &name);
+        Some(format!("move {name} from box {old} to box {new}"))
+    }
+
+    /// Goes back to the snapshot, as the newest of two timelines in the backups. All members get new IDs.
+    fn restore(&mut self) -> Option<String> {
+        let merged = merge_timelines(&[self.snapshot.clone(), self.ca.clone()], 0);
+        self.ca = merged.ca.for_restored_cluster();
+
+        for index in 0..self.boxes.len() {
+            if let Some(old) = self.boxes[index].member.clone() {
+                self.new_member(index, &old.member_name);
+            }
+        }
+        self.converge();
+        self.snapshot = self.ca.clone();
+        Some("restore".to_owned())
+    }
+
+    /// Locks out a member, and rejects a few more keys in the review.
+    fn lock_out(&mut self) -> Option<String> {
+        let index = self.pick_box(true)?;
+        let stolen = self.boxes[index].member.clone()?;
+        let mut remaining: Vec<_> = self
+            .members()
+            .iter()
+            .map(|member| MemberId(member.id))
+            .collect();
+        remaining.retain(|id| id.0 != stolen.member_id);
+        let mut confirmed: Vec<_> = remaining
+            .iter()
+            .map(|id| self.ca.member_fingerprint(*id))
+            .collect();
+
+        for key in 0..self.keys.len() {
+            let listed = self
+                .record(key)
+                .filter(|record| !self.ca.is_serial_revoked(&record.series))
+                .cloned();
+            let is_lost = |record: &ClientKey| {
+                is_lost_with(record, MemberId(stolen.member_id), |id| {
+                    remaining.contains(&id)
+                })
+            };
+            let holder = self
+                .boxes
+                .iter()
+                .position(|host| host.managed.as_ref().is_some_and(|(_, own)| *own == key));
+
+            if let Some((record, holder)) = listed
+                .as_ref()
+                .zip(holder.filter(|holder| *holder != index))
+            {
+                let was_on_stolen = record.hosts.contains(&stolen);
+                let is_known =
+                    self.boxes[holder].member.is_some() && self.boxes[holder].has_claimed;
+                assert!(
+                    !is_lost(record) || was_on_stolen || !is_known,
+                    "key {key} is rejected needlessly"
+                );
+            }
+
+            let kept = listed.filter(|record| !is_lost(record) && self.rng.below(8) != 0);
+            confirmed.extend(kept.as_ref().map(key_fingerprint));
+            if kept.is_none() || holder == Some(index) {
+                self.keys[key].expected = Expected::Rejected;
+            }
+        }
+
+        self.apply(Op::LockoutBegin(Lockout {
+            member_name: stolen.member_name.clone(),
+            confirmed,
+            ..Lockout::default()
+        }));
+        self.boxes.remove(index);
+        let keys = replaced_keys(&self.signer, &self.ca, &self.membership());
+        for keys in [Some(keys.expect("has the key")), None] {
+            self.apply(Op::LockoutAdvance(LockoutAdvance {
+                expected_version: self.ca.version(),
+                keys,
+                ..LockoutAdvance::default()
+            }));
+        }
+
+        let spare = self.new_box();
+        self.join(spare, &stolen.member_name);
+        self.snapshot = self.ca.clone();
+        Some(format!(
+            "lock out box {index}, which the later boxes move up to replace"
+        ))
+    }
+
+    /// Raises the feature level, or else purges the rejected keys, as when they are many.
+    fn raise_or_purge(&mut self) -> Option<String> {
+        let step = if self.level < FeatureLevel::V0_2 {
+            self.level = FeatureLevel::V0_2;
+            "raise the level"
+        } else {
+            self.apply(Op::RejectedKeysPurge(true));
+            self.end_keys(|history, key| history.record(key).is_none());
+            "purge"
+        };
+
+        self.snapshot = self.ca.clone();
+        Some(step.to_owned())
+    }
+
+    fn step(&mut self) {
+        self.now_s += 1;
+        let user = USERS[self.pick(USERS.len())];
+        let step = match self.pick(32) {
+            0..4 => self.add(user),
+            4..8 => self.renew(),
+            8..10 => self.change_series(true),
+            10..13 => self.change_series(false),
+            13..16 => self.toggle_user(self.barred.first().map_or(user, |(barred, _)| barred)),
+            16 => self.remove(user),
+            17..20 => self.delete_key_file(),
+            20 => self.rotate(),
+            21..26 => self.swap(),
+            26..28 => self.restore(),
+            28..31 => self.lock_out(),
+            _ => self.raise_or_purge(),
+        };
+        self.steps.extend(step);
+        self.check();
+
+        // A member can be offline for several steps.
+        self.now_s += 1;
+        for index in 0..self.boxes.len() {
+            if self.boxes[index].member.is_some() && self.pick(2) == 0 {
+                self.steps.push(format!("  run box {index}"));
+                self.run_member(index);
+            }
+        }
+        self.check();
+    }
+}
+
+fn new_csr() -> Bytes {
+    csr::create(&KeyPair::generate().expect("random"))
+        .expect("signs")
+        .into()
+}
+
+#[test]
+fn ended_access_stays_ended_and_other_access_continues() {
+    let first = seed_or(0);
+    for seed in first..first + scaled(20) {
+        let mut history = History::new(seed);
+        (0..40).for_each(|_| history.step());
+    }
+}
