@@ -6,6 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::inspect::Inspector;
 use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::keys::store::CountedWrite;
 use kvorum_admin::queries::MemberQuery;
@@ -48,7 +49,7 @@ pub(crate) async fn locks(
     _: Empty,
 ) -> Result<LockReport, ApiError> {
     let auth_info = caller.auth_info();
-    let inspector = console.member.inspector();
+    let inspector = Inspector::new(&console.member);
     let current = console.store.current(auth_info.clone());
     // The report scans every key.
     let locks = tokio::task::spawn_blocking(move || inspector.lock_report(&current)).await;

@@ -33,7 +33,7 @@ use crate::runtime::state::{MemberState, ReplicaInput};
 ///
 /// The handle itself serves keys, leases, watches and the member's status. Everything else is grouped behind
 /// [`auth`](Self::auth), [`cluster`](Self::cluster) and [`maintenance`](Self::maintenance), which
-/// only borrow the handle, and [`inspector`](Self::inspector).
+/// only borrow the handle.
 #[derive(Clone, Debug)]
 pub struct MemberHandle {
     pub(crate) shared: Arc<MemberState>,
@@ -303,6 +303,12 @@ impl MemberHandle {
             leader_changes: published.leader_changes.load(Ordering::Relaxed),
             uptime_s: self.shared.clock.now_ms() / 1000,
         }
+    }
+
+    /// Returns the milliseconds since this member started, by the monotonic clock.
+    #[must_use]
+    pub fn uptime_ms(&self) -> u64 {
+        self.shared.clock.now_ms()
     }
 
     /// Returns the member's wall clock.

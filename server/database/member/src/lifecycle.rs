@@ -139,7 +139,7 @@ impl Member {
             telemetry,
             quota_compaction: Arc::default(),
             store_thread: BatchQueue::default(),
-            console_queries: Mutex::default(),
+            console_queries: Default::default(),
             replacement_requests: Default::default(),
             stopping: AtomicBool::new(false),
             ended: watch::channel(None).0,

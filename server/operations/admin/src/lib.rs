@@ -13,6 +13,7 @@ mod context;
 mod error;
 pub mod events;
 pub mod health;
+pub mod inspect;
 pub mod keys;
 pub mod lockout;
 pub mod members;

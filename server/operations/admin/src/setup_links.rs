@@ -25,11 +25,7 @@ pub async fn create(
     };
 
     if request.end_sessions {
-        let ended = admin
-            .member
-            .inspector()
-            .end_console_sessions(&actor.name)
-            .await;
+        let ended = admin.member.end_console_sessions(&actor.name).await;
         ended.map_err(|error| {
             AdminError::new(
                 ErrorCode::Unavailable,
@@ -81,10 +77,7 @@ async fn new_link(
     user: &str,
     by: &str,
 ) -> Result<SetupLink, ConsoleRequestError> {
-    let link = member
-        .inspector()
-        .create_setup_link(first_run, user, by)
-        .await?;
+    let link = member.create_setup_link(first_run, user, by).await?;
 
     // The code follows `#`, which browsers do not send to the server.
     let url = format!(

@@ -1,5 +1,8 @@
 //! Converts store results to API types. Masked values are withheld, and large ones truncated.
 
+use kvorum_admin::inspect::key_search::KeySearchResult;
+use kvorum_admin::inspect::prefix_listing::KeyListingEntry;
+use kvorum_admin::inspect::{LatestChange, prefix_listing};
 use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::keys::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
 use kvorum_admin::text::truncate_utf8;
@@ -8,10 +11,8 @@ use kvorum_admin_api::{
     KeyOutline, KeySearchPage, KeySummary, KeyVersion, LeaseId, RecentChange, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
-use kvorum_member::LatestChange;
-use kvorum_member::key_search::KeySearchResult;
-use kvorum_member::prefix_listing::{self, KeyListingEntry};
-use kvorum_proto::kvorumpb::{ChangeStamp, change_stamp::Cause};
+use kvorum_proto::kvorumpb::ChangeStamp;
+use kvorum_proto::kvorumpb::change_stamp::Cause;
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::keys::value_text;

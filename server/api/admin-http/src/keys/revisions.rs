@@ -1,9 +1,9 @@
 //! Conversion between revisions and times.
 
+use kvorum_admin::inspect::RevisionAtTime;
 use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ErrorCode, RevisionTime, format};
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
-use kvorum_member::RevisionAtTime;
 
 use crate::call::Call;
 use crate::error::ApiError;

@@ -96,11 +96,7 @@ impl Gate {
     }
 
     async fn change(&self, op: Op) -> Result<(), ApiError> {
-        self.member
-            .inspector()
-            .console_change(op)
-            .await
-            .map_err(api_error)
+        self.member.console_change(op).await.map_err(api_error)
     }
 
     /// Appends an event to the audit log.
@@ -110,9 +106,9 @@ impl Gate {
 
     /// Replicates a change on a best-effort basis. Signing in and out must not depend on it.
     async fn replicate(&self, op: Op) {
-        let inspector = self.member.inspector();
+        let member = self.member.clone();
         let replicated = tokio::spawn(async move {
-            if let Err(error) = inspector.console_change(op).await {
+            if let Err(error) = member.console_change(op).await {
                 tracing::warn!(%error, "failed to replicate login or logout");
             }
         });

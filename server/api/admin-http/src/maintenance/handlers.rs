@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::inspect::Inspector;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
@@ -38,7 +39,7 @@ pub(crate) async fn plans(
         HistoryRetention::Revisions(query.keep.max(1).unsigned_abs()),
         HistoryRetention::Revisions(0),
     ];
-    let inspector = console.member.inspector();
+    let inspector = Inspector::new(&console.member);
 
     // Planning scans all keys and reads some values from disk.
     let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&retention)).await;

@@ -259,8 +259,8 @@ async fn revoked_user_loses_session_and_cannot_sign_in() {
     assert_error(&login, ErrorCode::InvalidCredentials, "revoked");
 
     // A setup link would otherwise replace the password.
-    let inspector = console.member.handle.inspector();
-    let link = inspector.create_setup_link(false, "eve", "ada").await;
+    let handle = &console.member.handle;
+    let link = handle.create_setup_link(false, "eve", "ada").await;
     let setup = eve
         .set_up(&link.expect("a link").code, "another password")
         .await;

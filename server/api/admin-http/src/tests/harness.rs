@@ -276,7 +276,7 @@ impl TestMember {
             user: ROOT_USER.into(),
             ..Default::default()
         });
-        self.handle.inspector().console_change(create).await
+        self.handle.console_change(create).await
     }
 
     /// Returns the content of the Raft log as text, to search it for secrets.

@@ -129,7 +129,7 @@ async fn reports_watch_that_is_not_read() {
     watch.request(&AuthInfo::internal(), request);
     wait_until("the watch lags", async || {
         console.member.put("motd", b"unread").await;
-        handle.inspector().watches(1).lagging == 1
+        handle.watches(1).lagging == 1
     })
     .await;
 

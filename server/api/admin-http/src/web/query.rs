@@ -2,6 +2,7 @@
 
 use std::ops::RangeInclusive;
 
+use kvorum_admin::inspect::key_search::KeySearchRequest;
 use kvorum_admin::keys::input::not_empty;
 use kvorum_admin::keys::key_range::KeyInterval;
 use kvorum_admin::keys::store::{HEAD_BYTES, PREVIEW_BYTES};
@@ -11,7 +12,6 @@ use kvorum_admin_api::queries::{
 };
 use kvorum_admin_api::{KeyMask, base64};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::key_search::KeySearchRequest;
 
 use crate::error::ApiError;
 

@@ -11,7 +11,7 @@ use crate::handle::{AuthHandle, MemberHandle};
 
 /// Auth revision at the start of a read; `None` if no permission was checked.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct ReadPermit(Option<u64>);
+pub struct ReadPermit(Option<u64>);
 
 impl MemberHandle {
     /// Returns `true` if the permissions of this caller are checked.
@@ -80,7 +80,7 @@ impl MemberHandle {
     }
 
     /// Checks the caller's permissions before a read.
-    pub(crate) fn begin_read<'n>(
+    pub fn begin_read<'n>(
         &self,
         caller: &AuthInfo,
         required: impl FnOnce() -> Vec<RequiredPermission<'n>>,
@@ -95,7 +95,7 @@ impl MemberHandle {
 
     /// Checks after a read that permissions have not changed since `begin_read`, as the result may contain data
     /// written later. (etcd: doSerialize)
-    pub(crate) fn finish_read<'n>(
+    pub fn finish_read<'n>(
         &self,
         caller: &AuthInfo,
         permit: ReadPermit,

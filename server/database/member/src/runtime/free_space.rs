@@ -9,13 +9,13 @@ use std::time::Duration;
 
 use kvorum_core::Error;
 use kvorum_core::backend::stored_bytes_max;
+use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
 use kvorum_telemetry::NoticeKind;
 use tokio::time::{Instant, timeout_at};
 
 use crate::handle::MemberHandle;
-use crate::inspect::disk_report;
 use crate::runtime::state::MemberState;
 
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
@@ -121,7 +121,7 @@ fn reusable_bytes(shared: &MemberState) -> u64 {
 
 /// Returns the disk usage of the state file. The file is sparse, so this is less than its length.
 pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
-    disk_report::file_bytes(&shared.options.data_dir.join(STATE))
+    allocated_bytes(&shared.options.data_dir.join(STATE))
 }
 
 /// Publishes a new measurement for `admit`.
@@ -229,7 +229,30 @@ impl QuotaWarning {
     }
 }
 
+/// What a member does about its disk space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SpaceStatus {
+    /// Puts are rejected, because the file system is nearly full.
+    pub is_disk_full: bool,
+    /// A compaction is scheduled or running.
+    pub is_compacting: bool,
+    /// The `NOSPACE` alarm is raised.
+    pub has_alarm: bool,
+}
+
 impl MemberHandle {
+    /// Returns the current state of the space management.
+    #[must_use]
+    pub fn space_status(&self) -> SpaceStatus {
+        let published = &self.shared.published;
+        SpaceStatus {
+            is_disk_full: published.disk_full.load(Ordering::SeqCst),
+            is_compacting: published.is_compacting.load(Ordering::SeqCst)
+                || published.compaction.load(Ordering::SeqCst) > 0,
+            has_alarm: published.nospace.load(Ordering::SeqCst),
+        }
+    }
+
     /// Returns a description if a disk write has been stalled for at least an election timeout.
     #[must_use]
     pub fn disk_stall(&self) -> Option<String> {

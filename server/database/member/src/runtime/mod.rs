@@ -7,6 +7,7 @@ pub(crate) mod batch_queue;
 pub(crate) mod catch_up;
 pub(crate) mod client_memory;
 pub(crate) mod clock_monitor;
+pub(crate) mod console_query;
 pub(crate) mod defrag;
 pub(crate) mod free_space;
 pub(crate) mod liveness;

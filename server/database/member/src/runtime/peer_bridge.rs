@@ -16,7 +16,7 @@ use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
 use kvorum_telemetry::member_names;
 
 use crate::cluster::identity::{known_member, member_of};
-use crate::inspect::console_queries;
+use crate::console::queries;
 use crate::runtime::state::{MemberState, ReplicaInput, StoreInput};
 use crate::version::CLUSTER_VERSION;
 
@@ -130,7 +130,7 @@ fn handle_request(shared: &Arc<MemberState>, mut incoming: IncomingRequest) {
         .request
         .take_if(|request| matches!(request, RequestBody::Console(_)))
     {
-        return console_queries::receive(shared, request, incoming);
+        return queries::receive(shared, request, incoming);
     }
 
     // A removed member may only learn that it was removed.

@@ -29,12 +29,12 @@ use crate::auth::shared_store::SharedAuthStore;
 use crate::cluster::identity::MemberIdentity;
 use crate::cluster_key::ClusterKeySource;
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
-use crate::inspect::console_query::ConsoleQuery;
 use crate::kv::read_cache::ReadCache;
 use crate::kv::watch_service::WatchService;
 use crate::kv::watcher_memory::WatcherMemory;
 use crate::options::MemberOptions;
 use crate::runtime::batch_queue::BatchQueue;
+use crate::runtime::console_query::ConsoleQuery;
 use crate::runtime::log_writer::LogWriter;
 use crate::runtime::memory_budget::MemoryBudget;
 use crate::runtime::replica_channel::{CHANNELS_MAX, ReplicaChannel, ReplicaRequest};
@@ -207,7 +207,7 @@ pub(crate) struct MemberState {
     pub(crate) quota_compaction: Arc<tokio::sync::Mutex<()>>,
     pub(crate) store_thread: BatchQueue<StoreInput>,
     /// Delivers queries from other members to this member's console.
-    pub(crate) console_queries: Mutex<Option<mpsc::Sender<ConsoleQuery>>>,
+    pub(crate) console_queries: RequestQueue<ConsoleQuery>,
     pub(crate) replacement_requests: RequestQueue<(PeerReplaceRequest, IncomingRequest)>,
     pub(crate) stopping: AtomicBool,
     pub(crate) ended: watch::Sender<Option<ExitReason>>,

@@ -285,11 +285,7 @@ impl SettingsHandle {
             source: by.source.clone(),
             ..update.0
         });
-        Ok(self
-            .handle
-            .inspector()
-            .console_change_as(&caller, op)
-            .await?)
+        Ok(self.handle.console_change_as(&caller, op).await?)
     }
 
     /// Prepares an update, checks it on this member only, and commits it.
@@ -336,10 +332,7 @@ impl SettingsHandle {
             expected_version,
             value,
         };
-        self.handle
-            .inspector()
-            .console_change(Op::Record(put))
-            .await?;
+        self.handle.console_change(Op::Record(put)).await?;
         Ok(expected_version.saturating_add(1))
     }
 }

@@ -10,7 +10,7 @@ use kvorum_proto::kvorumpb::{ClusterSetting, SettingsUpdate};
 use kvorum_settings::{self as catalog, SettingDefinition, SettingTopic};
 use prost::Message as _;
 
-use crate::inspect::console_changes::ConsoleRequestError;
+use crate::console::changes::ConsoleRequestError;
 use crate::settings::error::SettingsError;
 use crate::settings::values;
 use crate::settings::view::{SettingsView, seal_purpose};

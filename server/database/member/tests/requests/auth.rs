@@ -2,88 +2,20 @@
 
 use std::sync::{Arc, Mutex};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Buf as _;
 use kvorum_core::MemberId;
-use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::{
     AuthEvent, AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
     SnapshotError, WatchStream,
 };
-use kvorum_proto::authpb::Permission;
-use kvorum_proto::authpb::permission::Type;
-use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb;
 use kvorum_proto::kvorumpb::auth_op::Op;
+use kvorum_proto::{etcdserverpb as pb, kvorumpb};
 use kvorum_telemetry::ClientOrigin;
 use pb::request_op::Request as Operation;
 use prost::Message as _;
 
 use super::Running;
-
-impl Running {
-    async fn change(&self, op: Op) {
-        let changed = self.handle.auth().change(&AuthInfo::internal(), op).await;
-        changed.expect("it is allowed");
-    }
-
-    /// Creates root, a user `u` who may read `r/` and write `w/`, a key in each, and a lease on the first key.
-    async fn with_users() -> Self {
-        let running = Self::start().await;
-        for op in [
-            add("root"),
-            role_of("root", "root"),
-            add("u"),
-            Op::RoleAdd("r".into()),
-            grant(Type::Read, "r/", "r0"),
-            grant(Type::Write, "w/", "w0"),
-            role_of("u", "r"),
-        ] {
-            running.change(op).await;
-        }
-
-        let internal = AuthInfo::internal();
-        let lease = pb::LeaseGrantRequest { id: 7, ttl: 100 };
-        let granted = running.handle.lease_grant(&internal, lease).await;
-        granted.expect("it is new");
-        for (key, lease) in [("r/a", 7), ("w/a", 0), ("secret", 0)] {
-            let put = running.handle.put(&internal, put(key, lease)).await;
-            put.expect("authentication is still disabled");
-        }
-
-        running.change(Op::Enable(kvorumpb::AuthEnable {})).await;
-        running
-    }
-
-    fn caller(&self, name: &str) -> AuthInfo {
-        AuthInfo::user(name, self.handle.auth().store().revision())
-    }
-}
-
-fn add(name: &str) -> Op {
-    Op::UserAdd(kvorumpb::UserAdd {
-        name: name.into(),
-        password_hash: Bytes::from_static(b"$2a$04$hash"),
-        no_password: false,
-    })
-}
-
-fn role_of(user: &str, role: &str) -> Op {
-    Op::UserGrantRole(kvorumpb::UserRole {
-        user: user.into(),
-        role: role.into(),
-    })
-}
-
-fn grant(kind: Type, key: &str, end: &str) -> Op {
-    Op::RoleGrantPermission(kvorumpb::RoleGrant {
-        role: "r".into(),
-        permission: Some(Permission {
-            perm_type: kind as i32,
-            key: key.to_owned().into(),
-            range_end: end.to_owned().into(),
-        }),
-    })
-}
+use super::running::{add, put};
 
 fn revoke(key: &str, end: &str) -> Op {
     Op::RoleRevokePermission(kvorumpb::RoleInterval {
@@ -91,15 +23,6 @@ fn revoke(key: &str, end: &str) -> Op {
         key: key.to_owned().into(),
         range_end: end.to_owned().into(),
     })
-}
-
-fn put(key: &str, lease: i64) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.to_owned().into(),
-        value: "v".into(),
-        lease,
-        ..Default::default()
-    }
 }
 
 fn range(key: &str, end: &str, serializable: bool) -> pb::RangeRequest {
@@ -279,25 +202,9 @@ async fn enforces_key_permissions() {
     assert_eq!(handle.put(&user, put("r/a", 0)).await.err(), denied);
     assert_eq!(handle.put(&user, put("w/b", 7)).await.err(), denied);
 
-    let children = |prefix: &str| PrefixListingRequest {
-        prefix: prefix.into(),
-        limit: 10,
-        ..Default::default()
-    };
-    let listed = handle
-        .inspector()
-        .list_prefix(&user, children("r/"), 10)
-        .await;
-    assert_eq!(listed.err(), None);
-
-    let listed = handle
-        .inspector()
-        .list_prefix(&user, children(""), 10)
-        .await;
-    assert_eq!(listed.err(), denied);
-    assert_eq!(handle.inspector().key_history(&user, b"r/a", 1).err(), None);
+    assert_eq!(handle.store().key_history(&user, b"r/a", 1).err(), None);
     assert_eq!(
-        handle.inspector().key_history(&user, b"secret", 1).err(),
+        handle.store().key_history(&user, b"secret", 1).err(),
         denied
     );
 
@@ -550,71 +457,4 @@ async fn token_events_arrive_in_order() {
         AuthEvent::AllTokensRevoked,
     ];
     assert_eq!(*events.lock().expect("not poisoned"), expected);
-}
-
-#[tokio::test]
-async fn lease_and_lock_reports_respect_key_permissions() {
-    let running = Running::with_users().await;
-    let handle = &running.handle;
-    let internal = AuthInfo::internal();
-    let lease = pb::LeaseGrantRequest { id: 0x1a, ttl: 100 };
-    assert_eq!(handle.lease_grant(&internal, lease).await.err(), None);
-
-    for (key, lease) in [("r/lock/7", 7), ("secret/lock/1a", 0x1a)] {
-        assert_eq!(handle.put(&internal, put(key, lease)).await.err(), None);
-    }
-
-    let client = Arc::new(ClientOrigin {
-        user_agent: "test".into(),
-        ..ClientOrigin::default()
-    });
-    let keep = pb::LeaseKeepAliveRequest { id: 7 };
-    let renewed = handle.lease_keep_alive(&internal, &client, keep).await;
-    assert_eq!(renewed.map(|item| item.ttl), Ok(100));
-
-    let renewals = handle.inspector().lease_renewals(&[0x1a, 7]);
-    let agents: Vec<_> = renewals
-        .iter()
-        .map(|item| item.as_ref().map(|item| &*item.client.user_agent))
-        .collect();
-    assert_eq!(agents, [None, Some("test")]);
-
-    for (caller, leases, locks) in [
-        (running.caller("u"), 1, &["r/lock"][..]),
-        (internal, 2, &["r/lock", "secret/lock"]),
-    ] {
-        let report = handle
-            .inspector()
-            .lease_report(&caller, None)
-            .await
-            .expect("the member is the leader");
-        assert_eq!((report.total, report.keys), (2, 3));
-        assert_eq!(report.leases.len(), leases, "{report:?}");
-
-        let hidden = handle
-            .inspector()
-            .lease_report(&caller, Some(vec![0x1a]))
-            .await;
-        assert_eq!(hidden.map(|item| item.leases.len()), Ok(leases - 1));
-        let report = handle.inspector().lock_report(&caller).expect("it reads");
-        let names = report.locks.iter().map(|item| item.name.text.as_deref());
-        let names: Vec<_> = names.flatten().collect();
-        assert_eq!(names, locks);
-
-        let place = &report.locks[0].queue[0];
-        assert_eq!(place.key.text.as_deref(), Some("r/lock/7"));
-        assert_eq!(place.lease_id.0, 7);
-    }
-
-    let anonymous = AuthInfo::anonymous();
-    let empty = Some(Error::UserEmpty);
-    assert_eq!(
-        handle
-            .inspector()
-            .lease_report(&anonymous, None)
-            .await
-            .err(),
-        empty
-    );
-    assert_eq!(handle.inspector().lock_report(&anonymous).err(), empty);
 }

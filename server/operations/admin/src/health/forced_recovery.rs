@@ -93,7 +93,7 @@ pub async fn finish(handle: &MemberHandle, by: Option<&Actor>) -> Result<(), Adm
     };
 
     for op in [Op::Record(record), Op::Audit(event)] {
-        let changed = handle.inspector().console_change(op).await;
+        let changed = handle.console_change(op).await;
         changed.map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
     }
     Ok(())

@@ -17,6 +17,7 @@ use super::error_rate::error_rate;
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
+use crate::inspect::Inspector;
 use crate::process::ProcessInfo;
 use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
 use crate::text::quote;
@@ -123,7 +124,7 @@ impl MemberChecks {
     /// Evaluates the checks and returns this member's report. The subjects of the checks are empty.
     pub(super) async fn evaluate(&mut self) -> MemberHealth {
         let status = self.handle.status();
-        let inspector = self.handle.inspector();
+        let inspector = Inspector::new(&self.handle);
         let db_size = status.db_size.unsigned_abs();
         let quota = match status.quota {
             i64::MAX => 0,
@@ -229,7 +230,7 @@ impl MemberChecks {
         };
 
         let full_in_s = if is_needed {
-            let inspector = self.handle.inspector();
+            let inspector = Inspector::new(&self.handle);
             let work = move || inspector.disk_report().disk_full_in_s;
             self.forecast_job.run(work).await
         } else {
@@ -247,7 +248,7 @@ impl MemberChecks {
     fn disk_space(&self) -> Option<HealthCheck> {
         let name = CheckName::DiskSpace;
         let member = &self.handle.identity().name;
-        let check = if !self.handle.inspector().is_disk_full() {
+        let check = if !self.handle.space_status().is_disk_full {
             let Some(forecast) = self.forecast else {
                 return Some(HealthCheck::unknown(name));
             };
@@ -288,7 +289,7 @@ impl MemberChecks {
             plans.compacted == compacted && plans.db_size.abs_diff(db_size) < quota / REPLAN_DIVISOR
         });
         if !is_current {
-            let inspector = self.handle.inspector();
+            let inspector = Inspector::new(&self.handle);
             // A failure of the state store stops the member.
             let work = move || Plans {
                 db_size,

@@ -39,7 +39,7 @@ impl StuckWatchers {
             return None;
         }
 
-        let mut watches = handle.inspector().watches(TRACKED_MAX).watches;
+        let mut watches = handle.watches(TRACKED_MAX).watches;
         watches.retain(|watch| watch.status.is_lagging);
         self.lagging = watches.iter().map(|watch| self.track(watch, now)).collect();
 

@@ -9,8 +9,6 @@ use bytes::{Buf as _, Bytes};
 use futures_util::stream::{self, Stream};
 use kvorum_core::mvcc::listing_outline::ListingOutline;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::key_search::{KeySearchRequest, KeySearchResult};
-use kvorum_member::prefix_listing::{KeyListing, KeyListingEntry};
 use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::compare::TargetUnion;
@@ -24,6 +22,9 @@ use kvorum_telemetry::history::{RequestCounters, RequestType};
 use prost::Message as _;
 
 use crate::audit::Actor;
+use crate::inspect::Inspector;
+use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
+use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry};
 use crate::keys::error::StoreError;
 use crate::keys::key_range::KeyInterval;
 
@@ -149,7 +150,7 @@ impl KeyStore {
         request: PrefixListingRequest,
     ) -> Result<KeyListing, StoreError> {
         let auth_info = self.current(auth_info);
-        let inspector = self.member.inspector();
+        let inspector = Inspector::new(&self.member);
         Ok(inspector
             .list_prefix(&auth_info, request, HEAD_BYTES)
             .await?)
@@ -164,7 +165,7 @@ impl KeyStore {
         revision: i64,
     ) -> Result<ListingOutline, StoreError> {
         let auth_info = self.current(auth_info);
-        let inspector = self.member.inspector();
+        let inspector = Inspector::new(&self.member);
         Ok(inspector
             .outline_prefix(&auth_info, prefix, delimiter, revision)
             .await?)
@@ -177,7 +178,7 @@ impl KeyStore {
         request: KeySearchRequest,
     ) -> Result<KeySearchResult, StoreError> {
         let auth_info = self.current(auth_info);
-        let inspector = self.member.inspector();
+        let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.search_keys(&auth_info, &request)?)).await
     }
 
@@ -246,9 +247,7 @@ impl KeyStore {
 
         // Versions that are not cached are read from disk one by one.
         blocking(move || {
-            let versions = member
-                .inspector()
-                .key_history(&auth_info, &key, limit + 1)?;
+            let versions = member.store().key_history(&auth_info, &key, limit + 1)?;
             let status = member.status();
             let is_truncated = versions.len() > limit;
 
@@ -267,7 +266,7 @@ impl KeyStore {
         &self,
         revisions: Vec<i64>,
     ) -> Result<Vec<Option<ChangeStamp>>, StoreError> {
-        let inspector = self.member.inspector();
+        let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.stamps(&revisions)?)).await
     }
 
@@ -276,9 +275,9 @@ impl KeyStore {
         &self,
         auth_info: AuthInfo,
         limit: usize,
-    ) -> Result<Vec<kvorum_member::LatestChange>, StoreError> {
+    ) -> Result<Vec<crate::inspect::LatestChange>, StoreError> {
         self.check_read_all(auth_info)?;
-        let inspector = self.member.inspector();
+        let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.latest_changes(limit)?)).await
     }
 
@@ -286,14 +285,14 @@ impl KeyStore {
     pub async fn revision_at_time(
         &self,
         unix_ms: i64,
-    ) -> Result<kvorum_member::RevisionAtTime, StoreError> {
-        let inspector = self.member.inspector();
+    ) -> Result<crate::inspect::RevisionAtTime, StoreError> {
+        let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.revision_at_time(unix_ms)?)).await
     }
 
     /// Returns the time of a revision in Unix seconds, if it has one.
     pub async fn revision_time(&self, revision: i64) -> Result<Option<u64>, StoreError> {
-        let inspector = self.member.inspector();
+        let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
     }
 

@@ -16,6 +16,7 @@ use kvorum_peer::PeerRequestError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use crate::inspect::Inspector;
 use crate::process::ProcessInfo;
 use crate::process::executable::PROBE_TIMEOUT;
 use crate::queries::backups::BackupRequest;
@@ -133,7 +134,7 @@ fn decode<T: DeserializeOwned>(response: serde_json::Value) -> Result<T, String>
 
 /// Serves queries from other members until the member stops.
 pub async fn serve(ClusterQueries { handle, process }: ClusterQueries) {
-    let mut queries = handle.inspector().console_queries();
+    let mut queries = handle.console_queries();
     while let Some(incoming) = queries.recv().await {
         let handle = handle.clone();
         let process = process.clone();
@@ -155,7 +156,7 @@ async fn serve_locally(
     process: &ProcessInfo,
     query: MemberQuery,
 ) -> QueryResult {
-    let inspector = handle.inspector();
+    let inspector = Inspector::new(handle);
     match query {
         MemberQuery::History {
             end_unix_s,
@@ -194,8 +195,8 @@ async fn serve_locally(
             let usage = usage.await.map_err(|error| error.to_string())?;
             json(usage.map_err(|error| error.to_string())?)
         }
-        MemberQuery::Watches => json(watches::report(&inspector)),
-        MemberQuery::CancelWatch { id } => json(watches::cancel(&inspector, &id)),
+        MemberQuery::Watches => json(watches::report(handle)),
+        MemberQuery::CancelWatch { id } => json(watches::cancel(handle, &id)),
         MemberQuery::Leases { user, ids } => {
             let revision = handle.auth().store().revision();
             let by = user.map_or_else(AuthInfo::internal, |user| {
@@ -316,11 +317,7 @@ impl ClusterQueries {
             _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;
-        let response = self
-            .handle
-            .inspector()
-            .query_console(member, query, timeout)
-            .await;
+        let response = self.handle.query_console(member, query, timeout).await;
         let response = response.map_err(|error| match error {
             PeerRequestError::Rejected(reason) => format!("query rejected ({reason})"),
             _ => error.to_string(),

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::{ByteString, ClientOrigin, WatchClient, WatchReport, WatchSummary};
-use kvorum_member::{ClientWatch, Inspector};
+use kvorum_member::{ClientWatch, MemberHandle};
 
 use crate::text::{quote, truncate_utf8};
 
@@ -30,8 +30,8 @@ enum Watched<'a> {
 }
 
 /// Returns the watches of this member.
-pub(crate) fn report(inspector: &Inspector) -> WatchReport {
-    let list = inspector.watches(WATCHES_MAX);
+pub(crate) fn report(member: &MemberHandle) -> WatchReport {
+    let list = member.watches(WATCHES_MAX);
     let clients = list
         .clients
         .iter()
@@ -55,8 +55,8 @@ pub(crate) fn report(inspector: &Inspector) -> WatchReport {
 }
 
 /// Cancels a watch of this member. Returns its description for the audit log, or `None` if it does not exist.
-pub(crate) fn cancel(inspector: &Inspector, id: &str) -> Option<String> {
-    let watch = inspector.cancel_watch(id.parse().ok()?)?;
+pub(crate) fn cancel(member: &MemberHandle, id: &str) -> Option<String> {
+    let watch = member.cancel_watch(id.parse().ok()?)?;
     Some(describe(&watch))
 }
 

@@ -1,39 +1,17 @@
 //! Key search on a running member.
 
 use kvorum_member::AuthInfo;
-use kvorum_member::key_search::KeySearchRequest;
-use kvorum_proto::etcdserverpb as pb;
-use pb::request_op::Request;
 
 use super::Running;
-
-impl Running {
-    pub(super) async fn put(&self, pairs: Vec<(Vec<u8>, Vec<u8>)>) {
-        let put = |(key, value): (Vec<u8>, Vec<u8>)| pb::RequestOp {
-            request: Some(Request::RequestPut(pb::PutRequest {
-                key: key.into(),
-                value: value.into(),
-                ..Default::default()
-            })),
-        };
-        let request = pb::TxnRequest {
-            success: pairs.into_iter().map(put).collect(),
-            ..Default::default()
-        };
-        let written = self.handle.txn(&AuthInfo::internal(), request).await;
-        written.expect("the write succeeds");
-    }
-}
+use crate::inspect::Inspector;
+use crate::inspect::key_search::KeySearchRequest;
 
 /// Returns the matches of all pages, and the number of searched keys.
 async fn search(running: &Running, mut request: KeySearchRequest) -> (Vec<Vec<u8>>, u64) {
     let mut keys = Vec::new();
     let mut searched = 0;
     loop {
-        let page = running
-            .handle
-            .inspector()
-            .search_keys(&AuthInfo::internal(), &request);
+        let page = Inspector::new(&running.handle).search_keys(&AuthInfo::internal(), &request);
         let page = page.expect("the revision is readable");
         assert!(page.matches.len() <= request.limit);
 
@@ -126,10 +104,7 @@ async fn match_in_long_value_includes_context() {
         value_bytes: 60,
         ..KeySearchRequest::default()
     };
-    let found = running
-        .handle
-        .inspector()
-        .search_keys(&AuthInfo::internal(), &request);
+    let found = Inspector::new(&running.handle).search_keys(&AuthInfo::internal(), &request);
     let found = found.expect("the revision is readable").matches;
     let excerpt = String::from_utf8(found[0].pair.value.to_vec()).expect("no character is cut");
     assert_eq!(

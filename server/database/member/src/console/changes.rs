@@ -7,13 +7,12 @@ use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::command_result::CommandResult;
 use kvorum_core::console::{ConsoleError, ConsoleStore, SESSION_KEY_BYTES};
-use kvorum_proto::kvorumpb::{
-    AuditEvent, ConsoleOp, SessionKey, SetupLinkCreate, command::Op as Command, console_op::Op,
-};
+use kvorum_proto::kvorumpb::command::Op as Command;
+use kvorum_proto::kvorumpb::console_op::Op;
+use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, SessionKey, SetupLinkCreate};
 use sha2::{Digest, Sha256};
 
 use crate::handle::MemberHandle;
-use crate::inspect::inspector::Inspector;
 
 /// Lifetime of a setup link.
 pub const LINK_LIFETIME_MS: i64 = 15 * 60 * 1000;
@@ -67,16 +66,14 @@ impl MemberHandle {
             key: random::<SESSION_KEY_BYTES>()?.to_vec().into(),
             ..SessionKey::default()
         };
-        self.inspector().console_change(Op::SessionKey(key)).await
+        self.console_change(Op::SessionKey(key)).await
     }
 
     /// Appends an event to the audit log. It must not contain secrets.
     pub async fn audit(&self, event: AuditEvent) -> Result<(), ConsoleRequestError> {
-        self.inspector().console_change(Op::Audit(event)).await
+        self.console_change(Op::Audit(event)).await
     }
-}
 
-impl Inspector {
     /// Replicates a change to the console's tables, stamped with the cluster time.
     pub async fn console_change(&self, op: Op) -> Result<(), ConsoleRequestError> {
         self.console_change_as(&AuthInfo::internal(), op).await
@@ -89,11 +86,11 @@ impl Inspector {
         op: Op,
     ) -> Result<(), ConsoleRequestError> {
         let change = ConsoleOp {
-            now_unix_ms: self.handle.time().now_ms,
+            now_unix_ms: self.time().now_ms,
             op: Some(op),
         };
         let command = Command::Console(Box::new(change));
-        match self.handle.propose(caller, command).await? {
+        match self.propose(caller, command).await? {
             CommandResult::Console(result) => Ok(result?),
             // If the entry arrived in a snapshot, its result is unknown.
             _ => Err(Error::Timeout.into()),
@@ -121,7 +118,7 @@ impl Inspector {
             by: by.to_owned(),
         };
 
-        let expires_unix_ms = self.handle.time().now_ms + LINK_LIFETIME_MS;
+        let expires_unix_ms = self.time().now_ms + LINK_LIFETIME_MS;
         self.console_change(Op::LinkCreate(create)).await?;
         Ok(SetupLink {
             code,

@@ -4,9 +4,9 @@ use kvorum_admin_api::{CompactionPlan, HistoryRetention};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
 
-use crate::inspect::inspector::Inspector;
-use crate::inspect::prefix_usage::RECORD_BYTES;
-use crate::inspect::revision_times::RevisionAtTime;
+use super::Inspector;
+use super::prefix_usage::RECORD_BYTES;
+use super::revision_times::RevisionAtTime;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -20,7 +20,7 @@ impl Inspector {
         retention: &[HistoryRetention],
     ) -> Result<Vec<CompactionPlan>, Error> {
         let (current, compacted) = {
-            let store = self.handle.shared.store.read();
+            let store = self.store().index();
             (store.current(), store.compacted())
         };
         let an_hour_ago = self.revision_an_hour_ago()?;
@@ -36,7 +36,7 @@ impl Inspector {
         let revisions: Vec<i64> = planned.iter().map(|(_, at)| *at).collect();
 
         let mut preview = CompactionPreview::new(&revisions);
-        while preview.page(&self.handle.shared.store.read()) {}
+        while preview.page(&self.store().index()) {}
         let times = self.revision_times(&revisions)?;
         let mut plans = Vec::new();
         let removed = preview.finish().into_iter().zip(times);

@@ -1,17 +1,12 @@
 //! Lease reports. Only the leader knows the remaining TTLs; each member knows which of its own clients renew them.
 
-use std::sync::Arc;
-
 use kvorum_admin_api::{ByteString, LeaseRenewal, LeaseReport, LeaseSummary};
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::lease::{self, LeaseStatus};
 use kvorum_core::{Error, LeaseId};
-use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::clients::Renewal;
 
-use crate::handle::MemberHandle;
-use crate::inspect::inspector::Inspector;
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use super::Inspector;
 
 impl Inspector {
     /// Returns the leases in `ids`, or those closest to expiry, without their renewals. Leases with keys that the
@@ -25,18 +20,13 @@ impl Inspector {
         ids: Option<Vec<i64>>,
     ) -> Result<LeaseReport, Error> {
         let ids = ids.map(|ids| ids.into_iter().map(LeaseId).collect());
-        let request = |id| ReplicaRequest::LeaseReport(id, ids, caller.clone());
-        match self.handle.call_replica(request).await? {
-            ReplicaResponse::LeaseReport(report) => Ok(describe(report)),
-            ReplicaResponse::Rejected(error) => Err(error),
-            _ => mismatched_response(),
-        }
+        Ok(describe(self.handle.lease_report(caller, ids).await?))
     }
 
     /// Returns the last renewal of each of these leases by a client of this member, if there was one.
     #[must_use]
     pub fn lease_renewals(&self, ids: &[i64]) -> Vec<Option<LeaseRenewal>> {
-        let now_ms = self.handle.shared.clock.now_ms();
+        let now_ms = self.handle.uptime_ms();
         let renewals = self.handle.telemetry().renewals();
         let describe = |renewal: Renewal| {
             let client = renewal.client.without_port().with_user(&renewal.auth_info);
@@ -46,38 +36,13 @@ impl Inspector {
                     user: client.user,
                     user_agent: client.user_agent,
                 },
-                member_name: self.handle.shared.identity.name.clone(),
+                member_name: self.handle.identity().name.clone(),
                 age_ms: now_ms.saturating_sub(renewal.at_ms),
             }
         };
         ids.iter()
             .map(|id| renewals.get(*id).map(describe))
             .collect()
-    }
-}
-
-impl MemberHandle {
-    /// Records which client renewed a lease. A TTL of 0 means that the lease does not exist.
-    pub(crate) fn record_renewal(
-        &self,
-        caller: &AuthInfo,
-        client: &Arc<ClientOrigin>,
-        lease: i64,
-        ttl_s: i64,
-    ) {
-        let ttl_ms = u64::try_from(ttl_s).unwrap_or_default() * 1000;
-        if ttl_ms == 0 {
-            return;
-        }
-
-        let at_ms = self.shared.clock.now_ms();
-        let renewal = Renewal {
-            client: client.clone(),
-            auth_info: caller.clone(),
-            at_ms,
-            expires_ms: at_ms + ttl_ms,
-        };
-        self.telemetry().renewals().record(lease, renewal);
     }
 }
 

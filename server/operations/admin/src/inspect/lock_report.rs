@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{ByteString, LockEntry, LockReport, LockSummary};
-use kvorum_core::LeaseId;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
-use kvorum_core::{Error, Revision};
+use kvorum_core::{Error, LeaseId, Revision};
+use kvorum_member::StoreReader;
 
-use crate::inspect::inspector::Inspector;
-use crate::inspect::prefix_listing::{READ_BATCH, truncate_pair};
+use super::Inspector;
+use super::prefix_listing::truncate_pair;
 
 /// Maximum number of locks and elections in a report.
 const LOCKS_MAX: usize = 100;
@@ -83,10 +83,10 @@ impl Inspector {
             .authorize(caller, &[RequiredPermission::Authenticated])?;
         let mut queues = Queues::new();
         let mut found = 0;
-        let mut scan = KeyScan::new(&self.handle.shared.store.read(), b"", b"", 0)?;
+        let mut scan = KeyScan::new(&self.store().index(), b"", b"", 0)?;
         let mut more = true;
         while more && found < KEYS_MAX {
-            more = scan.page(&self.handle.shared.store.read(), |live| {
+            more = scan.page(&self.store().index(), |live| {
                 if live.lease != 0 && enqueue(&mut queues, live) {
                     found += 1;
                 }
@@ -129,9 +129,9 @@ impl Inspector {
         let revisions: Vec<Revision> = entries.iter().map(|entry| entry.revision).collect();
         let mut values = Vec::with_capacity(entries.len());
 
-        for batch in revisions.chunks(READ_BATCH) {
-            for pair in self.pairs_at(revision, batch)? {
-                let pair = truncate_pair(self.decode_pair(pair)?, 0, VALUE_BYTES);
+        for batch in revisions.chunks(StoreReader::READ_BATCH) {
+            for pair in self.store().pairs_at(revision, batch)? {
+                let pair = truncate_pair(self.store().decode_pair(pair)?, 0, VALUE_BYTES);
                 values.push(pair.value);
             }
         }

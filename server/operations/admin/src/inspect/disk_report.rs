@@ -1,14 +1,12 @@
 //! Disk usage, and a forecast of when the disk or the quota will be full.
 
-use std::fs;
-use std::path::Path;
-use std::sync::atomic::Ordering;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{DiskReport, HistoryPoint};
+use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::{LOG, STATE};
 
-use crate::inspect::inspector::Inspector;
+use super::Inspector;
 
 /// Window over which growth is estimated, in seconds.
 const WINDOW_S: u64 = 6 * 3600;
@@ -22,22 +20,12 @@ const LOW_SHARE: f64 = 0.1;
 const LOW_SHARE_OF_MAX: f64 = 0.01;
 
 impl Inspector {
-    /// Returns `true` if the member rejects writes because the file system is full.
-    #[must_use]
-    pub fn is_disk_full(&self) -> bool {
-        self.handle
-            .shared
-            .published
-            .disk_full
-            .load(Ordering::SeqCst)
-    }
-
     /// Returns the disk usage. Accesses the file system, so it may block.
     #[must_use]
     pub fn disk_report(&self) -> DiskReport {
-        let dir = &self.handle.shared.options.data_dir;
+        let dir = &self.handle.options().data_dir;
         let status = self.handle.status();
-        let published = &self.handle.shared.published;
+        let space = self.handle.space_status();
         let bytes = |size: i64| u64::try_from(size).unwrap_or_default();
         let fs = rustix::fs::statvfs(dir.as_path())
             .ok()
@@ -62,32 +50,19 @@ impl Inspector {
             data_dir: dir.display().to_string(),
             disk_size_bytes,
             disk_free_bytes,
-            log_bytes: file_bytes(&dir.join(LOG)),
-            state_bytes: file_bytes(&dir.join(STATE)),
+            log_bytes: allocated_bytes(&dir.join(LOG)),
+            state_bytes: allocated_bytes(&dir.join(STATE)),
             db_size,
             db_size_in_use: bytes(status.db_size_in_use),
             quota_bytes: if status.quota == i64::MAX { 0 } else { quota },
             quota_full_in_s: full_in_s(quota.saturating_sub(db_size), growth)
                 .filter(|_| status.quota != i64::MAX),
             disk_full_in_s: full_in_s(disk_free_bytes, shrinkage),
-            is_full: self.is_disk_full(),
-            is_compacting: published.is_compacting.load(Ordering::SeqCst)
-                || published.compaction.load(Ordering::SeqCst) > 0,
-            has_alarm: published.nospace.load(Ordering::SeqCst),
+            is_full: space.is_disk_full,
+            is_compacting: space.is_compacting,
+            has_alarm: space.has_alarm,
             is_growth_unknown: growth.is_none() || shrinkage.is_none(),
         }
-    }
-}
-
-/// Returns the disk space allocated to a file, or to the files in a directory, in bytes.
-pub(crate) fn file_bytes(path: &Path) -> u64 {
-    use std::os::unix::fs::MetadataExt;
-    let used = |metadata: fs::Metadata| metadata.blocks() * 512;
-    match fs::read_dir(path) {
-        Ok(entries) => entries
-            .filter_map(|entry| Some(used(entry.ok()?.metadata().ok()?)))
-            .sum(),
-        Err(_) => fs::metadata(path).map(used).unwrap_or_default(),
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use kvorum_core::watch::{WatcherKey, WatcherLag, WatcherStatus};
 use kvorum_telemetry::ClientOrigin;
 
-use crate::inspect::inspector::Inspector;
+use crate::handle::MemberHandle;
 
 /// Maximum number of clients in a list.
 const CLIENTS_MAX: usize = 1000;
@@ -96,12 +96,12 @@ pub struct WatchList {
     pub watches: Vec<ClientWatch>,
 }
 
-impl Inspector {
+impl MemberHandle {
     /// Returns the watching clients, and the `limit` watches that are furthest behind.
     #[must_use]
     pub fn watches(&self, limit: usize) -> WatchList {
-        let now_ms = self.handle.shared.clock.now_ms();
-        let hubs = self.handle.shared.hubs.read().clone();
+        let now_ms = self.shared.clock.now_ms();
+        let hubs = self.shared.hubs.read().clone();
         let mut list = WatchList::default();
         let mut clients: BTreeMap<Arc<ClientOrigin>, WatchClient> = BTreeMap::new();
         for (hub, service) in hubs.iter().enumerate() {
@@ -157,12 +157,12 @@ impl Inspector {
     /// Cancels a watch and notifies its client. Returns the watch's last state, or `None` if it no longer exists.
     #[must_use]
     pub fn cancel_watch(&self, id: WatchRef) -> Option<ClientWatch> {
-        if id.run_id != self.handle.shared.run_id {
+        if id.run_id != self.shared.run_id {
             return None;
         }
 
-        let service = self.handle.shared.hubs.read().get(id.hub)?.clone();
-        let current = self.handle.shared.store.read().current();
+        let service = self.shared.hubs.read().get(id.hub)?.clone();
+        let current = self.shared.store.read().current();
         let mut streams = service.streams.lock();
         let status = streams.hub.cancel_watcher(id.key, CANCEL_REASON, current)?;
         service.count_watchers(&streams);
@@ -171,19 +171,14 @@ impl Inspector {
         Some(ClientWatch {
             id,
             client: streams.client(status.stream),
-            age_ms: self
-                .handle
-                .shared
-                .clock
-                .now_ms()
-                .saturating_sub(status.created_ms),
+            age_ms: self.shared.clock.now_ms().saturating_sub(status.created_ms),
             status,
         })
     }
 
     fn watch_ref(&self, hub: usize, key: WatcherKey) -> WatchRef {
         WatchRef {
-            run_id: self.handle.shared.run_id,
+            run_id: self.shared.run_id,
             hub,
             key,
         }

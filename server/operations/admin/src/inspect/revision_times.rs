@@ -2,10 +2,8 @@
 
 use kvorum_core::Error;
 use kvorum_core::mvcc::stamp;
-use kvorum_core::watch::HistoryReader as _;
 
-use crate::inspect::inspector::Inspector;
-use crate::kv::history::StoreHistory;
+use super::Inspector;
 
 /// Revision that the store had at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,10 +22,8 @@ impl Inspector {
     /// # Errors
     /// Returns an error if the state store has failed.
     pub fn revision_times(&self, revisions: &[i64]) -> Result<Vec<Option<u64>>, Error> {
-        let history = StoreHistory(&self.handle.shared);
         let time = |revision: &i64| {
-            let unix_ms = history.time_of(*revision);
-            let unix_ms = unix_ms.map_err(|error| self.handle.storage_failed(error))?;
+            let unix_ms = self.store().time_of(*revision)?;
             Ok(unix_ms.map(|unix_ms| unix_ms.unsigned_abs() / 1000))
         };
         revisions.iter().map(time).collect()
@@ -38,15 +34,11 @@ impl Inspector {
     /// # Errors
     /// Returns an error if the state store has failed.
     pub fn revision_at_time(&self, unix_ms: i64) -> Result<RevisionAtTime, Error> {
-        let history = StoreHistory(&self.handle.shared);
-        let time_of = |revision| {
-            let time = history.time_of(revision);
-            time.map_err(|error| self.handle.storage_failed(error))
-        };
+        let time_of = |revision| self.store().time_of(revision);
 
         // Revision 1 is the empty store, which has always existed.
-        let compacted = history.compacted();
-        let revisions = (compacted.max(2), history.current());
+        let compacted = self.store().index().compacted();
+        let revisions = (compacted.max(2), self.store().index().current());
         let found = stamp::revision_at_time(revisions, unix_ms, time_of)?;
 
         Ok(if found < compacted {

@@ -18,6 +18,10 @@ impl ConsoleQuery {
         Self { query, incoming }
     }
 
+    pub(crate) fn reject(self, reason: &str) {
+        self.incoming.respond(ResponseBody::Rejected(reason.into()));
+    }
+
     /// Sends the response.
     pub fn respond(self, body: Vec<u8>) {
         self.incoming

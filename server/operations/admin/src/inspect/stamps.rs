@@ -2,10 +2,8 @@
 
 use kvorum_core::Error;
 use kvorum_core::mvcc::stamp::{self, ChangeStamp};
-use kvorum_core::watch::HistoryReader as _;
 
-use crate::inspect::inspector::Inspector;
-use crate::kv::history::StoreHistory;
+use super::Inspector;
 
 /// Number of revisions that are searched for recent changes. It bounds the work if a few keys receive all writes.
 const REVISIONS_SEARCHED: usize = 200;
@@ -27,10 +25,8 @@ impl Inspector {
     /// # Errors
     /// Returns an error if the state store has failed.
     pub fn stamps(&self, revisions: &[i64]) -> Result<Vec<Option<ChangeStamp>>, Error> {
-        let history = StoreHistory(&self.handle.shared);
         let stamp_of = |revision: &i64| {
-            let record = history.any_change(*revision);
-            let record = record.map_err(|error| self.handle.storage_failed(error))?;
+            let record = self.store().any_change(*revision)?;
             Ok(record.and_then(|record| stamp::decode(&record.stamp)))
         };
         revisions.iter().map(stamp_of).collect()
@@ -41,17 +37,16 @@ impl Inspector {
     /// # Errors
     /// Returns an error if the state store has failed.
     pub fn latest_changes(&self, limit: usize) -> Result<Vec<LatestChange>, Error> {
-        let history = StoreHistory(&self.handle.shared);
-        let revisions = (history.compacted().max(1)..=history.current()).rev();
+        let oldest = self.store().index().compacted().max(1);
+        let revisions = (oldest..=self.store().index().current()).rev();
 
         let mut changes: Vec<LatestChange> = Vec::new();
         for revision in revisions.take(REVISIONS_SEARCHED) {
-            let record = history.any_change(revision);
-            let Some(record) = record.map_err(|error| self.handle.storage_failed(error))? else {
+            let Some(record) = self.store().any_change(revision)? else {
                 continue;
             };
 
-            let key = self.decode_pair(record.kv)?.key.to_vec();
+            let key = self.store().decode_pair(record.kv)?.key.to_vec();
             if changes.iter().all(|newer| newer.key != key) {
                 changes.push(LatestChange {
                     key,

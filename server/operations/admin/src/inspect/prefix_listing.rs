@@ -2,20 +2,15 @@
 
 use bytes::Bytes;
 use kvorum_core::auth::{AuthInfo, required_permissions};
-use kvorum_core::backend::BackendError;
-use kvorum_core::mvcc::ReadError;
 use kvorum_core::mvcc::prefix_listing::{
     PrefixEntry, PrefixListingPage, PrefixListingRequest, PrefixScan,
 };
 use kvorum_core::{Error, Revision};
+use kvorum_member::StoreReader;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::prefix_range_end;
-use prost::Message;
 
-use crate::inspect::inspector::Inspector;
-
-/// Number of key-value pairs read per batch. Small, because each may be large and only its start is kept.
-pub(crate) const READ_BATCH: usize = 16;
+use super::Inspector;
 
 /// Entry of a listing.
 #[derive(Clone, Debug, PartialEq)]
@@ -68,14 +63,14 @@ impl Inspector {
         let end = prefix_range_end(&request.prefix);
         let required = || required_permissions::prefix_listing(&prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
-        let mut scan = PrefixScan::new(&self.handle.shared.store.read(), request)?;
-        while scan.page(&self.handle.shared.store.read())? {
+        let mut scan = PrefixScan::new(&self.store().index(), request)?;
+        while scan.page(&self.store().index())? {
             tokio::task::yield_now().await;
         }
 
         let page = scan.finish();
         let mut entries = Vec::with_capacity(page.entries.len());
-        for batch in page.entries.chunks(READ_BATCH) {
+        for batch in page.entries.chunks(StoreReader::READ_BATCH) {
             self.add_entries(&page, batch, value_bytes, &mut entries)?;
             tokio::task::yield_now().await;
         }
@@ -98,7 +93,10 @@ impl Inspector {
         entries: &mut Vec<KeyListingEntry>,
     ) -> Result<(), Error> {
         let revisions: Vec<Revision> = batch.iter().filter_map(pair_revision).collect();
-        let mut pairs = self.pairs_at(page.revision, &revisions)?.into_iter();
+        let mut pairs = self
+            .store()
+            .pairs_at(page.revision, &revisions)?
+            .into_iter();
         for entry in batch {
             match entry {
                 PrefixEntry::CommonPrefix { prefix, count } => {
@@ -110,7 +108,7 @@ impl Inspector {
                 PrefixEntry::Key { .. } => {
                     let kv = pairs
                         .next()
-                        .ok_or_else(|| self.missing_record(page.revision))?;
+                        .ok_or_else(|| self.store().missing_record(page.revision))?;
                     entries.push(self.key_entry(kv, value_bytes)?);
                 }
             }
@@ -120,64 +118,12 @@ impl Inspector {
     }
 
     fn key_entry(&self, kv: Bytes, value_bytes: usize) -> Result<KeyListingEntry, Error> {
-        let pair = self.decode_pair(kv)?;
+        let pair = self.store().decode_pair(kv)?;
         let full_bytes = pair.value.len();
         Ok(KeyListingEntry::Key {
             pair: truncate_pair(pair, 0, value_bytes),
             value_bytes: full_bytes,
         })
-    }
-
-    /// Decodes a stored key-value pair.
-    pub(crate) fn decode_pair(&self, kv: Bytes) -> Result<KeyValue, Error> {
-        KeyValue::decode(kv).map_err(|error| {
-            self.handle.storage_failed(BackendError::corrupt(format!(
-                "failed to decode stored key-value pair: {error}"
-            )))
-        })
-    }
-
-    /// Returns the encoded key-value pairs for a read at revision `at`. Those not in memory are read from disk without
-    /// holding the store lock.
-    pub(crate) fn pairs_at(&self, at: i64, revisions: &[Revision]) -> Result<Vec<Bytes>, Error> {
-        let found: Vec<Option<Bytes>> = {
-            let store = self.handle.shared.store.read();
-            revisions.iter().map(|r| store.recent_kv(*r)).collect()
-        };
-        let missing: Vec<Revision> = revisions
-            .iter()
-            .zip(&found)
-            .filter_map(|(revision, kv)| kv.is_none().then_some(*revision))
-            .collect();
-
-        let records: std::sync::Arc<dyn kvorum_core::backend::RecordReader> =
-            self.handle.shared.state.clone();
-        let stored = match missing.as_slice() {
-            [] => Vec::new(),
-            batch => records
-                .get_many(batch)
-                .map_err(|error| self.handle.storage_failed(error))?,
-        };
-        let mut stored = stored.into_iter();
-
-        found
-            .into_iter()
-            .map(|kv| match kv {
-                Some(kv) => Ok(kv),
-                None => match stored.next().flatten() {
-                    Some(record) => Ok(record.kv),
-                    None => Err(self.missing_record(at)),
-                },
-            })
-            .collect()
-    }
-
-    /// Returns the error for a missing record.
-    fn missing_record(&self, at: i64) -> Error {
-        let missing = Err(ReadError::Rejected(Error::Compacted));
-        self.handle
-            .check_missing_record::<Error>(at, missing)
-            .unwrap_or_else(|error| error)
     }
 }
 

@@ -12,12 +12,9 @@ use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{PeerConsoleRequest, PeerRequest};
 use tokio::sync::mpsc;
 
-use crate::inspect::console_query::ConsoleQuery;
-use crate::inspect::inspector::Inspector;
+use crate::handle::MemberHandle;
+use crate::runtime::console_query::ConsoleQuery;
 use crate::runtime::state::MemberState;
-
-/// Maximum number of queued queries. Further ones are rejected.
-const QUEUE_CAPACITY: usize = 64;
 
 /// Passes a query to this member's console. Only cluster members may send one.
 pub(crate) fn receive(
@@ -26,26 +23,24 @@ pub(crate) fn receive(
     incoming: IncomingRequest,
 ) {
     let is_member = |id: MemberId| shared.view.read().members.iter().any(|m| m.id == id.0);
-    let queries = shared.console_queries.lock().clone();
-    match queries {
-        Some(queries) if incoming.from.is_some_and(is_member) => {
-            let query = request.query;
-            // If the queue is full, the query is dropped, which rejects it.
-            let _rejected = queries.try_send(ConsoleQuery::new(query, incoming));
-        }
-        _ => incoming.respond(ResponseBody::Rejected(
-            "this member does not serve console queries".into(),
-        )),
+    let rejected = if incoming.from.is_some_and(is_member) {
+        shared
+            .console_queries
+            .push(ConsoleQuery::new(request.query, incoming))
+    } else {
+        Some(ConsoleQuery::new(request.query, incoming))
+    };
+
+    if let Some(query) = rejected {
+        query.reject("this member does not serve console queries");
     }
 }
 
-impl Inspector {
+impl MemberHandle {
     /// Returns a receiver for queries from other members' consoles, replacing any earlier receiver.
     #[must_use]
     pub fn console_queries(&self) -> mpsc::Receiver<ConsoleQuery> {
-        let (sender, receiver) = mpsc::channel(QUEUE_CAPACITY);
-        *self.handle.shared.console_queries.lock() = Some(sender);
-        receiver
+        self.shared.console_queries.subscribe()
     }
 
     /// Sends a query to another member's console and waits up to `timeout` for the response.
@@ -55,7 +50,7 @@ impl Inspector {
         query: Vec<u8>,
         timeout: Duration,
     ) -> Result<Bytes, PeerRequestError> {
-        let members = self.handle.members();
+        let members = self.members();
         let urls = members.iter().find(|known| known.id == member.0);
         let urls = urls.map(|known| known.peer_ur_ls.clone());
         let urls = urls.ok_or_else(|| PeerRequestError::Rejected("member not found".into()))?;
@@ -64,12 +59,7 @@ impl Inspector {
                 query: query.into(),
             })),
         };
-        let response = self
-            .handle
-            .shared
-            .peers
-            .request(&urls, request, timeout)
-            .await;
+        let response = self.shared.peers.request(&urls, request, timeout).await;
         match response.unwrap_or(Err(PeerRequestError::Stopping))? {
             ResponseBody::Console(response) => Ok(response.body),
             _ => Err(PeerRequestError::Rejected(

@@ -8,12 +8,13 @@ use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::mvcc::key_scan::{KeyScan, ScanStep};
 use kvorum_core::mvcc::listing_outline::{ListingOutline, OutlineScan};
 use kvorum_core::{Error, Revision};
+use kvorum_member::StoreReader;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::prefix_range_end;
 use memchr::memmem::Finder;
 
-use crate::inspect::inspector::Inspector;
-use crate::inspect::prefix_listing::{READ_BATCH, truncate_pair};
+use super::Inspector;
+use super::prefix_listing::truncate_pair;
 
 /// Time budget for one page of a search.
 const PAGE_TIME_LIMIT: Duration = Duration::from_millis(100);
@@ -91,12 +92,7 @@ impl Inspector {
     fn search_page(&self, request: &KeySearchRequest) -> Result<KeySearchResult, Error> {
         let deadline = Instant::now() + PAGE_TIME_LIMIT;
         let KeySearchRequest { prefix, from, .. } = request;
-        let mut scan = KeyScan::new(
-            &self.handle.shared.store.read(),
-            prefix,
-            from,
-            request.revision,
-        )?;
+        let mut scan = KeyScan::new(&self.store().index(), prefix, from, request.revision)?;
         let mut finder = TextFinder::new(&request.text);
         let mut result = KeySearchResult {
             revision: scan.revision(),
@@ -107,7 +103,7 @@ impl Inspector {
         loop {
             let before = result.searched;
             let mut candidates = Vec::new();
-            let more = scan.page(&self.handle.shared.store.read(), |live| {
+            let more = scan.page(&self.store().index(), |live| {
                 if request.in_values || finder.find(live.key).is_some() {
                     candidates.push((result.searched, live.key.to_vec(), live.revision));
                 }
@@ -115,7 +111,7 @@ impl Inspector {
                 ScanStep::NextKey
             })?;
 
-            for batch in candidates.chunks(READ_BATCH) {
+            for batch in candidates.chunks(StoreReader::READ_BATCH) {
                 let full = result.matches.len() >= request.limit.max(1);
                 // Always read the first batch, so that every page makes progress.
                 let timed_out = Instant::now() > deadline
@@ -153,9 +149,9 @@ impl Inspector {
         result: &mut KeySearchResult,
     ) -> Result<(), Error> {
         let revisions: Vec<Revision> = candidates.iter().map(|(.., revision)| *revision).collect();
-        let pairs = self.pairs_at(result.revision, &revisions)?;
+        let pairs = self.store().pairs_at(result.revision, &revisions)?;
         for ((searched, key, _), pair) in candidates.iter().zip(pairs) {
-            let pair = self.decode_pair(pair)?;
+            let pair = self.store().decode_pair(pair)?;
             let in_value = if request.in_values && !request.mask.is_masked(key) {
                 finder.find(&pair.value)
             } else {
@@ -198,13 +194,8 @@ impl Inspector {
         let end = prefix_range_end(prefix);
         let required = || required_permissions::prefix_listing(prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
-        let mut outline = OutlineScan::new(
-            &self.handle.shared.store.read(),
-            prefix,
-            delimiter,
-            revision,
-        )?;
-        while outline.page(&self.handle.shared.store.read())? {
+        let mut outline = OutlineScan::new(&self.store().index(), prefix, delimiter, revision)?;
+        while outline.page(&self.store().index())? {
             tokio::task::yield_now().await;
         }
         self.handle.finish_read(caller, permit, required)?;

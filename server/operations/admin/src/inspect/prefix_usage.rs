@@ -5,8 +5,7 @@ use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_core::{Error, Revision};
 use kvorum_proto::common_folder;
 
-use crate::inspect::inspector::Inspector;
-use crate::inspect::prefix_listing::READ_BATCH;
+use super::Inspector;
 
 /// Overhead of a record in the logical size, in bytes. (core: mvcc/logical_size.rs)
 pub(crate) const RECORD_BYTES: u64 = 33;
@@ -61,9 +60,9 @@ impl Inspector {
     ///
     /// Reads every record under the prefix, and blocks the thread meanwhile. Writers wait for at most one page of keys.
     pub fn prefix_usage(&self, prefix: &[u8]) -> Result<StorageUsage, Error> {
-        let store = &self.handle.shared.store;
+        let store = self.store();
         let (first, last) = UsageScan::new(prefix)
-            .extent(&store.read())
+            .extent(&store.index())
             .unwrap_or_default();
         let parent = std::cmp::max_by_key(prefix, common_folder(&first, &last), |name| name.len());
 
@@ -71,13 +70,13 @@ impl Inspector {
         let mut usage = StorageUsage::default();
         let mut direct = Tally::named(parent);
         let mut folder = Tally::default();
-        for page in std::iter::from_fn(|| scan.page(&store.read())) {
+        for page in std::iter::from_fn(|| scan.page(&store.index())) {
             let revisions: Vec<Revision> = page
                 .iter()
                 .flat_map(|key| &key.revisions)
                 .copied()
                 .collect();
-            let mut sizes = self.record_sizes(&revisions)?.into_iter();
+            let mut sizes = self.store().record_sizes(&revisions)?.into_iter();
             for versions in page {
                 let sizes = sizes.by_ref().take(versions.revisions.len()).flatten();
                 let key = Tally {
@@ -113,35 +112,12 @@ impl Inspector {
 
     /// Returns the mean size of the sampled records in bytes.
     pub(crate) fn mean_bytes(&self, samples: &[Revision]) -> Result<u64, Error> {
-        let sizes: Vec<u64> = self.record_sizes(samples)?.into_iter().flatten().collect();
+        let sizes: Vec<u64> = self
+            .store()
+            .record_sizes(samples)?
+            .into_iter()
+            .flatten()
+            .collect();
         Ok(sizes.iter().sum::<u64>() / sizes.len().max(1) as u64)
-    }
-
-    /// Returns the size of each record in bytes; `None` for one that has since been compacted.
-    fn record_sizes(&self, revisions: &[Revision]) -> Result<Vec<Option<u64>>, Error> {
-        let mut sizes = Vec::with_capacity(revisions.len());
-        for batch in revisions.chunks(READ_BATCH) {
-            let store = self.handle.shared.store.read();
-            let recent: Vec<_> = batch
-                .iter()
-                .map(|revision| store.recent_kv(*revision))
-                .collect();
-            let records = store.records().clone();
-            drop(store);
-
-            let missing = batch.iter().zip(&recent).filter(|(_, kv)| kv.is_none());
-            let missing: Vec<Revision> = missing.map(|(revision, _)| *revision).collect();
-            let stored = records
-                .get_many(&missing)
-                .map_err(|error| self.handle.storage_failed(error))?;
-
-            let mut stored = stored.into_iter();
-            for kv in recent {
-                let kv = kv.or_else(|| Some(stored.next()??.kv));
-                sizes.push(kv.map(|kv| kv.len() as u64));
-            }
-        }
-
-        Ok(sizes)
     }
 }
