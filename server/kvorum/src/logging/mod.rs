@@ -345,7 +345,7 @@ mod tests {
             fields,
         };
         let recent = record.line("kvorum_peer::hub").expect("a line");
-        assert_eq!(recent.component, "member");
+        assert_eq!(recent.component, "peer");
         assert_eq!(recent.text, "say \"hi\"\n count=3 urls=http://[::1]:1");
 
         let mut line = String::new();

@@ -124,7 +124,7 @@ impl MemberHandle {
     #[must_use]
     pub fn admission(&self) -> Admission {
         Admission {
-            epoch: self.shared.ca_state.borrow().access_epoch(),
+            epoch: self.shared.replicated.ca().access_epoch(),
             admitted: None,
         }
     }
@@ -135,7 +135,7 @@ impl MemberHandle {
     pub fn has_joined_state(&self) -> bool {
         let own = self.identity().member_id.0;
         let is_listed = self.members().iter().any(|member| member.id == own);
-        is_listed && (self.shared.ca_keys.get().is_none() || self.ca_state().is_initialized())
+        is_listed && (self.shared.keys.source().is_none() || self.ca_state().is_initialized())
     }
 
     /// Checks the credentials of the current task's request against the cluster's latest state, before it is served.

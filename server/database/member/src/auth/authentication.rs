@@ -9,12 +9,12 @@ use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, AuthStore};
 use zeroize::Zeroizing;
 
-use crate::auth::authenticator::Authenticator;
-use crate::auth::login_rate_limit::{LoginAdmission, LoginAttempt};
-use crate::auth::password_hasher::{PasswordError, cost_of};
 use crate::auth_tokens::jwt::{Claims, JwtSignError};
 use crate::auth_tokens::{self, SimpleToken, TokenProvider, token_fingerprint};
 use crate::handle::AuthHandle;
+use crate::state::auth::authenticator::Authenticator;
+use crate::state::auth::login_rate_limit::{LoginAdmission, LoginAttempt};
+use crate::state::auth::password_hasher::{PasswordError, cost_of};
 
 /// Maximum attempts to verify a password and issue a token. The auth store may change between the two steps.
 const ATTEMPTS: usize = 8;

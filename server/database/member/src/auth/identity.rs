@@ -80,7 +80,7 @@ impl AuthHandle<'_> {
     /// Returns `UserRevoked` if the credential's user is revoked, and `UserEmpty` for a borrowed certificate.
     pub fn identify(self, credential: &Credential) -> Result<CallerIdentity, Error> {
         let users = self.store();
-        identify(credential, &users, &self.handle.shared.ca_state.borrow())
+        identify(credential, &users, &self.handle.shared.replicated.ca())
     }
 }
 

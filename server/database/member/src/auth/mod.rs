@@ -5,11 +5,7 @@
 
 pub(crate) mod admission;
 pub(crate) mod authentication;
-pub(crate) mod authenticator;
 pub(crate) mod connection_info;
 pub(crate) mod identity;
-pub(crate) mod login_rate_limit;
-pub(crate) mod password_hasher;
 pub(crate) mod permissions;
 pub(crate) mod requests;
-pub(crate) mod shared_store;

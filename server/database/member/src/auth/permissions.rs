@@ -6,8 +6,8 @@ use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use tokio::sync::watch;
 
-use crate::auth::shared_store::AuthListener;
 use crate::handle::{AuthHandle, MemberHandle};
+use crate::state::auth::shared_store::AuthListener;
 
 /// Auth revision at the start of a read; `None` if no permission was checked.
 #[derive(Clone, Copy, Debug)]

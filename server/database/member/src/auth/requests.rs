@@ -9,10 +9,11 @@ use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use kvorum_core::command_result::{AuthResult, CommandResult};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, auth_op, command::Op};
+use kvorum_proto::kvorumpb::command::Op;
+use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, auth_op};
 
 use crate::handle::AuthHandle;
-use crate::runtime::replica_channel::mismatched_response;
+use crate::state::replica_channel::mismatched_response;
 
 fn to_string_lossy(name: &[u8]) -> String {
     String::from_utf8_lossy(name).into_owned()

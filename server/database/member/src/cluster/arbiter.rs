@@ -27,14 +27,14 @@ impl MemberHandle {
     /// Returns `true` if the member is an arbiter.
     #[must_use]
     pub fn is_arbiter(&self, id: MemberId) -> bool {
-        self.shared.view.read().arbiters.contains(&id)
+        self.shared.replicated.view().arbiters.contains(&id)
     }
 
     /// Returns whether this member is an arbiter, or `None` if it is not in its own member list.
     #[must_use]
     pub fn is_self_arbiter(&self) -> Option<bool> {
         let own = self.shared.identity.member_id;
-        let view = self.shared.view.read();
+        let view = self.shared.replicated.view();
         let is_listed = view.members.iter().any(|member| member.id == own.0);
         is_listed.then(|| view.arbiters.contains(&own))
     }

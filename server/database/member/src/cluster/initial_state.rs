@@ -9,7 +9,7 @@ use kvorum_core::{Index, Term};
 use kvorum_storage::{DataDir, MemberOrigin, StateStore, StorageError, StoredIdentity};
 
 use crate::cluster::bootstrap::{RemoteMembers, bootstrap_new_member};
-use crate::cluster::identity::member_of;
+use crate::identity::member_of;
 use crate::options::MemberOptions;
 use crate::start_error::StartError;
 

@@ -13,9 +13,9 @@ use kvorum_proto::kvorumpb::member_op::Op;
 use kvorum_proto::kvorumpb::{MemberChange, MemberOp, MemberUpdate, NewMember, command};
 
 use crate::auth::admission::Admission;
-use crate::cluster::identity::added_member_id;
 use crate::handle::{ClusterHandle, MemberHandle};
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::identity::added_member_id;
+use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// Error from a membership change.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -83,7 +83,7 @@ impl ClusterHandle<'_> {
     /// Returns the number of voters that a new cluster must still reach before it serves clients.
     #[must_use]
     pub fn awaited_founders(self) -> Option<u8> {
-        self.handle.shared.view.read().awaited_founders
+        self.handle.shared.replicated.view().awaited_founders
     }
 
     /// Adds a voter or a learner.

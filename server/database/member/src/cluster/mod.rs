@@ -7,7 +7,6 @@ pub mod arbiter;
 pub(crate) mod bootstrap;
 pub mod data_loss;
 pub mod fence;
-pub(crate) mod identity;
 pub(crate) mod initial_state;
 pub(crate) mod known_peers;
 pub(crate) mod membership;

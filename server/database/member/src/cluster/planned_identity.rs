@@ -6,7 +6,7 @@ use kvorum_core::MemberId;
 use kvorum_core::membership::peer_urls as normalize_urls;
 use kvorum_storage::DataDir;
 
-use crate::cluster::identity::member_id;
+use crate::identity::member_id;
 use crate::start_error::{BootstrapError, StartError};
 
 /// Identity that a member will have.

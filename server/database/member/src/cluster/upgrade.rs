@@ -5,13 +5,13 @@ use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::feature_level::{FeatureLevel, FeatureLevelState};
 
 use crate::handle::{ClusterHandle, MemberHandle};
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 impl MemberHandle {
     /// Returns the feature level as applied by this member.
     #[must_use]
     pub fn feature_level(&self) -> FeatureLevelState {
-        self.shared.view.read().feature_level
+        self.shared.replicated.view().feature_level
     }
 }
 

@@ -54,7 +54,7 @@ impl MemberHandle {
     /// Returns the console's tables as applied by this member.
     #[must_use]
     pub fn console(&self) -> Arc<ConsoleStore> {
-        self.shared.view.read().console.clone()
+        self.shared.replicated.view().console.clone()
     }
 
     /// Creates the session signing key if there is none, so that later logins need no quorum.

@@ -13,8 +13,8 @@ use kvorum_proto::kvorumpb::{PeerConsoleRequest, PeerRequest};
 use tokio::sync::mpsc;
 
 use crate::handle::MemberHandle;
-use crate::runtime::console_query::ConsoleQuery;
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
+use crate::state::console_query::ConsoleQuery;
 
 /// Passes a query to this member's console. Only cluster members may send one.
 pub(crate) fn receive(
@@ -22,7 +22,14 @@ pub(crate) fn receive(
     request: PeerConsoleRequest,
     incoming: IncomingRequest,
 ) {
-    let is_member = |id: MemberId| shared.view.read().members.iter().any(|m| m.id == id.0);
+    let is_member = |id: MemberId| {
+        shared
+            .replicated
+            .view()
+            .members
+            .iter()
+            .any(|m| m.id == id.0)
+    };
     let rejected = if incoming.from.is_some_and(is_member) {
         shared
             .console_queries

@@ -4,7 +4,6 @@
 //! space, or the key index half of its memory, the older half of the history is compacted every five minutes. The last
 //! five minutes are kept unless a limit is reached, where the alternative is to reject writes.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kvorum_core::Error;
@@ -57,11 +56,7 @@ async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
         let (is_needed, revision_max) = match policy {
             // Any member compacts, as its disk may be smaller than the leader's.
             CompactionPolicy::BySize => {
-                let free_bytes = handle
-                    .shared
-                    .published
-                    .put_bytes_max
-                    .load(Ordering::Relaxed);
+                let free_bytes = handle.shared.disk.space();
                 let is_needed = needs_compaction(status.db_size, status.quota, free_bytes)
                     || handle.shared.store.read().index_bytes()
                         > handle.shared.options.index_bytes_max / 2;
@@ -116,15 +111,9 @@ impl MemberHandle {
     /// Starts a compaction of the older half of the history, unless one is in progress. Returns `false` if there is no
     /// history left.
     fn halve_history(&self) -> bool {
-        let published = &self.shared.published;
-        let Ok(in_progress) = self.shared.quota_compaction.clone().try_lock_owned() else {
+        let Some(in_progress) = self.shared.store.compactions().try_begin_for_space() else {
             return true;
         };
-        if published.compaction.load(Ordering::SeqCst) > 0
-            || published.is_compacting.load(Ordering::SeqCst)
-        {
-            return true;
-        }
 
         let status = self.status();
         if status.compact_revision >= status.revision {

@@ -10,7 +10,7 @@ use kvorum_core::mvcc::hash::KvHasher;
 use kvorum_core::watch::HistoryReader;
 
 use crate::handle::MaintenanceHandle;
-use crate::kv::history::StoreHistory;
+use crate::state::store::history::StoreHistory;
 
 /// Maximum number of records per page, and the page size above which the next page is made smaller.
 const PAGE_RECORDS: usize = 4096;
@@ -135,7 +135,7 @@ impl MaintenanceHandle<'_> {
         has_keys: bool,
         limit: usize,
     ) -> Result<(i64, usize), BackendError> {
-        let page = StoreHistory(&self.handle.shared).page(from, to, limit)?;
+        let page = StoreHistory(&self.handle.shared.store).page(from, to, limit)?;
         let store = self.handle.shared.store.read();
         for record in &page.records {
             hasher.add(record, store.hash_includes(record, to, has_keys));

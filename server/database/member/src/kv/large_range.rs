@@ -9,7 +9,7 @@ use std::time::Instant;
 use bytes::{BufMut, Bytes, BytesMut};
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, required_permissions};
-use kvorum_core::backend::{BackendError, RecordReader};
+use kvorum_core::backend::BackendError;
 use kvorum_core::command_result::{CommandResult, DeferredRead, PartialResult, RangeResult};
 use kvorum_core::mvcc::range::{
     PAGE_KEYS, RangeRow, decode_pairs, fetch, filter_and_sort, is_unsorted, matches_filters,
@@ -23,7 +23,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use tokio::task::coop::consume_budget;
 
 use crate::handle::MemberHandle;
-use crate::runtime::memory_budget::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
+use crate::state::memory::budget::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
 
 /// Chunk size of a large response. A larger key-value pair gets its own chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -110,7 +110,7 @@ impl MemberHandle {
             (scan, more)
         };
         if !more && is_small(scan.rows()) {
-            let records: Arc<dyn RecordReader> = self.shared.read_cache.clone();
+            let records = self.shared.store.cached_records();
             return Ok(RangeOutput::Small(self.finish(scan, &records)?));
         }
 
@@ -125,7 +125,7 @@ impl MemberHandle {
         mut more: bool,
         client: &Arc<MemoryBudget>,
     ) -> Result<RangeOutput, Error> {
-        let memory = self.shared.budget.reserve().within(client);
+        let memory = self.shared.memory.replies().reserve().within(client);
         let mut sink = RangeEncoder::new(request, memory);
         loop {
             let rows = scan.take_rows();
@@ -183,7 +183,7 @@ impl MemberHandle {
     }
 
     fn fetch_now(&self, rows: &[RangeRow], at: i64) -> Result<Vec<Bytes>, Error> {
-        let records: Arc<dyn RecordReader> = self.shared.read_cache.clone();
+        let records = self.shared.store.cached_records();
         self.check_missing_record(at, fetch(rows, &records))
     }
 
@@ -198,7 +198,7 @@ impl MemberHandle {
             Err(ReadError::Rejected(Error::Compacted))
                 if self.shared.store.read().compacted() <= at =>
             {
-                if self.shared.was_recently_replaced() {
+                if self.shared.store.was_recently_replaced() {
                     return Err(Error::LeaderChanged);
                 }
                 Err(self.storage_failed(BackendError::corrupt(format!(

@@ -9,7 +9,7 @@ use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::clients::Renewal;
 
 use crate::handle::MemberHandle;
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 impl MemberHandle {
     /// Returns the leases in `ids`, or those closest to expiry. Leases with keys that the caller may not read are omitted.

@@ -4,16 +4,11 @@
 
 pub mod auto_compaction;
 pub(crate) mod hash;
-pub(crate) mod history;
 pub(crate) mod large_range;
 mod lease_report;
 pub(crate) mod proposals;
 pub(crate) mod range_stream;
-pub(crate) mod read_cache;
 pub(crate) mod reads;
-pub(crate) mod recent_watches;
 pub(crate) mod store_reader;
 pub(crate) mod watch_list;
-pub(crate) mod watch_service;
 pub(crate) mod watch_stream;
-pub(crate) mod watcher_memory;

@@ -16,9 +16,9 @@ use prost::Message;
 
 use crate::auth::admission::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
-use crate::runtime::memory_budget::{MemoryReservation, REPLY_FREE_BYTES};
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
-use crate::runtime::{client_memory, free_space};
+use crate::state::memory::admission;
+use crate::state::memory::budget::{MemoryReservation, REPLY_FREE_BYTES};
+use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// Extracts the response from a command result and completes its header with the cluster ID, member ID and term.
 macro_rules! expect_response {
@@ -53,7 +53,7 @@ impl MemberHandle {
             self.check_quota(caller, &op).await?;
             let result = if reads_value {
                 // Boxed to keep this rarely taken path out of every put's future.
-                Box::pin(self.write(caller, op, &mut self.shared.budget.reserve())).await
+                Box::pin(self.write(caller, op, &mut self.shared.memory.replies().reserve())).await
             } else {
                 self.propose(caller, op).await
             };
@@ -70,7 +70,7 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse, Error> {
-        let reservation = &mut self.shared.budget.reserve();
+        let reservation = &mut self.shared.memory.replies().reserve();
         self.delete_range_with_reservation(caller, request, reservation)
             .await
     }
@@ -104,7 +104,7 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        let reservation = &mut self.shared.budget.reserve();
+        let reservation = &mut self.shared.memory.replies().reserve();
         self.txn_with_reservation(caller, request, reservation)
             .await
     }
@@ -198,7 +198,7 @@ impl MemberHandle {
         let response = expect_response!(self, self.propose(caller, op).await?, Compaction)?;
 
         if physical {
-            let mut done = self.shared.compacted.subscribe();
+            let mut done = self.shared.store.compactions().watch_finished();
             // Cannot fail, as `self.shared` keeps the sender alive.
             done.wait_for(|at| *at >= revision)
                 .await
@@ -218,7 +218,7 @@ impl MemberHandle {
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
         self.check_quota(caller, &Op::LeaseGrant(request)).await?;
-        client_memory::admit_lease(&self.shared, request.ttl, caller.user_name())?;
+        admission::admit_lease(&self.shared, request.ttl, caller.user_name())?;
         let has_requested_id = request.id != 0;
 
         // A lease must be long enough to survive an election. (etcd: minLeaseTTL)
@@ -349,7 +349,10 @@ impl MemberHandle {
             _ => alarm::lease_cost(),
         };
         if let Ok(bytes @ 1..) = usize::try_from(cost) {
-            free_space::admit(&self.shared, bytes).await?;
+            self.shared
+                .disk
+                .admit(bytes, self.shared.options.request_timeout())
+                .await?;
         }
 
         let options = &self.shared.options;
@@ -386,7 +389,7 @@ impl MemberHandle {
     /// Returns `true` if the alarm is raised for this member; those of other members do not count.
     pub(crate) fn has_raised_nospace(&self) -> bool {
         let own = self.shared.identity.member_id.0;
-        let view = self.shared.view.read();
+        let view = self.shared.replicated.view();
         let mut alarms = view.alarms.iter();
         alarms.any(|alarm| alarm.member_id == own && alarm.alarm() == pb::AlarmType::Nospace)
     }

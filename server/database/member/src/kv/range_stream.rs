@@ -1,12 +1,11 @@
 //! Streams a range in chunks at a single revision, for results that are too large to hold in memory.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
-use kvorum_core::backend::{BackendError, RecordReader};
+use kvorum_core::backend::BackendError;
 use kvorum_core::command_result::RangeResult;
 use kvorum_core::mvcc::{RangeScan, validate};
 use kvorum_proto::etcdserverpb as pb;
@@ -188,7 +187,7 @@ impl RangeStream {
 
     async fn read_pairs(&self, with_count: bool) -> Result<RangeResult, Error> {
         let shared = &self.handle.shared;
-        let records: Arc<dyn RecordReader> = shared.read_cache.clone();
+        let records = shared.store.cached_records();
         let mut scan = RangeScan::new(&shared.store.read(), &self.request)?;
         if !with_count {
             scan = scan.without_count();

@@ -13,7 +13,7 @@ use kvorum_proto::etcdserverpb as pb;
 
 use crate::auth::admission::Admission;
 use crate::handle::MemberHandle;
-use crate::runtime::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 
 /// A ReadIndex request that takes longer than this counts as slow. etcd retries after this time.
 const SLOW_READ_INDEX: Duration = Duration::from_millis(500);
@@ -81,7 +81,7 @@ impl MemberHandle {
     }
 
     async fn read_range(&self, request: &pb::RangeRequest) -> Result<RangeResult, Error> {
-        let records: Arc<dyn RecordReader> = self.shared.read_cache.clone();
+        let records = self.shared.store.cached_records();
         let mut scan = {
             let store = self.shared.store.read();
             let mut scan = RangeScan::new(&store, request)?;

@@ -12,7 +12,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use prost::Message as _;
 
 use crate::handle::MemberHandle;
-use crate::kv::history::{KeyVersion, StoreHistory};
+use crate::state::store::history::{KeyVersion, StoreHistory};
 
 /// Reads the key index and the stored records. Except for [`key_history`](Self::key_history), it checks no permissions: see
 /// [`MemberHandle::begin_read`]. Methods that return records may block on the disk, and stop the member if that fails.
@@ -41,13 +41,13 @@ impl<'a> StoreReader<'a> {
 
     /// Returns one change of a main revision, or `None` if none is left. All its changes have the same stamp.
     pub fn any_change(self, main: i64) -> Result<Option<Record>, Error> {
-        let record = StoreHistory(&self.handle.shared).any_change(main);
+        let record = StoreHistory(&self.handle.shared.store).any_change(main);
         record.map_err(|error| self.handle.storage_failed(error))
     }
 
     /// Returns the time of a main revision in Unix milliseconds, or `None` if it has none or no change of it is left.
     pub fn time_of(self, main: i64) -> Result<Option<i64>, Error> {
-        let time = StoreHistory(&self.handle.shared).time_of(main);
+        let time = StoreHistory(&self.handle.shared.store).time_of(main);
         time.map_err(|error| self.handle.storage_failed(error))
     }
 
@@ -73,7 +73,7 @@ impl<'a> StoreReader<'a> {
             .filter_map(|(revision, kv)| kv.is_none().then_some(*revision))
             .collect();
 
-        let records: Arc<dyn RecordReader> = self.handle.shared.state.clone();
+        let records: Arc<dyn RecordReader> = self.handle.shared.store.file().clone();
         let stored = match missing.as_slice() {
             [] => Vec::new(),
             batch => records
@@ -143,7 +143,7 @@ impl<'a> StoreReader<'a> {
     ) -> Result<Vec<KeyVersion>, Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
-        let versions = StoreHistory(&self.handle.shared).versions(key, limit);
+        let versions = StoreHistory(&self.handle.shared.store).versions(key, limit);
         let versions = versions.map_err(|error| self.handle.storage_failed(error))?;
         self.handle.finish_read(caller, permit, required)?;
         Ok(versions)

@@ -101,11 +101,11 @@ impl MemberHandle {
     #[must_use]
     pub fn watches(&self, limit: usize) -> WatchList {
         let now_ms = self.shared.clock.now_ms();
-        let hubs = self.shared.hubs.read().clone();
+        let hubs = self.shared.io_threads.watch_services();
         let mut list = WatchList::default();
         let mut clients: BTreeMap<Arc<ClientOrigin>, WatchClient> = BTreeMap::new();
         for (hub, service) in hubs.iter().enumerate() {
-            let mut streams = service.streams.lock();
+            let mut streams = service.lock();
             let status = streams.hub.status(limit);
             for stream in &status.streams {
                 let origin = streams.counted_client(stream.id);
@@ -161,9 +161,9 @@ impl MemberHandle {
             return None;
         }
 
-        let service = self.shared.hubs.read().get(id.hub)?.clone();
+        let service = self.shared.io_threads.watch_services().get(id.hub)?.clone();
         let current = self.shared.store.read().current();
-        let mut streams = service.streams.lock();
+        let mut streams = service.lock();
         let status = streams.hub.cancel_watcher(id.key, CANCEL_REASON, current)?;
         service.count_watchers(&streams);
         streams.wake();

@@ -12,7 +12,7 @@ use kvorum_telemetry::ClientOrigin;
 use tokio::sync::Notify;
 
 use crate::handle::MemberHandle;
-use crate::runtime::client_memory;
+use crate::state::memory::admission;
 
 /// A client's watch stream: accepts requests and returns encoded responses.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ impl WatchStream {
             let required = required_permissions::watch(create);
             let authorized = self.handle.authorize(caller, &required);
             if authorized == Err(Error::PermissionDenied) {
-                let client = self.handle.watch_service.streams.lock().client(self.id);
+                let client = self.handle.watch_service.lock().client(self.id);
                 self.handle
                     .record_denial(caller, client.address, "Watch", &required);
             }
@@ -62,7 +62,7 @@ impl WatchStream {
     }
 
     fn admit(&self, create: &pb::WatchCreateRequest) -> Result<(), Error> {
-        let streams = self.handle.watch_service.streams.lock();
+        let streams = self.handle.watch_service.lock();
         let (watchers, client) = (
             streams.hub.stream_watchers(self.id),
             streams.client(self.id),
@@ -70,7 +70,7 @@ impl WatchStream {
         drop(streams);
 
         let bytes = watcher_bytes(&create.key, &create.range_end);
-        client_memory::admit_watcher(&self.handle.shared, (bytes, watchers), &client)
+        admission::admit_watcher(&self.handle.shared, (bytes, watchers), &client)
     }
 
     /// Handles a request whose credentials were rejected. No watcher is created, and the stream stays open.
@@ -80,7 +80,7 @@ impl WatchStream {
 
     fn process(&mut self, caller: Result<&AuthInfo, Error>, request: pb::WatchRequest) {
         let watch_service = &self.handle.watch_service;
-        let mut streams = watch_service.streams.lock();
+        let mut streams = watch_service.lock();
 
         // The replica thread sends events only to threads with watchers. The watcher is counted before the revision is
         // read, so that no event is lost in between.
@@ -129,9 +129,7 @@ impl WatchStream {
             if let Some(frame) = self.try_next() {
                 return Some(frame);
             }
-            if self.handle.watch_service.closed.load(Ordering::SeqCst)
-                || self.handle.shared.is_stopping()
-            {
+            if self.handle.watch_service.is_closed() || self.handle.shared.is_stopping() {
                 return None;
             }
             self.wake.notified().await;
@@ -140,7 +138,7 @@ impl WatchStream {
 
     /// Returns the next response if one is available, so that several can be sent in one write.
     pub fn try_next(&mut self) -> Option<WatchFrame> {
-        let mut streams = self.handle.watch_service.streams.lock();
+        let mut streams = self.handle.watch_service.lock();
         let frame = streams.hub.take_response(self.id);
         if let Some(frame) = &frame {
             self.handle
@@ -162,7 +160,7 @@ impl WatchStream {
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        let mut streams = self.handle.watch_service.streams.lock();
+        let mut streams = self.handle.watch_service.lock();
         streams.close(self.id);
         self.handle.watch_service.count_watchers(&streams);
     }

@@ -6,9 +6,9 @@ use std::time::{Duration, Instant};
 
 use kvorum_core::raft_log::LogRead;
 use kvorum_core::{Index, MemberId};
-use kvorum_storage::RaftLog;
 
-use crate::runtime::state::{LogRelease, MemberState, ReplicaInput};
+use crate::state::MemberState;
+use crate::state::inputs::{LogRelease, ReplicaInput};
 
 /// Maximum size of the log that is kept for peers, in bytes.
 const RETAINED_BYTES_MAX: u64 = 1 << 30;
@@ -28,25 +28,16 @@ impl LogRelease {
 
         Self {
             flushed,
-            needed: *shared.log_retention.lock(),
+            needed: shared.log.retention(),
             absent_bytes,
             connected_bytes,
         }
-    }
-
-    /// Releases the segments and returns the index of the last released entry.
-    pub(crate) fn apply(&self, log: &mut RaftLog) -> Index {
-        let flushed = self.flushed.0;
-        log.release(flushed.min(self.needed.all));
-        log.release_beyond(flushed.min(self.needed.connected), self.absent_bytes);
-        log.release_beyond(flushed, self.connected_bytes);
-        Index(log.released())
     }
 }
 
 /// Reads entries from the log and passes them to the replica. Blocks on the disk.
 pub(crate) fn read_log(shared: &MemberState, read: LogRead) {
-    let reader = shared.log_writer.lock().log.reader(read);
+    let reader = shared.log.reader(read);
     let entries = reader.read(READ_BYTES).unwrap_or_else(|error| {
         tracing::warn!(%error, index = read.first, "failed to read log entries for a peer; sending a snapshot instead");
         Vec::new()

@@ -9,7 +9,7 @@ use kvorum_telemetry::NoticeKind;
 use kvorum_telemetry::metrics::families::gauge;
 use prometheus::IntGauge;
 
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Bounds of the save interval. The interval equals the uptime, so that a host that often loses power still makes
@@ -48,7 +48,9 @@ impl ClockMonitor {
                 .set(NoticeKind::Clock, self.check(shared));
             shared.telemetry.notices().set(
                 NoticeKind::ServerCertificate,
-                shared.server_certificate_error(),
+                shared
+                    .keys
+                    .server_certificate_error(shared.wall_clock().time()),
             );
         }
 
@@ -74,7 +76,7 @@ impl ClockMonitor {
         offsets.push((shared.identity.member_id, own_offset_ms));
         offsets.retain(|(_, offset_ms)| offset_ms.saturating_abs() > CLOCK_TOLERANCE_MS);
 
-        let view = shared.view.read().clone();
+        let view = shared.replicated.view();
         let sentences = offsets.into_iter().map(|(id, offset_ms)| {
             let member = view.members.iter().find(|member| member.id == id.0);
             let name = member.map_or_else(|| id.to_string(), |member| member.name.clone());

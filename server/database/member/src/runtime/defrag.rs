@@ -1,13 +1,12 @@
 //! Online defragmentation. Rewrites the state file when most of it is free, as after a large compaction, or when the
 //! disk is full and some of the file is free.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kvorum_storage::{DefragStep, Defragmenter, StorageError};
 
 use crate::runtime::free_space::{DiskSpace, needed_bytes, stored_bytes};
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 /// Interval between checks of the file size.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -111,7 +110,7 @@ impl DefragScheduler {
         let file = stored_bytes(shared);
         let gain = file.saturating_sub(needed);
         let space = DiskSpace::measure(shared);
-        let (gain_min, fits) = if shared.published.disk_full.load(Ordering::SeqCst) {
+        let (gain_min, fits) = if shared.disk.is_full() {
             // The copy must not take the space needed for a flush. redb may round each value up to twice its size.
             (
                 GAIN_BYTES_MIN_WHEN_FULL,
@@ -125,7 +124,7 @@ impl DefragScheduler {
             return;
         }
 
-        match Defragmenter::new(shared.state.clone()) {
+        match Defragmenter::new(shared.store.file().clone()) {
             Ok(copy) => {
                 tracing::info!(
                     file_bytes = file,

@@ -7,16 +7,14 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kvorum_core::Error;
 use kvorum_core::backend::stored_bytes_max;
 use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
 use kvorum_telemetry::NoticeKind;
-use tokio::time::{Instant, timeout_at};
 
 use crate::handle::MemberHandle;
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
 /// buffered removals.
@@ -124,42 +122,6 @@ pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
     allocated_bytes(&shared.options.data_dir.join(STATE))
 }
 
-/// Publishes a new measurement for `admit`.
-pub(crate) fn publish_space(shared: &MemberState, space: &DiskSpace) {
-    let published = &shared.published;
-    published
-        .put_bytes_max
-        .store(space.for_puts(), Ordering::Relaxed);
-    published.admitted_bytes.store(0, Ordering::Relaxed);
-    published.disk_measured.notify_waiters();
-}
-
-/// Counts a write against the space for puts. If earlier writes may have used it up, waits for the next measurement.
-/// The disk is not measured during a flush, so fast clients could otherwise exhaust the reserve.
-///
-/// # Errors
-/// Returns `NoSpace` while the disk is nearly full, and `Timeout` if it is not measured in time.
-pub(crate) async fn admit(shared: &MemberState, bytes: usize) -> Result<(), Error> {
-    let published = &shared.published;
-    let needed = (bytes + stored_bytes_max(bytes)) as u64;
-    let mut deadline = None;
-    while !published.disk_full.load(Ordering::SeqCst) {
-        let admitted = published
-            .admitted_bytes
-            .fetch_add(needed, Ordering::Relaxed);
-        if admitted < published.put_bytes_max.load(Ordering::Relaxed) {
-            return Ok(());
-        }
-
-        let until = *deadline.get_or_insert(Instant::now() + shared.options.request_timeout());
-        // Boxed to keep this rarely taken path out of every write's future.
-        let measured = Box::pin(timeout_at(until, published.disk_measured.notified()));
-        measured.await.map_err(|_| Error::Timeout)?;
-    }
-
-    Err(Error::NoSpace)
-}
-
 /// Warns when the key index approaches its share of the memory limit.
 pub(crate) fn check_index_memory(shared: &MemberState) {
     let bytes = shared.store.read().index_bytes();
@@ -244,12 +206,10 @@ impl MemberHandle {
     /// Returns the current state of the space management.
     #[must_use]
     pub fn space_status(&self) -> SpaceStatus {
-        let published = &self.shared.published;
         SpaceStatus {
-            is_disk_full: published.disk_full.load(Ordering::SeqCst),
-            is_compacting: published.is_compacting.load(Ordering::SeqCst)
-                || published.compaction.load(Ordering::SeqCst) > 0,
-            has_alarm: published.nospace.load(Ordering::SeqCst),
+            is_disk_full: self.shared.disk.is_full(),
+            is_compacting: self.shared.store.compactions().is_pending(),
+            has_alarm: self.shared.published.nospace.load(Ordering::SeqCst),
         }
     }
 
@@ -274,7 +234,7 @@ pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
             return false;
         };
         set_disk_full(&shared, true);
-        shared.published.disk_measured.notify_waiters();
+        shared.disk.wake_waiting();
         tracing::debug!("the disk has filled up during a flush: waiting for space");
         std::thread::sleep(FULL_DISK_PAUSE);
         true
@@ -283,7 +243,7 @@ pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
 
 /// Records whether the disk has space for writes, and logs a change.
 pub(crate) fn set_disk_full(shared: &MemberState, full: bool) {
-    if shared.published.disk_full.swap(full, Ordering::SeqCst) == full {
+    if !shared.disk.set_full(full) {
         return;
     }
 

@@ -93,7 +93,7 @@ impl MaintenanceHandle<'_> {
                 .any(|peer| peer.id.0 == id && peer.is_connected)
         };
 
-        let view = self.handle.shared.view.read().clone();
+        let view = self.handle.shared.replicated.view();
 
         let alarms = view
             .alarms

@@ -6,25 +6,14 @@ use std::time::Instant;
 
 use kvorum_core::auth::{AuthEvent, AuthStore};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::mvcc::MvccStore;
-use kvorum_core::replica::{ApplyObserver, ReplicaOutput, ReplicaResponse, StoreAccess};
-use kvorum_core::{ApplyResult, RequestId, StateMachine};
-use kvorum_host::rw_lock::RwLock;
+use kvorum_core::replica::{ApplyObserver, ReplicaOutput, ReplicaResponse};
+use kvorum_core::{ApplyResult, StateMachine};
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_proto::kvorumpb::{AuditEvent, Command};
 
 use crate::runtime::audit_lines;
-use crate::runtime::replica_channel::{INITIAL_CAPACITY, channel_of};
-use crate::runtime::state::{MemberState, ReplicatedView};
-
-/// Store shared with readers.
-pub(crate) struct SharedStore<'a>(pub(crate) &'a RwLock<MvccStore>);
-
-impl StoreAccess for SharedStore<'_> {
-    fn with<R>(&self, f: impl FnOnce(&mut MvccStore) -> R) -> R {
-        f(&mut self.0.write())
-    }
-}
+use crate::state::MemberState;
+use crate::state::io_threads::ResponseBuffers;
 
 /// Counts applied commands for the metrics, and logs audit events.
 pub(crate) struct ApplyMetricsObserver {
@@ -58,10 +47,7 @@ impl ApplyObserver for ApplyMetricsObserver {
     fn auth_changed(&mut self, auth: &Arc<AuthStore>) {
         self.shared.auth.publish(auth.clone());
         // Wakes the I/O threads to check their watchers' permissions.
-        let channels = self.shared.channels.read();
-        channels
-            .iter()
-            .for_each(|channel| channel.wakeup.notify_one());
+        self.shared.io_threads.wake_all();
     }
 
     fn auth_event(&mut self, event: &AuthEvent) {
@@ -103,8 +89,7 @@ impl ApplyObserver for ApplyMetricsObserver {
 /// Delivers responses and events to the I/O threads.
 pub(crate) struct OutputDispatcher {
     shared: Arc<MemberState>,
-    /// Responses by I/O thread. Empty between two passes.
-    responses: Vec<Vec<(RequestId, ReplicaResponse)>>,
+    responses: ResponseBuffers,
 }
 
 impl OutputDispatcher {
@@ -118,38 +103,21 @@ impl OutputDispatcher {
     /// Delivers the output of one pass. Each I/O thread gets its events and responses at once.
     pub(crate) fn deliver(&mut self, out: &mut ReplicaOutput) {
         let batch = (out.events.last > 0).then(|| Arc::new(std::mem::take(&mut out.events)));
-        let channels = self.shared.channels.read();
-        self.responses.resize_with(channels.len(), Vec::new);
-        for (id, response) in out.responses.drain(..) {
+        let renewed = &self.shared.telemetry.metrics().leases.renewed;
+        let responses = out.responses.drain(..).inspect(|(_, response)| {
             if matches!(response, ReplicaResponse::Renewed(1..)) {
-                self.shared.telemetry.metrics().leases.renewed.inc();
+                renewed.inc();
             }
-            let channel = channel_of(id, self.shared.run_id);
-            if let Some(responses) = channel.and_then(|channel| self.responses.get_mut(channel)) {
-                responses.push((id, response));
-            }
-        }
-
-        for (channel, responses) in channels.iter().zip(&mut self.responses) {
-            channel.deliver(responses, batch.as_ref());
-            responses.shrink_to(INITIAL_CAPACITY);
-        }
+        });
+        self.shared
+            .io_threads
+            .deliver(responses, batch.as_ref(), &mut self.responses);
     }
 
     /// Publishes members, alarms, cluster version and console accounts.
     pub(crate) fn publish_view(&self, machine: &StateMachine) {
         let members = machine.members().list();
         crate::exit_reason::note_members(self.shared.identity.member_id, &members);
-        let view = ReplicatedView {
-            members,
-            removed: machine.members().removed().clone(),
-            arbiters: machine.members().arbiters().clone(),
-            awaited_founders: machine.members().awaited_founders(),
-            alarms: machine.alarms().list(0),
-            cluster_version: machine.cluster_version().map(str::to_owned),
-            feature_level: machine.feature_level(),
-            console: machine.console().clone(),
-        };
 
         let nospace = machine
             .alarms()
@@ -165,16 +133,10 @@ impl OutputDispatcher {
             .published
             .is_learner
             .store(is_learner, Ordering::SeqCst);
-        *self.shared.view.write() = Arc::new(view);
-        self.shared.settings.publish(machine.console().settings());
 
-        let ca_state = machine.ca();
-        self.shared.ca_state.send_if_modified(|current| {
-            let is_changed = !Arc::ptr_eq(current, ca_state);
-            if is_changed {
-                current.clone_from(ca_state);
-            }
-            is_changed
-        });
+        // Whoever the settings or the CA state wake reads the view next, so that is replaced first.
+        self.shared.replicated.publish_view(machine);
+        self.shared.settings.publish(machine.console().settings());
+        self.shared.replicated.publish_ca(machine.ca());
     }
 }

@@ -15,9 +15,10 @@ use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerRedirect, Pee
 use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
 use kvorum_telemetry::member_names;
 
-use crate::cluster::identity::{known_member, member_of};
 use crate::console::queries;
-use crate::runtime::state::{MemberState, ReplicaInput, StoreInput};
+use crate::identity::{known_member, member_of};
+use crate::state::MemberState;
+use crate::state::inputs::{ReplicaInput, StoreInput};
 use crate::version::CLUSTER_VERSION;
 
 /// Starts accepting connections from peers.
@@ -80,7 +81,7 @@ fn connect(peers: &Peers, members: &[Member], removed: &BTreeSet<MemberId>) {
 
 /// Passes the member list to the transport, and saves it in the data directory.
 pub(crate) fn set_members(shared: &MemberState) {
-    let view = shared.view.read().clone();
+    let view = shared.replicated.view();
     // A joining member uses the members in its directory until it has received a state.
     if view.members.is_empty() {
         return;
@@ -104,7 +105,7 @@ pub(crate) fn set_route(message: &mut PeerMessage, from: MemberId, to: MemberId)
 pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: SnapshotRequest) {
     let SnapshotRequest { to, mut raft } = request;
     let id = shared.run_id << 20 | number;
-    let source = match SnapshotReader::new(shared.state.clone(), id) {
+    let source = match SnapshotReader::new(shared.store.file().clone(), id) {
         Ok(source) => source,
         Err(error) => {
             tracing::error!(%error, "failed to create a snapshot for a peer");
@@ -134,7 +135,7 @@ fn handle_request(shared: &Arc<MemberState>, mut incoming: IncomingRequest) {
     }
 
     // A removed member may only learn that it was removed.
-    let is_removed = |id| shared.view.read().removed.contains(&id);
+    let is_removed = |id| shared.replicated.view().removed.contains(&id);
     let response = match &incoming.request.request {
         Some(RequestBody::Members(_) | RequestBody::Status(_))
             if incoming.from.is_some_and(is_removed) =>
@@ -163,7 +164,7 @@ fn handle_request(shared: &Arc<MemberState>, mut incoming: IncomingRequest) {
 }
 
 fn members(shared: &MemberState) -> PeerMembersResponse {
-    let view = shared.view.read().clone();
+    let view = shared.replicated.view();
     PeerMembersResponse {
         cluster_id: shared.identity.cluster_id.0,
         member_id: shared.identity.member_id.0,
@@ -178,7 +179,7 @@ fn members(shared: &MemberState) -> PeerMembersResponse {
 
 fn status(shared: &MemberState) -> PeerStatusResponse {
     let published = &shared.published;
-    let view = shared.view.read().clone();
+    let view = shared.replicated.view();
     let id = shared.identity.member_id.0;
     PeerStatusResponse {
         cluster_id: shared.identity.cluster_id.0,

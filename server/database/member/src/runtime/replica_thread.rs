@@ -21,9 +21,10 @@ use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::cluster::{data_loss, fence};
 use crate::exit_reason::ExitReason;
-use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher, SharedStore};
+use crate::runtime::output_dispatcher::{ApplyMetricsObserver, OutputDispatcher};
 use crate::runtime::peer_bridge;
-use crate::runtime::state::{LogInput, MemberState, ReplicaInput, StoreInput};
+use crate::state::MemberState;
+use crate::state::inputs::{LogInput, ReplicaInput, StoreInput};
 
 /// Size of the log entries kept in memory for peers that are slightly behind, in bytes.
 pub(crate) const TAIL_BYTES: usize = 4 << 20;
@@ -106,7 +107,7 @@ impl ReplicaThread {
                 self.replica
                     .set_wall_clock(time.is_known.then_some(time.now_ms), now_ms);
                 self.replica.tick(now_ms);
-                *self.shared.log_retention.lock() = self.replica.log_retention();
+                self.shared.log.set_retention(self.replica.log_retention());
                 self.update_timeouts(now);
             }
 
@@ -241,7 +242,7 @@ impl ReplicaThread {
             self.shared.store.read().unflushed_bytes() > self.shared.options.unflushed_bytes_max;
         self.replica.set_backpressure(has_backpressure);
         let shared = self.shared.clone();
-        let store = SharedStore(&shared.store);
+        let store = &shared.store;
 
         loop {
             shared
@@ -254,7 +255,7 @@ impl ReplicaThread {
             let before = self.replica.applied();
             let more = self
                 .replica
-                .advance(&store, &mut self.observer, now_ms, &mut self.out)?;
+                .advance(store, &mut self.observer, now_ms, &mut self.out)?;
             let applied = self.replica.applied();
             if applied != before {
                 self.observer.finish_pass();
@@ -306,7 +307,7 @@ impl ReplicaThread {
 
         for request in self.out.snapshots.drain(..) {
             // Publish the retention first, or the next flush could release the entries that follow the snapshot.
-            *self.shared.log_retention.lock() = self.replica.log_retention();
+            self.shared.log.set_retention(self.replica.log_retention());
             let request = StoreInput::SendSnapshot(Box::new(request));
             self.shared.store_thread.push(request);
         }
@@ -326,7 +327,7 @@ impl ReplicaThread {
         // The store thread starts a compaction after its next flush, and flushes only whole entries. Publish the
         // compaction now that its entry is fully applied, so that this flush contains it.
         if let Some(at) = self.out.compacted.take() {
-            published.compaction.store(at, Ordering::SeqCst);
+            self.shared.store.compactions().schedule(Some(at));
         }
 
         if let Some(leadership) = self.out.leadership.take() {
@@ -334,7 +335,7 @@ impl ReplicaThread {
         }
 
         for election in self.out.elections.drain(..) {
-            let view = self.shared.view.read().clone();
+            let view = self.shared.replicated.view();
             self.shared
                 .telemetry
                 .history()
@@ -470,11 +471,11 @@ impl ReplicaThread {
             .header()
             .and_then(crate::runtime::snapshot_install::snapshot_metadata);
         let summary = staged.summary();
-        let store = SharedStore(&self.shared.store);
+        let store = &self.shared.store;
 
         match self
             .replica
-            .on_snapshot_received(from, raft, summary, &store, &mut self.out)
+            .on_snapshot_received(from, raft, summary, store, &mut self.out)
         {
             Ok(()) => self.staged = Some(staged),
             Err(error) => self.handle_rejection(from, error),
@@ -515,7 +516,10 @@ impl ReplicaThread {
             && self.replica.node().is_sole_voter()
             && !self.has_peers()
             && self.in_flight == 0
-            && crate::runtime::log_thread::write_inline(&self.shared, batch)?
+            && self
+                .shared
+                .log
+                .try_append(batch, self.shared.telemetry.metrics())?
         {
             self.timeline.synced(batch.number);
             self.replica.on_persisted(batch.number);
@@ -577,8 +581,8 @@ impl ReplicaThread {
             && machine.cluster_version().is_some()
             && machine.members().awaited_founders().is_none()
             && (machine.members().get(replica.id())).is_some_and(|own| !own.name.is_empty());
-        self.shared
-            .ready
-            .send_if_modified(|was| is_ready && !std::mem::replace(was, true));
+        if is_ready {
+            self.shared.run.set_ready();
+        }
     }
 }

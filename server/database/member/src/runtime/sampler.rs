@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use kvorum_storage::DataDir;
 use kvorum_telemetry::history::{Gauges, PeerTraffic, Sampler, resident_bytes};
 
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 /// Samples the metrics every second until the member stops. Runs on its own thread, because the other threads may be
 /// blocked on the disk just when the metrics matter most.
@@ -53,7 +53,7 @@ fn peer_traffic(shared: &MemberState) -> PeerTraffic {
 fn exchange_with_peers(shared: &MemberState, now_unix_s: u64) {
     let feed = shared.peers.history_feed();
     let statuses = shared.peers.statuses();
-    let view = Arc::clone(&shared.view.read());
+    let view = shared.replicated.view();
     let history = shared.telemetry.history();
     feed.publish(history.latest_slot());
 
@@ -69,12 +69,7 @@ fn exchange_with_peers(shared: &MemberState, now_unix_s: u64) {
 }
 
 fn gauges(shared: &MemberState, leader: u64) -> Gauges {
-    let channels = shared.channels.read();
-    let watchers: usize = channels
-        .iter()
-        .map(|channel| channel.watchers.load(Ordering::Relaxed))
-        .sum();
-    drop(channels);
+    let watchers = shared.io_threads.watcher_count();
 
     let store = shared.store.read();
     let keys = store.key_count();

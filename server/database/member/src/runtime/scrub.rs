@@ -8,7 +8,7 @@ use kvorum_storage::data_dir::LOG;
 use kvorum_storage::{RealDisk, ScrubStep, Scrubber, StorageError};
 
 use crate::exit_reason::ExitReason;
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 /// Interval between steps. With their size this is 2.5 MB/s, a negligible load for a disk.
 const STEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -50,7 +50,7 @@ impl ScrubScheduler {
         let log_dir = shared.options.data_dir.join(LOG);
         let Some(scrubber) = &mut self.scrubber else {
             let log = RealDisk::new(log_dir);
-            self.scrubber = Some(Scrubber::new(shared.state.clone(), Arc::new(log)));
+            self.scrubber = Some(Scrubber::new(shared.store.file().clone(), Arc::new(log)));
             return Ok(());
         };
 

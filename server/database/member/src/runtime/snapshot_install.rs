@@ -1,15 +1,14 @@
 //! Installs a received snapshot in place of the member's state. Runs on the store thread.
 
-use std::sync::atomic::Ordering;
-
 use kvorum_core::Index;
 use kvorum_core::auth::AuthEvent;
 use kvorum_core::raft_node::SnapshotMetadata;
 use kvorum_proto::kvorumpb;
 use kvorum_storage::{SnapshotHeader, StagedDatabase, StorageError};
 
-use crate::runtime::state::{MemberState, ReplicaInput};
-use crate::runtime::store_recovery;
+use crate::state::MemberState;
+use crate::state::inputs::ReplicaInput;
+use crate::state::store::recovery;
 
 /// Replaces the state store and the store in memory, and notifies the replica thread. Returns the log index of the
 /// snapshot.
@@ -17,37 +16,33 @@ use crate::runtime::store_recovery;
 /// # Errors
 /// Returns an error if the disk failed or the snapshot is invalid. The member must then stop.
 pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<Index, StorageError> {
-    let published = &shared.published;
-    let record_install_time = || {
-        let now_ms = shared.clock.now_ms().max(1);
-        published.installed_ms.store(now_ms, Ordering::SeqCst);
-    };
+    let compactions = shared.store.compactions();
 
     // Reads see the new file as soon as it is installed, and must not treat missing records as corruption. The time is
     // recorded again below, because rebuilding the in-memory store can take a while.
-    record_install_time();
+    shared.store.mark_replaced();
 
     // Backups must not mix changes from the old and the new state.
-    published.removed_to.store(i64::MAX, Ordering::SeqCst);
-    let restored = shared.state.install(staged)?;
-    let store = store_recovery::store(&shared.state, &restored, &shared.options)?;
-    let machine = store_recovery::machine(&store, &restored, &shared.options);
-    let interrupted = kvorum_core::state_machine::interrupted_compaction(&restored).unwrap_or(0);
-    record_install_time();
-    published.compaction.store(interrupted, Ordering::SeqCst);
+    compactions.set_removed_to(None);
+    let restored = shared.store.file().install(staged)?;
+    let store = recovery::store(shared.store.file(), &restored, &shared.options)?;
+    let machine = recovery::machine(&store, &restored, &shared.options);
+    let interrupted = kvorum_core::state_machine::interrupted_compaction(&restored);
+    shared.store.mark_replaced();
+    compactions.schedule(interrupted);
 
     let revision = store.current();
     let compacted = store.compacted();
     let spare_bytes = store.spare_cache_bytes();
     // Nothing from the replaced file stays in memory.
-    shared.read_cache.resize(0);
+    shared.store.resize_cache(0);
     {
         let mut guard = shared.store.write();
         *guard = store;
         shared.auth.publish(machine.auth().clone());
     }
-    shared.read_cache.resize(spare_bytes);
-    published.removed_to.store(compacted, Ordering::SeqCst);
+    shared.store.resize_cache(spare_bytes);
+    compactions.set_removed_to(Some(compacted));
 
     // The skipped entries may have revoked tokens, so revoke all of them.
     let revoked = AuthEvent::AllTokensRevoked;
@@ -55,7 +50,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
         .authentication
         .on_auth_event(&revoked, shared.clock.now_ms());
     shared.auth.notify(&revoked);
-    shared.flushed.send_replace(restored.applied.0);
+    shared.store.set_flushed(restored.applied);
     tracing::info!(
         applied = restored.applied.0,
         revision,

@@ -2,7 +2,6 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use kvorum_core::backend::{BackendError, Record};
@@ -20,7 +19,9 @@ use crate::runtime::defrag::DefragScheduler;
 use crate::runtime::free_space::{self, DiskSpace, QuotaWarning};
 use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
-use crate::runtime::state::{LogInput, LogRelease, MemberState, ReplicaInput, StoreInput};
+use crate::state::MemberState;
+use crate::state::inputs::{LogInput, LogRelease, ReplicaInput, StoreInput};
+use crate::state::memory::admission;
 
 /// Interval between flushes under light load. The log is durable, so a flush only limits the replay after a crash,
 /// and each one rewrites about 100 kB of tree pages and allocator state, however little has changed.
@@ -77,11 +78,14 @@ impl StoreThread {
         history: HistoryWriter,
     ) -> Self {
         shared
-            .state
+            .store
+            .file()
             .set_full_disk_wait(free_space::full_disk_wait(&shared));
 
         // Puts are admitted based on the published free space, and may arrive before the first tick measures it.
-        free_space::publish_space(&shared, &DiskSpace::measure(&shared));
+        shared
+            .disk
+            .set_space(DiskSpace::measure(&shared).for_puts());
         Self {
             scrub: ScrubScheduler::new(shared.options.scrub_interval),
             defrag: DefragScheduler::new(),
@@ -139,7 +143,7 @@ impl StoreThread {
                 checked = Instant::now();
                 self.quota_warning.check(&self.shared);
                 free_space::check_index_memory(&self.shared);
-                super::client_memory::refresh(&self.shared);
+                admission::refresh(&self.shared);
             }
 
             if stopping {
@@ -158,7 +162,7 @@ impl StoreThread {
     fn flush_interval(&self) -> Duration {
         // Reusing a full log segment avoids filling a new file with zeros, but is possible only after a flush. So flush
         // soon once the log has moved on to another segment.
-        let has_rolled = self.shared.published.log_rolled.load(Ordering::Relaxed);
+        let has_rolled = self.shared.log.has_rolled();
         if has_rolled || self.shared.store.read().bytes_since_flush() >= BUSY_BYTES {
             BUSY_FLUSH_INTERVAL
         } else {
@@ -173,7 +177,7 @@ impl StoreThread {
             match input {
                 StoreInput::Wake => wake = true,
                 StoreInput::LogReset(index) => {
-                    self.shared.state.clear_base(index)?;
+                    self.shared.store.file().clear_base(index)?;
                 }
                 StoreInput::SaveMembers(members) => self.save_members(members)?,
                 StoreInput::SendSnapshot(request) => {
@@ -221,22 +225,15 @@ impl StoreThread {
 
     fn tick(&mut self, flush: bool) -> Result<(), StorageError> {
         let mut space = self.check_space();
-        let published = &self.shared.published;
-        let new_compaction = published.compaction.swap(0, Ordering::SeqCst);
-        if new_compaction > 0 {
-            published.is_compacting.store(true, Ordering::SeqCst);
-            self.unflushed_compaction = Some(new_compaction);
-        }
+        let new_compaction = self.shared.store.compactions().take_scheduled();
+        self.unflushed_compaction = new_compaction.or(self.unflushed_compaction);
 
         let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
         if is_due && self.flush()? {
             self.ready_compaction = self.unflushed_compaction.take().or(self.ready_compaction);
             space = self.check_space();
-        } else if new_compaction > 0 {
-            tracing::warn!(
-                compact_revision = new_compaction,
-                "compaction is waiting for disk space"
-            );
+        } else if let Some(compact_revision) = new_compaction {
+            tracing::warn!(compact_revision, "compaction is waiting for disk space");
         }
 
         if self.recycle(&space)? {
@@ -264,10 +261,7 @@ impl StoreThread {
                 .ready_compaction
                 .or(self.unflushed_compaction)
                 .is_some();
-        let published = &self.shared.published;
-        published
-            .is_compacting
-            .store(is_compacting, Ordering::SeqCst);
+        self.shared.store.compactions().set_running(is_compacting);
         if self.compacting.is_none() && !self.shared.is_stopping() {
             self.defrag.tick(&self.shared)?;
         }
@@ -278,7 +272,7 @@ impl StoreThread {
     /// Preallocates the next log segment and removes released ones. Returns `true` if any files changed. A full disk is
     /// not an error here; the log reports it when it cannot continue.
     fn recycle(&mut self, space: &DiskSpace) -> Result<bool, StorageError> {
-        let needs_next = crate::runtime::log_thread::needs_next(&self.shared);
+        let needs_next = self.shared.log.needs_preallocation();
         let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
         self.log_full = false;
 
@@ -300,7 +294,7 @@ impl StoreThread {
     /// Checks if the disk has space for a flush, and logs a change.
     fn check_space(&mut self) -> DiskSpace {
         let space = DiskSpace::measure(&self.shared);
-        free_space::publish_space(&self.shared, &space);
+        self.shared.disk.set_space(space.for_puts());
         let full = !space.fits_flush();
         if self.full && !full {
             tracing::info!("the disk has space again: flushing the state");
@@ -323,10 +317,7 @@ impl StoreThread {
             return Ok(false);
         }
 
-        self.shared
-            .published
-            .log_rolled
-            .store(false, Ordering::Relaxed);
+        self.shared.log.clear_rolled();
         let Some(plan) = self.shared.store.write().begin_flush(self.flushed) else {
             return Ok(true);
         };
@@ -338,21 +329,21 @@ impl StoreThread {
             after: plan.after,
             page: VecDeque::new(),
         };
-        let stats = self.shared.state.flush(pages, &plan.metadata)?;
+        let stats = self.shared.store.file().flush(pages, &plan.metadata)?;
         self.shared
             .telemetry
             .metrics()
             .flushed(start.elapsed(), &stats);
         while self.shared.store.write().finish_flush(plan.to) {}
         let spare_bytes = self.shared.store.read().spare_cache_bytes();
-        self.shared.read_cache.resize(spare_bytes);
+        self.shared.store.resize_cache(spare_bytes);
 
         assert!(
             plan.metadata.applied >= self.flushed,
             "the state store has moved backward"
         );
         self.flushed = plan.metadata.applied;
-        self.shared.flushed.send_replace(self.flushed.0);
+        self.shared.store.set_flushed(self.flushed);
         self.releasable = self.flushed;
         self.release_log(&space);
         self.shared
@@ -369,14 +360,11 @@ impl StoreThread {
     /// may remove.
     fn compact(&mut self) -> Result<(), StorageError> {
         if self.compacting.is_none() {
-            let published = &self.shared.published;
-            let needed_from = published.needed_from.load(Ordering::SeqCst);
-            let due = self
+            let compactions = self.shared.store.compactions();
+            if let Some(at) = self
                 .ready_compaction
-                .take_if(|at| needed_from == 0 || *at < needed_from);
-            if let Some(at) = due {
-                // Publish before removing anything, so that history readers can detect the gap.
-                published.removed_to.store(at, Ordering::SeqCst);
+                .take_if(|at| compactions.begin_removal(*at))
+            {
                 self.compacting = Some((CompactionCursor::new(at), Instant::now()));
             }
         }
@@ -407,7 +395,7 @@ impl StoreThread {
             drop(store);
             metrics.total.observe(milliseconds(start));
             metrics.last.set(now_s());
-            self.shared.compacted.send_replace(done.at);
+            self.shared.store.compactions().finish(done.at);
             tracing::info!(compact_revision = done.at, "finished scheduled compaction");
         }
 
@@ -417,11 +405,11 @@ impl StoreThread {
     fn remove(&self, revisions: &[Revision]) -> Result<Vec<usize>, StorageError> {
         let mut freed = Vec::with_capacity(revisions.len());
         for part in revisions.chunks(REMOVALS_MAX) {
-            freed.append(&mut self.shared.state.remove(part)?);
+            freed.append(&mut self.shared.store.file().remove(part)?);
             if self.rejects_puts {
                 // redb reuses the pages of removed records only once the removal is durable. The disk is nearly full,
                 // so sync each batch before the next one needs more pages.
-                self.shared.state.sync_removals()?;
+                self.shared.store.file().sync_removals()?;
             }
         }
         Ok(freed)

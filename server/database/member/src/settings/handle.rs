@@ -12,7 +12,9 @@ use kvorum_admin_api::settings::{
 };
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::console::RECORD_BYTES_MAX;
-use kvorum_proto::kvorumpb::{RecordPut, SettingsUpdate, cluster_setting::Value, console_op::Op};
+use kvorum_proto::kvorumpb::cluster_setting::Value;
+use kvorum_proto::kvorumpb::console_op::Op;
+use kvorum_proto::kvorumpb::{RecordPut, SettingsUpdate};
 use kvorum_settings::{
     self as catalog, AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, QUOTA_BACKEND_BYTES,
     SettingDefinition, SettingTopic, cluster_settings,
@@ -21,10 +23,10 @@ use tokio::sync::watch;
 
 use crate::handle::MemberHandle;
 use crate::settings::error::SettingsError;
-use crate::settings::state::SettingsState;
 use crate::settings::update::PreparedUpdate;
-use crate::settings::values::InvalidValue;
-use crate::settings::view::SettingsView;
+use crate::state::settings::SettingsState;
+use crate::state::settings::values::InvalidValue;
+use crate::state::settings::view::SettingsView;
 
 /// Time limit for all checks of one update on one member.
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(15);
@@ -66,9 +68,9 @@ impl SettingsHandle {
     /// Returns a consistent view of the effective settings, for reading several of them.
     #[must_use]
     pub fn view(&self) -> SettingsView {
-        let mut view = self.state().view.read().clone();
-        let keys = self.handle.shared.ca_keys.get().cloned();
-        view.keys = keys.map(|keys| (keys, self.handle.shared.ca_state.borrow().clone()));
+        let mut view = self.state().view();
+        let keys = self.handle.shared.keys.source().cloned();
+        view.keys = keys.map(|keys| (keys, self.handle.shared.replicated.ca()));
         view
     }
 
@@ -97,7 +99,7 @@ impl SettingsHandle {
     /// Returns `true` if the cluster has a cluster key.
     #[must_use]
     pub fn can_store_secrets(&self) -> bool {
-        self.handle.shared.ca_keys.get().is_some()
+        self.handle.shared.keys.source().is_some()
     }
 
     /// Returns all cluster settings with their replicated values, except those of secrets.
@@ -147,7 +149,7 @@ impl SettingsHandle {
     /// Returns the settings that this member failed to apply.
     #[must_use]
     pub fn failures(&self) -> Vec<SettingFailure> {
-        let mut failures = self.state().failures.lock().clone();
+        let mut failures = self.state().failures();
         for name in self.view().unreadable() {
             failures.insert(name.clone(), UNREADABLE_SECRET.to_owned());
         }
@@ -167,8 +169,8 @@ impl SettingsHandle {
     ) where
         F: Future<Output = Result<(), String>> + Send + 'static,
     {
-        let mut checks = self.state().checks.lock();
-        checks.push((topic, Arc::new(move |view| check(view).boxed())));
+        self.state()
+            .add_check(topic, Arc::new(move |view| check(view).boxed()));
     }
 
     /// Validates the syntax of changes and seals their secrets.
@@ -234,7 +236,7 @@ impl SettingsHandle {
         self.check_quota(&view)
             .map_err(invalid(QUOTA_BACKEND_BYTES))?;
 
-        let mut checks = self.state().checks.lock().clone();
+        let mut checks = self.state().checks();
         checks.retain(|(topic, _)| update.affects(*topic));
         let checked = tokio::time::timeout(CHECK_TIMEOUT, async move {
             for (_, check) in checks {

@@ -5,12 +5,10 @@
 
 mod error;
 mod handle;
-pub(crate) mod state;
 mod update;
-pub mod values;
-mod view;
 
+pub use crate::state::settings::values;
+pub use crate::state::settings::view::{SettingsView, seal_purpose};
 pub use error::SettingsError;
 pub use handle::{CHECK_TIMEOUT, ChangeAuthor, SettingsHandle};
 pub use update::PreparedUpdate;
-pub use view::{SettingsView, seal_purpose};

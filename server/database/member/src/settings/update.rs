@@ -12,8 +12,8 @@ use prost::Message as _;
 
 use crate::console::changes::ConsoleRequestError;
 use crate::settings::error::SettingsError;
-use crate::settings::values;
-use crate::settings::view::{SettingsView, seal_purpose};
+use crate::state::settings::values;
+use crate::state::settings::view::{SettingsView, seal_purpose};
 
 /// Changes whose syntax is valid and whose secrets are sealed.
 #[derive(Clone, Debug)]

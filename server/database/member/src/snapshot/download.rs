@@ -20,13 +20,13 @@ use kvorum_storage::{DataDir, DiskFile, RealDisk, StateView, StorageError, temp_
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::handle::MaintenanceHandle;
-use crate::runtime::state::MemberState;
-use crate::runtime::store_recovery::state_machine_options;
 use crate::snapshot::etcd_tables::etcd_tables;
 use crate::snapshot::site_state::{envelope_row, native_rows};
+use crate::state::MemberState;
+use crate::state::inputs::StoreInput;
+use crate::state::store::SNAPSHOTS_MAX;
+use crate::state::store::recovery::state_machine_options;
 
-/// Maximum number of snapshots in progress. Each needs as much disk space as the state.
-pub(crate) const SNAPSHOTS_MAX: usize = 4;
 /// Bytes of the file in one message, as in etcd.
 const BLOB_BYTES: usize = 32 << 10;
 /// Maximum number of chunks queued for a client.
@@ -121,8 +121,8 @@ impl MaintenanceHandle<'_> {
             return Err(Error::Stopped.into());
         }
 
-        let permit = shared.snapshots.clone().try_acquire_owned();
-        let permit = permit.map_err(|_| SnapshotError::TooMany)?;
+        let permit = shared.store.try_begin_download();
+        let permit = permit.ok_or(SnapshotError::TooMany)?;
         check_space(&shared.options.data_dir, estimate(&shared))?;
         flushed(&shared).await?;
 
@@ -139,11 +139,9 @@ impl MaintenanceHandle<'_> {
 /// Waits until everything visible now is flushed to the state store.
 async fn flushed(shared: &MemberState) -> Result<(), SnapshotError> {
     let index = shared.store.read().visible_index().0;
-    let mut done = shared.flushed.subscribe();
+    let mut done = shared.store.watch_flushed();
     let waited = done.wait_for(|flushed| *flushed >= index);
-    shared
-        .store_thread
-        .push(crate::runtime::state::StoreInput::Wake);
+    shared.store_thread.push(StoreInput::Wake);
 
     match tokio::time::timeout(shared.options.request_timeout(), waited).await {
         Ok(Ok(_)) => Ok(()),
@@ -228,7 +226,7 @@ fn write_temp_file(
 ) -> Result<Option<Spooled>, SnapshotError> {
     let disk = RealDisk::new(&shared.options.data_dir);
     let (file, path) = temp_file::create_unlinked(&disk)?;
-    let view = shared.state.view()?;
+    let view = shared.store.file().view()?;
     let mut writer = EtcdSnapshotWriter::new(file.clone(), path);
     let mut aborted = None;
     let records = write_records(shared, sender, &view, &mut writer, &mut aborted);

@@ -10,7 +10,7 @@ use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::ClusterKey;
 
 use crate::handle::{MaintenanceHandle, MemberHandle};
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 /// Task record with the name of the site's folder in the backup target. It outlives recoveries and restores.
 pub const SITE_RECORD: &str = "backup-site";
@@ -81,14 +81,14 @@ pub(super) fn native_rows(ca: &CaState, console: &ConsoleStore) -> StateRows {
 
 fn cluster_key(shared: &MemberState) -> Option<ClusterKey> {
     shared
-        .ca_keys
-        .get()?
-        .open_cluster_key(&shared.ca_state.borrow())
+        .keys
+        .source()?
+        .open_cluster_key(&shared.replicated.ca())
 }
 
 /// Returns the row with the cluster key, if there are both a cluster key and a recovery key.
 pub(super) fn envelope_row(shared: &MemberState) -> Option<(String, Bytes)> {
-    let envelope = cluster_key(shared)?.to_envelope(shared.recovery_recipient.read().as_ref()?);
+    let envelope = cluster_key(shared)?.to_envelope(&shared.keys.recovery_recipient()?);
     Some((ENVELOPE_ROW.to_owned(), envelope.ok()?.into()))
 }
 
@@ -103,7 +103,7 @@ impl MemberHandle {
 impl MaintenanceHandle<'_> {
     /// Sets the recovery key that opens the CA and the secrets in this member's snapshots.
     pub fn set_recovery_recipient(self, recipient: Option<PublicKey>) {
-        *self.handle.shared.recovery_recipient.write() = recipient;
+        self.handle.shared.keys.set_recovery_recipient(recipient);
     }
 
     /// Returns the rows of a [`SiteState`], except for [`envelope_row`](Self::envelope_row). Equal states give equal

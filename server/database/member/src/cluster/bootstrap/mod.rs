@@ -20,7 +20,7 @@ use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{PeerMembersRequest, PeerMembersResponse, PeerRequest};
 use kvorum_storage::{MemberOrigin, StoredIdentity, StoredMember};
 
-use crate::cluster::identity::{cluster_id, known_member, member_id};
+use crate::identity::{cluster_id, known_member, member_id};
 use crate::options::{ClusterState, InitialMember, MemberOptions};
 use crate::start_error::BootstrapError;
 use crate::version::CLUSTER_VERSION;

@@ -3,7 +3,7 @@
 use std::cell::RefCell;
 
 use super::*;
-use crate::cluster::identity::member_of;
+use crate::identity::member_of;
 
 /// Responses by the first URL of each queried member.
 #[derive(Default)]

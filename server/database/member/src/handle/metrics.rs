@@ -1,8 +1,6 @@
 //! Connects a member to its telemetry.
 
 use std::net::IpAddr;
-use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_telemetry::Telemetry;
@@ -11,7 +9,6 @@ use kvorum_telemetry::metrics::{MetricsSnapshot, WatchCounts};
 use prometheus::proto::MetricFamily;
 
 use crate::handle::MemberHandle;
-use crate::runtime::replica_channel::ReplicaChannel;
 
 impl MemberHandle {
     /// Returns what this member measures and remembers about itself and its clients.
@@ -48,7 +45,7 @@ impl MemberHandle {
     #[must_use]
     pub fn gather(&self) -> Vec<MetricFamily> {
         let mut hubs = WatchCounts::default();
-        for watch_service in self.shared.hubs.read().iter() {
+        for watch_service in self.shared.io_threads.watch_services() {
             watch_service.with_hub(|hub| hubs.add(hub));
         }
 
@@ -61,15 +58,11 @@ impl MemberHandle {
             auth_revision: self.auth().store().revision(),
             status,
             quota_bytes: self.shared.settings.reported_quota_bytes(),
-            pending: self.shared.channels.read().iter().map(pending).sum(),
-            open_reads: self.shared.state.open_reads(),
+            pending: self.shared.io_threads.pending_proposals(),
+            open_reads: self.shared.store.file().open_reads(),
             hubs,
         };
 
         self.shared.telemetry.gather(&snapshot)
     }
-}
-
-fn pending(channel: &Arc<ReplicaChannel>) -> usize {
-    channel.proposals.load(Ordering::Relaxed)
 }

@@ -8,7 +8,7 @@ use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history, read_whole
 use kvorum_proto::mvccpb::KeyValue;
 use prost::Message;
 
-use crate::runtime::state::MemberState;
+use super::SharedStore;
 
 /// Retained change of a key.
 #[derive(Clone, Debug, PartialEq)]
@@ -23,11 +23,11 @@ pub struct KeyVersion {
 
 /// [`HistoryReader`] over the shared store.
 #[derive(Clone, Copy)]
-pub(crate) struct StoreHistory<'a>(pub(crate) &'a MemberState);
+pub(crate) struct StoreHistory<'a>(pub(crate) &'a SharedStore);
 
 impl StoreHistory<'_> {
     fn load(&self, revision: Revision) -> Result<Option<Bytes>, BackendError> {
-        let store = self.0.store.read();
+        let store = self.0.read();
         if let Some(kv) = store.recent_kv(revision) {
             return Ok(Some(kv));
         }
@@ -55,7 +55,7 @@ impl StoreHistory<'_> {
 
     /// Returns a retained record with `from <= revision <= to`.
     fn any_record(&self, from: Revision, to: Revision) -> Result<Option<Record>, BackendError> {
-        let store = self.0.store.read();
+        let store = self.0.read();
         if let Some(record) = store.recent_record(from, to) {
             return Ok(Some(record));
         }
@@ -82,7 +82,7 @@ impl StoreHistory<'_> {
         key: &[u8],
         limit: usize,
     ) -> Result<Vec<KeyVersion>, BackendError> {
-        let changes = self.0.store.read().history(key);
+        let changes = self.0.read().history(key);
         let mut versions = Vec::new();
 
         for change in changes.iter().skip(changes.len().saturating_sub(limit)) {
@@ -105,15 +105,15 @@ impl StoreHistory<'_> {
 
 impl HistoryReader for StoreHistory<'_> {
     fn current(&self) -> i64 {
-        self.0.store.read().current()
+        self.0.read().current()
     }
 
     fn compacted(&self) -> i64 {
-        self.0.store.read().compacted()
+        self.0.read().compacted()
     }
 
     fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
-        let store = self.0.store.read();
+        let store = self.0.read();
         match store.recent_page(from, to, limit) {
             Ok(page) => Ok(page),
             Err(flushed) => {
@@ -128,7 +128,7 @@ impl HistoryReader for StoreHistory<'_> {
     }
 
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError> {
-        let store = self.0.store.read();
+        let store = self.0.read();
         let revision = store
             .revision_at(key, at)
             .filter(|_| at >= store.compacted());

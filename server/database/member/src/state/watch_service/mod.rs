@@ -1,22 +1,23 @@
 //! Watch hub of an I/O thread, fed by the dispatch task of its handle.
 
+mod recent_watches;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
-use kvorum_core::mvcc::MvccStore;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
-use kvorum_host::rw_lock::RwLock;
 use kvorum_telemetry::ClientOrigin;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
+use recent_watches::RecentWatches;
 use tokio::sync::Notify;
 
-use crate::auth::shared_store::SharedAuthStore;
-use crate::kv::recent_watches::RecentWatches;
-use crate::kv::watcher_memory::WatcherMemory;
-use crate::runtime::replica_channel::ReplicaChannel;
+use crate::state::auth::shared_store::SharedAuthStore;
+use crate::state::memory::watchers::WatcherMemory;
+use crate::state::replica_channel::ReplicaChannel;
+use crate::state::store::SharedStore;
 
 #[derive(Debug)]
 struct OpenStream {
@@ -84,13 +85,13 @@ impl HubWithStreams {
 /// Watch hub of one I/O thread.
 #[derive(Debug)]
 pub(crate) struct WatchService {
-    pub(crate) streams: Mutex<HubWithStreams>,
+    streams: Mutex<HubWithStreams>,
     /// Channel that delivers the events.
     channel: Arc<ReplicaChannel>,
     memory: Arc<WatcherMemory>,
     /// This hub's part of `memory`, in bytes.
     counted_bytes: AtomicUsize,
-    pub(crate) closed: AtomicBool,
+    closed: AtomicBool,
     /// Auth store generation that the watchers were last checked against.
     auth_generation: AtomicU64,
 }
@@ -118,6 +119,15 @@ impl WatchService {
             closed: AtomicBool::new(false),
             auth_generation: AtomicU64::new(auth.generation()),
         }
+    }
+
+    /// Locks the hub. Apart from reports, only its own I/O thread does, so there is no contention.
+    pub(crate) fn lock(&self) -> MutexGuard<'_, HubWithStreams> {
+        self.streams.lock()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.closed.load(Ordering::SeqCst)
     }
 
     pub(crate) fn open(
@@ -173,7 +183,7 @@ impl WatchService {
     pub(crate) fn cancel_unauthorized(
         &self,
         auth: &SharedAuthStore,
-        store: &RwLock<MvccStore>,
+        store: &SharedStore,
     ) -> Option<usize> {
         let generation = auth.generation();
         if self.auth_generation.load(Ordering::Relaxed) == generation {

@@ -1,5 +1,8 @@
 //! Request API of a running member, used by all listeners.
 
+pub(crate) mod liveness;
+mod metrics;
+
 use std::future::Future;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -18,15 +21,16 @@ use kvorum_telemetry::{MemberStatus, Notices};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
-use crate::cluster::identity::MemberIdentity;
 use crate::cluster_key::ClusterKeySource;
 use crate::exit_reason::ExitReason;
-use crate::kv::history::StoreHistory;
-use crate::kv::watch_service::WatchService;
+use crate::identity::MemberIdentity;
 use crate::options::MemberOptions;
-use crate::runtime::memory_budget::MemoryBudget;
-use crate::runtime::replica_channel::ReplicaChannel;
-use crate::runtime::state::{MemberState, ReplicaInput};
+use crate::state::MemberState;
+use crate::state::inputs::ReplicaInput;
+use crate::state::memory::budget::MemoryBudget;
+use crate::state::replica_channel::ReplicaChannel;
+use crate::state::store::history::StoreHistory;
+use crate::state::watch_service::WatchService;
 
 /// Handle to a running member. Cheap to clone. Create one per I/O thread with `Member::handle` and spawn its `run`
 /// future on that thread's runtime.
@@ -77,10 +81,10 @@ impl MemberHandle {
             buffered_bytes_max,
             &shared.auth,
             channel.clone(),
-            shared.watcher_memory.clone(),
+            shared.memory.watchers().clone(),
         );
         let watch_service = Arc::new(watch_service);
-        shared.hubs.write().push(watch_service.clone());
+        shared.io_threads.add_watch_service(watch_service.clone());
 
         Self {
             shared,
@@ -138,7 +142,7 @@ impl MemberHandle {
             self.channel.watchers.store(watchers, Ordering::SeqCst);
         }
 
-        let history = StoreHistory(&self.shared);
+        let history = StoreHistory(&self.shared.store);
         if let Err(error) = self.watch_service.publish(&batches, &history) {
             self.shared.fail(error);
         }
@@ -199,35 +203,35 @@ impl MemberHandle {
     /// Returns the CA state as applied by this member.
     #[must_use]
     pub fn ca_state(&self) -> Arc<CaState> {
-        self.shared.ca_state.borrow().clone()
+        self.shared.replicated.ca()
     }
 
     /// Returns a receiver that observes every applied change of the CA state.
     #[must_use]
     pub fn watch_ca_state(&self) -> watch::Receiver<Arc<CaState>> {
-        self.shared.ca_state.subscribe()
+        self.shared.replicated.watch_ca()
     }
 
     /// Gives the member access to the cluster key. A member has one source, so later calls have no effect.
     pub fn set_key_source(&self, source: Arc<dyn ClusterKeySource>) {
-        self.shared.ca_keys.get_or_init(|| source);
+        self.shared.keys.set_source(source);
     }
 
     /// Returns the source of the cluster key; `None` without a cluster CA.
     #[must_use]
     pub fn key_source(&self) -> Option<Arc<dyn ClusterKeySource>> {
-        self.shared.ca_keys.get().cloned()
+        self.shared.keys.source().cloned()
     }
 
     /// Records the validity of the certificate that the client listener presents.
     pub fn set_server_certificate(&self, validity: Validity) {
-        *self.shared.server_certificate.lock() = Some(validity);
+        self.shared.keys.set_server_certificate(validity);
     }
 
     /// Returns the reason why clients with a correct clock would reject the client listener's certificate, if any.
     #[must_use]
     pub fn server_certificate_error(&self) -> Option<String> {
-        self.shared.server_certificate_error()
+        self.shared.keys.server_certificate_error(self.time())
     }
 
     /// Stops the member. `Member::wait_exit` returns the first reason.
@@ -250,35 +254,27 @@ impl MemberHandle {
     /// Returns `true` once the cluster version is known. No requests are served before then.
     #[must_use]
     pub fn is_capable(&self) -> bool {
-        self.shared.view.read().cluster_version.is_some()
+        self.shared.replicated.view().cluster_version.is_some()
     }
 
     /// Returns `true` once this member has caught up with a leader since startup. It then keeps serving the client API,
     /// even if it loses the leader.
     #[must_use]
     pub fn is_ready(&self) -> bool {
-        *self.shared.ready.borrow()
+        self.shared.run.is_ready()
     }
 
     /// Waits until `is_ready` returns `true`.
     pub async fn ready(&self) {
-        let mut ready = self.shared.ready.subscribe();
-        // Cannot fail, as the sender lives as long as this handle.
-        let _closed = ready.wait_for(|is_ready| *is_ready).await;
+        self.shared.run.wait_ready().await;
     }
 
     /// Returns the local status.
     #[must_use]
     pub fn status(&self) -> MemberStatus {
         let published = &self.shared.published;
-        let view = self.shared.view.read().clone();
-        let watchers: usize = self
-            .shared
-            .channels
-            .read()
-            .iter()
-            .map(|channel| channel.watchers.load(Ordering::Relaxed))
-            .sum();
+        let view = self.shared.replicated.view();
+        let watchers = self.shared.io_threads.watcher_count();
 
         let applied = published.applied.load(Ordering::SeqCst);
         let store = self.shared.store.read();
@@ -332,13 +328,13 @@ impl MemberHandle {
     /// Returns the memory budget for large responses.
     #[must_use]
     pub fn reply_budget(&self) -> &Arc<MemoryBudget> {
-        &self.shared.budget
+        self.shared.memory.replies()
     }
 
     /// Returns the memory budget for partly received requests.
     #[must_use]
     pub fn receive_budget(&self) -> &Arc<MemoryBudget> {
-        &self.shared.receive_budget
+        self.shared.memory.requests()
     }
 
     /// Returns the local status to an authenticated client.
@@ -353,7 +349,7 @@ impl MemberHandle {
     /// Returns all members as applied by this member.
     #[must_use]
     pub fn members(&self) -> Vec<pb::Member> {
-        self.shared.view.read().members.clone()
+        self.shared.replicated.view().members.clone()
     }
 
     /// Connection state of every other member; empty for a member without peers.
@@ -373,7 +369,7 @@ impl ClusterHandle<'_> {
     /// Returns `true` if the cluster has removed the member with this ID.
     #[must_use]
     pub fn is_removed(self, id: MemberId) -> bool {
-        self.handle.shared.view.read().removed.contains(&id)
+        self.handle.shared.replicated.view().removed.contains(&id)
     }
 
     /// Returns a receiver for the requests of peers that have lost their data, replacing any earlier receiver.
@@ -413,7 +409,7 @@ impl MaintenanceHandle<'_> {
     /// # Errors
     /// Returns `Compacted` if a compaction may have removed some of them, and an error if the state store has failed.
     pub fn changes(self, from: i64, limit: usize) -> Result<HistoryPage, Error> {
-        let history = StoreHistory(&self.handle.shared);
+        let history = StoreHistory(&self.handle.shared.store);
         let current = history.current();
         if from > current {
             return Ok(HistoryPage {
@@ -426,18 +422,12 @@ impl MaintenanceHandle<'_> {
         let page = page.map_err(|error| self.handle.storage_failed(error))?;
 
         // Compaction updates this revision before it removes records.
-        match self
-            .handle
-            .shared
-            .published
-            .removed_to
-            .load(Ordering::SeqCst)
-        {
-            i64::MAX => Ok(HistoryPage {
+        match self.handle.shared.store.compactions().removed_to() {
+            None => Ok(HistoryPage {
                 records: Vec::new(),
                 complete_to: from - 1,
             }),
-            removed_to if removed_to >= from => Err(Error::Compacted),
+            Some(removed_to) if removed_to >= from => Err(Error::Compacted),
             _ => Ok(page),
         }
     }
@@ -445,18 +435,14 @@ impl MaintenanceHandle<'_> {
     /// Returns the highest revision whose changes a compaction may have removed.
     #[must_use]
     pub fn removed_to(self) -> i64 {
-        let removed_to = self
-            .handle
-            .shared
-            .published
-            .removed_to
-            .load(Ordering::SeqCst);
-        removed_to.min(StoreHistory(&self.handle.shared).compacted())
+        let store = &self.handle.shared.store;
+        let removed_to = store.compactions().removed_to();
+        let compacted = store.read().compacted();
+        removed_to.map_or(compacted, |removed_to| removed_to.min(compacted))
     }
 
     /// Prevents compaction from removing changes at or after revision `from`, until the next call. 0 releases the hold.
     pub fn keep_changes(self, from: i64) {
-        let published = &self.handle.shared.published;
-        published.needed_from.store(from, Ordering::SeqCst);
+        self.handle.shared.store.compactions().keep_from(from);
     }
 }

@@ -2,9 +2,9 @@
 
 use kvorum_core::auth::AuthEvent;
 
-use crate::auth::login_rate_limit::LoginRateLimiter;
-use crate::auth::password_hasher::PasswordHasher;
 use crate::auth_tokens::{AuthOptions, SimpleTokenStore, TokenProvider};
+use crate::state::auth::login_rate_limit::LoginRateLimiter;
+use crate::state::auth::password_hasher::PasswordHasher;
 
 /// Token provider, password hasher and rate limiter of a member.
 #[derive(Debug)]

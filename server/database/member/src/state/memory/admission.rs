@@ -11,7 +11,7 @@ use kvorum_admin_api::format;
 use kvorum_core::Error;
 use kvorum_telemetry::{ClientOrigin, NoticeKind};
 
-use crate::runtime::state::MemberState;
+use crate::state::MemberState;
 
 /// Memory for the tail of the log and for entries on their way to the disk and the peers, in bytes.
 const LOG_BUFFER_BYTES: usize = 12 << 20;
@@ -38,7 +38,7 @@ pub(crate) fn admit_watcher(
     client: &ClientOrigin,
 ) -> Result<(), Error> {
     let share = share_bytes(shared, stream_watchers < FEW_WATCHERS_MAX);
-    if shared.watcher_memory.bytes() + bytes <= share {
+    if shared.memory.watchers().bytes() + bytes <= share {
         return Ok(());
     }
 
@@ -111,7 +111,7 @@ fn describe(client: &ClientOrigin) -> String {
 /// Sets the ceiling for a single request to the memory that is left, and clears notices that no longer apply.
 pub(crate) fn refresh(shared: &MemberState) {
     let options = &shared.options;
-    let watcher_bytes = shared.watcher_memory.bytes();
+    let watcher_bytes = shared.memory.watchers().bytes();
     let lease_bytes = lease_count(shared) * LEASE_BYTES;
     for (kind, bytes) in [
         (NoticeKind::TooManyWatchers, watcher_bytes),
@@ -139,5 +139,5 @@ pub(crate) fn refresh(shared: &MemberState) {
     // Any value that could be written can also be read, with the copies that a response in JSON needs.
     let left_bytes = options.memory_bytes.saturating_sub(used_bytes);
     let ceiling_bytes = left_bytes.max(options.max_request_bytes.saturating_mul(6));
-    shared.budget.set_ceiling_bytes(ceiling_bytes);
+    shared.memory.replies().set_ceiling_bytes(ceiling_bytes);
 }

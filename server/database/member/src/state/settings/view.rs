@@ -16,9 +16,9 @@ use crate::cluster_key::ClusterKeySource;
 /// Immutable view of the effective settings of this member. Debug output shows no values.
 #[derive(Clone)]
 pub struct SettingsView {
-    pub(super) table: Arc<SettingsTable>,
-    pub(super) local: Arc<BTreeMap<String, LocalSetting>>,
-    pub(super) keys: Option<(Arc<dyn ClusterKeySource>, Arc<CaState>)>,
+    pub(crate) table: Arc<SettingsTable>,
+    pub(crate) local: Arc<BTreeMap<String, LocalSetting>>,
+    pub(crate) keys: Option<(Arc<dyn ClusterKeySource>, Arc<CaState>)>,
 }
 
 impl SettingsView {
@@ -83,7 +83,7 @@ impl SettingsView {
         self.table.keys().filter(|name| self.get(name).is_none())
     }
 
-    pub(super) fn cluster_key(&self) -> Option<ClusterKey> {
+    pub(crate) fn cluster_key(&self) -> Option<ClusterKey> {
         let (keys, ca_state) = self.keys.as_ref()?;
         keys.open_cluster_key(ca_state)
     }

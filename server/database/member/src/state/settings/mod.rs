@@ -1,5 +1,8 @@
 //! Settings state that all threads of a member share.
 
+pub mod values;
+pub(crate) mod view;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -16,20 +19,20 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::options::{CompactionPolicy, MemberOptions};
-use crate::settings::values::{self, InvalidValue};
-use crate::settings::view::SettingsView;
+use crate::state::settings::values::InvalidValue;
+use crate::state::settings::view::SettingsView;
 
 /// Checks whether this member can apply proposed settings. The error is shown to the administrator.
-pub(super) type Check =
+pub(crate) type Check =
     Arc<dyn Fn(SettingsView) -> BoxFuture<'static, Result<(), String>> + Send + Sync>;
 
 pub(crate) struct SettingsState {
     /// Replicated and local values, without the cluster key.
-    pub(super) view: RwLock<SettingsView>,
+    view: RwLock<SettingsView>,
     changed: watch::Sender<()>,
     /// Errors by setting name.
-    pub(super) failures: Mutex<BTreeMap<String, String>>,
-    pub(super) checks: Mutex<Vec<(SettingTopic, Check)>>,
+    failures: Mutex<BTreeMap<String, String>>,
+    checks: Mutex<Vec<(SettingTopic, Check)>>,
     /// Values from the member's options, for settings that are unset or overridden.
     own_quota_bytes: i64,
     own_compaction: CompactionPolicy,
@@ -53,6 +56,24 @@ impl SettingsState {
             quota_bytes: AtomicI64::new(options.quota_bytes()),
             compaction: Mutex::new(options.compaction),
         }
+    }
+
+    /// Returns the replicated and the local values, without the cluster key.
+    pub(crate) fn view(&self) -> SettingsView {
+        self.view.read().clone()
+    }
+
+    /// Returns the errors by setting name.
+    pub(crate) fn failures(&self) -> BTreeMap<String, String> {
+        self.failures.lock().clone()
+    }
+
+    pub(crate) fn add_check(&self, topic: SettingTopic, check: Check) {
+        self.checks.lock().push((topic, check));
+    }
+
+    pub(crate) fn checks(&self) -> Vec<(SettingTopic, Check)> {
+        self.checks.lock().clone()
     }
 
     /// Returns the effective quota, in bytes.
@@ -108,14 +129,14 @@ impl SettingsState {
         self.changed.send_replace(());
     }
 
-    pub(super) fn set_local(&self, local: BTreeMap<String, LocalSetting>) {
+    pub(crate) fn set_local(&self, local: BTreeMap<String, LocalSetting>) {
         if *self.view.read().local != local {
             self.view.write().local = Arc::new(local);
             self.changed.send_replace(());
         }
     }
 
-    pub(super) fn report_failure(&self, name: &str, error: Option<String>) {
+    pub(crate) fn report_failure(&self, name: &str, error: Option<String>) {
         let mut failures = self.failures.lock();
         let Some(error) = error else {
             failures.remove(name);
@@ -129,7 +150,7 @@ impl SettingsState {
     }
 
     /// Returns the quota that these settings give this member, in bytes.
-    pub(super) fn quota_of(&self, view: &SettingsView) -> Result<i64, InvalidValue> {
+    pub(crate) fn quota_of(&self, view: &SettingsView) -> Result<i64, InvalidValue> {
         let Some(text) = view.inherited(QUOTA_BACKEND_BYTES) else {
             return Ok(self.own_quota_bytes);
         };
@@ -137,7 +158,7 @@ impl SettingsState {
     }
 
     /// Returns the compaction policy that these settings give this member.
-    pub(super) fn compaction_of(
+    pub(crate) fn compaction_of(
         &self,
         view: &SettingsView,
     ) -> Result<CompactionPolicy, InvalidValue> {

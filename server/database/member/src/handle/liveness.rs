@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::handle::MemberHandle;
-use crate::runtime::state::MemberState;
 
 /// Progress of the replica thread and the disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,23 +34,7 @@ impl MemberHandle {
     pub fn liveness(&self) -> Liveness {
         Liveness {
             replica_passes: self.shared.published.replica_passes.load(Ordering::Relaxed),
-            log_write: self.shared.log_write(),
+            log_write: self.shared.log.write_duration(),
         }
-    }
-}
-
-impl MemberState {
-    fn log_write(&self) -> Duration {
-        match self.published.log_write_since_ms.load(Ordering::Relaxed) {
-            0 => Duration::ZERO,
-            since_ms => Duration::from_millis(self.clock.now_ms().saturating_sub(since_ms)),
-        }
-    }
-
-    /// Returns how long the oldest unfinished log write has been pending, also if it waits for free space.
-    pub(crate) fn log_wait(&self) -> Duration {
-        // A replica thread that writes the log itself publishes nothing during a stall.
-        let waiting_ms = self.published.disk_waiting_ms.load(Ordering::Relaxed);
-        Duration::from_millis(waiting_ms).max(self.log_write())
     }
 }

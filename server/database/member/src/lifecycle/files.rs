@@ -17,13 +17,13 @@ use kvorum_storage::{
 };
 
 use crate::cluster::bootstrap::verify_existing_member;
-use crate::cluster::identity::MemberIdentity;
 use crate::cluster::known_peers::has_peers;
 use crate::cluster::{data_loss, fence, initial_state};
+use crate::identity::MemberIdentity;
 use crate::options::{ClusterState, MemberOptions};
 use crate::random::random;
-use crate::runtime::store_recovery;
 use crate::start_error::StartError;
+use crate::state::store::recovery;
 
 /// A member's open files and recovered state.
 pub struct OpenedStorage {
@@ -153,7 +153,7 @@ fn examine(
         state: StateStoreOptions {
             cache_bytes: options.value_cache_bytes / 4,
         },
-        index: store_recovery::index_limits(options),
+        index: recovery::index_limits(options),
         segment_bytes: options.log_segment_bytes,
         seed: random()?,
         supported: supported_levels(),

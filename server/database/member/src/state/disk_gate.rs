@@ -1,0 +1,71 @@
+//! Admission of puts by free disk space.
+
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use kvorum_core::Error;
+use kvorum_core::backend::stored_bytes_max;
+use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
+
+/// Lets puts pass until they may have used the space that the store thread measured last.
+#[derive(Debug, Default)]
+pub(crate) struct DiskGate {
+    is_full: AtomicBool,
+    /// Space for puts at the last measurement, and the bytes admitted since then.
+    put_bytes_max: AtomicU64,
+    admitted_bytes: AtomicU64,
+    /// Wakes the puts that wait for the next measurement.
+    measured: Notify,
+}
+
+impl DiskGate {
+    /// Publishes a new measurement of the space for puts.
+    pub(crate) fn set_space(&self, put_bytes_max: u64) {
+        self.put_bytes_max.store(put_bytes_max, Ordering::Relaxed);
+        self.admitted_bytes.store(0, Ordering::Relaxed);
+        self.measured.notify_waiters();
+    }
+
+    /// Returns the space for puts at the last measurement, in bytes.
+    pub(crate) fn space(&self) -> u64 {
+        self.put_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Closes or opens the gate. Returns `true` if that is a change.
+    pub(crate) fn set_full(&self, is_full: bool) -> bool {
+        self.is_full.swap(is_full, Ordering::SeqCst) != is_full
+    }
+
+    pub(crate) fn is_full(&self) -> bool {
+        self.is_full.load(Ordering::SeqCst)
+    }
+
+    /// Makes the waiting puts check the gate again, without a new measurement.
+    pub(crate) fn wake_waiting(&self) {
+        self.measured.notify_waiters();
+    }
+
+    /// Counts a write against the space for puts. If earlier writes may have used it up, waits for the next measurement.
+    /// The disk is not measured during a flush, so fast clients could otherwise exhaust the reserve.
+    ///
+    /// # Errors
+    /// Returns `NoSpace` while the disk is nearly full, and `Timeout` if it is not measured within `timeout`.
+    pub(crate) async fn admit(&self, bytes: usize, timeout: Duration) -> Result<(), Error> {
+        let needed = (bytes + stored_bytes_max(bytes)) as u64;
+        let mut deadline = None;
+        while !self.is_full() {
+            let admitted = self.admitted_bytes.fetch_add(needed, Ordering::Relaxed);
+            if admitted < self.space() {
+                return Ok(());
+            }
+
+            let until = *deadline.get_or_insert(Instant::now() + timeout);
+            // Boxed to keep this rarely taken path out of every write's future.
+            let measured = Box::pin(timeout_at(until, self.measured.notified()));
+            measured.await.map_err(|_| Error::Timeout)?;
+        }
+
+        Err(Error::NoSpace)
+    }
+}

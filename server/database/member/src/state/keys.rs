@@ -1,0 +1,53 @@
+//! What a member knows about keys and certificates. Components above it provide all of this.
+
+use std::sync::{Arc, OnceLock};
+
+use kvorum_admin_api::format;
+use kvorum_host::rw_lock::RwLock;
+use kvorum_peer::ClusterTime;
+use kvorum_pki::Validity;
+use kvorum_pki::age_keys::PublicKey;
+use parking_lot::Mutex;
+
+use crate::cluster_key::ClusterKeySource;
+
+#[derive(Debug, Default)]
+pub(crate) struct MemberKeys {
+    /// Unset without a cluster CA.
+    source: OnceLock<Arc<dyn ClusterKeySource>>,
+    /// Public half of the recovery key, to which snapshots encrypt the cluster key.
+    recovery_recipient: RwLock<Option<PublicKey>>,
+    /// Validity of the certificate of the client listener, if it has one.
+    server_certificate: Mutex<Option<Validity>>,
+}
+
+impl MemberKeys {
+    pub(crate) fn set_source(&self, source: Arc<dyn ClusterKeySource>) {
+        self.source.get_or_init(|| source);
+    }
+
+    pub(crate) fn source(&self) -> Option<&Arc<dyn ClusterKeySource>> {
+        self.source.get()
+    }
+
+    pub(crate) fn set_recovery_recipient(&self, recipient: Option<PublicKey>) {
+        *self.recovery_recipient.write() = recipient;
+    }
+
+    pub(crate) fn recovery_recipient(&self) -> Option<PublicKey> {
+        self.recovery_recipient.read().clone()
+    }
+
+    pub(crate) fn set_server_certificate(&self, validity: Validity) {
+        *self.server_certificate.lock() = Some(validity);
+    }
+
+    /// Returns the reason why clients with a correct clock would reject the client listener's certificate, if any.
+    pub(crate) fn server_certificate_error(&self, time: ClusterTime) -> Option<String> {
+        let validity = (*self.server_certificate.lock())?;
+        (time.is_known && !validity.contains(time.now_s())).then(|| {
+            let [from, until] = [validity.not_before_unix, validity.not_after_unix].map(|unix_s| format::moment(unix_s * 1000));
+            format!("The server certificate is only valid from {from} to {until}. Renew it, or set the clock.")
+        })
+    }
+}

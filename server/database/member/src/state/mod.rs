@@ -1,0 +1,186 @@
+//! What the threads of a member share. Start reading at [`MemberState`].
+//!
+//! Each part keeps its locks to itself, and imports nothing from the folders that use it.
+
+pub(crate) mod auth;
+mod batch_queue;
+pub(crate) mod console_query;
+mod disk_gate;
+pub(crate) mod inputs;
+pub(crate) mod io_threads;
+mod keys;
+mod log;
+pub(crate) mod memory;
+mod published;
+pub(crate) mod replica_channel;
+mod replicated;
+mod request_queue;
+mod run_state;
+pub(crate) mod settings;
+pub(crate) mod store;
+pub(crate) mod watch_service;
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use kvorum_core::auth::AuthStore;
+use kvorum_core::backend::BackendError;
+use kvorum_host::MonotonicClock;
+use kvorum_peer::{IncomingRequest, Peers, WallClock};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::PeerReplaceRequest;
+use kvorum_storage::RaftLog;
+use kvorum_telemetry::Telemetry;
+use tokio::sync::mpsc;
+
+use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
+use crate::identity::MemberIdentity;
+use crate::options::MemberOptions;
+use auth::authenticator::Authenticator;
+use auth::shared_store::SharedAuthStore;
+use batch_queue::BatchQueue;
+use console_query::ConsoleQuery;
+use disk_gate::DiskGate;
+use inputs::{ReplicaInput, StoreInput};
+use io_threads::IoThreads;
+use keys::MemberKeys;
+use log::SharedLog;
+use memory::ClientMemory;
+use published::PublishedStatus;
+use replicated::ReplicatedState;
+use request_queue::RequestQueue;
+use run_state::RunState;
+use settings::SettingsState;
+use store::SharedStore;
+
+/// The parts of a running member.
+#[derive(Debug)]
+pub(crate) struct MemberState {
+    pub(crate) options: MemberOptions,
+    pub(crate) identity: MemberIdentity,
+    /// Random number of this process, which tells it from earlier runs and from copies of this member.
+    pub(crate) run_id: u64,
+    pub(crate) run: RunState,
+    pub(crate) clock: MonotonicClock,
+    pub(crate) peers: Peers,
+    pub(crate) telemetry: Telemetry,
+
+    pub(crate) store: SharedStore,
+    pub(crate) log: SharedLog,
+    pub(crate) disk: DiskGate,
+    pub(crate) memory: ClientMemory,
+
+    pub(crate) published: PublishedStatus,
+    pub(crate) replicated: ReplicatedState,
+    pub(crate) settings: SettingsState,
+    /// Users and roles.
+    pub(crate) auth: SharedAuthStore,
+    pub(crate) authentication: Authenticator,
+    pub(crate) keys: MemberKeys,
+
+    replica: mpsc::UnboundedSender<ReplicaInput>,
+    pub(crate) store_thread: BatchQueue<StoreInput>,
+    pub(crate) io_threads: IoThreads,
+    pub(crate) console_queries: RequestQueue<ConsoleQuery>,
+    pub(crate) replacement_requests: RequestQueue<(PeerReplaceRequest, IncomingRequest)>,
+}
+
+/// What a member has recovered from its files.
+pub(crate) struct Recovered {
+    pub(crate) identity: MemberIdentity,
+    pub(crate) store: SharedStore,
+    pub(crate) log: RaftLog,
+    pub(crate) auth: Arc<AuthStore>,
+}
+
+impl MemberState {
+    /// Returns the state, and the receiver of the replica thread's inputs.
+    pub(crate) fn new(
+        options: MemberOptions,
+        recovered: Recovered,
+        peers: Peers,
+        telemetry: Telemetry,
+        run_id: u64,
+    ) -> (Self, mpsc::UnboundedReceiver<ReplicaInput>) {
+        let (replica, inputs) = mpsc::unbounded_channel();
+        let state = Self {
+            identity: recovered.identity,
+            run_id,
+            run: RunState::default(),
+            clock: MonotonicClock::start(),
+            peers,
+            telemetry,
+            store: recovered.store,
+            log: SharedLog::new(recovered.log),
+            disk: DiskGate::default(),
+            memory: ClientMemory::new(&options),
+            published: PublishedStatus::default(),
+            replicated: ReplicatedState::default(),
+            settings: SettingsState::new(&options),
+            auth: SharedAuthStore::new(recovered.auth),
+            authentication: Authenticator::new(&options.auth),
+            keys: MemberKeys::default(),
+            replica,
+            store_thread: BatchQueue::default(),
+            io_threads: IoThreads::new(run_id),
+            console_queries: RequestQueue::default(),
+            replacement_requests: RequestQueue::default(),
+            options,
+        };
+        (state, inputs)
+    }
+
+    pub(crate) fn wall_clock(&self) -> &WallClock {
+        self.peers.clock()
+    }
+
+    /// Passes an input to the replica, unless it has stopped.
+    pub(crate) fn send_to_replica(&self, input: ReplicaInput) {
+        // Fails if the replica has stopped.
+        let _ = self.replica.send(input);
+    }
+
+    /// Stops the member after a failed read or write. Nothing more is acknowledged.
+    pub(crate) fn fail(&self, error: impl Into<BackendError>) {
+        let can_rebuild = can_rebuild_from_peers();
+        self.end(ExitReason::from_storage_error(error.into(), can_rebuild));
+    }
+
+    /// Stops the member, keeping only the first reason.
+    pub(crate) fn end(&self, reason: ExitReason) {
+        self.run.end(reason);
+        self.close_channels();
+    }
+
+    /// Fails the requests of clients, and ends the task that serves replacements.
+    pub(crate) fn close_channels(&self) {
+        self.replacement_requests.close();
+        self.io_threads.close_all();
+    }
+
+    pub(crate) fn is_stopping(&self) -> bool {
+        self.run.is_stopping()
+    }
+
+    /// Returns how long the oldest unfinished log write has been pending, also if it waits for free space.
+    pub(crate) fn log_wait(&self) -> Duration {
+        // A replica thread that writes the log itself publishes nothing during a stall.
+        let waiting_ms = self.published.disk_waiting_ms.load(Ordering::Relaxed);
+        Duration::from_millis(waiting_ms).max(self.log.write_duration())
+    }
+
+    /// Returns a response header; a `revision` of 0 is replaced by the current one.
+    pub(crate) fn header(&self, revision: i64) -> pb::ResponseHeader {
+        pb::ResponseHeader {
+            cluster_id: self.identity.cluster_id.0,
+            member_id: self.identity.member_id.0,
+            revision: if revision == 0 {
+                self.store.read().current()
+            } else {
+                revision
+            },
+            raft_term: self.published.term.load(Ordering::Relaxed),
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Progress of compactions, which the replica thread schedules and the store thread carries out.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+
+use kvorum_core::backend::RecoveredState;
+use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
+use tokio::sync::{Mutex, OwnedMutexGuard, watch};
+
+/// Value of `removed_to` while a snapshot replaces the state.
+const REPLACING: i64 = i64::MAX;
+
+/// All revisions here are main revisions, and 0 means none.
+#[derive(Debug)]
+pub(crate) struct Compactions {
+    /// Compact revision that the store thread has not taken yet.
+    scheduled: AtomicI64,
+    /// The store thread has taken a compaction, and has not removed all of its records.
+    is_running: AtomicBool,
+    /// First revision that backups still need; compactions at or above it wait.
+    needed_from: AtomicI64,
+    /// Latest revision whose changes a compaction may have removed.
+    removed_to: AtomicI64,
+    /// Compact revision up to which this process has removed the old records.
+    finished: watch::Sender<i64>,
+    /// Held during a compaction that makes space for writes.
+    for_space: Arc<Mutex<()>>,
+}
+
+impl Compactions {
+    pub(super) fn new(restored: &RecoveredState) -> Self {
+        Self {
+            scheduled: AtomicI64::new(interrupted_compaction(restored).unwrap_or(0)),
+            is_running: AtomicBool::new(false),
+            needed_from: AtomicI64::new(0),
+            // Even an interrupted compaction may have removed some changes, so treat the last scheduled one as complete.
+            removed_to: AtomicI64::new(restored_compact_revision(restored).unwrap_or(0)),
+            finished: watch::Sender::new(0),
+            for_space: Arc::default(),
+        }
+    }
+
+    /// Replaces the scheduled compaction. A later one includes the work of an earlier one.
+    pub(crate) fn schedule(&self, at: Option<i64>) {
+        self.scheduled.store(at.unwrap_or(0), Ordering::SeqCst);
+    }
+
+    /// Hands the scheduled compaction to the store thread.
+    pub(crate) fn take_scheduled(&self) -> Option<i64> {
+        let at = Some(self.scheduled.swap(0, Ordering::SeqCst)).filter(|at| *at > 0)?;
+        self.set_running(true);
+        Some(at)
+    }
+
+    pub(crate) fn set_running(&self, is_running: bool) {
+        self.is_running.store(is_running, Ordering::SeqCst);
+    }
+
+    /// Returns `true` if a compaction is scheduled or running.
+    pub(crate) fn is_pending(&self) -> bool {
+        self.scheduled.load(Ordering::SeqCst) > 0 || self.is_running.load(Ordering::SeqCst)
+    }
+
+    /// Delays compactions that would remove changes at or after `from`. 0 releases them.
+    pub(crate) fn keep_from(&self, from: i64) {
+        self.needed_from.store(from, Ordering::SeqCst);
+    }
+
+    /// Returns `true` if a compaction at `at` may start to remove records, and then announces that. History readers
+    /// check the announcement after they have read, so it must precede the first removal.
+    pub(crate) fn begin_removal(&self, at: i64) -> bool {
+        let needed_from = self.needed_from.load(Ordering::SeqCst);
+        let may_begin = needed_from == 0 || at < needed_from;
+        if may_begin {
+            self.removed_to.store(at, Ordering::SeqCst);
+        }
+        may_begin
+    }
+
+    /// Returns the latest revision whose changes may be gone, or `None` while a snapshot replaces the state.
+    pub(crate) fn removed_to(&self) -> Option<i64> {
+        Some(self.removed_to.load(Ordering::SeqCst)).filter(|at| *at != REPLACING)
+    }
+
+    /// Sets what [`removed_to`](Self::removed_to) returns, around the installation of a snapshot.
+    pub(crate) fn set_removed_to(&self, at: Option<i64>) {
+        self.removed_to
+            .store(at.unwrap_or(REPLACING), Ordering::SeqCst);
+    }
+
+    pub(crate) fn finish(&self, at: i64) {
+        self.finished.send_replace(at);
+    }
+
+    pub(crate) fn watch_finished(&self) -> watch::Receiver<i64> {
+        self.finished.subscribe()
+    }
+
+    /// Returns the right to start a compaction for space, unless any compaction is already on its way.
+    pub(crate) fn try_begin_for_space(&self) -> Option<OwnedMutexGuard<()>> {
+        let guard = self.for_space.clone().try_lock_owned().ok()?;
+        (!self.is_pending()).then_some(guard)
+    }
+}

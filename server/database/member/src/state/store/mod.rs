@@ -1,0 +1,125 @@
+//! The keys of a member: the index in memory, the state store on disk, and the cache between them.
+
+mod compactions;
+pub(crate) mod history;
+mod read_cache;
+pub(crate) mod recovery;
+
+use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use kvorum_core::Index;
+use kvorum_core::backend::{RecordReader, RecoveredState};
+use kvorum_core::mvcc::MvccStore;
+use kvorum_core::replica::StoreAccess;
+use kvorum_host::rw_lock::RwLock;
+use kvorum_storage::StateStore;
+use parking_lot::Mutex;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+
+use compactions::Compactions;
+use read_cache::ReadCache;
+
+/// Maximum number of snapshots in progress. Each needs as much disk space as the state.
+pub(crate) const SNAPSHOTS_MAX: usize = 4;
+
+/// The store, as all threads share it.
+#[derive(Debug)]
+pub(crate) struct SharedStore {
+    index: RwLock<MvccStore>,
+    file: Arc<StateStore>,
+    cache: Arc<ReadCache>,
+    compactions: Compactions,
+    /// Last entry whose changes are all in the file.
+    flushed: watch::Sender<u64>,
+    /// Time at which a snapshot last replaced the state.
+    replaced_at: Mutex<Option<Instant>>,
+    downloads: Arc<Semaphore>,
+    uploads: Arc<Semaphore>,
+}
+
+impl SharedStore {
+    /// Combines an index with the file from which it was built.
+    pub(crate) fn new(index: MvccStore, file: Arc<StateStore>, restored: &RecoveredState) -> Self {
+        Self {
+            cache: ReadCache::new(file.clone(), index.spare_cache_bytes()),
+            index: RwLock::new(index),
+            file,
+            compactions: Compactions::new(restored),
+            flushed: watch::Sender::new(restored.applied.0),
+            replaced_at: Mutex::default(),
+            downloads: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
+            uploads: Arc::new(Semaphore::new(1)),
+        }
+    }
+
+    /// Locks the index for reading. The replica cannot apply meanwhile, so never hold it during disk access.
+    #[track_caller]
+    pub(crate) fn read(&self) -> impl Deref<Target = MvccStore> {
+        self.index.read()
+    }
+
+    /// Locks the index for writing. Only the replica thread and the store thread do.
+    #[track_caller]
+    pub(crate) fn write(&self) -> impl DerefMut<Target = MvccStore> {
+        self.index.write()
+    }
+
+    pub(crate) const fn file(&self) -> &Arc<StateStore> {
+        &self.file
+    }
+
+    /// Returns the records of the file through the cache, for range requests.
+    pub(crate) fn cached_records(&self) -> Arc<dyn RecordReader> {
+        self.cache.clone()
+    }
+
+    /// Sets the size of the cache in bytes. 0 empties it.
+    pub(crate) fn resize_cache(&self, bytes: usize) {
+        self.cache.resize(bytes);
+    }
+
+    pub(crate) const fn compactions(&self) -> &Compactions {
+        &self.compactions
+    }
+
+    pub(crate) fn set_flushed(&self, index: Index) {
+        self.flushed.send_replace(index.0);
+    }
+
+    pub(crate) fn watch_flushed(&self) -> watch::Receiver<u64> {
+        self.flushed.subscribe()
+    }
+
+    /// Records that a snapshot is replacing the state.
+    pub(crate) fn mark_replaced(&self) {
+        *self.replaced_at.lock() = Some(Instant::now());
+    }
+
+    /// Returns `true` if a read in progress may have started before a snapshot replaced the state.
+    pub(crate) fn was_recently_replaced(&self) -> bool {
+        /// Longer than any read takes.
+        const WINDOW: Duration = Duration::from_secs(60);
+
+        self.replaced_at
+            .lock()
+            .is_some_and(|at| at.elapsed() < WINDOW)
+    }
+
+    /// Returns a permit to write a snapshot for a client, unless too many are in progress.
+    pub(crate) fn try_begin_download(&self) -> Option<OwnedSemaphorePermit> {
+        self.downloads.clone().try_acquire_owned().ok()
+    }
+
+    /// Returns the permit to receive a snapshot file for verification, unless it is taken.
+    pub(crate) fn try_begin_upload(&self) -> Option<OwnedSemaphorePermit> {
+        self.uploads.clone().try_acquire_owned().ok()
+    }
+}
+
+impl StoreAccess for SharedStore {
+    fn with<R>(&self, change: impl FnOnce(&mut MvccStore) -> R) -> R {
+        change(&mut self.index.write())
+    }
+}
