@@ -20,7 +20,7 @@ const ALLOWED_FILES: [&str; 4] = [
     // Works on directory descriptors, so that root follows no planted link.
     "server/common/pki/src/secret_files/mod.rs",
     // Measures the latency of a sync on a file that it then removes.
-    "server/kvorum/src/commands/doctor/host.rs",
+    "server/cli/commands/src/doctor/host.rs",
 ];
 
 #[test]

@@ -1,0 +1,88 @@
+//! `kvorum admin`: administrator certificates, and access to the console.
+
+use anyhow::Result;
+use clap::Subcommand;
+use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink, endpoints};
+
+use crate::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
+use crate::credentials::{Holder, IssueArgs, RENEW_HELP, RenewArgs};
+use crate::output::report::JsonFlag;
+use crate::output::time;
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AdminCommand {
+    /// Issue an administrator certificate, which allows every kvorum command from any host
+    Add(IssueArgs),
+    /// Renew the administrator certificates in a directory
+    #[command(after_help = RENEW_HELP)]
+    Renew(RenewArgs),
+    /// Print a single-use console login link, valid for 15 minutes
+    #[command(mut_arg("login", rename_user_flag))]
+    LoginLink {
+        /// User whose password the link resets [default: root]
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Revoke all console sessions and print a link to reset the root password
+    Reset {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+}
+
+impl AdminCommand {
+    pub(crate) fn run(self) -> Result<String> {
+        let (cluster, json, user, end_sessions) = match self {
+            Self::Add(args) => return args.run(&Administrator),
+            Self::Renew(args) => return args.run(),
+            Self::LoginLink {
+                user,
+                json,
+                cluster,
+            } => (cluster, json, user, false),
+            Self::Reset { json, cluster } => (cluster, json, None, true),
+        };
+        let link = setup_link(
+            &cluster.client()?,
+            &CreateSetupLinkRequest { user, end_sessions },
+        )?;
+
+        let expiry = time::format_utc(link.expires_unix_ms / 1000);
+        json.render(&link, |link| {
+            format!("{}\nsingle use, expires {expiry}\n", link.url.0)
+        })
+    }
+}
+
+/// An administrator needs no user or role: the certificate itself carries the rights.
+struct Administrator;
+
+impl Holder for Administrator {
+    const ROLE: JoinTokenRole = JoinTokenRole::Admin;
+    const COMMAND: &str = "admin";
+
+    fn grant(&self, _: &AdminClient, _: &str) -> Result<()> {
+        Ok(())
+    }
+
+    fn check(&self, _: &AdminClient, _: &str) -> Result<()> {
+        Ok(())
+    }
+
+    fn suits_kubernetes(&self) -> bool {
+        false
+    }
+}
+
+pub(crate) fn setup_link(
+    client: &AdminClient,
+    request: &CreateSetupLinkRequest,
+) -> Result<SetupLink, ClientError> {
+    client.call(endpoints::CreateSetupLink, request)
+}

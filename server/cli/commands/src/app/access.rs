@@ -1,0 +1,174 @@
+//! Flags that give an application access to keys.
+
+use std::collections::BTreeSet;
+
+use anyhow::{Result, ensure};
+use clap::{ArgGroup, Args};
+use kvorum_admin_api::applications::{
+    GrantAccessRequest, KeyScope, Prefixes, UpdateAccessRequest, describe_keys,
+};
+use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse, endpoints};
+use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
+
+use super::{find, warn_if_unenforced};
+use crate::client::{AdminClient, EndpointArgs};
+use crate::credentials::Holder;
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("keys").args(["prefix", "all_keys"]).conflicts_with("token")))]
+pub(super) struct AccessArgs {
+    /// Grant access to the keys that start with this prefix; may be repeated
+    #[arg(long)]
+    prefix: Vec<String>,
+    /// Grant access to all keys, including compaction, as kube-apiserver needs it
+    #[arg(long)]
+    all_keys: bool,
+    /// Deny writes
+    #[arg(long, requires = "keys")]
+    pub(super) read_only: bool,
+    /// Issue only a certificate: for a user whose roles you manage, or to read metrics
+    #[arg(long, conflicts_with = "keys")]
+    pub(super) certificate_only: bool,
+    /// Only grant the access, also to the certificates that this name already has
+    #[arg(long, requires = "keys")]
+    #[arg(conflicts_with_all = ["out_dir", "managed", "remote", "ttl", "no_renewal", "owner"])]
+    pub(super) no_credentials: bool,
+    /// Also turn on authentication, which an application with a password needs
+    #[arg(long, requires = "keys")]
+    pub(super) enable_auth: bool,
+}
+
+impl AccessArgs {
+    pub(super) fn keys(&self) -> Option<KeyScope> {
+        scope(&self.prefix, self.all_keys)
+    }
+}
+
+fn scope(prefixes: &[String], all_keys: bool) -> Option<KeyScope> {
+    if prefixes.is_empty() {
+        all_keys.then_some(KeyScope::All)
+    } else {
+        Some(KeyScope::Prefix(Prefixes::Many(prefixes.to_vec())))
+    }
+}
+
+#[derive(Debug, Args)]
+#[command(group(ArgGroup::new("keys").args(["prefix", "all_keys"]).required(true)))]
+pub(crate) struct UpdateArgs {
+    /// Name of the application
+    name: String,
+    /// Prefix that it may access; repeat this for each one, also for those that it keeps
+    #[arg(long)]
+    prefix: Vec<String>,
+    /// Grant access to all keys
+    #[arg(long)]
+    all_keys: bool,
+    /// Deny writes from now on
+    #[arg(long)]
+    read_only: bool,
+    /// Allow writes from now on
+    #[arg(long, conflicts_with = "read_only")]
+    read_write: bool,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl UpdateArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let request = UpdateAccessRequest {
+            keys: scope(&self.prefix, self.all_keys).expect("clap requires one of the flags"),
+            read_only: (self.read_only || self.read_write).then_some(self.read_only),
+            name: self.name,
+        };
+
+        let client = self.cluster.client()?;
+        let Empty {} = client.call(endpoints::UpdateApplicationAccess, &request)?;
+        Ok(super::applications_table(
+            find(&client, &request.name)?.as_slice(),
+        ))
+    }
+}
+
+/// A certificate has the roles of its user. The console creates the user `root` at the first sign-in.
+fn warn_if_administrator(client: &AdminClient, name: &str) -> Result<()> {
+    let UsersResponse { users, .. } = client.get(endpoints::ListUsers)?;
+    let mut roles = users
+        .iter()
+        .filter(|user| user.name == name)
+        .flat_map(|user| &user.roles);
+    if name == ROOT_USER || roles.any(|role| role == ROOT_ROLE) {
+        eprintln!("warning: through the root role, this certificate has an administrator's rights");
+    }
+    Ok(())
+}
+
+impl Holder for AccessArgs {
+    const ROLE: JoinTokenRole = JoinTokenRole::Client;
+    const COMMAND: &str = "app";
+
+    fn grant(&self, client: &AdminClient, name: &str) -> Result<()> {
+        let Some(keys) = self.keys() else {
+            ensure!(
+                self.certificate_only || find(client, name)?.is_some(),
+                "application {name:?} does not exist\nSpecify its access with --prefix PREFIX or --all-keys. For a user \
+                 whose roles you manage yourself, use --certificate-only"
+            );
+            return warn_if_administrator(client, name);
+        };
+
+        let request = GrantAccessRequest {
+            name: name.to_owned(),
+            keys,
+            read_only: self.read_only,
+            include_existing_credentials: self.no_credentials,
+            enable_auth: self.enable_auth,
+        };
+        let Empty {} = client.call(endpoints::GrantApplicationAccess, &request)?;
+        warn_if_unenforced(&client.get(endpoints::ListApplications)?);
+        Ok(())
+    }
+
+    fn check(&self, client: &AdminClient, name: &str) -> Result<()> {
+        let Some(keys) = self.keys() else {
+            return Ok(());
+        };
+        let access = if self.read_only {
+            GrantedAccess::Read
+        } else {
+            GrantedAccess::ReadWrite
+        };
+
+        let found = find(client, name)?.filter(|application| application.has_user);
+        let granted = found.iter().flat_map(|found| &found.permissions);
+        let all_keys = ["all keys".to_owned()];
+        let wanted: BTreeSet<_> = keys
+            .prefixes()
+            .unwrap_or(&all_keys)
+            .iter()
+            .cloned()
+            .collect();
+        let described = granted
+            .clone()
+            .map(|permission| describe_keys(&permission.keys));
+        ensure!(
+            described.collect::<BTreeSet<_>>() == wanted
+                && granted
+                    .into_iter()
+                    .all(|permission| permission.access == access),
+            "the application is missing or has different access; see `kvorum app list`, and change it with `kvorum app update`"
+        );
+
+        if self.enable_auth {
+            let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;
+            ensure!(
+                auth_enabled,
+                "authentication is off (`kvorum auth enable` turns it on)"
+            );
+        }
+        Ok(())
+    }
+
+    fn suits_kubernetes(&self) -> bool {
+        self.prefix.is_empty() && !self.read_only && !self.certificate_only
+    }
+}

@@ -1,0 +1,204 @@
+//! `kvorum app`: applications, each a user with its role and credentials.
+//!
+//! Certificates are the normal case, and are handled in [`crate::credentials`]. [`password`] is the fallback.
+
+mod access;
+mod password;
+mod password_files;
+
+use access::{AccessArgs, UpdateArgs};
+use anyhow::Result;
+use clap::{Args, Subcommand};
+use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteApplicationRequest};
+use kvorum_admin_api::{Empty, GrantedAccess, endpoints};
+
+use crate::client::{AdminClient, EndpointArgs};
+use crate::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
+use crate::output::escape::escape_for_terminal;
+use crate::output::report::{JsonFlag, table};
+use crate::output::time;
+
+const ADD_HELP: &str = "\
+Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
+same application, repeat the command with another --out-dir, or with --remote.
+
+For this host, renewed by the member:
+  kvorum app add shop --prefix /shop/ --managed --owner shop --out-dir /etc/kvorum/clients/shop
+For another host, renewed there by a timer:
+  kvorum app add shop --prefix /shop/ --remote
+As files to copy, valid for ten years:
+  kvorum app add shop --prefix /shop/
+
+Without the cluster CA, the application gets a password instead, and its prefix is enforced only
+while authentication is on. Turning that on locks out all clients without a user and a role.";
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum AppCommand {
+    /// Create an application and its credentials
+    #[command(after_help = ADD_HELP)]
+    Add(AddArgs),
+    /// List applications with their access, and the requests that were denied recently
+    List {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Change the keys that an application may access; it needs no new credentials
+    Update(UpdateArgs),
+    /// Renew the certificates in a directory, or replace a password
+    #[command(after_help = RENEW_HELP)]
+    Renew(RenewArgs),
+    /// Revoke an application's credentials, and delete its user and role; its keys are kept
+    Remove {
+        /// Name of the application
+        name: String,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    access: AccessArgs,
+    #[command(flatten)]
+    issue: IssueArgs,
+}
+
+impl AppCommand {
+    pub(crate) fn run(self) -> Result<String> {
+        match self {
+            Self::Add(args) => add(args),
+            Self::List { json, cluster } => {
+                let response = cluster.client()?.get(endpoints::ListApplications)?;
+                warn_if_unenforced(&response);
+                json.render(&response.applications, |applications| {
+                    applications_table(applications) + &denials_table(&response)
+                })
+            }
+            Self::Update(args) => args.run(),
+            Self::Renew(args) => renew(args),
+            Self::Remove { name, cluster } => {
+                let request = DeleteApplicationRequest { name };
+                let Empty {} = cluster
+                    .client()?
+                    .call(endpoints::DeleteApplication, &request)?;
+                Ok(format!("application {} is removed\n", request.name))
+            }
+        }
+    }
+}
+
+fn add(args: AddArgs) -> Result<String> {
+    if args.issue.token.is_some() || args.access.certificate_only {
+        return args.issue.run(&args.access);
+    }
+
+    let client = args.issue.cluster.client()?;
+    let name = &args.issue.name;
+    if args.access.no_credentials {
+        let change = match args.access.check(&client, name) {
+            Ok(()) => "; nothing changed",
+            Err(_) => "",
+        };
+        args.access.grant(&client, name)?;
+        return Ok(format!("application {name} has the access{change}\n"));
+    }
+
+    let response = client.get(endpoints::ListApplications)?;
+    if response.uses_certificates {
+        args.issue.run(&args.access)
+    } else {
+        password::add(&args, &client)
+    }
+}
+
+fn renew(args: RenewArgs) -> Result<String> {
+    // The holder of a key renews without an administrator's rights, so the cluster is not asked about it.
+    if let Some(name) = &args.name
+        && !args.out_dir().join(format!("{name}.key")).exists()
+        && let Ok(client) = args.cluster.client()
+        && let Ok(Some(application)) = find(&client, name)
+        && application.has_password
+    {
+        return password::renew(&client, name, args.new_out_dir(name));
+    }
+
+    args.run()
+}
+
+fn find(client: &AdminClient, name: &str) -> Result<Option<Application>> {
+    let ApplicationsResponse { applications, .. } = client.get(endpoints::ListApplications)?;
+    let mut applications = applications.into_iter();
+    Ok(applications.find(|application| application.name == name))
+}
+
+fn warn_if_unenforced(response: &ApplicationsResponse) {
+    if let Some(warning) = &response.auth_warning {
+        eprintln!("warning: {}", escape_for_terminal(warning));
+    }
+}
+
+fn applications_table(applications: &[Application]) -> String {
+    let header = ["NAME", "ACCESS", "KEYS", "CREDENTIALS"];
+    table(header, applications.iter().map(row))
+}
+
+fn denials_table(response: &ApplicationsResponse) -> String {
+    if response.denials().next().is_none() {
+        return String::new();
+    }
+
+    let rows = response.denials().map(|denial| {
+        [
+            denial.user.clone(),
+            denial.operation.clone(),
+            denial.describe_missing(),
+            denial.count.to_string(),
+            time::format_utc(denial.last_unix_ms / 1000),
+            denial.address.clone(),
+        ]
+    });
+    let table = table(
+        ["USER", "OPERATION", "NEEDS", "COUNT", "LAST", "FROM"],
+        rows,
+    );
+    format!(
+        "\nDenied in the last day (`kvorum app update` changes an application's access):\n{table}"
+    )
+}
+
+const fn access_name(access: GrantedAccess) -> &'static str {
+    match access {
+        GrantedAccess::Read => "read",
+        GrantedAccess::Write => "write",
+        GrantedAccess::ReadWrite => "readwrite",
+    }
+}
+
+fn row(application: &Application) -> [String; 4] {
+    let effective = application.effective_access().into_iter();
+    let (keys, mut access): (Vec<_>, Vec<_>) = effective
+        .map(|(keys, access)| (keys, access_name(access)))
+        .unzip();
+    if access.iter().all(|other| *other == access[0]) {
+        access.truncate(1);
+    }
+
+    let credentials = match application.expires_unix_s {
+        _ if !application.has_user => "incomplete".to_owned(),
+        _ if application.has_password => "password".to_owned(),
+        Some(unix_s) if unix_s < time::now() => {
+            format!("certificate expired {}", time::format_utc(unix_s))
+        }
+        Some(unix_s) => format!("certificate, access until {}", time::format_utc(unix_s)),
+        None => "no certificate".to_owned(),
+    };
+    [
+        application.name.clone(),
+        access.join(", "),
+        keys.join(", "),
+        credentials,
+    ]
+}

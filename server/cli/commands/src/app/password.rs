@@ -1,0 +1,128 @@
+//! Applications of a cluster that does not identify clients by certificates of its own CA. They get a password.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow, ensure};
+use kvorum_admin_api::applications::{
+    ApplicationCredentials, CreateApplicationRequest, ReissueCredentialsRequest,
+};
+use kvorum_admin_api::{UsersResponse, endpoints};
+use kvorum_daemon::error_chain::error_chain;
+use kvorum_pki::{safe_path, shell_quote};
+use kvorum_proto::etcdserverpb::AuthenticateRequest;
+
+use super::AddArgs;
+use super::password_files::{OutputDir, password_file};
+use crate::block_on;
+use crate::client::AdminClient;
+use crate::credentials::Holder as _;
+use crate::output::escape::escape_for_terminal;
+
+pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
+    let name = &args.issue.name;
+    ensure!(
+        !args.issue.has_certificate_flags(),
+        "this cluster does not identify clients by certificates of its own CA, so applications get a password\n\
+         Omit --managed, --remote, --ttl, --no-renewal and --owner"
+    );
+
+    let dir = args.issue.out_dir();
+    if password_file(&dir, name).exists() {
+        check_existing(args, client, &dir).map_err(|difference| {
+            anyhow!(
+                "{} already has credentials of {name}: {}\nReplace them with `kvorum app renew`. To start over, move the \
+                 directory, and remove the application if it exists",
+                dir.display(),
+                error_chain(&difference)
+            )
+        })?;
+        return Ok(format!(
+            "application {name} exists as requested; nothing changed\n"
+        ));
+    }
+
+    let keys = args.access.keys().context(
+        "specify the access with --prefix PREFIX or --all-keys, or get a new password with `kvorum app renew`",
+    )?;
+    let output = OutputDir::prepare(dir, name)?;
+    let request = CreateApplicationRequest {
+        name: name.clone(),
+        keys,
+        read_only: args.access.read_only,
+        ttl_s: None,
+        enable_auth: args.access.enable_auth,
+    };
+    save(
+        &client.call(endpoints::CreateApplication, &request)?,
+        &output,
+    )
+}
+
+/// Replaces the password. The old one stops working immediately.
+pub(super) fn renew(client: &AdminClient, name: &str, dir: PathBuf) -> Result<String> {
+    let output = OutputDir::prepare(dir, name)?;
+    let request = ReissueCredentialsRequest {
+        name: name.to_owned(),
+        ttl_s: None,
+    };
+    save(
+        &client.call(endpoints::ReissueCredentials, &request)?,
+        &output,
+    )
+}
+
+fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<String> {
+    output.write(credentials)?;
+
+    for warning in &credentials.warnings {
+        eprintln!("warning: {}", escape_for_terminal(warning));
+    }
+    Ok(format_usage(credentials, output))
+}
+
+/// Fails with the first difference between the arguments and the result of an earlier run.
+fn check_existing(args: &AddArgs, client: &AdminClient, dir: &Path) -> Result<()> {
+    let name = &args.issue.name;
+    args.access.check(client, name)?;
+
+    // Members verify passwords only while authentication is on.
+    let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;
+    if !auth_enabled {
+        return Ok(());
+    }
+
+    let request = AuthenticateRequest {
+        name: name.clone(),
+        password: safe_path::read_to_string(&password_file(dir, name))?,
+    };
+    let endpoints = args.issue.cluster.resolve()?;
+    let login = kvorum_ctl::call(&endpoints, async |client: kvorum_ctl::Client| {
+        client.auth().authenticate(request).await
+    });
+    block_on(async {
+        login
+            .await
+            .map(drop)
+            .context("failed to verify the password")
+    })
+}
+
+fn format_usage(credentials: &ApplicationCredentials, output: &OutputDir) -> String {
+    let dir = shell_quote(&output.path.to_string_lossy());
+    let names: Vec<&str> = credentials
+        .files
+        .iter()
+        .map(|file| file.name.as_str())
+        .collect();
+    let etcdctl = credentials.snippets.iter().take(1);
+    let example: String = etcdctl
+        .flat_map(|snippet| snippet.code.lines())
+        .map(|line| format!("  {line}\n"))
+        .collect();
+
+    format!(
+        "Wrote {} to {dir}.\n{}\n\nTry it (README.md has examples for other clients):\n  cd {dir}\n{example}",
+        names.join(", "),
+        credentials.renewal
+    )
+}

@@ -1,0 +1,242 @@
+//! `kvorum backup`: sets up, shows, tests and takes the backups of a running cluster. `keys` reads and restores keys from them.
+
+mod keys;
+pub(crate) mod setup;
+
+use std::fmt::Write as _;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::Subcommand;
+use kvorum_admin_api::backups::{BackupState, BackupTestRequest};
+use kvorum_admin_api::queries::BackupFileQuery;
+use kvorum_admin_api::{Empty, endpoints, format};
+use kvorum_backup::format_time;
+use kvorum_host::durable;
+use kvorum_pki::safe_path;
+use kvorum_settings::BACKUP_TARGET;
+
+use crate::client::{AdminClient, EndpointArgs};
+use crate::output::escape::escape_for_terminal;
+use crate::output::report::{JsonFlag, table};
+
+pub(crate) use keys::RestoreKeysArgs;
+
+/// Interval between requests for the progress of an operation.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Set up backups and their recovery key, or replace that key
+    Setup(setup::SetupArgs),
+    /// Show the restorable time ranges and the snapshots
+    List {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Take a snapshot now, and wait until it is verified
+    Now(EndpointArgs),
+    /// Write, read and delete a file in the backup target on every member that may take backups
+    Test {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Copy an encrypted snapshot from the backup target
+    Download {
+        /// Name from `kvorum backup list`
+        snapshot: String,
+        /// Output file; must not exist
+        file: PathBuf,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// List the folders and keys at any time or revision in the backups
+    Browse(keys::BrowseArgs),
+}
+
+impl BackupCommand {
+    pub(crate) fn run(self) -> Result<String> {
+        match self {
+            Self::Setup(args) => args.run(),
+            Self::List { json, cluster } => list(&cluster.client()?, json),
+            Self::Now(cluster) => back_up(&cluster.client()?),
+            Self::Test { json, cluster } => test(&cluster.client()?, json),
+            Self::Download {
+                snapshot,
+                file,
+                cluster,
+            } => download(&cluster.client()?, &snapshot, &file),
+            Self::Browse(args) => args.run(),
+        }
+    }
+}
+
+/// Returns the member that reports on the backups, and their state.
+fn state(client: &AdminClient) -> Result<(String, BackupState)> {
+    let overview = client.get(endpoints::GetBackupOverview)?;
+    let is_configured = overview.setting(BACKUP_TARGET).is_some();
+
+    match overview.state {
+        Some(state) => Ok((overview.member, state)),
+        None if is_configured => {
+            bail!("no reachable member is taking backups: check `kvorum status`")
+        }
+        None => bail!("backups are not configured: run `kvorum backup setup`, or use the console"),
+    }
+}
+
+fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
+    let (member, state) = state(client)?;
+    let problem = state.report.last_error.as_deref().map(escape_for_terminal);
+    let Some(inventory) = &state.inventory else {
+        let problem = problem.as_deref().unwrap_or("not connected yet; try again");
+        bail!("failed to read the backup target: {problem}");
+    };
+
+    if json.is_set {
+        return Ok(serde_json::to_string_pretty(inventory)? + "\n");
+    }
+
+    let mut text = format!(
+        "Target:     {}\nMember:     {}\n",
+        escape_for_terminal(&inventory.folder),
+        escape_for_terminal(&member)
+    );
+    if let Some(problem) = problem {
+        writeln!(text, "Problem:    {problem}")?;
+    }
+    if inventory.is_last_known {
+        writeln!(
+            text,
+            "Listed:     {}; no running member can read the files",
+            format_time(inventory.listed_unix_ms)
+        )?;
+    }
+    for range in &inventory.ranges {
+        let (from, to) = (
+            format_time(range.from_unix_ms),
+            format_time(range.to_unix_ms),
+        );
+        let (first, last) = (range.from_revision, range.to_revision);
+        writeln!(
+            text,
+            "Restorable: {from} to {to} (revisions {first} to {last}, timeline {})",
+            range.timeline
+        )?;
+    }
+
+    let rows = inventory.snapshots.iter().map(|snapshot| {
+        [
+            format_time(snapshot.unix_ms),
+            snapshot.revision.to_string(),
+            format::bytes(snapshot.bytes),
+            snapshot.timeline.clone(),
+            snapshot.name.clone(),
+        ]
+    });
+    text.push('\n');
+    text += &table(["TIME", "REVISION", "SIZE", "TIMELINE", "NAME"], rows);
+
+    let older = inventory
+        .snapshot_count
+        .saturating_sub(inventory.snapshots.len() as u64);
+    if older > 0 {
+        writeln!(
+            text,
+            "and {}",
+            format::plural(older, "older snapshot", "older snapshots")
+        )?;
+    }
+    Ok(text)
+}
+
+pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
+    let (_, before) = state(client)?;
+    let Empty {} = client.call(endpoints::RequestBackup, &Empty {})?;
+
+    let after = loop {
+        let (_, state) = state(client)?;
+        if !state.is_saving {
+            break state;
+        }
+        std::thread::sleep(POLL_INTERVAL);
+    };
+
+    match after.describe_new_snapshot(&before) {
+        Ok(description) => Ok(description + "\n"),
+        Err(problem) => bail!(
+            "failed to take a snapshot: {}",
+            escape_for_terminal(&problem)
+        ),
+    }
+}
+
+fn test(client: &AdminClient, json: JsonFlag) -> Result<String> {
+    let request = BackupTestRequest::default();
+    let results = client.call(endpoints::TestBackupTarget, &request)?;
+
+    let mut text = String::new();
+    for result in &results {
+        let line = format!(
+            "{}: {}",
+            result.member,
+            result.error.as_deref().unwrap_or("ok")
+        );
+        writeln!(text, "{}", escape_for_terminal(&line))?;
+    }
+
+    ensure!(
+        !results.is_empty(),
+        "no member can take backups: check backup-member"
+    );
+    let has_passed = results.iter().all(|result| result.error.is_none());
+    let output = json.render(&results, |_| text.clone())?;
+    if json.is_set && !has_passed {
+        crate::print(&output);
+    }
+    ensure!(
+        has_passed,
+        "the connection test failed\n{}",
+        text.trim_end()
+    );
+    Ok(output)
+}
+
+fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
+    let (_, state) = state(client)?;
+    let snapshot = state
+        .snapshots()
+        .iter()
+        .find(|snapshot| snapshot.name == name);
+    let snapshot = snapshot.context("no such snapshot: use a name from `kvorum backup list`")?;
+
+    let file = safe_path::create_new(path);
+    let mut file = file.with_context(|| format!("failed to create {}", path.display()))?;
+
+    let mut copy = || {
+        client.download(
+            endpoints::DownloadBackup,
+            &BackupFileQuery {
+                name: name.to_owned(),
+            },
+            &mut file,
+        )?;
+        let bytes = file.metadata()?.len();
+        ensure!(snapshot.bytes == bytes, "the download was interrupted");
+        durable::sync_output(&file, path)?;
+        Ok(format!(
+            "Wrote {} to {}.\n",
+            format::bytes(bytes),
+            path.display()
+        ))
+    };
+    copy().inspect_err(|_: &anyhow::Error| {
+        // An incomplete file could be mistaken for a snapshot.
+        let _ = safe_path::remove_file(path);
+    })
+}

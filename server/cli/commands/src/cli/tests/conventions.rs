@@ -1,0 +1,191 @@
+//! Walks the command tree and checks its conventions. `tests/it/remote_admin.rs` checks the output of each report.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use clap::Command;
+
+use crate::cli::{command, try_parse};
+use crate::ctl::UNLISTED_SHORTCUTS;
+
+/// Commands that keep etcd's interface.
+const FROM_ETCD: [&str; 7] = [
+    "ctl",
+    "get",
+    "put",
+    "del",
+    "watch",
+    "etcd",
+    "migrate shadow",
+];
+
+/// Last words of the commands that do something, or print a file in a standard format. All others report something.
+const ACTIONS: &str = "add admit completions convert-to-etcd create crl demo download export finalize force-single import init \
+    join man now promote rejoin relocate remove renew replace reset restore revoke rotate save serve set setup test \
+    unrevoke unset update upgrade version";
+
+/// Words that would make a flag select another operation.
+const VERBS: &str =
+    "add create delete finalize force-single list plan reissue remove renew restore revoke show";
+
+fn contains(words: &str, word: &str) -> bool {
+    words.split(' ').any(|listed| listed == word)
+}
+
+/// Returns the commands below `parent` that can be run, with their full names.
+fn runnable(parent: &Command, prefix: &str) -> Vec<(String, Command)> {
+    let mut found = Vec::new();
+    for child in parent.get_subcommands() {
+        let name = format!("{prefix}{}", child.get_name());
+        if FROM_ETCD.contains(&&*name) {
+            continue;
+        }
+
+        if !child.is_subcommand_required_set() {
+            found.push((name.clone(), child.clone()));
+        }
+        found.extend(runnable(child, &format!("{name} ")));
+    }
+    found
+}
+
+#[test]
+fn verbs_are_subcommands_and_reports_have_json() {
+    let commands = runnable(&command(), "");
+    assert!(commands.len() > 50, "{}", commands.len());
+
+    for (name, command) in commands {
+        assert!(command.get_about().is_some(), "{name} has no description");
+
+        let flags: Vec<_> = command
+            .get_arguments()
+            .filter_map(clap::Arg::get_long)
+            .collect();
+        for flag in &flags {
+            assert!(
+                !contains(VERBS, flag),
+                "make `{name} --{flag}` a subcommand"
+            );
+        }
+
+        let is_action = contains(ACTIONS, command.get_name());
+        assert!(
+            is_action || flags.contains(&"json"),
+            "add --json to `{name}`"
+        );
+    }
+}
+
+#[test]
+fn help_fits_one_screen_and_names_every_command() {
+    let help = try_parse(["kvorum", "--help"].into_iter().map(Into::into));
+    let help = help.expect_err("help").to_string();
+    assert!(help.trim_end().lines().count() <= 42, "{help}");
+    assert!(help.lines().all(|line| line.len() <= 100), "{help}");
+    assert!(!help.contains("--data-dir"), "{help}");
+
+    let (list, footer) = help.split_once("Also: ").expect("a footer");
+    for subcommand in command().get_subcommands() {
+        let name = subcommand.get_name();
+        let is_listed = list.contains(&format!("\n  {name}  "));
+        let is_mentioned = footer.split([' ', ',', '.']).any(|word| word == name);
+        assert!(
+            is_listed || is_mentioned || FROM_ETCD.contains(&name),
+            "add {name} to a group in cli/help.rs"
+        );
+    }
+}
+
+fn text_files(dir: &Path) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir).expect("the directory is in the repository");
+    let paths = entries.map(|entry| entry.expect("the entry is readable").path());
+    let files = paths.flat_map(|path| {
+        if path.is_dir() {
+            text_files(&path)
+        } else {
+            vec![path]
+        }
+    });
+    files
+        .filter(|path| {
+            path.extension()
+                .is_some_and(|extension| extension == "rs" || extension == "md")
+        })
+        .collect()
+}
+
+/// Returns the first word of a command line that the command tree does not have.
+fn unknown_word<'a>(root: &Command, line: &'a str) -> Option<&'a str> {
+    let is_name = |word: &str| {
+        word.starts_with(|first: char| first.is_ascii_lowercase())
+            && word
+                .chars()
+                .all(|letter| letter.is_ascii_lowercase() || letter == '-')
+    };
+
+    let mut command = root;
+    for word in line
+        .split_whitespace()
+        .take_while(|word| !["|", "&&", "--"].contains(word))
+    {
+        let is_top = std::ptr::eq(command, root);
+        if is_top && (UNLISTED_SHORTCUTS.contains(&word) || FROM_ETCD.contains(&word))
+            || word == "shadow"
+        {
+            return None;
+        }
+
+        if let Some(flag) = word
+            .strip_prefix("--")
+            .and_then(|flag| flag.split('=').next())
+        {
+            let mut known = command
+                .get_arguments()
+                .filter_map(clap::Arg::get_long)
+                .chain(["help", "version"]);
+            if is_name(flag) && !known.any(|known| known == flag) {
+                return Some(word);
+            }
+        } else if let Some(child) = command.find_subcommand(word) {
+            command = child;
+        } else if is_name(word)
+            && (command.is_subcommand_required_set() || is_top && line.starts_with(word))
+        {
+            return Some(word);
+        }
+    }
+    None
+}
+
+/// Advice is read during an incident, and most of it is in messages that no other test runs.
+#[test]
+fn messages_and_manual_name_only_existing_commands() {
+    let root = command();
+    assert_eq!(unknown_word(&root, "cert client app"), Some("client"));
+    assert_eq!(
+        unknown_word(&root, "upgrade --finalize"),
+        Some("--finalize")
+    );
+
+    let repository = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../..");
+    let files = ["server", "ui/src", "ui/logic/src", "assets/manual"]
+        .map(|dir| text_files(&repository.join(dir)));
+    let mut problems = Vec::new();
+    for path in files.concat() {
+        // Joins the continued lines of string literals and shell commands.
+        let text = fs::read_to_string(&path)
+            .expect("the file is UTF-8")
+            .replace("\\\n", " ");
+        let starts = ["`kvorum ", "sudo kvorum "].iter();
+        for rest in starts.flat_map(|start| text.split(start).skip(1)) {
+            let line = rest
+                .split(['`', '"', '\n', '\\'])
+                .next()
+                .unwrap_or_default();
+            if let Some(word) = unknown_word(&root, line.trim_start()) {
+                problems.push(format!("{}: {word} in {line:?}", path.display()));
+            }
+        }
+    }
+    assert!(problems.is_empty(), "{}", problems.join("\n"));
+}

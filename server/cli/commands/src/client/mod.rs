@@ -1,0 +1,14 @@
+//! How a command reaches the cluster: connection flags, the client configuration, and the client of the admin API.
+//!
+//! Start reading at [`EndpointArgs`].
+
+mod admin;
+mod ca_status;
+mod endpoint;
+mod profile;
+
+pub(crate) use admin::{AdminClient, ClientError};
+pub(crate) use ca_status::ca_status;
+pub(crate) use endpoint::{
+    EndpointArgs, find_endpoints, rename_user_flag, split_list, warn_if_stale,
+};

@@ -1,0 +1,368 @@
+//! Client certificates on this host, for `kvorum app` and `kvorum admin`. Private keys are generated here and never sent.
+//!
+//! Start reading at [`IssueArgs::run`]. A certificate is issued with an administrator's rights, or with a token
+//! ([`enroll`]); after that, it authorizes its own renewal ([`renew`]).
+
+mod enroll;
+mod existing;
+mod output_files;
+mod ownership;
+mod renew;
+mod usage_hint;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, anyhow};
+use clap::Args;
+use kvorum_admin_api::applications::CERTIFICATE_TTL_MAX_S;
+use kvorum_admin_api::members::Membership;
+use kvorum_admin_api::{
+    CreateJoinTokenRequest, IssueCertificateRequest, JoinTokenRole, MemberRole, base64, endpoints,
+};
+use kvorum_daemon::error_chain::error_chain;
+use kvorum_daemon::host::sudo;
+use kvorum_pki::{
+    CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr, shell_quote,
+};
+use output_files::{CreatedDirs, OutputFiles, check_file_name};
+use rustls::pki_types::CertificateDer;
+use serde_json::json;
+use usage_hint::usage_hint;
+
+use crate::client::{AdminClient, EndpointArgs};
+use crate::join_token;
+use crate::join_token::read_token;
+use crate::output::report::JsonFlag;
+use crate::output::time;
+
+pub(crate) use output_files::{absolute, write_public};
+
+pub(crate) const RENEW_HELP: &str = "\
+A certificate authorizes its own renewal, up to 30 days after its access has ended, and keeps its type
+and lifetime. To change those, or after a revocation, issue a new one with `add`. Clients need no
+restart: the members accept earlier certificates of the same key too.";
+
+/// Where the manual keeps the files of applications, in one directory each.
+const CLIENTS_DIR: &str = "/etc/kvorum/clients";
+const TOKEN_TTL_MAX_S: i64 = 24 * 3600;
+
+/// Parses a lifetime. The member checks its range too, but only after the access has been granted.
+fn lifetime_up_to(max_s: i64, max: &'static str) -> impl Fn(&str) -> Result<i64, String> + Clone {
+    move |text| match time::parse_lifetime(text) {
+        Ok(ttl_s) if ttl_s > max_s => Err(format!("out of range: use up to {max}")),
+        parsed => parsed.map_err(|error| error.to_string()),
+    }
+}
+
+/// What the holder of a certificate may do.
+pub(crate) trait Holder {
+    /// Type of the token with which the holder enrolls.
+    const ROLE: JoinTokenRole;
+    /// Subcommand that manages such certificates.
+    const COMMAND: &str;
+
+    /// Gives the holder its access, before a certificate or token is issued.
+    fn grant(&self, client: &AdminClient, name: &str) -> Result<()>;
+
+    /// Fails with the first difference between the requested access and the one that the holder has.
+    fn check(&self, client: &AdminClient, name: &str) -> Result<()>;
+
+    /// Returns `false` if the access is known to be too narrow for kube-apiserver.
+    fn suits_kubernetes(&self) -> bool;
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct IssueArgs {
+    /// Name, which is also the user name
+    pub(crate) name: String,
+    /// Output directory [default: NAME]
+    #[arg(long, value_name = "DIR")]
+    out_dir: Option<PathBuf>,
+    /// Have the member on this host renew the certificate
+    #[arg(long, conflicts_with = "no_renewal")]
+    managed: bool,
+    /// Print a single-use command that generates the key on another host, and renews it there
+    #[arg(long, conflicts_with_all = ["out_dir", "ttl", "managed", "no_renewal", "owner"])]
+    remote: bool,
+    /// Time within which that command must be run, up to 24h [default: 30m, or 10m for an administrator]
+    #[arg(long, value_name = "DURATION", requires = "remote", value_parser = lifetime_up_to(TOKEN_TTL_MAX_S, "24h"))]
+    token_ttl: Option<i64>,
+    /// Token from --remote, instead of an administrator's rights; - reads it from standard input
+    #[arg(long, conflicts_with_all = ["remote", "ttl", "managed", "no_renewal", "owner"])]
+    pub(crate) token: Option<String>,
+    /// The files will be copied to where nothing renews them: enable no timer, and give an application's certificate the
+    /// lifetime of ten years
+    #[arg(long, requires = "token")]
+    no_timer: bool,
+    /// Certificate lifetime, which an administrator cannot renew; with --managed, only the period of its renewal [default: 3650d for an application; the
+    /// setting client-cert-ttl for an administrator, with --managed and with --no-renewal]
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = lifetime_up_to(CERTIFICATE_TTL_MAX_S, "3650d"))]
+    ttl: Option<i64>,
+    /// Forbid renewal, so that access ends when the certificate expires
+    #[arg(long)]
+    no_renewal: bool,
+    /// Owner of the files, by name or ID [default: current user; with sudo, you if --out-dir is yours]
+    #[arg(long, value_name = "USER[:GROUP]")]
+    owner: Option<String>,
+    #[command(flatten)]
+    pub(crate) cluster: EndpointArgs,
+}
+
+impl IssueArgs {
+    pub(crate) fn out_dir(&self) -> PathBuf {
+        self.out_dir.clone().unwrap_or_else(|| (&self.name).into())
+    }
+
+    /// Returns `true` if a flag is set that applies only to certificates.
+    pub(crate) const fn has_certificate_flags(&self) -> bool {
+        self.managed || self.remote || self.no_renewal || self.ttl.is_some() || self.owner.is_some()
+    }
+
+    /// Returns `true` if the lifetime is the end of the access, without `--no-renewal`.
+    fn ttl_ends_access<H: Holder>(&self) -> bool {
+        H::ROLE == JoinTokenRole::Admin && self.ttl.is_some() && !self.managed
+    }
+
+    pub(crate) fn run<H: Holder>(self, holder: &H) -> Result<String> {
+        check_file_name(&self.name)?;
+
+        match &self.token {
+            Some(token) => self.redeem(token, holder),
+            None if self.remote => self.create_token(holder),
+            None => self.create(holder),
+        }
+    }
+
+    fn create_token<H: Holder>(&self, holder: &H) -> Result<String> {
+        let client = self.cluster.client()?;
+        holder.grant(&client, &self.name)?;
+
+        let request = CreateJoinTokenRequest {
+            role: H::ROLE,
+            name: self.name.clone(),
+            ttl_s: self.token_ttl.unwrap_or_default(),
+            member_id: None,
+        };
+        join_token::create(&client, &request, JsonFlag { is_set: false })
+    }
+
+    fn redeem(&self, token: &str, holder: &impl Holder) -> Result<String> {
+        let mut token = read_token(token)?;
+
+        // This host may reach the members only through a tunnel. The token still pins their CA.
+        let endpoints = self.cluster.explicit_urls();
+        let addresses = endpoints.iter().map(|url| renew::address(url));
+        token.addresses.splice(..0, addresses);
+
+        let dir = self.out_dir();
+        match existing::enrolled(&token, &dir, &self.name) {
+            Some(output) => existing::confirm_enrolled(&self.cluster, &output),
+            None => enroll::enroll(&token, &dir, &self.name, &endpoints, self.no_timer, holder),
+        }
+    }
+
+    /// Generates a key and obtains its first certificate.
+    fn create<H: Holder>(&self, holder: &H) -> Result<String> {
+        let dir = self.out_dir();
+        let owner = self.owner.as_deref().map(ownership::parse).transpose()?;
+        let sudo_user = sudo::owner_of(&dir).filter(|_| !self.managed);
+        let owner = owner.or(sudo_user.map(|(uid, gid)| (uid, Some(gid))));
+        let is_new_dir = !dir.exists();
+
+        let _cleanup = CreatedDirs::before(&dir);
+        let output = OutputFiles::new(&dir, &self.name)?;
+        let client = self.cluster.client()?;
+        if output.key_exists() {
+            existing::check(self, holder, &client, &output).map_err(|difference| {
+                anyhow!(
+                    "{} already exists: {}\nMove it to issue a new certificate, or specify another --out-dir",
+                    output.key.display(),
+                    error_chain(&difference)
+                )
+            })?;
+            return Ok(format!(
+                "{} is valid and as requested; nothing changed\n",
+                output.cert.display()
+            ));
+        }
+
+        // A member with 0.1.0 does not derive this from the lifetime.
+        let no_renewal = self.no_renewal || self.ttl_ends_access::<H>();
+        let mut request = IssueCertificateRequest {
+            no_renewal,
+            ttl_s: self.ttl.unwrap_or_default(),
+            is_admin: H::ROLE == JoinTokenRole::Admin,
+            ..IssueCertificateRequest::default()
+        };
+        if self.managed {
+            ownership::share_with_member(&output.dir, &self.cluster.data_dir())?;
+            let dir = output.dir.to_str();
+            let dir = dir.context("--out-dir: the path is not valid UTF-8")?;
+            request.managed_dir = Some(dir.to_owned());
+        }
+
+        holder.grant(&client, &self.name)?;
+        let bundle = issue(&client, &output, KeyPair::generate()?, request)?;
+
+        let addresses = addresses(&client, &self.cluster)?;
+        let renewal = if self.managed {
+            "\nThe local member renews the certificate until it is revoked or its key is deleted.\n"
+                .to_owned()
+        } else if no_renewal {
+            String::new()
+        } else {
+            output.write_endpoints(&addresses)?;
+            let is_long_lived = H::ROLE == JoinTokenRole::Client && self.ttl.is_none();
+            if is_long_lived {
+                String::new()
+            } else {
+                renew::timer_hint(&output.dir, H::COMMAND)
+            }
+        };
+
+        let profile = write_profile::<H>(&output, &addresses)?;
+        if let Some(owner) = owner {
+            ownership::set(&[&output.key, &output.cert], owner)?;
+            // The owner must be able to enter the directory, and to replace the files at a renewal.
+            if is_new_dir && !self.managed {
+                ownership::set(&[&output.dir], owner)?;
+            }
+        }
+        Ok(
+            usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes())
+                + &profile
+                + &renewal,
+        )
+    }
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct RenewArgs {
+    /// Renew only this name, and also if it is not due [default: all certificates in --out-dir that are due]
+    pub(crate) name: Option<String>,
+    /// Directory of the files [default: the first of NAME, the current directory, that of client.toml's certificate and
+    /// /etc/kvorum/clients/NAME that has them]
+    #[arg(long, value_name = "DIR")]
+    out_dir: Option<PathBuf>,
+    /// Also generate a new private key. Restart the clients: the old key is accepted until its certificate expires, and
+    /// for 90 days at most
+    #[arg(long)]
+    new_key: bool,
+    #[command(flatten)]
+    pub(crate) cluster: EndpointArgs,
+}
+
+impl RenewArgs {
+    pub(crate) fn out_dir(&self) -> PathBuf {
+        if let Some(dir) = &self.out_dir {
+            return dir.clone();
+        }
+
+        let named = self.name.as_ref().map(PathBuf::from);
+        let own_cert = self.cluster.options().ok().and_then(|options| options.cert);
+        let candidates = [
+            named.clone(),
+            Some(".".into()),
+            own_cert.and_then(|cert| Some(cert.parent()?.to_owned())),
+            named.as_ref().map(|name| Path::new(CLIENTS_DIR).join(name)),
+        ];
+        let has_files = |dir: &PathBuf| match &self.name {
+            Some(name) => ["key", "password"]
+                .iter()
+                .any(|extension| dir.join(format!("{name}.{extension}")).exists()),
+            None => renew::users_in(dir).is_ok(),
+        };
+
+        let found = candidates.into_iter().flatten().find(has_files);
+        found
+            .or(named.filter(|dir| dir.is_dir()))
+            .unwrap_or(".".into())
+    }
+
+    /// Returns the directory for credentials that replace lost ones, and so need no earlier files.
+    pub(crate) fn new_out_dir(&self, name: &str) -> PathBuf {
+        let dir = self.out_dir();
+        let has_files = dir.join(format!("{name}.password")).exists();
+        if has_files || self.out_dir.is_some() {
+            dir
+        } else {
+            name.into()
+        }
+    }
+
+    /// Renews with the certificates themselves, also for an administrator. The cluster therefore verifies the key, and
+    /// keeps the type, the lifetime and any revocation.
+    pub(crate) fn run(self) -> Result<String> {
+        renew::run(&self)
+    }
+}
+
+/// Writes an administrator's `client.toml` beside the certificate, unless one exists. Returns a note on how to use it.
+fn write_profile<H: Holder>(output: &OutputFiles, addresses: &[String]) -> Result<String> {
+    let path = output.dir.join("client.toml");
+    if H::ROLE != JoinTokenRole::Admin || path.symlink_metadata().is_ok() {
+        return Ok(String::new());
+    }
+
+    // JSON's strings and lists are valid TOML.
+    let [cert, key] = ["crt", "key"].map(|extension| json!(format!("{}.{extension}", output.user)));
+    let endpoints = json!(addresses);
+    let text =
+        format!("endpoints = {endpoints}\ncacert = \"ca.crt\"\ncert = {cert}\nkey = {key}\n");
+    write_public(&path, text.as_bytes())?;
+
+    Ok(format!(
+        "\nkvorum's commands need no flags if this directory is ~/.config/kvorum, or after:\n  export KVORUM_CLIENT_CONFIG={}\n",
+        shell_quote(&path.to_string_lossy())
+    ))
+}
+
+/// Completes the request with the user and the key, sends it and writes the files.
+fn issue(
+    client: &AdminClient,
+    output: &OutputFiles,
+    key: KeyPair,
+    mut request: IssueCertificateRequest,
+) -> Result<KeyPairChain> {
+    request.csr = base64::encode(&csr::create(&key)?);
+    request.user.clone_from(&output.user);
+
+    let issued = client.call(endpoints::IssueCertificate, &request)?;
+    let chain = CertificateChain::from_pem(issued.chain_pem.as_bytes())?;
+    let bundle = KeyPairChain::new(key, chain)?;
+    output.write(
+        &bundle,
+        &certificates_from_pem(issued.roots_pem.as_bytes())?,
+    )?;
+    Ok(bundle)
+}
+
+/// Returns the client URLs to print: those that the user has specified, or else those of all voters.
+fn addresses(client: &AdminClient, cluster: &EndpointArgs) -> Result<Vec<String>> {
+    let specified = cluster.options()?.endpoints;
+    if !specified.is_empty() {
+        return Ok(specified);
+    }
+
+    // The certificate has already been issued, so this lookup must not fail the command.
+    let Membership { members, .. } = client.get(endpoints::ListMembers).unwrap_or_default();
+    let voters = members
+        .into_iter()
+        .filter(|member| member.role != MemberRole::Learner);
+    let mut urls: Vec<_> = voters.flat_map(|member| member.client_urls).collect();
+    if urls.is_empty() {
+        urls.extend(
+            cluster
+                .resolve()?
+                .into_iter()
+                .map(|endpoint| endpoint.address),
+        );
+    }
+    Ok(usage_hint::prefer_remote(urls))
+}
+
+fn certificates(der: Vec<impl Into<Vec<u8>>>) -> Vec<CertificateDer<'static>> {
+    der.into_iter()
+        .map(|der| CertificateDer::from(der.into()))
+        .collect()
+}

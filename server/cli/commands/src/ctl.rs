@@ -1,0 +1,121 @@
+//! `kvorum ctl`: etcdctl's commands, using the local member's certificates by default.
+
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
+use std::process::ExitCode;
+
+use clap::Command;
+use kvorum_daemon::error_chain::error_chain;
+use kvorum_shadow::ShadowCommand;
+
+use crate::client::find_endpoints;
+
+/// When invoked under this name, the binary behaves as etcdctl.
+const ETCDCTL: &str = "etcdctl";
+/// Commands that are also available without the `ctl` prefix, and have their own completions and man pages.
+const SHORTCUTS: [&str; 4] = ["get", "put", "del", "watch"];
+/// Like [`SHORTCUTS`], but without those.
+pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
+    "alarm",
+    "auth",
+    "check",
+    "compaction",
+    "defrag",
+    "downgrade",
+    "elect",
+    "endpoint",
+    "lease",
+    "lock",
+    "make-mirror",
+    "move-leader",
+    "role",
+    "txn",
+    "user",
+];
+/// Subcommand of `kvorum migrate` that uses etcdctl's connection flags.
+const SHADOW: &str = "shadow";
+const MIGRATE: &str = "kvorum migrate";
+/// Abbreviation of `compaction` that etcd's documentation uses. etcdctl's parser accepts it as a prefix.
+const COMPACT: &str = "compact";
+
+/// Returns the command line definitions, for help and completions.
+pub(crate) fn commands() -> Vec<Command> {
+    let all = kvorum_ctl::command::<ShadowCommand>();
+    let shortcuts = SHORTCUTS.map(|name| all.find_subcommand(name).cloned());
+    shortcuts.into_iter().flatten().chain([all]).collect()
+}
+
+/// Returns the definition of `kvorum migrate shadow`, for help and completions.
+pub(crate) fn shadow_command() -> Option<Command> {
+    let all = kvorum_ctl::command::<ShadowCommand>();
+    all.find_subcommand(SHADOW).cloned()
+}
+
+/// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
+pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
+    let args = ctl_args(args.collect())?;
+
+    // This command is kvorum's own, and only shares etcdctl's connection flags.
+    if args[0] == MIGRATE
+        && let Err(error) = kvorum_ctl::command::<ShadowCommand>()
+            .bin_name(MIGRATE)
+            .try_get_matches_from(&args)
+    {
+        error.exit();
+    }
+
+    Some(kvorum_ctl::run::<ShadowCommand>(args, |access| {
+        find_endpoints(access).map_err(|error| error_chain(&error).into())
+    }))
+}
+
+/// Returns the arguments for etcdctl's parser, starting with the program name.
+fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
+    let program = args
+        .first()
+        .and_then(|program| Path::new(program).file_name());
+    if program == Some(OsStr::new(ETCDCTL)) {
+        args[0] = ETCDCTL.into();
+        return Some(args);
+    }
+
+    let command = args.get(1)?.to_str()?;
+    if command == "ctl" {
+        args.splice(..2, ["kvorum ctl".into()]);
+    } else if command == "migrate" && args.get(2)? == SHADOW {
+        args.splice(..2, [MIGRATE.into()]);
+    } else if SHORTCUTS.contains(&command)
+        || UNLISTED_SHORTCUTS.contains(&command)
+        || command == COMPACT
+    {
+        args[0] = "kvorum".into();
+    } else {
+        return None;
+    }
+
+    Some(args)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dispatches_only_etcdctl_commands() {
+        for (args, expected) in [
+            ("/usr/bin/etcdctl member list", Some("etcdctl|member|list")),
+            ("./kvorum ctl get a", Some("kvorum ctl|get|a")),
+            ("kvorum get a", Some("kvorum|get|a")),
+            ("kvorum user list", Some("kvorum|user|list")),
+            ("kvorum compact 5", Some("kvorum|compact|5")),
+            ("kvorum migrate shadow", Some("kvorum migrate|shadow")),
+            ("kvorum migrate import", None),
+            ("kvorum member list", None),
+            ("kvorum", None),
+        ] {
+            let found = ctl_args(args.split(' ').map(OsString::from).collect());
+            let found = found.map(|args| args.join(OsStr::new("|")));
+            assert_eq!(found, expected.map(OsString::from), "{args}");
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! `kvorum demo`: a temporary three-member cluster on loopback, used by the applications of a supermarket.
+//!
+//! [`cluster`] runs the members as child processes. [`site`] describes the applications, and [`traffic`] runs them as
+//! real clients, so all metrics in the console are measured.
+
+mod cluster;
+mod sample_data;
+mod site;
+mod traffic;
+
+use std::ffi::OsString;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result};
+use clap::Args;
+use cluster::Cluster;
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
+use kvorum_admin_api::{ChangeMemberRequest, CreateSetupLinkRequest, MemberRole, endpoints};
+use kvorum_daemon::welcome;
+use kvorum_pki::shell_quote;
+use site::Service;
+use tokio::signal::unix::{SignalKind, signal};
+use traffic::Application;
+
+use crate::admin::setup_link;
+use crate::client::AdminClient;
+use crate::{block_on, print};
+
+/// Time after which the leadership is transferred once, so that the console has a leader change to show.
+const TRANSFER_AFTER: Duration = Duration::from_secs(25);
+
+const AFTER_HELP: &str = "\
+The members listen on free ports of 127.0.0.1 and keep their data in a new directory under $TMPDIR
+or /tmp. /etc/kvorum and KVORUM_ variables are ignored. Ctrl-C stops the members and deletes the data.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct DemoArgs {
+    /// Internal: run as a member that exits with the demo process of this ID
+    #[arg(long, hide = true, value_name = "PID")]
+    member_of: Option<u32>,
+    /// Internal: settings of that member
+    #[arg(last = true, hide = true, requires = "member_of")]
+    member_flags: Vec<OsString>,
+}
+
+impl DemoArgs {
+    pub(crate) fn run(self) -> Result<String> {
+        if let Some(parent) = self.member_of {
+            match cluster::exec_member(parent, &self.member_flags)? {}
+        }
+
+        block_on(run_until_signal())?;
+        Ok("\nStopped the demo cluster and deleted its data.\n".to_owned())
+    }
+}
+
+async fn run_until_signal() -> Result<()> {
+    // Register the handlers before there is anything to clean up.
+    let listen = |kind| signal(kind).context("failed to register a signal handler");
+    let mut interrupt = listen(SignalKind::interrupt())?;
+    let mut terminate = listen(SignalKind::terminate())?;
+    let mut hangup = listen(SignalKind::hangup())?;
+
+    let mut cluster = Cluster::create()?;
+    let result = tokio::select! {
+        biased;
+        _ = interrupt.recv() => Ok(()),
+        _ = terminate.recv() => Ok(()),
+        _ = hangup.recv() => Ok(()),
+        result = serve(&mut cluster) => result,
+    };
+
+    let removed = cluster.remove();
+    result.and(removed)
+}
+
+/// Starts the cluster and generates traffic. Returns only on an error.
+async fn serve(cluster: &mut Cluster) -> Result<()> {
+    print("Starting three members on 127.0.0.1...\n");
+    let data_dirs = cluster.start().await?;
+    let [first, ..] = &data_dirs;
+
+    let mut applications = Vec::new();
+    for (service, data_dir) in Service::ALL.into_iter().zip(data_dirs.iter().cycle()) {
+        let application = Application::create(data_dir, service)?;
+        let written = application.write_initial_data().await;
+        written.context("failed to write the sample data")?;
+        applications.push(application);
+    }
+
+    cluster::set_up_backups(first)
+        .await
+        .context("failed to set up backups")?;
+    dismiss_advice(first)?;
+
+    let link = setup_link(
+        &AdminClient::local(first),
+        &CreateSetupLinkRequest::default(),
+    )?
+    .url
+    .0;
+    let program = welcome::program();
+    let data_dir = shell_quote(&first.to_string_lossy());
+    print(&format!(
+        "
+Open the console and choose a password (single-use link, valid for 15 minutes):
+  {link}
+
+Read the sample data from another terminal:
+  {program} get --prefix /config/ --data-dir {data_dir}
+
+Check the cluster status:
+  {program} status --data-dir {data_dir}
+
+Print a new console link:
+  {program} admin login-link --data-dir {data_dir}
+
+The demo is running. Press Ctrl-C to stop it and delete its data.
+"
+    ));
+
+    let simulations = applications.into_iter().map(Application::simulate);
+    let traffic = futures_util::future::join_all(simulations);
+    let exited = async {
+        tokio::time::sleep(TRANSFER_AFTER).await;
+        // The user may have stopped a member by now, which is a leader change of their own or prevents this one.
+        let _ = transfer_leadership(first);
+        cluster.all_exited().await
+    };
+
+    tokio::select! {
+            _ = traffic => unreachable!("a simulation never ends"),
+            error = exited => Err(error),
+    }
+}
+
+/// Dismisses the advice that applies to a real site only: to back up to another disk, and to send notifications.
+fn dismiss_advice(data_dir: &Path) -> Result<()> {
+    for name in [CheckName::BackupDisk, CheckName::NoNotifications] {
+        let request = DismissAdviceRequest {
+            name,
+            is_dismissed: true,
+        };
+        AdminClient::local(data_dir).call(endpoints::DismissAdvice, &request)?;
+    }
+    Ok(())
+}
+
+/// Makes one of the followers the leader.
+fn transfer_leadership(data_dir: &Path) -> Result<()> {
+    let admin = AdminClient::local(data_dir);
+    let mut members = admin
+        .get(endpoints::GetStatus)?
+        .overview
+        .members
+        .into_iter();
+    let follower = members.find(|member| member.role == MemberRole::Follower);
+
+    let member_id = follower.context("there is no follower")?.id;
+    admin.call(
+        endpoints::TransferLeadership,
+        &ChangeMemberRequest { member_id },
+    )?;
+    Ok(())
+}

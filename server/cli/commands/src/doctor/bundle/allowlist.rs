@@ -1,0 +1,231 @@
+//! The text that a support bundle may contain. Anything not listed here is omitted, including future additions.
+
+use kvorum_telemetry::member_names;
+
+use crate::doctor::finding::{Finding, Outcome};
+
+const OMITTED: &str = "<omitted>";
+
+/// Host checks with safe details. The others quote health checks, backup targets or the journal.
+const FINDINGS: [&str; 4] = ["disk", "encryption", "clock", "ports"];
+
+/// Types of settings, by their placeholder in the help. `URL`, `TARGET`, `TOKEN` and `TYPE` can contain secrets.
+const SETTING_TYPES: [&str; 15] = [
+    "BOOL",
+    "BYTES",
+    "DETAIL",
+    "DIR",
+    "DURATION",
+    "FILE",
+    "FORMAT",
+    "HOSTS",
+    "LEVEL",
+    "MODE",
+    "N",
+    "RETENTION",
+    "SECONDS",
+    "STATE",
+    "VERSION",
+];
+const SETTINGS: [&str; 7] = [
+    "name",
+    "listen-client-urls",
+    "advertise-client-urls",
+    "listen-peer-urls",
+    "initial-advertise-peer-urls",
+    "listen-metrics-urls",
+    "listen-console-url",
+];
+
+/// Metric labels whose values clients cannot choose.
+const LABELS: [&str; 25] = [
+    "API",
+    "From",
+    "Local",
+    "Remote",
+    "To",
+    "Type",
+    "alarm_type",
+    "certificate",
+    "check",
+    "cluster_version",
+    "code",
+    "grpc_code",
+    "grpc_method",
+    "grpc_service",
+    "grpc_type",
+    "le",
+    "name",
+    "op",
+    "server_id",
+    "server_version",
+    "stage",
+    "status",
+    "success",
+    "type",
+    "version",
+];
+
+/// Our own crates, which put variable text into log fields. Libraries put it into the message.
+const LOG_COMPONENTS: [&str; 9] = [
+    "admin",
+    "admin_http",
+    "backup",
+    "kvorum",
+    "member",
+    "notify",
+    "pki",
+    "storage",
+    "v3rpc",
+];
+/// Log fields with IDs and counters.
+const LOG_FIELDS: [&str; 10] = [
+    "applied",
+    "bytes",
+    "cluster_id",
+    "entries",
+    "index",
+    "member_id",
+    "members",
+    "old_id",
+    "revision",
+    "term",
+];
+/// Suffixes of log fields with sizes and durations.
+const LOG_FIELD_UNITS: [&str; 3] = ["_bytes", "_ms", "_s"];
+
+/// Formats a finding of the host checks.
+pub(in crate::doctor) fn filter_finding(finding: &Finding) -> String {
+    if FINDINGS.contains(&finding.subject.as_str()) {
+        return finding.to_string();
+    }
+
+    let label = Outcome::of(&finding.verdict).label();
+    format!("{label} {}: {OMITTED}", finding.subject)
+}
+
+pub(super) fn setting<'a>(name: &str, value: &'a str) -> &'a str {
+    let option = kvorum_settings::host_setting(name);
+    let is_listed = SETTINGS.contains(&name)
+        || option.is_some_and(|option| SETTING_TYPES.contains(&option.value_name));
+    if is_listed && !value.contains(['@', '?', '#']) {
+        value
+    } else {
+        OMITTED
+    }
+}
+
+/// Returns `true` for a line of Prometheus text that is a sample with only listed labels.
+pub(super) fn is_allowed_sample(line: &str) -> bool {
+    let Some((_, labels)) = line.split_once('{') else {
+        return !line.starts_with('#');
+    };
+
+    !line.starts_with('#')
+        && labels.split("\",").all(|label| {
+            label
+                .split_once('=')
+                .is_some_and(|(name, _)| LABELS.contains(&name))
+        })
+}
+
+/// Filters a line of the form `message name=value name="quoted value"`.
+pub(super) fn log_text(component: &str, text: &str) -> String {
+    if !LOG_COMPONENTS.contains(&component) {
+        return OMITTED.to_owned();
+    }
+
+    let message_end = text
+        .find('=')
+        .map_or(text.len(), |at| text[..at].rfind(' ').unwrap_or(0));
+    let (message, mut rest) = text.split_at(message_end);
+
+    // Text after a colon, or in quotes, may have been interpolated.
+    if let Some((constant, _)) = message.split_once([':', '"']) {
+        return format!("{constant} {OMITTED}");
+    }
+
+    let mut filtered = message.to_owned();
+    while let Some((name, value, remainder)) = next_field(rest) {
+        let is_listed =
+            LOG_FIELDS.contains(&name) || LOG_FIELD_UNITS.iter().any(|unit| name.ends_with(unit));
+        let is_number = value.len() <= 20 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let value = if is_listed && is_number || member_names::LOG_FIELDS.contains(&name) {
+            value
+        } else {
+            OMITTED
+        };
+        filtered += &format!(" {name}={value}");
+        rest = remainder;
+    }
+    filtered
+}
+
+/// Splits off ` name=value`. Returns `None` at the end of the line, or within a truncated value.
+fn next_field(text: &str) -> Option<(&str, &str, &str)> {
+    let (name, rest) = text.strip_prefix(' ')?.split_once('=')?;
+    if !name
+        .bytes()
+        .all(|byte| byte.is_ascii_lowercase() || byte == b'_')
+    {
+        return None;
+    }
+
+    let end = if rest.starts_with('"') {
+        let mut strings = serde_json::Deserializer::from_str(rest).into_iter::<String>();
+        strings.next()?.ok()?;
+        strings.byte_offset()
+    } else {
+        rest.find(' ').unwrap_or(rest.len())
+    };
+    let (value, rest) = rest.split_at_checked(end)?;
+    Some((name, value, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn log_keeps_only_messages_members_and_listed_numbers() {
+        for (text, expected) in [
+            (
+                "leader elected leader=node-1 term=2",
+                "leader elected leader=node-1 term=2",
+            ),
+            ("slow key=/canary took_ms=7", "slow key=<omitted> took_ms=7"),
+            (
+                "joined token=abc123 to=canary",
+                "joined token=<omitted> to=<omitted>",
+            ),
+            (
+                r#"failed error="a \" term=1 canary=2" term=3"#,
+                "failed error=<omitted> term=3",
+            ),
+            (r#"truncated error="a term=1 canary=…"#, "truncated"),
+            ("open https://host/setup#canary", "open https <omitted>"),
+        ] {
+            assert_eq!(log_text("member", text), expected);
+        }
+        assert_eq!(log_text("hyper", "canary"), OMITTED);
+    }
+
+    #[test]
+    fn unlisted_findings_settings_and_labels_are_omitted() {
+        let health = Finding {
+            subject: "notifications".to_owned(),
+            verdict: Err(anyhow::anyhow!("https://hooks.example/canary")),
+        };
+        assert_eq!(filter_finding(&health), "FAIL notifications: <omitted>");
+
+        assert_eq!(setting("election-timeout", "1s"), "1s");
+        assert_eq!(setting("backup-target", "s3://canary"), OMITTED);
+        assert_eq!(
+            setting("advertise-client-urls", "https://a:canary@b"),
+            OMITTED
+        );
+
+        assert!(is_allowed_sample(r#"a{type="b",le="1"} 2"#));
+        assert!(!is_allowed_sample(r#"a{type="b",prefix="/canary"} 2"#));
+    }
+}

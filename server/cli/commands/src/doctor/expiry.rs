@@ -1,0 +1,109 @@
+//! Certificate expiry checks. Certificates are renewed after two thirds of their lifetime, so less than a sixth
+//! remaining means that renewal has been failing for a while.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, bail};
+use kvorum_daemon::config::Config;
+use kvorum_pki::acme::AcmeOptions;
+use kvorum_pki::{Validity, certificates_from_pem, safe_path};
+use kvorum_storage::data_dir::PKI;
+use rustls::pki_types::CertificateDer;
+
+use super::finding::{Finding, Verdict};
+use crate::output::time;
+
+/// Certificates that the member manages itself. Each is checked only if it exists.
+const MANAGED_FILES: [&str; 4] = ["ca.pem", "node.pem", "console.pem", "admin.pem"];
+
+const CLUSTER_CA_ADVICE: &str =
+    "a running member renews it while connected to its peers; see its log for the cause";
+const ACME_ADVICE: &str = "a running member renews it via ACME; see its log for the cause";
+const OPERATOR_ADVICE: &str = "replace it";
+
+/// Checks all certificates that the member uses with these settings.
+pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
+    let pki = settings.data_dir.join(PKI);
+    let node_lifetime_s = settings.trust.lifetimes.node.as_secs().cast_signed();
+    let managed = MANAGED_FILES.map(|name| pki.join(name));
+    let managed = managed.into_iter().filter(|path| path.exists());
+    let configured = [&settings.tls_files, &settings.peers.tls_files];
+    let configured = configured.into_iter().flatten();
+    let configured =
+        configured.flat_map(|files| [Some(files.cert.clone()), files.trusted_ca.clone()]);
+    let configured = configured.flatten();
+
+    // Clients and peers may be served with the same files.
+    let all: BTreeSet<PathBuf> = managed.chain(configured).collect();
+    let findings = all.iter().flat_map(|path| {
+        if path.starts_with(&pki) {
+            check_file(path, CLUSTER_CA_ADVICE, now_unix_s, node_lifetime_s)
+        } else {
+            check_file(path, OPERATOR_ADVICE, now_unix_s, node_lifetime_s)
+        }
+    });
+
+    let public = settings.console_acme.iter();
+    let public = public.map(AcmeOptions::certificate_path);
+
+    // Check only the leaf; the rest of the chain is the public CA's responsibility.
+    let public = public.filter(|path| path.exists()).filter_map(|path| {
+        check_file(&path, ACME_ADVICE, now_unix_s, node_lifetime_s)
+            .into_iter()
+            .next()
+    });
+    findings.chain(public).collect()
+}
+
+fn check_file(path: &Path, advice: &str, now_unix_s: i64, node_lifetime_s: i64) -> Vec<Finding> {
+    let subject = path.display().to_string();
+    let read = || -> Result<_> { Ok(certificates_from_pem(&safe_path::read(path)?)?) };
+    let certificates = match read() {
+        Ok(certificates) => certificates,
+        Err(error) => {
+            let verdict = Err(error);
+            return vec![Finding { subject, verdict }];
+        }
+    };
+    let findings = certificates
+        .iter()
+        .enumerate()
+        .map(|(index, certificate)| Finding {
+            subject: match index {
+                0 => subject.clone(),
+                index => format!("{subject}, certificate {}", index + 1),
+            },
+            verdict: check_validity(certificate, advice, now_unix_s, node_lifetime_s),
+        });
+    findings.collect()
+}
+
+fn check_validity(
+    certificate: &CertificateDer<'_>,
+    advice: &str,
+    now_unix_s: i64,
+    node_lifetime_s: i64,
+) -> Verdict {
+    let validity = Validity::from_certificate(certificate)?;
+    let until = time::format_utc(validity.not_after_unix);
+    if now_unix_s < validity.not_before_unix {
+        let from = time::format_utc(validity.not_before_unix);
+        bail!("not valid before {from}; check this host's clock");
+    }
+    if now_unix_s > validity.not_after_unix {
+        bail!("expired {until}: {advice}");
+    }
+
+    // Member certificates are backdated, so their start time does not reflect their lifetime.
+    let validity = if validity == validity.backdated() {
+        validity.last(node_lifetime_s)
+    } else {
+        validity
+    };
+    if validity.is_renewal_overdue(now_unix_s) {
+        bail!("expires {until}, less than a sixth of its lifetime is left: {advice}")
+    } else {
+        Ok(time::format_expiry(validity.not_after_unix))
+    }
+}

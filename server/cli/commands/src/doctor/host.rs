@@ -1,0 +1,166 @@
+//! Checks of the host and the running cluster.
+
+use std::io::{self, ErrorKind, Write as _};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use anyhow::{anyhow, bail};
+use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
+use kvorum_admin_api::{BackupReport, StatusReport, endpoints};
+use kvorum_daemon::config::Config;
+use kvorum_pki::safe_path;
+
+use super::encryption;
+use super::finding::{Finding, Verdict, advise, skip};
+use crate::client::{AdminClient, ClientError};
+use crate::service::{check_ports, failure};
+use crate::status::describe_check;
+
+/// Number of writes that are timed.
+const WRITES: usize = 64;
+/// Size of each write, similar to a small Raft log entry.
+const WRITE_BYTES: usize = 4096;
+/// Highest acceptable median latency of a synced write. etcd's documentation recommends the same limit.
+const WRITE_LATENCY_MAX: Duration = Duration::from_millis(10);
+
+pub(super) fn check(settings: &Config) -> Vec<Finding> {
+    let finding = |subject: &str, verdict| Finding {
+        subject: subject.to_owned(),
+        verdict,
+    };
+    let mut findings = vec![
+        finding("disk", disk(&settings.data_dir)),
+        finding("encryption", encryption::check(&settings.data_dir)),
+        finding("clock", clock()),
+    ];
+
+    match AdminClient::local(&settings.data_dir).get(endpoints::GetStatus) {
+        Ok(report) => {
+            findings.extend(cluster(&report));
+            findings.extend(
+                report
+                    .backups
+                    .map(|report| finding("backups", backups(&report))),
+            );
+        }
+        Err(ClientError::NotRunning { .. }) => {
+            let ports =
+                check_ports(settings).map(|()| "available; no member is running".to_owned());
+            findings.push(finding("ports", ports));
+            findings.extend(failure().map(|reason| finding("service", Err(anyhow!(reason)))));
+        }
+        Err(error) => findings.push(finding("cluster", Err(error.into()))),
+    }
+
+    findings
+}
+
+/// Measures the latency of small synced writes in the data directory.
+fn disk(data_dir: &Path) -> Verdict {
+    if !data_dir.exists() {
+        bail!(
+            "{} does not exist; create it with `kvorum init` or `kvorum join`, or specify --data-dir",
+            data_dir.display()
+        );
+    }
+
+    let path = data_dir.join("doctor.tmp");
+    let measured = median_write(&path);
+    let removed = safe_path::remove_file(&path);
+    let median = measured
+        .and_then(|median| removed.map(|()| median))
+        .map_err(|error| {
+            let remedy = match error.kind() {
+                ErrorKind::StorageFull => "free up space on this file system",
+                _ => "run this command as root or as the member's user",
+            };
+            anyhow!("{}: {error}; {remedy}", path.display())
+        })?;
+
+    let summary = format!(
+        "median fsync latency is {:.1} ms",
+        median.as_secs_f64() * 1000.0
+    );
+    if median <= WRITE_LATENCY_MAX {
+        Ok(summary)
+    } else {
+        bail!("{summary}, which delays every write; use a dedicated SSD")
+    }
+}
+
+fn median_write(path: &Path) -> io::Result<Duration> {
+    // An interrupted run leaves the file behind.
+    let _ = safe_path::remove_file(path);
+    let mut file = safe_path::create_new(path)?;
+    let mut times = Vec::with_capacity(WRITES);
+    for _ in 0..WRITES {
+        let started = Instant::now();
+        file.write_all(&[0; WRITE_BYTES])?;
+        file.sync_data()?;
+        times.push(started.elapsed());
+    }
+
+    times.sort_unstable();
+    Ok(times.get(WRITES / 2).copied().unwrap_or_default())
+}
+
+/// Checks that the system clock is synchronized, because certificates and leases depend on it.
+fn clock() -> Verdict {
+    let args = ["show", "--property=NTPSynchronized", "--value"];
+    let output = Command::new("timedatectl").args(args).output();
+    match output.as_ref().map(|output| output.stdout.trim_ascii()) {
+        Ok(b"yes") => Ok("synchronized".to_owned()),
+        Ok(b"no") => bail!("not synchronized; run `timedatectl set-ntp true` or install chrony"),
+        _ => skip("timedatectl is unavailable"),
+    }
+}
+
+/// Returns the summary of the cluster's health, and the checks that need attention. Advice does not fail.
+fn cluster(report: &StatusReport) -> Vec<Finding> {
+    let finding = |subject: &str, verdict| Finding {
+        subject: subject.to_owned(),
+        verdict,
+    };
+
+    let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
+    let checks: Vec<_> = checks.collect();
+
+    // Otherwise the summary repeats the first check.
+    let mut findings = Vec::new();
+    if checks
+        .iter()
+        .all(|check| check.severity == CheckSeverity::Advice)
+    {
+        let health = &report.health;
+        let summary = format!("{}: {}", health.title, health.reason);
+        let verdict = if health.severity == Severity::Good {
+            Ok(summary)
+        } else {
+            Err(anyhow!(summary))
+        };
+        findings.push(finding("cluster", verdict));
+    }
+
+    findings.extend(checks.into_iter().map(|check| {
+        let text = describe_check(check, report.overview.now.unix_ms);
+        let verdict = if check.severity == CheckSeverity::Advice {
+            advise(text)
+        } else {
+            Err(anyhow!(text))
+        };
+        finding(check.name.as_str(), verdict)
+    }));
+    findings
+}
+
+fn backups(report: &BackupReport) -> Verdict {
+    match &report.last_error {
+        Some(problem) => bail!("{}: {problem}", report.target),
+        None if report.is_stale => bail!(
+            "the latest backup in {} is overdue; check the log",
+            report.target
+        ),
+        None => Ok(format!("saved to {}", report.target)),
+    }
+}

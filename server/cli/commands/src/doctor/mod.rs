@@ -1,0 +1,175 @@
+//! `kvorum doctor`: checks the host, the cluster and the certificates, and audits a member against the CIS benchmark.
+//! It is read-only and works without a running member.
+
+mod bundle;
+mod cis;
+mod config_match;
+mod encryption;
+mod expiry;
+mod finding;
+mod host;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+
+use anyhow::Result;
+use cis::CheckInput;
+use clap::Args;
+use finding::{Finding, Outcome};
+use kvorum_daemon::exit::ProcessExit;
+use kvorum_settings::CONFIG;
+use kvorum_storage::data_dir::{IDENTITY, Marker};
+use serde_json::{Value, json};
+
+use crate::output::report::JsonFlag;
+use crate::output::time;
+use crate::setting_flags::SettingFlags;
+use crate::{print, read_settings, service};
+
+/// First line of the report. The settings of a running member cannot be read, so they may differ from those checked.
+const HEADER: &str = "checked with the settings passed to this command (flags, KVORUM_ variables, --config); they must \
+                      match the member's";
+
+const AFTER_HELP: &str = "\
+Checks the disk and its encryption, clock, ports or cluster health, certificates and CIS benchmark,
+and prints one line per check. Nothing is modified. As root, it checks the installed service;
+otherwise, pass the member's settings (flags, environment variables or --config).
+
+A check that does not apply or cannot run is marked SKIP, and advice is marked NOTE.
+
+A support bundle contains the version, host facts, these findings, cluster status, health checks,
+settings, metrics and recent log messages. It includes member names, addresses and file paths, but no
+keys, values or secrets; error texts and most log fields are omitted, because they can quote them.
+
+Exit code: 0 if no check fails, 1 if any fails, 2 if the settings are invalid.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct DoctorArgs {
+    /// Run only the etcd checks of the CIS Kubernetes Benchmark (1.1.7, 1.1.8, 1.1.11, 1.1.12, 2.1-2.7)
+    #[arg(long)]
+    cis: bool,
+    /// Check only certificate expiry; a certificate fails with less than a sixth of its lifetime left
+    #[arg(long)]
+    certificates: bool,
+    /// Also write a support archive (.tar.gz) without keys, values or secrets to this new file
+    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    bundle: Option<PathBuf>,
+    /// Kubernetes CA certificates (PEM)
+    #[arg(
+        long,
+        value_name = "FILE",
+        default_value = "/etc/kubernetes/pki/ca.crt"
+    )]
+    kubernetes_ca: PathBuf,
+    #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
+    settings: SettingFlags,
+}
+
+impl DoctorArgs {
+    pub(crate) fn run(self) -> Result<ProcessExit> {
+        let mut flags = self.settings.flags;
+        let has_config = flags.iter().any(|(name, _)| *name == CONFIG.name);
+        if !has_config && service::can_manage() && service::is_targeted_by(&flags) {
+            flags.push((CONFIG.name, service::CONFIG_FILE.to_owned()));
+        }
+
+        let mut settings = read_settings(&flags)?;
+        if Marker::Arbiter.is_set(&settings.data_dir) {
+            settings.make_arbiter();
+        }
+
+        let config_file = flags
+            .iter()
+            .find(|(name, _)| *name == CONFIG.name)
+            .map(|(_, path)| PathBuf::from(path))
+            .or_else(|| std::env::var_os(CONFIG.variable()).map(PathBuf::from));
+        let input = CheckInput {
+            settings: &settings,
+            config: config_file.filter(|path| !path.as_os_str().is_empty()),
+            kubernetes_ca: self.kubernetes_ca,
+        };
+
+        let all = !self.cis && !self.certificates;
+        let has_member = settings.data_dir.join(IDENTITY).exists();
+        let host = if all {
+            host::check(&settings)
+        } else {
+            Vec::new()
+        };
+
+        // Checks of local files, whose details are only paths, modes and dates.
+        let mut files = Vec::new();
+        if all && has_member || self.certificates {
+            for finding in expiry::check(&settings, time::now()) {
+                files.push((finding.to_string(), Outcome::of(&finding.verdict)));
+            }
+        }
+        if all && has_member || self.cis {
+            for result in cis::check(&input) {
+                files.push((result.to_string(), Outcome::of(&result.verdict)));
+            }
+        }
+
+        let format_lines = |format: fn(&Finding) -> String| -> Vec<(String, Outcome)> {
+            let host = host
+                .iter()
+                .map(|finding| (format(finding), Outcome::of(&finding.verdict)));
+            host.chain(files.iter().cloned()).collect()
+        };
+        let lines = format_lines(Finding::to_string);
+        let findings: Vec<_> = lines.iter().map(finding_json).collect();
+        print(&self.json.render(&findings, |_| report(&lines))?);
+
+        if let Some(path) = &self.bundle {
+            let missing = bundle::write(
+                path,
+                &settings,
+                report(&format_lines(bundle::filter_finding)),
+            )?;
+            print(&format!("wrote the support bundle to {}\n", path.display()));
+            if !missing.is_empty() {
+                let missing = missing.join(", ");
+                print(&format!(
+                    "not included, because the member did not respond: {missing}\n"
+                ));
+            }
+        }
+
+        if lines.iter().any(|(_, outcome)| *outcome == Outcome::Fail) {
+            Ok(ProcessExit::CheckFailed)
+        } else {
+            Ok(ProcessExit::Success)
+        }
+    }
+}
+
+fn finding_json((line, outcome): &(String, Outcome)) -> Value {
+    let text = line.strip_prefix(outcome.label()).unwrap_or(line);
+    json!({ "result": outcome.label().to_lowercase(), "text": text.trim_start() })
+}
+
+/// Formats the report from pairs of a line and the outcome of its check.
+fn report(lines: &[(String, Outcome)]) -> String {
+    let count = |wanted: Outcome| {
+        lines
+            .iter()
+            .filter(|(_, outcome)| *outcome == wanted)
+            .count()
+    };
+    let body: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
+    let passed = count(Outcome::Pass);
+    let summary = match (count(Outcome::Fail), count(Outcome::Skip)) {
+        (0, 0) => format!("all {passed} checks passed"),
+        (0, skipped) => format!("{passed} checks passed, {skipped} skipped"),
+        (failed, 0) => format!("{failed} of {} checks failed", passed + failed),
+        (failed, skipped) => format!(
+            "{failed} of {} checks failed, {skipped} skipped",
+            passed + failed
+        ),
+    };
+    format!("{HEADER}\n{body}{summary}\n")
+}

@@ -1,0 +1,406 @@
+//! Passing and failing cases of each check.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
+use std::path::{Path, PathBuf};
+
+use kvorum_daemon::config;
+use kvorum_daemon::error_chain::error_chain;
+use kvorum_tests::skip::{NOT_PERMITTED, skip};
+
+use super::cis::{CheckInput, check};
+use super::encryption::{self, Encryption};
+use super::expiry;
+use super::finding::{Outcome, Skipped};
+
+/// Temporary directory of one test, deleted on drop.
+struct TempDir(PathBuf);
+
+impl TempDir {
+    fn new(name: &str) -> Self {
+        let path =
+            std::env::temp_dir().join(format!("kvorum-doctor-{}-{name}", std::process::id()));
+        fs::create_dir_all(path.join("data")).expect("create temp dir");
+        let dir = Self(path);
+        dir.chmod("data", 0o700);
+        dir
+    }
+
+    fn path_of(&self, name: &str) -> String {
+        self.0.join(name).to_string_lossy().into_owned()
+    }
+
+    fn write(&self, name: &str, text: &str) -> String {
+        fs::write(self.0.join(name), text).expect("write file");
+        self.chmod(name, 0o600);
+        self.path_of(name)
+    }
+
+    fn chmod(&self, name: &str, mode: u32) {
+        let permissions = Permissions::from_mode(mode);
+        fs::set_permissions(self.0.join(name), permissions).expect("owned by this test");
+    }
+
+    /// Creates a CA and a member certificate in the files `NAME-ca.crt`, `NAME.crt` and `NAME.key`.
+    fn certificates(&self, name: &str) {
+        use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
+        let mut ca = rcgen::CertificateParams::new(Vec::new()).expect("params");
+        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+        let ca_key = rcgen::KeyPair::generate().expect("a key");
+        let ca_cert = ca.self_signed(&ca_key).expect("an authority");
+        let issuer = rcgen::Issuer::new(ca, ca_key);
+        let mut leaf = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("params");
+        leaf.extended_key_usages = vec![ClientAuth, ServerAuth];
+
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
+        self.write(&format!("{name}-ca.crt"), &ca_cert.pem());
+        self.write(&format!("{name}.crt"), &leaf.pem());
+        self.write(&format!("{name}.key"), &key.serialize_pem());
+    }
+
+    /// Returns settings that pass every check.
+    fn secure(&self) -> Vec<(&'static str, String)> {
+        self.certificates("own");
+        self.certificates("kubernetes");
+        let https = || "https://127.0.0.1:0".to_owned();
+        vec![
+            ("data-dir", self.path_of("data")),
+            ("listen-client-urls", https()),
+            ("listen-peer-urls", https()),
+            ("cert-file", self.path_of("own.crt")),
+            ("key-file", self.path_of("own.key")),
+            ("trusted-ca-file", self.path_of("own-ca.crt")),
+            ("peer-cert-file", self.path_of("own.crt")),
+            ("peer-key-file", self.path_of("own.key")),
+            ("peer-trusted-ca-file", self.path_of("own-ca.crt")),
+        ]
+    }
+
+    /// Returns the number and error message of each failed check.
+    fn failures(&self, flags: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
+        let settings = config::read(flags.to_vec(), std::iter::empty()).expect("valid settings");
+        let config = self.0.join("kvorum.toml");
+        let input = CheckInput {
+            settings: &settings,
+            config: config.exists().then_some(config),
+            kubernetes_ca: self.0.join("kubernetes-ca.crt"),
+        };
+        let lines = check(&input);
+        assert_eq!(lines.len(), 11);
+
+        let failed = lines.into_iter().filter_map(|line| {
+            let number = line.number;
+            line.verdict
+                .err()
+                .filter(|reason| !reason.is::<Skipped>())
+                .map(|reason| (number, error_chain(&reason)))
+        });
+
+        // When the tests run as root, the directory is owned by root.
+        failed
+            .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is owned by root;"))
+            .collect()
+    }
+}
+
+impl Drop for TempDir {
+    fn drop(&mut self) {
+        let _ = fs::remove_dir_all(&self.0);
+    }
+}
+
+fn replace_flags(
+    flags: &[(&'static str, String)],
+    names: &[&str],
+    extra: &[(&'static str, &str)],
+) -> Vec<(&'static str, String)> {
+    let kept = flags.iter().filter(|(name, _)| !names.contains(name));
+    let extra = extra
+        .iter()
+        .map(|(name, value)| (*name, (*value).to_owned()));
+    kept.cloned().chain(extra).collect()
+}
+
+#[test]
+fn secure_member_passes() {
+    let dir = TempDir::new("pass");
+    let flags = dir.secure();
+    dir.write("kvorum.toml", "");
+    assert_eq!(dir.failures(&flags), []);
+}
+
+#[test]
+fn loose_permissions_fail() {
+    let dir = TempDir::new("loose");
+    let flags = dir.secure();
+    dir.write("kvorum.toml", "");
+    dir.chmod("kvorum.toml", 0o644);
+    dir.chmod("data", 0o755);
+    dir.chmod("own.key", 0o640);
+
+    let failed = dir.failures(&flags);
+    let numbers: Vec<_> = failed.iter().map(|(number, _)| *number).collect();
+    assert_eq!(numbers, ["1.1.7", "1.1.11", "2.1", "2.2", "2.4", "2.5"]);
+
+    for ((_, reason), part) in failed.iter().zip(["chmod 600", "chmod 700", "chmod 600"]) {
+        assert!(reason.contains(part), "{reason}");
+    }
+}
+
+#[test]
+fn mixed_ownership_fails() {
+    let dir = TempDir::new("owner");
+    let flags = dir.secure();
+    dir.write("kvorum.toml", "");
+    let file = dir.write("data/state", "");
+    let set_owner = |path: &str, uid| chown(Path::new(path), Some(uid), Some(uid)).is_ok();
+    if !set_owner(&dir.path_of("data"), 65_534) {
+        skip("root", NOT_PERMITTED);
+        return;
+    }
+
+    let failed = dir.failures(&flags);
+    assert_eq!(failed[0].0, "1.1.12", "{failed:?}");
+    assert!(failed[0].1.contains("chown -R"), "{failed:?}");
+    assert!(set_owner(&file, 65_534));
+    assert_eq!(dir.failures(&flags), []);
+    assert!(set_owner(&dir.path_of("kvorum.toml"), 1));
+
+    let failed = dir.failures(&flags);
+    assert_eq!(failed[0].0, "1.1.8", "{failed:?}");
+}
+
+#[test]
+fn plain_listeners_and_anonymous_clients_fail() {
+    let dir = TempDir::new("plain");
+    let flags = dir.secure();
+    let numbers = |flags: &[(&'static str, String)]| {
+        let failed = dir.failures(flags).into_iter();
+        failed.map(|(number, _)| number).collect::<Vec<_>>()
+    };
+    let plain = replace_flags(
+        &flags,
+        &["listen-client-urls"],
+        &[
+            ("listen-client-urls", "http://127.0.0.1:0"),
+            ("client-allow-plaintext", "true"),
+        ],
+    );
+    assert_eq!(numbers(&plain), ["2.1", "2.2"]);
+
+    let anonymous = replace_flags(&flags, &["trusted-ca-file"], &[]);
+    assert_eq!(numbers(&anonymous), ["2.2", "2.7"]);
+    let plain_peers = replace_flags(
+        &flags,
+        &["listen-peer-urls"],
+        &[
+            ("listen-peer-urls", "http://127.0.0.1:0"),
+            ("peer-allow-plaintext", "true"),
+        ],
+    );
+    assert_eq!(numbers(&plain_peers), ["2.4", "2.5"]);
+
+    let both = replace_flags(&flags, &[], &[("peer-allow-plaintext", "true")]);
+    assert_eq!(numbers(&both), ["2.5"]);
+}
+
+#[test]
+fn missing_or_mismatched_member_fails() {
+    let dir = TempDir::new("absent");
+    let numbers = |flags: &[(&'static str, String)]| {
+        let failed = dir.failures(flags).into_iter();
+        failed.map(|(number, _)| number).collect::<Vec<_>>()
+    };
+    let missing = [("data-dir", dir.path_of("nonexistent"))];
+    let all = ["1.1.11", "1.1.12", "2.1", "2.2", "2.4", "2.5", "2.7"];
+    assert_eq!(numbers(&missing), all);
+
+    // The member serves clients at a different address than the settings specify.
+    fs::create_dir(dir.0.join("data/pki")).expect("create dir");
+    dir.chmod("data/pki", 0o700);
+    let here = [("data-dir", dir.path_of("data"))];
+    dir.write("data/pki/endpoints", "https://10.0.0.1:2379\n");
+
+    let failed = dir.failures(&here);
+    let find = |number| failed.iter().find(|(other, _)| *other == number);
+    for number in ["2.1", "2.4", "2.5"] {
+        let (_, reason) = find(number).expect("fails");
+        assert!(reason.contains("https://10.0.0.1:2379"), "{reason}");
+    }
+}
+
+#[test]
+fn shared_kubernetes_ca_fails() {
+    let dir = TempDir::new("authority");
+    let flags = dir.secure();
+    fs::copy(dir.path_of("own-ca.crt"), dir.path_of("kubernetes-ca.crt")).expect("copies");
+    let failed = dir.failures(&flags);
+    assert_eq!(failed.len(), 1, "{failed:?}");
+    assert_eq!(failed[0].0, "2.7");
+
+    assert!(failed[0].1.contains("the same CA"), "{failed:?}");
+}
+
+#[test]
+fn expiring_certificate_fails() {
+    use kvorum_pki::{RootCa, TrustDomain, certificates_to_pem};
+    const DAY_S: i64 = 24 * 3600;
+
+    let dir = TempDir::new("ends");
+    let flags = dir.secure();
+    let settings = config::read(flags, std::iter::empty()).expect("valid settings");
+    fs::create_dir(dir.0.join("data/pki")).expect("create dir");
+
+    let domain = TrustDomain::generate().expect("random");
+    let start = crate::output::time::now();
+    let lifetime_s = 3653 * DAY_S;
+    let root = RootCa::generate(&domain, kvorum_pki::Validity::from_now(start, lifetime_s))
+        .expect("a root");
+    let ca = dir.write(
+        "data/pki/ca.pem",
+        &certificates_to_pem(std::slice::from_ref(&root.certificate)),
+    );
+
+    let failed_at = |now: i64| {
+        let lines = expiry::check(&settings, now);
+        assert_eq!(lines.len(), 3, "{lines:?}");
+        let failed = lines.into_iter().filter_map(|line| {
+            let reason = line.verdict.err()?;
+            Some((line.subject, error_chain(&reason)))
+        });
+        failed.collect::<Vec<_>>()
+    };
+    assert_eq!(failed_at(start), []);
+
+    for (now, expected) in [
+        (start + lifetime_s * 5 / 6 + DAY_S, "a sixth of its life"),
+        (start + lifetime_s + DAY_S, "expired "),
+        (start - DAY_S, "not valid before "),
+    ] {
+        let failed = failed_at(now);
+        // Only the root fails; the operator's certificates have much longer lifetimes.
+        let [(subject, reason)] = failed.as_slice() else {
+            panic!("{failed:?}");
+        };
+        assert_eq!(*subject, ca);
+        assert!(reason.contains(expected), "{reason}");
+    }
+}
+
+#[test]
+fn report_has_header_and_summary() {
+    let lines = [
+        ("PASS 2.1".to_owned(), Outcome::Pass),
+        ("FAIL 2.2".to_owned(), Outcome::Fail),
+        ("SKIP 2.3".to_owned(), Outcome::Skip),
+    ];
+    let report = super::report(&lines);
+    let mut output = report.lines();
+    let first = output.next().expect("a first line");
+    assert!(
+        first.starts_with("checked with the settings passed to this command"),
+        "{first}"
+    );
+    assert_eq!(
+        output.collect::<Vec<_>>(),
+        [
+            "PASS 2.1",
+            "FAIL 2.2",
+            "SKIP 2.3",
+            "1 of 2 checks failed, 1 skipped"
+        ]
+    );
+    assert!(super::report(&lines[..1]).ends_with("\nall 1 checks passed\n"));
+}
+
+#[test]
+fn wildcard_and_named_addresses_match_saved_endpoints() {
+    let dir = TempDir::new("endpoints");
+    fs::create_dir(dir.0.join("data/pki")).expect("write");
+    dir.chmod("data/pki", 0o700);
+    let endpoints = "https://127.0.0.1:2379\nhttps://node1.example:2379\n";
+    dir.write("data/pki/endpoints", endpoints);
+
+    let differs = |extra: &[(&'static str, &str)]| {
+        let data_dir = [("data-dir", dir.path_of("data"))];
+        let failed = dir.failures(&replace_flags(&data_dir, &[], extra));
+        let mut reasons = failed.iter().map(|(_, reason)| reason);
+        reasons.any(|reason| reason.contains("pass the member's actual settings"))
+    };
+    assert!(!differs(&[]));
+    assert!(!differs(&[("advertise", "node1.example")]));
+
+    let all = [
+        ("listen-client-urls", "https://0.0.0.0:2379"),
+        ("advertise-client-urls", "https://node1.example:2379"),
+    ];
+    assert!(!differs(&all));
+    assert!(differs(&[("listen-client-urls", "https://127.0.0.1:2389")]));
+}
+
+#[test]
+fn encryption_follows_stacked_devices() {
+    use Encryption::{Encrypted, Unencrypted, Unknown};
+
+    let dir = TempDir::new("sysfs");
+    let path = |name: &str| dir.0.join(name);
+    let write = |name: &str, text: &str| {
+        fs::create_dir_all(path(name).parent().expect("a parent")).expect("create directory");
+        dir.write(name, text);
+    };
+    let device = |name: &str, lower_devices: &[&str]| {
+        let links = path(name).join("slaves");
+        fs::create_dir_all(&links).expect("create directory");
+        for lower in lower_devices {
+            symlink(path(lower), links.join(lower.replace('/', "-"))).expect("create link");
+        }
+    };
+    let mapped = |name: &str, uuid: &str, lower_devices: &[&str]| {
+        device(name, lower_devices);
+        write(&format!("{name}/dm/uuid"), uuid);
+    };
+
+    device("sda", &[]);
+    write("sda/sda1/partition", "1\n");
+    device("loop0", &[]);
+    write("loop0/loop/backing_file", "/disk.img\n");
+    mapped("luks", "CRYPT-LUKS2-5f1c-kvorum\n", &["sda/sda1"]);
+    mapped("integrity", "CRYPT-INTEGRITY-data\n", &["sda/sda1"]);
+    mapped("lvm", "LVM-x\n", &["sda/sda1"]);
+    mapped("lvm-on-luks", "LVM-x\n", &["luks"]);
+    mapped("luks-on-lvm", "CRYPT-LUKS1-5f1c-kvorum\n", &["lvm"]);
+    mapped("partly-plain", "LVM-x\n", &["luks", "loop0", "sda"]);
+    mapped("partly-unknown", "LVM-x\n", &["luks", "loop0"]);
+    device("md0", &["luks", "luks-on-lvm"]);
+    write("md0/md0p1/partition", "1\n");
+
+    // The check reaches a partition through a link, whose own parent is not the disk.
+    symlink(path("md0/md0p1"), path("259:0")).expect("create link");
+
+    for (name, expected) in [
+        ("sda", Unencrypted),
+        ("sda/sda1", Unencrypted),
+        ("integrity", Unencrypted),
+        ("lvm", Unencrypted),
+        ("partly-plain", Unencrypted),
+        ("luks", Encrypted),
+        ("lvm-on-luks", Encrypted),
+        ("luks-on-lvm", Encrypted),
+        ("259:0", Encrypted),
+        ("loop0", Unknown),
+        ("partly-unknown", Unknown),
+        ("0:42", Unknown),
+    ] {
+        assert_eq!(encryption::of_device(&path(name)), expected, "{name}");
+    }
+}
+
+#[test]
+fn encryption_check_never_fails() {
+    let outcome = |path: &Path| Outcome::of(&encryption::check(path));
+    assert_ne!(outcome(&std::env::temp_dir()), Outcome::Fail);
+    assert_eq!(outcome(Path::new("/proc")), Outcome::Skip);
+    assert_eq!(outcome(Path::new("/nonexistent")), Outcome::Skip);
+}

@@ -1,0 +1,33 @@
+//! `kvorum keys revision-at`: prints the revision that the store had at a time.
+
+use anyhow::Result;
+use clap::Args;
+use kvorum_admin_api::endpoints;
+use kvorum_admin_api::queries::RevisionQuery;
+use kvorum_backup::parse_time;
+
+use crate::client::EndpointArgs;
+use crate::output::report::JsonFlag;
+
+#[derive(Debug, Args)]
+pub(crate) struct RevisionAtArgs {
+    /// Time such as "2026-12-01 14:05", local unless it ends in Z or an offset
+    #[arg(value_name = "TIME", value_parser = parse_time)]
+    unix_ms: i64,
+    #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl RevisionAtArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let query = RevisionQuery::at_time(self.unix_ms);
+        let found = self
+            .cluster
+            .client()?
+            .call(endpoints::FindRevision, &query)?;
+        self.json
+            .render(&found, |found| format!("{}\n", found.revision))
+    }
+}

@@ -1,0 +1,311 @@
+//! `kvorum recover`: after permanent loss of quorum, inspects the surviving members and forms a new cluster from one.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Result, anyhow, bail};
+use clap::{Args, Subcommand, value_parser};
+use kvorum_admin_api::endpoints;
+use kvorum_backup::{
+    ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, force_new_cluster,
+    inspect,
+};
+use kvorum_daemon::config::DATA_DIR_DEFAULT;
+use kvorum_daemon::data_dir::owner;
+use serde_json::{Value, json};
+
+use crate::client::{ClientError, EndpointArgs};
+use crate::output::escape::escape_for_terminal;
+use crate::output::report::JsonFlag;
+use crate::{member_dir_parser, service};
+
+const AFTER_HELP: &str = "\
+While a member is still running, `kvorum recover plan` on its host compares the reachable members
+and the backups, and prints the commands for each option.
+
+Otherwise, run `kvorum recover inspect` on every member whose disk is still readable. Then run
+`kvorum recover force-single` on the member with the most recent log (highest term, then highest
+index), passing the output of the others with --other-survivors.
+
+`force-single` also salvages a damaged data directory, or the files that a member has moved to its
+subdirectory `corrupt`: it keeps what is readable, and prints what is missing.";
+
+#[derive(Debug, Subcommand)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) enum RecoverCommand {
+    /// Ask a running member what to do, without changing anything
+    Plan {
+        #[command(flatten)]
+        json: JsonFlag,
+        #[command(flatten)]
+        cluster: EndpointArgs,
+    },
+    /// Verify a member's files and print its last log position
+    Inspect {
+        /// Data directory of the stopped member
+        #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+        data_dir: PathBuf,
+        #[command(flatten)]
+        json: JsonFlag,
+    },
+    /// Form a new single-member cluster from the data of a stopped member
+    ForceSingle(ForceSingleArgs),
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct ForceSingleArgs {
+    /// Data directory of the stopped member
+    #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+    data_dir: PathBuf,
+    /// Last log position of another survivor: INDEX.TERM, the output of `inspect`, or its data directory
+    #[arg(long, value_name = "INDEX.TERM", num_args = 1..)]
+    other_survivors: Vec<String>,
+    /// Confirm that no other member's disk is readable
+    #[arg(long, conflicts_with = "other_survivors")]
+    sole_survivor: bool,
+    /// Amount to add to the revision; must exceed the number of writes that may have been lost
+    #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
+    #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
+    bump_revision: i64,
+}
+
+impl RecoverCommand {
+    pub(crate) fn run(self) -> Result<String> {
+        match self {
+            Self::Plan { json, cluster } => plan(&cluster, json),
+            Self::Inspect { data_dir, json } => {
+                let files = owner::read_as_owner(&data_dir, || Ok(inspect(&data_dir)?))?;
+                json.render(&summary_json(&files), |_| format!("{files}\n"))
+            }
+            Self::ForceSingle(args) => args.run(),
+        }
+    }
+}
+
+fn summary_json(files: &MemberFilesSummary) -> Value {
+    let voters: Vec<_> = files.voters.iter().map(|id| id.to_string()).collect();
+    json!({
+        "member": files.member_id.to_string(),
+        "name": files.name,
+        "cluster": files.cluster_id.to_string(),
+        "last": files.last.to_string(),
+        "commit": files.commit,
+        "applied": files.applied,
+        "revision": files.revision,
+        "voters": voters,
+    })
+}
+
+impl ForceSingleArgs {
+    fn run(self) -> Result<String> {
+        let data_dir = self.data_dir;
+        let known: Vec<SurvivorLog> = self
+            .other_survivors
+            .iter()
+            .map(|text| survivor(text))
+            .collect::<Result<_>>()?;
+        check_survivors(&known, &data_dir)?;
+
+        let options = ForceNewClusterOptions {
+            data_dir,
+            other_survivors: known.iter().map(|log| log.last).collect(),
+            sole_survivor: self.sole_survivor,
+            bump_revision: self.bump_revision,
+        };
+        owner::check(&options.data_dir, "recover force-single ...")?;
+        let recovered = force_new_cluster(&options)?;
+        Ok(describe(&recovered, &options.data_dir, &known))
+    }
+}
+
+fn plan(cluster: &EndpointArgs, json: JsonFlag) -> Result<String> {
+    match cluster.client()?.get(endpoints::GetRecoveryPlan) {
+        Err(error @ ClientError::NotRunning { .. }) => {
+            bail!(
+                "{error}\nIf no member can run, see `kvorum recover --help` and `kvorum restore --help`"
+            )
+        }
+        plan => json.render(&plan?, |plan| {
+            let text = plan.to_text();
+            text.lines()
+                .map(|line| escape_for_terminal(line) + "\n")
+                .collect()
+        }),
+    }
+}
+
+/// Last log position of another survivor.
+#[derive(Debug, PartialEq, Eq)]
+struct SurvivorLog {
+    last: LogPosition,
+    /// Cluster and member ID in hexadecimal, if known.
+    ids: Option<(String, String)>,
+}
+
+/// Parses a value of `--other-survivors`: `INDEX.TERM`, the output of `inspect`, or a data directory.
+fn survivor(text: &str) -> Result<SurvivorLog> {
+    let path = Path::new(text);
+    if path.is_dir() {
+        let dir = kvorum_daemon::data_dir::etcd::member_data_dir(path);
+        let survivor = owner::read_as_owner(&dir, || Ok(inspect(&dir)?))?;
+        return Ok(SurvivorLog {
+            last: survivor.last,
+            ids: Some((
+                survivor.cluster_id.to_string(),
+                survivor.member_id.to_string(),
+            )),
+        });
+    }
+
+    let field = |name| {
+        text.split_whitespace()
+            .find_map(|word| word.strip_prefix(name))
+    };
+    let last = field("last=").unwrap_or(text).parse();
+    Ok(SurvivorLog {
+        last: last.map_err(|error| anyhow!("--other-survivors: {error}"))?,
+        ids: field("cluster=")
+            .zip(field("member="))
+            .map(|(cluster, member)| (cluster.to_owned(), member.to_owned())),
+    })
+}
+
+/// Rejects logs that belong to this member itself or to another cluster, such as one already recovered from another
+/// survivor.
+fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<()> {
+    let mut others = known.iter().filter_map(|log| log.ids.as_ref()).peekable();
+    if others.peek().is_none() {
+        return Ok(());
+    }
+
+    let own = inspect(data_dir)?;
+    let own_cluster = own.cluster_id.to_string();
+    let own_member = own.member_id.to_string();
+    for (cluster, member) in others {
+        if *cluster != own_cluster {
+            bail!(
+                "--other-survivors: that member belongs to cluster {cluster}, but this one belongs to {own_cluster}. \
+                 If {cluster} was already recovered from that member, move this data directory aside and join that cluster"
+            );
+        }
+        if *member == own_member {
+            bail!(
+                "--other-survivors: {member} is this member itself; specify the other members' logs, or \
+                 --sole-survivor if no other disk is readable"
+            );
+        }
+    }
+
+    Ok(())
+}
+
+fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -> String {
+    let removed: Vec<String> = recovered.removed.iter().map(|id| id.to_string()).collect();
+    let compared: Vec<&String> = known
+        .iter()
+        .filter_map(|log| log.ids.as_ref().map(|(_, member)| member))
+        .collect();
+
+    let unknown: Vec<&str> = removed
+        .iter()
+        .filter(|id| !compared.contains(id))
+        .map(String::as_str)
+        .collect();
+    let unknown = if unknown.is_empty() {
+        String::new()
+    } else {
+        format!(
+            "not compared with: {}; writes that only these members had are lost, so repeat any recent revocation or lockout\n",
+            unknown.join(", ")
+        )
+    };
+
+    let lost = describe_losses(recovered);
+
+    let dir = data_dir.display();
+    let start = if data_dir == Path::new(DATA_DIR_DEFAULT) && service::is_installed() {
+        "sudo systemctl start kvorum".to_owned()
+    } else {
+        format!("kvorum --data-dir {dir}")
+    };
+
+    format!(
+        "member {:x} is now the only member of the new cluster {:x} (previously {:x})\n\
+         kept: all data up to revision {}, including {} entries not known to be committed\n\
+         {lost}{unknown}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
+         removed members: {}\n\
+         keep the removed members stopped: if a majority of them runs again, both clusters accept writes\n\
+         next steps:\n\
+         1. start this member: {start}\n\
+         2. verify the data with your clients, and save a snapshot\n\
+         3. for each other host, run here: kvorum token create --data-dir {dir}\n   \
+            then move that host's data directory aside and run the printed command there; in a cluster without \
+            certificates, use etcdctl member add instead; hosts in the members setting need no token\n",
+        recovered.member_id.0,
+        recovered.cluster_id.0,
+        recovered.old_cluster_id.0,
+        recovered.revision,
+        recovered.entries_kept,
+        recovered.next_revision,
+        removed.join(", "),
+    )
+}
+
+/// Returns one line for each kind of data that corruption has destroyed.
+fn describe_losses(recovered: &ForcedCluster) -> String {
+    let mut lines = Vec::new();
+    if recovered.entries_lost > 0 {
+        let count = recovered.entries_lost;
+        lines.push(format!(
+            "lost: at least {count} entries at the end of the corrupt log\n"
+        ));
+    }
+
+    let records = &recovered.records_lost;
+    if records.count > 0 {
+        let gap = |gap: &(Option<i64>, Option<i64>)| match *gap {
+            (Some(before), Some(after)) => format!(", between revisions {before} and {after}"),
+            (Some(before), None) => format!(", after revision {before}"),
+            (None, Some(after)) => format!(", before revision {after}"),
+            (None, None) => String::new(),
+        };
+        let gaps: String = records.gaps.iter().map(gap).collect();
+        lines.push(format!(
+            "lost: {} records of the corrupt state store{gaps}; keys that changed there are missing or have an older \
+             value, or exist although they were deleted\n",
+            records.count
+        ));
+    }
+
+    if !records.rows.is_empty() {
+        let rows = escape_for_terminal(&records.rows.join(", "));
+        lines.push(format!(
+            "lost: {rows}; check the users, roles and `kvorum auth status` before clients connect\n"
+        ));
+    }
+
+    lines.concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parses_position_and_inspect_output() {
+        let expected = LogPosition {
+            term: 7,
+            index: 1042,
+        };
+        let bare = survivor("1042.7").expect("a position");
+        assert_eq!((bare.last, bare.ids), (expected, None));
+
+        let line = "member=8e9e05c52164694d cluster=1 last=1042.7 commit=1040 applied=3 revision=9 voters=1,2 name=\"a\"";
+        let printed = survivor(line).expect("a line of inspect");
+        let ids = ("1".to_owned(), "8e9e05c52164694d".to_owned());
+        assert_eq!((printed.last, printed.ids), (expected, Some(ids)));
+
+        for bad in ["", "7", "7.", "a.b", "1.2.3", "last=x"] {
+            assert!(survivor(bad).is_err(), "{bad:?}");
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! `kvorum restore`: creates the first member of a new cluster from backups, at any point in time that they cover, or
+//! from a snapshot file.
+
+use std::io::{self, IsTerminal as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, bail, ensure};
+use clap::{Args, value_parser};
+use kvorum_admin_api::format::plural;
+use kvorum_backup::{
+    PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
+    check_empty, parse_time, restore_snapshot_file,
+};
+use kvorum_core::formation::HostList;
+use kvorum_daemon::address_monitor;
+use kvorum_daemon::backup::first_member;
+use kvorum_daemon::config::{Config, Flags};
+use kvorum_daemon::data_dir::owner;
+use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
+use kvorum_storage::DataDir;
+
+use crate::backup::setup::read_recovery_key;
+use crate::output::escape::escape_for_terminal;
+use crate::setting_flags::SettingFlags;
+use crate::{confirm, init, print, read_settings, service};
+
+const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvorum join TOKEN       on each other host, \
+                                 with an empty data directory\n";
+
+const AFTER_HELP: &str = "\
+Creates a new cluster; to restore keys into a running one, use `kvorum keys restore`.
+
+Run this command on one host. As root on a host with the kvorum package, it also starts the
+service; otherwise, pass the settings that the member will use. To add more members, run
+`kvorum token create` on this host and `kvorum join` on the others.
+
+Keys, leases, users and roles are restored as of the restore point. The CA, revocations and settings
+are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables.";
+
+const DRILL_NOTICE: &str = "Backups and notifications are paused. Once the original cluster is permanently gone, run:\n  \
+                            kvorum config unset restore-drill\n";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct RestoreArgs {
+    /// Backup target (a directory or s3://BUCKET/PREFIX), or a snapshot file [default: value of backup-target]
+    #[arg(long, value_name = "TARGET")]
+    from: Option<String>,
+    /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
+    to: Option<i64>,
+    /// Restore to this revision
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
+    revision: Option<i64>,
+    /// Restore from this timeline [default: the newest one that has the time or revision]
+    #[arg(long, value_name = "ID")]
+    timeline: Option<TimelineId>,
+    /// File with the recovery key; without it or --pki-dir, a snapshot file gets a new CA
+    #[arg(long, value_name = "FILE")]
+    recovery_key: Option<PathBuf>,
+    /// pki directory of an old member, which keeps the CA of a snapshot file if there is no recovery key
+    #[arg(long, value_name = "DIR", conflicts_with = "recovery_key")]
+    pki_dir: Option<PathBuf>,
+    /// Confirm that the original cluster never runs again, so that backups, retention and notifications resume
+    #[arg(long)]
+    original_is_gone: bool,
+    /// Move the files of the stopped member in the data directory to its folder `replaced`
+    #[arg(long)]
+    replace_files: bool,
+    /// Only show what would be restored
+    #[arg(long)]
+    dry_run: bool,
+    /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision and history
+    #[arg(long, value_name = "N", default_value_t = 1_000_000_000)]
+    #[arg(value_parser = value_parser!(i64).range(0..=i64::MAX))]
+    bump_revision: i64,
+    #[command(flatten)]
+    settings: SettingFlags,
+}
+
+impl RestoreArgs {
+    pub(crate) fn run(self) -> Result<String> {
+        let flags = &self.settings.flags;
+        let is_service = service::can_manage() && service::is_targeted_by(flags);
+        let current = if is_service {
+            service::settings(flags)?
+        } else {
+            read_settings(flags)?
+        };
+        let configured = &current.backup.target;
+        let from = self.from.as_ref().or(configured.as_ref());
+        let from =
+            from.context("specify the backup directory, bucket or snapshot file with --from")?;
+
+        let recovery_key = self
+            .recovery_key
+            .as_deref()
+            .map(read_recovery_key)
+            .transpose()?;
+        let prepared = if Path::new(from).is_file() {
+            ensure!(
+                self.point() == RestorePoint::Latest && self.timeline.is_none(),
+                "a snapshot file has only one point in time"
+            );
+            if let Some(dir) = self.pki_dir.as_ref().filter(|dir| !dir.is_dir()) {
+                bail!(
+                    "--pki-dir {}: no such directory; specify the pki directory of a member of the snapshot's cluster, \
+                     or omit the flag to create a new CA",
+                    dir.display()
+                );
+            }
+
+            print(&format!(
+                "Snapshot:  {from}\nLost:      all changes and revocations after it was saved\n"
+            ));
+            None
+        } else {
+            let key = recovery_key
+                .as_ref()
+                .context("specify the file from `kvorum backup setup` with --recovery-key")?;
+            let prepared = PreparedRestore::open(from, key, self.timeline, self.point())?;
+            print(&describe_plan(&prepared));
+            Some(prepared)
+        };
+        if self.dry_run {
+            return Ok(String::new());
+        }
+
+        let mut is_drill = !self.original_is_gone;
+        if io::stdin().is_terminal() {
+            ensure!(confirm("Restore this?")?, "nothing was restored");
+            is_drill = is_drill
+                && !confirm("Is the original cluster permanently gone? In a drill, answer no.")?;
+        }
+
+        let has_target = configured.is_some()
+            || prepared
+                .as_ref()
+                .is_none_or(|prepared| prepared.setting(BACKUP_TARGET).is_some());
+        let mut flags = flags.clone();
+        if self.replace_files {
+            set_files_aside(&current, &mut flags)?;
+        }
+        create_first_member(&flags, |settings| {
+            let restored = self.restore(
+                settings,
+                from,
+                prepared,
+                SiteOptions {
+                    recovery_key,
+                    is_drill,
+                    founders: settings.fleet_hosts().map_or(1, HostList::majority),
+                },
+            )?;
+            let mut text = describe_result(&restored, &settings.data_dir);
+            if settings
+                .fleet_hosts()
+                .is_some_and(|hosts| hosts.majority() > 1)
+            {
+                text += "note: the cluster serves clients once a majority of the fleet's hosts have joined it\n";
+            }
+            if !has_target {
+                text += "note: the old hosts had backup-target in their own configuration, which backups do not contain; \
+                         set it again\n";
+            }
+            Ok(text + if is_drill { DRILL_NOTICE } else { "" })
+        })
+    }
+
+    fn point(&self) -> RestorePoint {
+        let point = self
+            .to
+            .map(RestorePoint::Time)
+            .or(self.revision.map(RestorePoint::Revision));
+        point.unwrap_or(RestorePoint::Latest)
+    }
+
+    fn restore(
+        &self,
+        settings: &Config,
+        from: &str,
+        prepared: Option<PreparedRestore>,
+        site: SiteOptions,
+    ) -> Result<RestoredMember> {
+        owner::check(&settings.data_dir, "restore ...")?;
+        // Fail before downloading a large snapshot.
+        check_empty(&settings.data_dir)?;
+
+        let options = RestoreOptions {
+            file: from.into(),
+            // Every restore gets a new cluster ID, even from the same files.
+            token: format!("restored at {:?}", std::time::SystemTime::now()),
+            bump_revision: self.bump_revision,
+            site: Some(site),
+            pki_dir: self.pki_dir.clone(),
+            ..first_member(settings)
+        };
+        let restored = match prepared {
+            Some(prepared) => prepared.run(options)?,
+            None => restore_snapshot_file(options)?,
+        };
+        address_monitor::save_address(settings);
+        Ok(restored)
+    }
+}
+
+/// Moves the member's files aside, and adds the name and the address that they had saved to `flags`.
+fn set_files_aside(settings: &Config, flags: &mut Flags) -> Result<()> {
+    let dir = &settings.data_dir;
+    if check_empty(dir).is_ok() {
+        return Ok(());
+    }
+
+    let kept = owner::as_owner(dir, || {
+        Ok(DataDir::open_without_identity(dir)?.set_aside(true)?)
+    })?;
+    print(&format!(
+        "Moved the member's files to {}.\n",
+        kept.display()
+    ));
+
+    let given = settings.explicit_flags();
+    let mut saved = settings.flags_for_new_data_dir();
+    saved.retain(|flag| !given.contains(flag));
+    flags.extend(saved);
+    Ok(())
+}
+
+/// Calls `create` to write the data directory of a new cluster's first member. If the flags refer to the installed
+/// service, this also starts the service.
+pub(crate) fn create_first_member(
+    flags: &Flags,
+    create: impl FnOnce(&Config) -> Result<String>,
+) -> Result<String> {
+    let instructions = |settings: &Config| match settings.formation {
+        Some(_) => {
+            "  start kvorum with an empty data directory on the hosts in the members setting; they join by themselves\n"
+        }
+        None => JOIN_INSTRUCTIONS,
+    };
+
+    if service::can_manage() && service::is_targeted_by(flags) {
+        let settings = init::settings(flags.clone())?;
+        let output = service::start_with(&settings, create)?;
+        return Ok(format!(
+            "{output}The service is running. On any remaining members of the old cluster, run `systemctl disable --now \
+             kvorum`. To add more members:\n{}",
+            instructions(&settings)
+        ));
+    }
+
+    let settings = read_settings(flags)?;
+    let output = create(&settings)?;
+    Ok(format!(
+        "{output}This is a new cluster: if a majority of the original one runs, both accept writes.\n\
+         Start this member with the same settings, then add the others:\n{}",
+        instructions(&settings)
+    ))
+}
+
+fn describe_plan(prepared: &PreparedRestore) -> String {
+    let PreparedRestore {
+        reached,
+        later,
+        warnings,
+        ..
+    } = prepared;
+    let name = prepared
+        .setting(CLUSTER_NAME)
+        .map(|name| format!(" ({name})"))
+        .unwrap_or_default();
+    let lost = match later {
+        Some(last) => format!(
+            "all later changes; the backups have them up to {last}, in timeline {}",
+            last.timeline
+        ),
+        None => "any changes after that time, which are not in the backups".to_owned(),
+    };
+
+    let lines = [
+        format!("Backups:   {}{name}", prepared.folder()),
+        format!("Timeline:  {}", reached.timeline),
+        format!("Restores:  {reached}"),
+        format!("Lost:      {lost}"),
+    ];
+    let warnings = warnings.iter().map(|warning| format!("warning: {warning}"));
+    lines
+        .into_iter()
+        .chain(warnings)
+        .map(|line| escape_for_terminal(&line) + "\n")
+        .collect()
+}
+
+fn describe_result(member: &RestoredMember, data_dir: &Path) -> String {
+    let access = match member.revived_access.as_slice() {
+        [] => String::new(),
+        revived => format!(
+            "warning: this restore reinstates access that was removed after the restore point; review it \
+             before clients connect:\n  {}\n",
+            revived.join("\n  ")
+        ),
+    };
+
+    let notes: String = member
+        .notes
+        .iter()
+        .map(|note| format!("note: {note}\n"))
+        .collect();
+    format!(
+        "Restored {} and {} into {}.\n{access}{notes}Now at revision {} in the new cluster {:x}.\n",
+        plural(member.records, "change", "changes"),
+        plural(member.leases, "lease", "leases"),
+        data_dir.display(),
+        member.revision,
+        member.cluster_id.0,
+    )
+}

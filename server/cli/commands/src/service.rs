@@ -1,0 +1,337 @@
+//! The systemd service installed by the packages: reads its settings, prepares its data directory and starts it.
+
+use std::ffi::OsString;
+use std::fs::{self, DirBuilder, Permissions};
+use std::io::ErrorKind;
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown};
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context as _, Result, anyhow, bail};
+use kvorum_admin_api::{StatusReport, endpoints};
+use kvorum_backup::check_empty;
+use kvorum_daemon::config::{Config, DATA_DIR, Flags};
+use kvorum_daemon::host::file_owner::{ids, user};
+use kvorum_daemon::startup::{bind, decide};
+use kvorum_daemon::{config, listeners};
+use kvorum_pki::{safe_path, shell_quote};
+use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
+
+use crate::client::AdminClient;
+use crate::output::progress::Progress;
+
+const UNIT: &str = "kvorum.service";
+const UNIT_DIRS: [&str; 3] = [
+    "/etc/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
+/// Configuration file that the unit passes to kvorum.
+pub(crate) const CONFIG_FILE: &str = "/etc/kvorum/kvorum.toml";
+/// User that the unit runs as.
+const USER: &str = "kvorum";
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Returns `true` if the service is installed and this process runs as root.
+pub(crate) fn can_manage() -> bool {
+    rustix::process::geteuid().is_root() && is_installed()
+}
+
+pub(crate) fn is_installed() -> bool {
+    sd_notify::booted().unwrap_or_default()
+        && UNIT_DIRS
+            .iter()
+            .any(|dir| Path::new(dir).join(UNIT).exists())
+}
+
+/// Returns `true` if the flags and environment refer to the service's member rather than a separately configured one.
+pub(crate) fn is_targeted_by(flags: &Flags) -> bool {
+    let is_in_env = |option: &SettingDefinition| std::env::var_os(option.variable()).is_some();
+    let differs = |name, default| {
+        flags
+            .iter()
+            .any(|(flag, value)| *flag == name && value != default)
+    };
+
+    !differs(CONFIG.name, CONFIG_FILE)
+        && !differs(DATA_DIR, config::DATA_DIR_DEFAULT)
+        && !is_in_env(&CONFIG)
+        && !host_settings().any(is_in_env)
+}
+
+/// Reads the settings that the service will run with. Only the address and name are saved for its later starts, so
+/// other flags are rejected.
+pub(crate) fn settings(flags: &Flags) -> Result<Config> {
+    let allowed = [CONFIG.name, DATA_DIR, config::NAME, config::ADVERTISE];
+    if let Some((name, _)) = flags.iter().find(|(name, _)| !allowed.contains(name)) {
+        bail!(
+            "--{name}: the service does not take flags; set {name} in {CONFIG_FILE} and retry without --{name}"
+        );
+    }
+
+    let mut flags = flags.clone();
+    if !flags.iter().any(|(name, _)| *name == CONFIG.name) {
+        flags.push((CONFIG.name, CONFIG_FILE.to_owned()));
+    }
+
+    let no_env = std::iter::empty::<(OsString, OsString)>();
+    config::read(flags, no_env).map_err(|problems| anyhow!(config::describe(&problems)))
+}
+
+/// Checks that the service's ports are available and creates its data directory.
+pub(crate) fn prepare(settings: &Config) -> Result<()> {
+    if unit_state()?.is("active") && !decide::must_wait(settings) {
+        bail!("the service is already running; see `kvorum status`");
+    }
+
+    // Stop a service that is in a restart loop, or waits for its cluster.
+    systemctl(&["stop", UNIT])?;
+    check_ports(settings)?;
+    create_data_dir(&settings.data_dir)
+}
+
+/// Checks that the listen addresses of a stopped member are available.
+pub(crate) fn check_ports(settings: &Config) -> Result<()> {
+    listeners::bind(settings).map(drop).map_err(|error| {
+        let remedy = format!("change {} in {CONFIG_FILE}", error.key);
+        anyhow!(bind::describe(&error, &remedy))
+    })
+}
+
+/// Creates the data directory for the service user, or changes the owner of an empty one.
+fn create_data_dir(dir: &Path) -> Result<()> {
+    let path = dir.display();
+    let context = || format!("failed to create {path}");
+    let (uid, gid) = service_user()?;
+
+    match safe_path::metadata(dir) {
+        Ok(metadata) if metadata.uid() == uid => return Ok(()),
+        Ok(metadata) if check_empty(dir).is_err() => {
+            bail!(
+                "{path} belongs to user {}, but the service runs as user {USER}; run chown -R {USER}: {}",
+                user(metadata.uid()),
+                shell_quote(&dir.to_string_lossy())
+            );
+        }
+        Ok(_) => {}
+        Err(error) if error.kind() == ErrorKind::NotFound => {
+            let mut builder = DirBuilder::new();
+            builder
+                .recursive(true)
+                .mode(0o700)
+                .create(dir)
+                .with_context(context)?;
+        }
+        Err(error) => return Err(error).with_context(context),
+    }
+
+    safe_path::chown(dir, uid, Some(gid)).with_context(context)
+}
+
+fn service_user() -> Result<(u32, u32)> {
+    ids(USER).context("user kvorum does not exist; reinstall the package")
+}
+
+/// Calls `create` to write the first member's data, then starts the service.
+///
+/// `create` runs as root, because backups, keys and etcd's data may be readable only by root. The directory is owned by
+/// root meanwhile, so that no other user can write to it.
+pub(crate) fn start_with(
+    settings: &Config,
+    create: impl FnOnce(&Config) -> Result<String>,
+) -> Result<String> {
+    let dir = &settings.data_dir;
+    if check_empty(dir).is_err() {
+        let free = |name: &String| !Path::new(name).exists();
+        let mut names = (1..).map(|number| format!("{}.old{number}", dir.display()));
+        bail!(
+            "{} is not empty. To replace its data, move it first:\n  systemctl stop kvorum\n  mv {} {}",
+            dir.display(),
+            shell_quote(&dir.to_string_lossy()),
+            shell_quote(&names.find(free).unwrap_or_default())
+        );
+    }
+
+    prepare(settings)?;
+    let owner = service_user()?;
+    let context = || format!("failed to change the owner of {}", dir.display());
+    take_over(dir).with_context(context)?;
+
+    let output = create(settings);
+    chown_recursive(dir, owner).with_context(context)?;
+    let output = output?;
+    start(settings, |_| true)?;
+    Ok(output)
+}
+
+/// Makes root the only user who can change a tree, parents first, and removes the links that its owner has left in it.
+fn take_over(dir: &Path) -> std::io::Result<()> {
+    safe_path::chown(dir, 0, Some(0))?;
+    fs::set_permissions(dir, Permissions::from_mode(0o700))?;
+
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        let kind = entry.file_type()?;
+        if kind.is_dir() {
+            take_over(&entry.path())?;
+        } else if kind.is_symlink() {
+            fs::remove_file(entry.path())?;
+        }
+    }
+    Ok(())
+}
+
+/// Changes the owner of a tree, children first.
+fn chown_recursive(dir: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
+    for entry in fs::read_dir(dir)? {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            chown_recursive(&entry.path(), (uid, gid))?;
+        } else {
+            lchown(entry.path(), Some(uid), Some(gid))?;
+        }
+    }
+    safe_path::chown(dir, uid, Some(gid))
+}
+
+/// Enables and starts the service, and waits until `is_ready` holds, showing the unit's status as progress. If the
+/// service fails, the error includes its last logged error.
+pub(crate) fn start(
+    settings: &Config,
+    is_ready: impl Fn(&StatusReport) -> bool,
+) -> Result<StatusReport> {
+    systemctl(&["--quiet", "enable", UNIT])?;
+    systemctl(&["--no-block", "start", UNIT])?;
+    let mut progress = Progress::new();
+    progress.show("starting the service");
+    loop {
+        let unit = unit_state()?;
+        if unit.has_failed() {
+            drop(progress);
+            let reason = last_error().unwrap_or_else(|| "no error was logged".to_owned());
+            bail!(
+                "the service failed to start: {reason}\nAfter fixing this, run `systemctl start kvorum`"
+            );
+        }
+        if unit.is("active")
+            && let Ok(report) = AdminClient::local(&settings.data_dir).get(endpoints::GetStatus)
+            && is_ready(&report)
+        {
+            return Ok(report);
+        }
+
+        progress.show(&unit.status);
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
+/// Enables and starts the service of an existing member, without waiting for a quorum. Describes what has changed.
+pub(crate) fn ensure_running() -> Result<&'static str> {
+    let unit = unit_state()?;
+    let is_running = !unit.has_failed() && (unit.is("active") || unit.is("activating"));
+    systemctl(&["--quiet", "enable", UNIT])?;
+    if is_running {
+        return Ok("nothing changed");
+    }
+
+    systemctl(&["start", UNIT])
+        .map_err(|error| failure().map_or(error, |failure| anyhow!(failure)))?;
+    Ok("its service was started")
+}
+
+/// Describes the failure of the service, or returns `None` if it has not failed.
+pub(crate) fn failure() -> Option<String> {
+    let has_failed = can_manage() && unit_state().is_ok_and(|unit| unit.has_failed());
+    has_failed.then(|| {
+        let reason = last_error().unwrap_or_else(|| "see `journalctl -u kvorum`".to_owned());
+        format!("the kvorum service has failed: {reason}")
+    })
+}
+
+#[derive(Debug, Default)]
+struct UnitState {
+    active: String,
+    sub: String,
+    status: String,
+}
+
+impl UnitState {
+    fn is(&self, state: &str) -> bool {
+        self.active == state
+    }
+
+    fn has_failed(&self) -> bool {
+        self.is("failed") || self.sub == "auto-restart"
+    }
+}
+
+fn unit_state() -> Result<UnitState> {
+    let names = "--property=ActiveState,SubState,StatusText";
+    let text = systemctl(&["show", names, UNIT])?;
+    let mut state = UnitState::default();
+    for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
+        match name {
+            "ActiveState" => value.clone_into(&mut state.active),
+            "SubState" => value.clone_into(&mut state.sub),
+            _ => value.clone_into(&mut state.status),
+        }
+    }
+
+    Ok(state)
+}
+
+pub(crate) fn systemctl(args: &[&str]) -> Result<String> {
+    output(Command::new("systemctl").args(args))
+}
+
+fn output(command: &mut Command) -> Result<String> {
+    let program = command.get_program().to_string_lossy().into_owned();
+    let result = command
+        .output()
+        .with_context(|| format!("failed to run {program}"))?;
+    if result.status.success() {
+        Ok(String::from_utf8_lossy(&result.stdout).into_owned())
+    } else {
+        bail!(
+            "{program}: {}",
+            String::from_utf8_lossy(&result.stderr).trim()
+        )
+    }
+}
+
+/// Returns the last error that the service has logged.
+fn last_error() -> Option<String> {
+    let filter = format!("_SYSTEMD_UNIT={UNIT}");
+    let args = ["--output=cat", "--lines=50", "--no-pager", &filter];
+    let log = output(Command::new("journalctl").args(args)).ok()?;
+    log.lines().rev().find_map(error_in)
+}
+
+/// Extracts the message of an error-level log line. A line that is not JSON also counts as an error.
+fn error_in(line: &str) -> Option<String> {
+    let Ok(fields) = serde_json::from_str::<serde_json::Value>(line) else {
+        return Some(line.to_owned());
+    };
+    let text = |name: &str| fields.get(name)?.as_str();
+    (text("level") == Some("error")).then(|| {
+        let parts = ["msg", "reason", "error"].into_iter().filter_map(text);
+        parts.collect::<Vec<_>>().join(": ")
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn extracts_errors_from_log() {
+        let line = r#"{"level":"error","ts":"T","caller":"a.rs:1","msg":"cannot start","error":"no space"}"#;
+        assert_eq!(error_in(line).as_deref(), Some("cannot start: no space"));
+        assert_eq!(error_in(r#"{"level":"info","msg":"starting"}"#), None);
+        assert_eq!(
+            error_in("kvorum: bad flag").as_deref(),
+            Some("kvorum: bad flag")
+        );
+    }
+}

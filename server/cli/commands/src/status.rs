@@ -1,0 +1,372 @@
+//! `kvorum status`: cluster and member health, as one member sees it.
+
+use anyhow::{Result, anyhow, bail};
+use clap::Args;
+use kvorum_admin_api::health::{
+    CheckSeverity, HealthCheck, Severity, describe_tolerance, member_label, needing_attention,
+};
+use kvorum_admin_api::{
+    BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
+    StoreStatus, endpoints, format,
+};
+use kvorum_backup::format_time;
+use kvorum_daemon::exit::ProcessExit;
+use kvorum_pki::{CertificateChain, claims_cluster_identity};
+use kvorum_proto::etcdserverpb::StatusRequest;
+
+use crate::client::{AdminClient, ClientError, EndpointArgs};
+use crate::output::escape::escape_for_terminal;
+use crate::output::report::{JsonFlag, columns};
+use crate::{print, service};
+
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if no member is reachable.\n\n\
+                  Without an administrator's rights, shows what etcd's API reports about each endpoint instead of the health\n\
+                  checks. The exit code is then 1 if an endpoint fails, has no leader or reports an alarm."
+)]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    cluster: EndpointArgs,
+    #[command(flatten)]
+    json: JsonFlag,
+}
+
+impl StatusArgs {
+    pub(crate) fn run(self) -> Result<ProcessExit> {
+        let report = if self.cluster.is_local()? {
+            // Not the other members: their view would hide that this one is down. A failed service explains more than
+            // the socket error does.
+            let status = AdminClient::local(&self.cluster.data_dir()).get(endpoints::GetStatus);
+            status.map_err(|error| {
+                service::failure().map_or_else(|| error.into(), |failure| anyhow!(failure))
+            })?
+        } else {
+            let client = self.cluster.client()?;
+            match client.get(endpoints::GetStatus) {
+                Err(
+                    error @ (ClientError::Rejected {
+                        code: ErrorCode::Forbidden,
+                        ..
+                    }
+                    | ClientError::NoAdminApi(_)),
+                ) => {
+                    return self.show_endpoints(&client, error);
+                }
+                status => status?,
+            }
+        };
+        let split = self.find_split()?;
+
+        print(&self.json.render(&report, describe)?);
+
+        if let Some(split) = split {
+            eprintln!("kvorum: {}", escape_for_terminal(&split));
+            return Ok(ProcessExit::CheckFailed);
+        }
+
+        Ok(match report.health.severity {
+            Severity::Good => ProcessExit::Success,
+            Severity::Warning | Severity::Critical => ProcessExit::CheckFailed,
+        })
+    }
+
+    /// Describes two of the endpoints that do not belong to one cluster, if there are such.
+    fn find_split(&self) -> Result<Option<String>> {
+        if self.cluster.is_local()? {
+            return Ok(None);
+        }
+
+        // An endpoint that does not respond is in the report of the others.
+        let clients = self.cluster.client()?.split();
+        let overviews = clients.into_iter().filter_map(|(address, client)| {
+            Some((address, client.get(endpoints::GetStatus).ok()?.overview))
+        });
+        Ok(find_split(&overviews.collect::<Vec<_>>()))
+    }
+
+    /// Prints `etcdctl endpoint status`, for a caller who may not see the health checks because of `denial`.
+    fn show_endpoints(&self, client: &AdminClient, denial: ClientError) -> Result<ProcessExit> {
+        let mut statuses = Vec::new();
+        let mut is_healthy = true;
+        for endpoint in self.cluster.resolve()? {
+            match client.rpc(&endpoint, async |client| {
+                client.maintenance().status(StatusRequest {}).await
+            }) {
+                Ok(status) => {
+                    is_healthy &= status.errors.is_empty();
+                    statuses.push((endpoint.address, status));
+                }
+                Err(error) => {
+                    is_healthy = false;
+                    eprintln!("kvorum: {}", escape_for_terminal(&error.to_string()));
+                }
+            }
+        }
+        if statuses.is_empty() {
+            bail!(denial);
+        }
+        kvorum_ctl::print_status(&statuses, self.json.is_set)
+            .map_err(|failure| anyhow!(failure.text))?;
+
+        // The cluster CA issues administrator certificates, so a monitor with another one is misconfigured.
+        let cert = self
+            .cluster
+            .options()?
+            .cert
+            .and_then(|path| std::fs::read(path).ok());
+        let chain = cert.and_then(|pem| CertificateChain::from_pem(&pem).ok());
+        if chain.is_some_and(|chain| claims_cluster_identity(&chain.certificates[0])) {
+            bail!(denial);
+        }
+
+        eprintln!("note: health checks are not shown: {denial}");
+        Ok(if is_healthy {
+            ProcessExit::Success
+        } else {
+            ProcessExit::CheckFailed
+        })
+    }
+}
+
+/// Describes the first two endpoints whose views cannot be those of one cluster.
+fn find_split(views: &[(String, Overview)]) -> Option<String> {
+    let mut pairs = views
+        .iter()
+        .enumerate()
+        .flat_map(|(at, first)| views[at + 1..].iter().map(move |second| (first, second)));
+    pairs.find_map(|((a, first), (b, second))| {
+        let lists = |view: &Overview, other: &Overview| {
+            let id = other.identity.member_id;
+            view.members.iter().any(|member| member.id == id)
+        };
+        let is_one_cluster = if first.identity.member_id == second.identity.member_id {
+            first.identity.started_unix_ms == second.identity.started_unix_ms
+        } else {
+            lists(first, second) || lists(second, first)
+        };
+
+        if first.identity.cluster_id != second.identity.cluster_id {
+            Some(format!("{a} and {b} belong to different clusters"))
+        } else {
+            (!is_one_cluster).then(|| {
+                format!(
+                    "{a} and {b} have the same cluster ID, but separate data: their data directories are copies of \
+                     one member, as from a disk image\nKeep one. Move the data directory of the other aside, and join \
+                     it with `kvorum token create`"
+                )
+            })
+        }
+    })
+}
+
+fn describe(report: &StatusReport) -> String {
+    let now_ms = report.overview.now.unix_ms;
+    let mut rows =
+        vec![["NAME", "ROLE", "STATE", "BEHIND", "VERSION", "CLIENT URLS"].map(str::to_owned)];
+    rows.extend(
+        report
+            .overview
+            .members
+            .iter()
+            .map(|member| row(member, now_ms)),
+    );
+
+    format!(
+        "{}\n{}\n{}\n{}{}\n{}",
+        describe_health(report),
+        columns(&rows),
+        describe_size(&report.overview.now.store),
+        describe_election_timeout(&report.overview.raft),
+        describe_feature_level(&report.overview),
+        report
+            .backups
+            .as_ref()
+            .map(describe_backups)
+            .unwrap_or_default()
+    )
+}
+
+/// Returns one line for each check that needs attention, and the number of failures that are tolerated.
+fn describe_health(report: &StatusReport) -> String {
+    let health = &report.health;
+    let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
+    let checks: Vec<_> = checks.collect();
+
+    let mut text = String::new();
+    let has_alert = checks
+        .iter()
+        .any(|check| check.severity != CheckSeverity::Advice);
+    if !has_alert {
+        text = format!(
+            "{}: {}\n",
+            health.title,
+            escape_for_terminal(&health.reason)
+        );
+    }
+    for check in checks {
+        let line = describe_check(check, report.overview.now.unix_ms);
+        text += &format!("{line} [{}]\n", check.name.as_str());
+    }
+    if has_alert && !report.overview.members.is_empty() {
+        text += &format!("Quorum: {}\n", describe_tolerance(&report.overview));
+    }
+
+    text
+}
+
+/// Describes a check, such as "Slow disk (warning, b): …".
+pub(crate) fn describe_check(check: &HealthCheck, now_ms: u64) -> String {
+    let mut labels = vec![check.severity.as_str().to_owned()];
+    if let Some((severity, evaluated_ms)) = check.last_severity.zip(check.evaluated_unix_ms) {
+        let age = format::duration(now_ms.saturating_sub(evaluated_ms));
+        labels.push(format!("{} {age} ago", severity.as_str()));
+    }
+    if !check.subject.is_empty() {
+        labels.push(check.subject.clone());
+    }
+
+    let line = format!("{} ({}): {}", check.title, labels.join(", "), check.detail);
+    escape_for_terminal(&line)
+}
+
+fn describe_size(store: &StoreStatus) -> String {
+    let size = format::bytes(store.db_size);
+    let in_use = format::bytes(store.db_size_in_use);
+    match store.quota_bytes {
+        0 => format!("Size {size} ({in_use} in use), no quota"),
+        quota => format!(
+            "Size {size} ({in_use} in use), quota {}",
+            format::bytes(quota)
+        ),
+    }
+}
+
+fn describe_election_timeout(raft: &RaftStatus) -> String {
+    let configured_ms = raft.configured_election_timeout_ms;
+    match raft.election_timeout_ms {
+        // A single voter holds no elections.
+        _ if raft.voters < 2 => String::new(),
+        ms if ms > configured_ms => {
+            format!(
+                "Election timeout {ms} ms, raised from {configured_ms} ms because of a slow disk or link\n"
+            )
+        }
+        ms => format!("Election timeout {ms} ms\n"),
+    }
+}
+
+fn describe_feature_level(overview: &Overview) -> String {
+    let status = overview.feature_level;
+    let level = status.level;
+    if let (Some(next), Some(remaining_ms)) = (status.next_level, status.remaining_ms) {
+        return format!(
+            "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade finalize`. Rollback \
+             is possible until then.",
+            format::duration(remaining_ms)
+        );
+    }
+
+    let levels = overview
+        .members
+        .iter()
+        .filter_map(|member| member.feature_level_max);
+    match levels.max().filter(|highest| *highest > level) {
+        Some(highest) => format!(
+            "Feature level {level}; level {highest} requires that all members are upgraded and connected, and \
+             that their max-feature-level allows it."
+        ),
+        None => format!("Feature level {level}"),
+    }
+}
+
+fn describe_backups(backups: &BackupReport) -> String {
+    let verified = backups
+        .verified_unix_ms
+        .and_then(|unix_ms| i64::try_from(unix_ms).ok());
+    let target = escape_for_terminal(&backups.target);
+    let problem = backups.last_error.as_deref().map(escape_for_terminal);
+    let problem = problem
+        .map(|problem| format!("Last error: {problem}\n"))
+        .unwrap_or_default();
+    if backups.is_paused && verified.is_none() {
+        return format!("Backups in {target}: state unknown\n{problem}");
+    }
+
+    let verified = verified.map_or_else(
+        || "not verified yet".to_owned(),
+        |time| format!("last verified {}", format_time(time)),
+    );
+    let archived = format::signed(backups.archived_revision);
+    let pending = match backups.pending_files {
+        0 => String::new(),
+        files => format!(", {} change files pending upload", format::count(files)),
+    };
+    format!(
+        "Backups in {target}: {verified}, archived up to revision {archived}{pending}\n{problem}"
+    )
+}
+
+pub(crate) const fn role(member: &MemberStatus) -> &'static str {
+    match member.role {
+        MemberRole::Leader if member.is_arbiter => "arbiter (leader)",
+        MemberRole::Follower if member.is_arbiter => "arbiter",
+        MemberRole::Learner if member.is_arbiter => "arbiter (learner)",
+        MemberRole::Leader => "leader",
+        MemberRole::Follower => "follower",
+        MemberRole::Learner => "learner",
+    }
+}
+
+fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
+    let state = match member.unreachable_since_unix_ms {
+        Some(_) if member.is_awaiting_replacement => "corrupt, waiting for replacement".to_owned(),
+        Some(since_ms) if member.is_disk_stalled => format!(
+            "disk stalled for {}",
+            format::duration(now_ms.saturating_sub(since_ms))
+        ),
+        Some(since_ms) if member.name.is_empty() => {
+            format!(
+                "not started yet ({})",
+                format::duration(now_ms.saturating_sub(since_ms))
+            )
+        }
+        Some(since_ms) => format!(
+            "unreachable for {}",
+            format::duration(now_ms.saturating_sub(since_ms))
+        ),
+        None if member.is_self => "running, this member".to_owned(),
+        None => "running".to_owned(),
+    };
+
+    let behind = member
+        .entries_behind
+        .filter(|_| member.unreachable_since_unix_ms.is_none());
+    [
+        escape_for_terminal(&member_label(member)),
+        role(member).to_owned(),
+        state,
+        behind.map_or_else(|| "-".to_owned(), format::count),
+        escape_for_terminal(member.version.as_deref().unwrap_or("-")),
+        escape_for_terminal(&member.client_urls.join(",")),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn row_shows_unreachable_duration() {
+        let member = MemberStatus {
+            name: "b".into(),
+            unreachable_since_unix_ms: Some(1000),
+            entries_behind: Some(4),
+            ..MemberStatus::default()
+        };
+        assert_eq!(
+            row(&member, 13_000)[..4],
+            ["b", "follower", "unreachable for 12 s", "-"]
+        );
+    }
+}

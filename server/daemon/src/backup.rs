@@ -1,0 +1,46 @@
+//! Connects `kvorum-backup` to the configuration.
+
+use std::path::PathBuf;
+
+use kvorum_backup::{AllowedPaths, HostConfig, RestoreOptions};
+
+use crate::config::Config;
+use crate::startup::transport;
+
+/// Peer URL of a single-member cluster. It is updated once the member has a reachable address.
+const PEER_URL: &str = "http://localhost:2380";
+
+/// Returns the backup configuration that the cluster settings cannot change.
+pub(crate) fn host_config(settings: &Config) -> HostConfig {
+    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+
+    HostConfig {
+        allowed_paths: AllowedPaths {
+            roots: settings.backup_allowed_paths.clone(),
+            data_dir: settings.data_dir.clone(),
+        },
+        has_s3_environment: HostConfig::S3_VARIABLES.iter().any(is_set),
+        key_file: settings.backup.key_file.clone(),
+    }
+}
+
+/// Returns the options for restoring the configured member as the only member of a new cluster.
+pub fn first_member(settings: &Config) -> RestoreOptions {
+    let mut peer_urls = transport::peer_urls(settings);
+    if peer_urls.is_empty() {
+        peer_urls.push(PEER_URL.to_owned());
+    }
+
+    RestoreOptions {
+        file: PathBuf::new(),
+        data_dir: settings.data_dir.clone(),
+        name: settings.name.clone(),
+        initial_cluster: [(settings.name.clone(), peer_urls.clone())].into(),
+        peer_urls,
+        token: settings.cluster.token.clone(),
+        skip_hash_check: false,
+        bump_revision: 0,
+        pki_dir: None,
+        site: None,
+    }
+}

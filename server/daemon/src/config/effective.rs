@@ -1,0 +1,180 @@
+//! Effective settings for the console: each setting's value and source.
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use kvorum_admin_api::SettingReport;
+use kvorum_admin_api::settings::LocalSetting;
+use kvorum_settings::{self as catalog, SettingDefinition, SettingKind, host_settings};
+
+use super::settings::Config;
+use super::sources::{ConfigSource, NOTIFICATIONS};
+use super::units;
+use super::url::ClientAddress;
+use crate::logging::LogFormat;
+
+impl Config {
+    /// Returns the effective value of every setting. No secrets are included: keys are configured as files, and only
+    /// the paths are returned.
+    pub fn effective(&self) -> Vec<SettingReport> {
+        host_settings().map(|option| self.report(option)).collect()
+    }
+
+    /// Returns the cluster settings that a flag, a variable or the configuration file overrides on this member.
+    pub(crate) fn local_settings(&self) -> BTreeMap<String, LocalSetting> {
+        let mut local = BTreeMap::new();
+        for (name, given) in &self.given {
+            let is_default = matches!(
+                given.source,
+                ConfigSource::Default | ConfigSource::EtcdDefault
+            );
+            if !is_default && catalog::cluster_setting(name).is_some() {
+                let setting = LocalSetting {
+                    value: given.value.clone(),
+                    source: given.source.to_string(),
+                };
+                local.insert((*name).to_owned(), setting);
+            }
+        }
+
+        // Both are overridden, so that a declared channel never gets credentials that were stored for another.
+        if let Some(given) = self.given.get(NOTIFICATIONS) {
+            for (name, value, empty) in [
+                (
+                    catalog::NOTIFICATION_CHANNELS,
+                    self.channels.channels_setting(),
+                    "[]",
+                ),
+                (
+                    catalog::NOTIFICATION_SECRETS,
+                    self.channels.secrets_setting(),
+                    "{}",
+                ),
+            ] {
+                let setting = LocalSetting {
+                    value: value.unwrap_or_else(|| empty.to_owned()),
+                    source: given.source.to_string(),
+                };
+                local.insert(name.to_owned(), setting);
+            }
+        }
+
+        // The mode determines the unit of the retention, so both must come from the same place.
+        let pair = [
+            catalog::AUTO_COMPACTION_MODE,
+            catalog::AUTO_COMPACTION_RETENTION,
+        ];
+        if let Some(first) = pair.iter().find_map(|name| local.get(*name)).cloned() {
+            for option in pair.into_iter().filter_map(catalog::host_setting) {
+                local
+                    .entry(option.name.to_owned())
+                    .or_insert_with(|| LocalSetting {
+                        value: self.report(option).value.unwrap_or_default(),
+                        source: first.source.clone(),
+                    });
+            }
+        }
+
+        local
+    }
+
+    /// Returns flags that reproduce the settings from this process's flags, variables and configuration file.
+    pub fn explicit_flags(&self) -> super::Flags {
+        let mut flags = Vec::new();
+        for (name, given) in &self.given {
+            let flag = match &given.source {
+                ConfigSource::Flag(_) | ConfigSource::Variable(_) | ConfigSource::UserDefault => {
+                    (*name, given.value.clone())
+                }
+                ConfigSource::File(path, _) => (catalog::CONFIG.name, path.display().to_string()),
+                _ => continue,
+            };
+            if !flags.contains(&flag) {
+                flags.push(flag);
+            }
+        }
+        flags
+    }
+
+    /// Like [`explicit_flags`](Self::explicit_flags), but adds the name and address that the data directory has saved.
+    pub fn flags_for_new_data_dir(&self) -> super::Flags {
+        let all = self.given.iter();
+        let saved = all.filter(|(_, given)| matches!(given.source, ConfigSource::Saved(_)));
+        let mut flags = self.explicit_flags();
+        flags.extend(saved.map(|(name, given)| (*name, given.value.clone())));
+        flags
+    }
+
+    fn report(&self, option: &SettingDefinition) -> SettingReport {
+        let given = self.given.get(option.name);
+        let given = given.filter(|given| given.source != ConfigSource::Default);
+        let default = option.default.map(|text| normalize(option, text));
+        let value = match given {
+            Some(given) => Some(normalize(option, &given.value)),
+            None => self.derived(option.name).or_else(|| default.clone()),
+        };
+
+        let source = match given {
+            Some(given) => given.source.to_string(),
+            None if value == default => ConfigSource::Default.to_string(),
+            None => "derived".to_owned(),
+        };
+
+        SettingReport {
+            name: option.name.to_owned(),
+            help: option.help.to_owned(),
+            value,
+            default,
+            source,
+            is_set: given.is_some(),
+            is_per_member: option.is_per_member,
+        }
+    }
+
+    /// Returns the value of an unset setting that is derived from other settings or from the host.
+    fn derived(&self, name: &str) -> Option<String> {
+        let clients = self.listen.clients.iter().copied();
+        let value = match name {
+            catalog::NAME => self.name.clone(),
+            catalog::CLUSTER_NAME => self.cluster.chosen_token()?,
+            catalog::LISTEN_CLIENT_URLS => list(clients.flat_map(ClientAddress::urls)),
+            catalog::ADVERTISE_CLIENT_URLS => list(&self.advertise_client_urls),
+            catalog::LISTEN_PEER_URLS => list(&self.listen.peers),
+            catalog::INITIAL_ADVERTISE_PEER_URLS => list(&self.peers.advertise),
+            catalog::CLIENT_CERT_AUTH => self.trust.client_cert_auth.to_string(),
+            catalog::IO_THREADS => self.io_threads.to_string(),
+            catalog::LOG_LEVEL => self.logging.level.as_str().to_ascii_lowercase(),
+            catalog::LOG_FORMAT => match self.logging.format {
+                LogFormat::Json => "json".to_owned(),
+                LogFormat::Text => "text".to_owned(),
+            },
+            catalog::WELCOME => self.logging.welcome.to_string(),
+            _ => return None,
+        };
+        (!value.is_empty()).then_some(value)
+    }
+}
+
+fn list(items: impl IntoIterator<Item: Display>) -> String {
+    let items: Vec<String> = items.into_iter().map(|item| item.to_string()).collect();
+    items.join(",")
+}
+
+/// Normalizes a value for display and comparison: sizes use their largest unit, and URL credentials are redacted.
+fn normalize(option: &SettingDefinition, value: &str) -> String {
+    if option.is_secret {
+        return "(hidden)".to_owned();
+    }
+    if matches!(option.kind, SettingKind::Bytes(..))
+        && let Ok(bytes) = units::bytes(value)
+    {
+        return units::show_bytes(bytes);
+    }
+
+    let redacted = value.split_once("://").and_then(|(scheme, rest)| {
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let (_, host) = authority.rsplit_once('@')?;
+        Some(format!("{scheme}://…@{host}{path}"))
+    });
+    redacted.unwrap_or_else(|| value.to_owned())
+}

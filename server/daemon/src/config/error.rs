@@ -1,0 +1,52 @@
+//! Configuration errors. Each is one line that names the setting, its value and source, and the remedy.
+
+use std::fmt;
+
+pub(crate) use kvorum_member::settings::values::InvalidValue;
+
+/// Quoted values are truncated to this many characters.
+const VALUE_CHARS_MAX: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ConfigError {
+    #[error("{key}: {} ({origin}): {reason}", quote_value(.value))]
+    Value {
+        key: String,
+        value: String,
+        /// The flag, variable or file that set the value.
+        origin: String,
+        reason: String,
+    },
+    /// A problem that is not about a single value, such as a conflict or an unknown setting.
+    #[error("{0}")]
+    Other(String),
+}
+
+impl ConfigError {
+    pub(crate) fn new(message: impl Into<String>) -> Self {
+        Self::Other(message.into())
+    }
+
+    pub(crate) fn invalid_value(
+        key: &str,
+        source: &impl fmt::Display,
+        value: &str,
+        reason: &str,
+    ) -> Self {
+        Self::Value {
+            key: key.to_owned(),
+            value: value.to_owned(),
+            origin: source.to_string(),
+            reason: reason.to_owned(),
+        }
+    }
+}
+
+/// Formats a value for a message: quoted, escaped and shortened.
+pub(crate) fn quote_value(value: &str) -> String {
+    let mut cut: String = value.chars().take(VALUE_CHARS_MAX).collect();
+    if cut.len() < value.len() {
+        cut.push('…');
+    }
+    format!("{cut:?}")
+}

@@ -1,0 +1,122 @@
+//! Configuration: merges flags, environment variables and the configuration file, and validates the result.
+//!
+//! [`kvorum_settings`] defines every setting. Start reading at [`sources`], which merges the raw values; [`settings`]
+//! parses them into a [`Config`]. [`etcd`] translates etcd's configuration.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use crate::data_dir::etcd::member_data_dir;
+
+mod advertise;
+mod auth;
+mod backup;
+pub mod certificates;
+mod cluster;
+mod compaction;
+mod console_url;
+mod declared;
+mod effective;
+mod error;
+pub mod etcd;
+mod formation;
+mod http_access;
+mod logging;
+mod parser;
+mod peers;
+mod reloaded;
+mod saved_address;
+mod saved_name;
+mod settings;
+mod sources;
+mod takeover;
+#[cfg(test)]
+mod tests;
+mod traces;
+mod url;
+mod user_dir;
+
+pub(crate) use certificates::tls::names_in;
+pub use certificates::tls::{TlsFilePaths, check_leaf};
+pub use error::ConfigError;
+pub(crate) use error::InvalidValue;
+pub use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};
+pub use saved_address::SingleAddress;
+pub(crate) use saved_address::{SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, saved_interface};
+pub use settings::Config;
+pub(crate) use settings::EtcdSettings;
+pub use sources::CLIENT_VARIABLES;
+pub(crate) use sources::SHOW_LINK_VARIABLE;
+use sources::{ConfigSource, MergedConfig, RawValue};
+pub(crate) use traces::TraceConfig;
+pub use units::days;
+
+use kvorum_member::settings::values as units;
+pub(crate) use url::{ClientAddress, UnixUrl};
+pub use url::{ListenUrl, Scheme};
+use user_dir::Selection;
+pub use user_dir::default_data_dir;
+
+/// Names and raw values of the settings specified on the command line.
+pub type Flags = Vec<(&'static str, String)>;
+
+/// Reads and validates all sources. Reports all problems, not only the first.
+pub fn read(
+    flags: Flags,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<Config, Vec<ConfigError>> {
+    read_selecting(flags, environment, Selection::Existing)
+}
+
+/// Like [`read`], but for the start of a member, which may create an ordinary user's default data directory.
+pub fn read_for_start(
+    flags: Flags,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<Config, Vec<ConfigError>> {
+    read_selecting(flags, environment, Selection::ExistingOrNew)
+}
+
+fn read_selecting(
+    flags: Flags,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+    selection: Selection,
+) -> Result<Config, Vec<ConfigError>> {
+    let environment: Vec<_> = environment.collect();
+    let mut merged = sources::merge(flags, environment.iter().cloned())?;
+    if let Some(given) = merged.get_mut(DATA_DIR) {
+        given.value = member_data_dir(Path::new(&given.value))
+            .display()
+            .to_string();
+    } else if let Some(dir) = user_dir::find(&environment, selection) {
+        let value = dir.display().to_string();
+        let source = ConfigSource::UserDefault;
+        merged.insert(DATA_DIR, RawValue { value, source });
+    }
+
+    let mut problems = certificates::key_file_mode::find_problems(&merged);
+    match complete(merged, None) {
+        Ok(config) if problems.is_empty() => Ok(config),
+        Ok(_) => Err(problems),
+        Err(others) => {
+            problems.extend(others);
+            Err(problems)
+        }
+    }
+}
+
+/// Adds the values saved by earlier starts, then validates all settings.
+fn complete(
+    mut merged: MergedConfig,
+    etcd: Option<parser::EtcdRules>,
+) -> Result<Config, Vec<ConfigError>> {
+    saved_name::add(&mut merged, etcd.is_some());
+    formation::add_own_entry(&mut merged);
+    saved_address::add(&mut merged);
+    settings::check(parser::ConfigParser::new(merged, etcd))
+}
+
+/// Formats errors, one per line.
+pub fn describe(problems: &[ConfigError]) -> String {
+    let lines: Vec<String> = problems.iter().map(ToString::to_string).collect();
+    lines.join("\n")
+}

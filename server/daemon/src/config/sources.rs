@@ -1,0 +1,322 @@
+//! Merges flags, environment variables and the configuration file. No source takes precedence: conflicting values are
+//! an error.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use kvorum_settings::{self as catalog, CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
+use toml::de::{DeTable, DeValue};
+
+use super::error::{ConfigError, quote_value};
+
+/// Set by `cargo xtask run`, whose welcome message shows the console's setup link also in a pipe. It is not a setting.
+pub(crate) const SHOW_LINK_VARIABLE: &str = "KVORUM_SHOW_SETUP_LINK";
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ConfigSource {
+    Flag(&'static str),
+    Variable(String),
+    /// Configuration file and line number.
+    File(PathBuf, usize),
+    /// File saved by an earlier start.
+    Saved(PathBuf),
+    Default,
+    /// etcd's default, used in etcd mode where it differs from kvorum's.
+    EtcdDefault,
+    /// Default data directory of an ordinary user.
+    UserDefault,
+}
+
+impl fmt::Display for ConfigSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Flag(name) => write!(f, "flag --{name}"),
+            Self::Variable(name) => write!(f, "variable {name}"),
+            Self::File(path, line) => write!(f, "file {} line {line}", path.display()),
+            Self::Saved(path) => write!(f, "file {}, saved by an earlier start", path.display()),
+            Self::Default => f.write_str("default"),
+            Self::EtcdDefault => f.write_str("etcd default"),
+            Self::UserDefault => f.write_str("default for this user"),
+        }
+    }
+}
+
+/// Unvalidated value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct RawValue {
+    pub(crate) value: String,
+    pub(crate) source: ConfigSource,
+}
+
+/// Tables of the configuration file. Their raw value is JSON.
+pub(super) const APPLICATIONS: &str = "applications";
+pub(super) const NOTIFICATIONS: &str = "notifications";
+
+/// Values of all sources, one per setting.
+pub(crate) type MergedConfig = BTreeMap<&'static str, RawValue>;
+
+/// Merges all sources. Reports all problems, not only the first.
+pub(crate) fn merge(
+    flags: super::Flags,
+    environment: impl Iterator<Item = (OsString, OsString)>,
+) -> Result<MergedConfig, Vec<ConfigError>> {
+    let mut merged = Collected::default();
+    for (name, value) in flags {
+        merged.add(
+            name,
+            RawValue {
+                value,
+                source: ConfigSource::Flag(name),
+            },
+        );
+    }
+
+    merged.add_environment(environment);
+    merged.finish()
+}
+
+/// Values collected so far, with the problems found.
+#[derive(Default)]
+pub(super) struct Collected {
+    values: MergedConfig,
+    pub(super) problems: Vec<ConfigError>,
+}
+
+impl Collected {
+    /// Adds the `KVORUM_…` variables, then the configuration file if one is specified.
+    pub(super) fn add_environment(
+        &mut self,
+        environment: impl Iterator<Item = (OsString, OsString)>,
+    ) {
+        for (name, value) in environment {
+            if let Ok(name) = name.into_string() {
+                self.add_variable(name, value);
+            }
+        }
+        if let Some(file) = self.values.remove(CONFIG.name) {
+            self.add_file(Path::new(&file.value), &file.source);
+        }
+    }
+
+    /// Returns the value of a setting, if a source has set it.
+    pub(super) fn get(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(|given| given.value.as_str())
+    }
+
+    /// Returns all values, or the problems if there are any.
+    pub(super) fn finish(self) -> Result<MergedConfig, Vec<ConfigError>> {
+        if self.problems.is_empty() {
+            Ok(self.values)
+        } else {
+            Err(self.problems)
+        }
+    }
+
+    /// Adds a value. A second source may only repeat it.
+    pub(super) fn add(&mut self, name: &'static str, given: RawValue) {
+        match self.values.get(name) {
+            Some(earlier) if earlier.value != given.value => {
+                self.problems.push(ConfigError::new(format!(
+                    "{name}: {} sets {} but {} sets {}; specify it only once",
+                    earlier.source,
+                    quote_value(&earlier.value),
+                    given.source,
+                    quote_value(&given.value),
+                )));
+            }
+            Some(_) => {}
+            None => {
+                self.values.insert(name, given);
+            }
+        }
+    }
+
+    fn add_variable(&mut self, variable: String, value: OsString) {
+        if !variable.starts_with(VARIABLE_PREFIX) || is_unrelated_variable(&variable) {
+            return;
+        }
+        let Ok(value) = value.into_string() else {
+            self.problems.push(ConfigError::new(format!(
+                "variable {variable}: is not valid UTF-8"
+            )));
+            return;
+        };
+
+        let known = host_settings()
+            .chain([&CONFIG])
+            .find(|key| key.variable() == variable);
+        match known {
+            // Shells and unit files use an empty variable for "not set".
+            Some(_) if value.is_empty() => {}
+            Some(key) => self.add(
+                key.name,
+                RawValue {
+                    value,
+                    source: ConfigSource::Variable(variable),
+                },
+            ),
+            None => {
+                let names: Vec<String> = host_settings().map(SettingDefinition::variable).collect();
+                let hint = did_you_mean(&variable, names.iter().map(String::as_str));
+                self.problems.push(ConfigError::new(format!(
+                    "unknown variable {variable}{hint}"
+                )));
+            }
+        }
+    }
+
+    fn add_file(&mut self, path: &Path, source: &ConfigSource) {
+        let text = match std::fs::read_to_string(path) {
+            Ok(text) => text,
+            Err(error) => {
+                let path = path.to_string_lossy();
+                self.problems.push(ConfigError::invalid_value(
+                    CONFIG.name,
+                    source,
+                    &path,
+                    &error.to_string(),
+                ));
+                return;
+            }
+        };
+        let table = match DeTable::parse(&text) {
+            Ok(table) => table.into_inner(),
+            Err(error) => {
+                let line = line_of(&text, error.span().map_or(0, |span| span.start));
+                let message = error.message();
+                self.problems.push(ConfigError::new(format!(
+                    "file {} line {line}: {message}",
+                    path.display()
+                )));
+                return;
+            }
+        };
+
+        for (name, value) in table {
+            let source = ConfigSource::File(path.to_owned(), line_of(&text, name.span().start));
+            self.add_file_key(name.get_ref(), value.get_ref(), source);
+        }
+    }
+
+    fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
+        if let Some(table) = [APPLICATIONS, NOTIFICATIONS]
+            .into_iter()
+            .find(|table| *table == name)
+        {
+            let value = json_of(value).to_string();
+            return self.add(table, RawValue { value, source });
+        }
+
+        let Some(key) = catalog::host_setting(name) else {
+            let hint = did_you_mean(
+                name,
+                host_settings()
+                    .map(|key| key.name)
+                    .chain([APPLICATIONS, NOTIFICATIONS]),
+            );
+            self.problems.push(ConfigError::new(format!(
+                "unknown key {} ({source}){hint}",
+                quote_value(name)
+            )));
+            return;
+        };
+        match text_of(value) {
+            Some(value) => self.add(key.name, RawValue { value, source }),
+            None => self.problems.push(ConfigError::new(format!(
+                "{name} ({source}): expected a string, a number or a list of strings, not a {}",
+                kind_of(value),
+            ))),
+        }
+    }
+}
+
+/// Variables with the connection details of commands.
+pub const CLIENT_VARIABLES: [&str; 7] = [
+    "KVORUM_CLIENT_CONFIG",
+    "KVORUM_ENDPOINTS",
+    "KVORUM_CACERT",
+    "KVORUM_CERT",
+    "KVORUM_KEY",
+    "KVORUM_USER",
+    "KVORUM_PASSWORD",
+];
+
+/// Returns `true` for `KVORUM_…` variables that are not settings: those of the commands, those that Kubernetes injects for a
+/// Service named `kvorum`, and those used by tests.
+fn is_unrelated_variable(variable: &str) -> bool {
+    let name = variable.trim_start_matches(VARIABLE_PREFIX);
+    CLIENT_VARIABLES.contains(&variable)
+        || variable == SHOW_LINK_VARIABLE
+        || name.starts_with("TEST_")
+        || name == "PORT"
+        || name.starts_with("PORT_")
+        || name.starts_with("SERVICE_")
+}
+
+/// Suggests the known name closest to a mistyped one; empty if none is close enough.
+fn did_you_mean<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> String {
+    known
+        .map(|name| (strsim::jaro_winkler(typed, name), name))
+        .filter(|(similarity, _)| *similarity > 0.8)
+        .max_by(|a, b| a.0.total_cmp(&b.0))
+        .map(|(_, name)| format!("; did you mean {name}?"))
+        .unwrap_or_default()
+}
+
+fn line_of(text: &str, offset: usize) -> usize {
+    text.bytes()
+        .take(offset)
+        .filter(|byte| *byte == b'\n')
+        .count()
+        + 1
+}
+
+fn text_of(value: &DeValue<'_>) -> Option<String> {
+    match value {
+        DeValue::String(text) => Some(text.to_string()),
+        DeValue::Integer(number) => Some(number.to_string()),
+        DeValue::Boolean(value) => Some(value.to_string()),
+        DeValue::Array(items) => {
+            let texts: Option<Vec<String>> = items
+                .iter()
+                .map(|item| match item.get_ref() {
+                    DeValue::String(text) => Some(text.to_string()),
+                    _ => None,
+                })
+                .collect();
+            texts.map(|texts| texts.join(","))
+        }
+        _ => None,
+    }
+}
+
+/// Converts a value for serde. Types that no table uses become a float, which every field rejects.
+fn json_of(value: &DeValue<'_>) -> serde_json::Value {
+    match value {
+        DeValue::String(text) => text.as_ref().into(),
+        DeValue::Boolean(value) => (*value).into(),
+        DeValue::Integer(number) => {
+            i64::from_str_radix(number.as_str(), number.radix()).map_or(0.0.into(), Into::into)
+        }
+        DeValue::Array(items) => items.iter().map(|item| json_of(item.get_ref())).collect(),
+        DeValue::Table(table) => {
+            let fields = table.iter();
+            fields
+                .map(|(name, value)| (name.get_ref().to_string(), json_of(value.get_ref())))
+                .collect()
+        }
+        DeValue::Float(_) | DeValue::Datetime(_) => 0.0.into(),
+    }
+}
+
+fn kind_of(value: &DeValue<'_>) -> &'static str {
+    match value {
+        DeValue::Float(_) => "float",
+        DeValue::Datetime(_) => "date",
+        DeValue::Table(_) => "table",
+        DeValue::Array(_) => "list of other values",
+        _ => "value of another type",
+    }
+}
