@@ -24,7 +24,7 @@ const ALLOWED_FILES: [&str; 4] = [
 ];
 
 #[test]
-fn renames_and_syncs_use_the_durable_crate() {
+fn renames_and_syncs_use_the_durable_module() {
     let mut sources = Vec::new();
     read_sources(Path::new("server"), &mut sources);
     sources.retain(|(path, text)| !path.contains("/tests") && renames_or_syncs(text));

@@ -1,10 +1,12 @@
 //! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
-//! (`dependencies.rs`), cargo features (`features.rs`), import cycles (`module_cycles/`) and where files are synced
+//! (`dependencies.rs`) and their folders (`layers.rs`),
+//! cargo features (`features.rs`), import cycles (`module_cycles/`) and where files are synced
 //! (`durability.rs`).
 
 mod dependencies;
 mod durability;
 mod features;
+mod layers;
 mod module_cycles;
 
 use std::fs;
@@ -28,7 +30,7 @@ fn modules_form_no_cycles() {
     read_sources(Path::new("ui"), &mut sources);
     sources.sort();
 
-    let findings = module_cycles::check(&sources, module_cycles::known::KNOWN_CYCLES);
+    let findings = module_cycles::check(&sources);
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 

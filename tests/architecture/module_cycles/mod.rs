@@ -1,21 +1,18 @@
 //! At every level of a crate's module tree, siblings must not import each other in a cycle.
 //!
 //! A folder counts as one module with everything in it, and a re-exported item belongs to the module that defines it.
-//! Imports between a module and its own submodules are not restricted. Exceptions are in [`known`].
+//! Imports between a module and its own submodules are not restricted.
 
 mod imports;
-pub(super) mod known;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-
-use known::KnownCycle;
 
 /// Imports between sibling modules, as `(from, to)`, with their locations. Modules are named by their paths without
 /// `crate`.
 type Graph<'a> = BTreeMap<(&'a str, &'a str), &'a [String]>;
 
 /// Returns the findings of all crates, from paths and texts of the repository's Rust files.
-pub(super) fn check(files: &[(String, String)], known: &[KnownCycle]) -> Vec<String> {
+pub(super) fn check(files: &[(String, String)]) -> Vec<String> {
     let mut crates: BTreeMap<&str, Vec<(&str, &str)>> = BTreeMap::new();
     for (path, text) in files {
         if let Some((name, _)) = path.split_once("/src/")
@@ -25,42 +22,23 @@ pub(super) fn check(files: &[(String, String)], known: &[KnownCycle]) -> Vec<Str
         }
     }
 
-    // The entries of a crate that no longer exists are reported like any others.
-    for cycle in known {
-        crates.entry(cycle.krate).or_default();
-    }
-
     let mut findings = Vec::new();
     for (name, files) in &crates {
-        let known = known.iter().filter(|cycle| cycle.krate == *name);
-        let found = check_crate(files, known);
+        let found = check_crate(files);
         findings.extend(found.iter().map(|finding| format!("{name}: {finding}")));
     }
 
     findings
 }
 
-fn check_crate<'a>(
-    files: &[(&str, &str)],
-    known: impl Iterator<Item = &'a KnownCycle>,
-) -> Vec<String> {
+fn check_crate(files: &[(&str, &str)]) -> Vec<String> {
     let siblings = sibling_imports(files);
     let graph: Graph = siblings
         .iter()
         .map(|((from, to), locations)| ((from.as_str(), to.as_str()), locations.as_slice()))
         .collect();
 
-    let mut findings = Vec::new();
-    let mut remaining = graph.clone();
-    for cycle in known {
-        findings.extend(compare(cycle, &graph));
-        for edge in cycle.upward_imports {
-            remaining.remove(edge);
-        }
-    }
-
-    findings.extend(find_cycles(&remaining));
-    findings
+    find_cycles(&graph)
 }
 
 /// Attributes each import to the two siblings in which the paths of its modules diverge.
@@ -79,51 +57,6 @@ fn sibling_imports(files: &[(&str, &str)]) -> BTreeMap<(String, String), Vec<Str
     }
 
     siblings
-}
-
-/// Returns the differences between a known cycle and the code.
-fn compare(cycle: &KnownCycle, graph: &Graph) -> Vec<String> {
-    let mut findings = Vec::new();
-    let mut modules = BTreeSet::new();
-    for &(from, to) in cycle.upward_imports {
-        if !graph.contains_key(&(from, to)) || shortest_path(graph, to, from).is_none() {
-            findings.push(format!(
-                "{from} → {to} no longer closes a cycle; remove it from KNOWN_CYCLES"
-            ));
-        }
-
-        let are_mutually_reachable = |other: &&str| {
-            *other != from
-                && shortest_path(graph, from, other).is_some()
-                && shortest_path(graph, other, from).is_some()
-        };
-        for other in graph
-            .keys()
-            .map(|edge| edge.0)
-            .filter(are_mutually_reachable)
-        {
-            modules.extend([from, other]);
-        }
-    }
-
-    for module in cycle.modules.iter().filter(|name| !modules.contains(*name)) {
-        findings.push(format!(
-            "{module} is no longer in its cycle; remove it from KNOWN_CYCLES"
-        ));
-    }
-
-    for module in modules.iter().filter(|name| !cycle.modules.contains(name)) {
-        let edges = graph.keys().copied().filter(|(from, to)| {
-            (from == module && modules.contains(to)) || (to == module && modules.contains(from))
-        });
-        findings.push(format!(
-            "{module} has joined a known cycle ({}){}",
-            cycle.reason,
-            describe(graph, edges)
-        ));
-    }
-
-    findings
 }
 
 /// Returns one finding for each edge that closes a cycle. Without those edges, the graph has none.
@@ -193,25 +126,12 @@ fn shortest_path<'a>(graph: &Graph<'a>, from: &'a str, to: &str) -> Option<Vec<&
 mod tests {
     use super::*;
 
-    /// Allows the cycle of `TWO_MODULES`.
-    const KNOWN: KnownCycle = KnownCycle {
-        krate: "server/x",
-        modules: &["a", "b"],
-        upward_imports: &[("b", "a")],
-        reason: "a reason",
-    };
-    const TWO_MODULES: [(&str, &str); 2] = [("a", "use crate::b::B;"), ("b", "use crate::a::A;")];
-
-    fn findings(files: &[(&str, &str)], known: &[KnownCycle]) -> Vec<String> {
+    fn cycles(files: &[(&str, &str)]) -> Vec<String> {
         let files: Vec<(String, String)> = files
             .iter()
             .map(|(name, text)| (format!("server/x/src/{name}.rs"), (*text).to_owned()))
             .collect();
-        check(&files, known)
-    }
-
-    fn cycles(files: &[(&str, &str)]) -> Vec<String> {
-        findings(files, &[])
+        check(&files)
     }
 
     #[track_caller]
@@ -334,70 +254,6 @@ mod tests {
     }
 
     #[test]
-    fn accepts_known_cycle() {
-        assert_eq!(cycles(&TWO_MODULES).len(), 1);
-        assert_eq!(findings(&TWO_MODULES, &[KNOWN]), Vec::<String>::new());
-    }
-
-    #[test]
-    fn rejects_module_that_joins_known_cycle() {
-        let files = [
-            ("a", "use crate::b::B; use crate::c::C;"),
-            ("b", "use crate::a::A;"),
-            ("c", "use crate::b::B;"),
-        ];
-
-        assert_one_finding(
-            &findings(&files, &[KNOWN]),
-            &[
-                "c has joined",
-                "a.rs:1 uses crate::c::C",
-                "c.rs:1 uses crate::b::B",
-            ],
-        );
-    }
-
-    #[test]
-    fn rejects_new_upward_import_in_known_cycle() {
-        let known = KnownCycle {
-            modules: &["a", "b", "c"],
-            upward_imports: &[("c", "a")],
-            ..KNOWN
-        };
-        let files = [
-            ("a", "use crate::b::B;"),
-            ("b", "use crate::c::C;"),
-            ("c", "use crate::a::A; use crate::b::B;"),
-        ];
-
-        assert_one_finding(&findings(&files, &[known]), &["module cycle c → b → c"]);
-    }
-
-    #[test]
-    fn rejects_known_cycle_that_has_shrunk() {
-        let known = KnownCycle {
-            modules: &["a", "b", "c"],
-            ..KNOWN
-        };
-
-        assert_one_finding(
-            &findings(&TWO_MODULES, &[known]),
-            &["c is no longer in its cycle"],
-        );
-    }
-
-    #[test]
-    fn rejects_known_cycle_that_is_gone() {
-        let without_upward_import = [("a", "use crate::b::B;"), ("b", "")];
-        let without_downward_import = [("a", ""), ("b", "use crate::a::A;")];
-
-        for files in [&without_upward_import[..], &without_downward_import, &[]] {
-            let found = findings(files, &[KNOWN]).join("\n");
-            assert!(found.contains("b → a no longer closes a cycle"), "{found}");
-        }
-    }
-
-    #[test]
     fn checks_only_product_crates() {
         let file = |name: &str, text: &str| (name.to_owned(), text.to_owned());
         for (name, findings) in [
@@ -410,7 +266,7 @@ mod tests {
                 file(&format!("{name}/src/a.rs"), "pub struct A(crate::b::B);"),
                 file(&format!("{name}/src/b.rs"), "pub struct B(crate::a::A);"),
             ];
-            assert_eq!(check(&cyclic, &[]).len(), findings, "{name}");
+            assert_eq!(check(&cyclic).len(), findings, "{name}");
         }
     }
 }
