@@ -15,6 +15,7 @@ mod evicted;
 mod flow_control;
 mod mem_storage;
 mod message_check;
+mod message_kind;
 mod pre_vote;
 mod snapshot;
 
@@ -39,6 +40,7 @@ pub use conf_change::{PeerProgress, decode_member_change, encode_member_change};
 pub use convert::{decode_conf_state, encode_conf_state, sole_voter};
 pub use error::{MessageError, RaftStateError};
 pub use mem_storage::RaftStart;
+pub(crate) use message_kind::MessageKind;
 pub use snapshot::SnapshotMetadata;
 
 /// Target size of an entry, in bytes. Larger entries would delay others. A larger request gets its own entry.

@@ -4,9 +4,8 @@
 use std::collections::BTreeSet;
 
 use kvorum_proto::kvorumpb::{ElectionCause, ElectionReport, RaftMessage};
-use raft::eraftpb::MessageType;
 
-use crate::raft_node::Leadership;
+use crate::raft_node::{Leadership, MessageKind};
 use crate::types::{MemberId, Term};
 
 /// Outcome of an election.
@@ -60,11 +59,12 @@ impl ElectionTracker {
     /// Attaches the election report to a heartbeat, or the transfer reason to `MsgTimeoutNow`. An empty report in a
     /// heartbeat response requests the report, as after a restart.
     pub(super) fn add_report(&self, message: &mut RaftMessage, now_ms: u64) {
-        if message.kind == MessageType::MsgTimeoutNow as i32 {
+        let kind = MessageKind::of(message);
+        if kind == MessageKind::TimeoutNow {
             message.election = Some(self.outgoing_transfer.clone());
-        } else if message.kind == MessageType::MsgHeartbeatResponse as i32 {
+        } else if kind == MessageKind::HeartbeatResponse {
             message.election = (self.reported_term.0 < message.term).then(ElectionReport::default);
-        } else if message.kind == MessageType::MsgHeartbeat as i32
+        } else if kind == MessageKind::Heartbeat
             && !self.informed.contains(&MemberId(message.to))
             && let Some((report, elected_ms)) = &self.own
         {
@@ -88,14 +88,14 @@ impl ElectionTracker {
         &mut self,
         leader: MemberId,
         term: Term,
-        kind: i32,
+        kind: MessageKind,
         report: Option<ElectionReport>,
         now_ms: u64,
     ) -> Option<LeaderElection> {
         self.leader = leader.0;
         self.has_crashed = false;
         self.last_contact_ms = now_ms;
-        if kind == MessageType::MsgTimeoutNow as i32 {
+        if kind == MessageKind::TimeoutNow {
             self.incoming_transfer = Some(report.unwrap_or_default());
             return None;
         }

@@ -9,10 +9,10 @@
 //! that it knows of. If that one cannot win, the ordinary rules apply again after an election timeout.
 
 use kvorum_proto::kvorumpb::RaftMessage;
-use raft::eraftpb::MessageType;
 
 use super::Replica;
 use crate::raft_log::LogPosition;
+use crate::raft_node::MessageKind;
 use crate::types::{MemberId, Term};
 
 /// A message that the leader sent before its crash can arrive after the refused connection, and makes this member
@@ -90,7 +90,7 @@ impl Replica {
         };
 
         // A member with a damaged log requests pre-votes only to report its position.
-        let is_candidate = message.kind == MessageType::MsgRequestPreVote as i32
+        let is_candidate = MessageKind::of(message) == MessageKind::PreVoteRequest
             && message.term.checked_sub(1) == Some(failover.term.0)
             && message.loss_session == 0;
         if !is_candidate || self.node.leadership().leader != 0 {

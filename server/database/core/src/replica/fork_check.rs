@@ -10,20 +10,20 @@
 //! From the pass that finds a fork, the replica serves nothing. Stopping the process takes too long to ensure that.
 
 use kvorum_proto::kvorumpb::RaftMessage;
-use raft::eraftpb::MessageType;
 
 use super::Replica;
 use super::output::ReplicaOutput;
 use super::read_index::ReadWaiter;
 use crate::mutants::{self, Mutant};
+use crate::raft_node::MessageKind;
 use crate::types::MemberId;
 
 /// Messages that only a voter sends.
-const VOTER_MESSAGES: [MessageType; 4] = [
-    MessageType::MsgAppend,
-    MessageType::MsgHeartbeat,
-    MessageType::MsgRequestPreVote,
-    MessageType::MsgRequestVote,
+const VOTER_MESSAGES: [MessageKind; 4] = [
+    MessageKind::Append,
+    MessageKind::Heartbeat,
+    MessageKind::PreVoteRequest,
+    MessageKind::VoteRequest,
 ];
 
 impl Replica {
@@ -42,10 +42,7 @@ impl Replica {
         }
 
         // A follower of the other history may still take this member for its leader, and request a read index.
-        if !VOTER_MESSAGES
-            .iter()
-            .any(|kind| message.kind == *kind as i32)
-        {
+        if !VOTER_MESSAGES.contains(&MessageKind::of(message)) {
             return self.node.is_in_configuration(from);
         }
 

@@ -18,12 +18,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_proto::kvorumpb::RaftMessage;
-use raft::eraftpb::MessageType;
 
 use super::Replica;
 use super::output::{LossOutcome, ReplicaOutput};
 use crate::mutants::{self, Mutant};
 use crate::raft_log::{LogLoss, LogPosition};
+use crate::raft_node::MessageKind;
 use crate::types::MemberId;
 
 /// This member's unsettled loss, and those of its peers.
@@ -129,12 +129,11 @@ impl Replica {
         let Some(loss) = self.loss.own else {
             return true;
         };
-        let kind = message.kind;
-        let is = |other: MessageType| kind == other as i32;
+        let kind = MessageKind::of(message);
 
         // A leader derives the commit index in a heartbeat from the entries that this member has acknowledged. The log
         // may no longer have them, so ignore that index.
-        if is(MessageType::MsgHeartbeat) {
+        if kind == MessageKind::Heartbeat {
             message.commit = 0;
         }
         if !self.has_log_loss() {
@@ -162,8 +161,8 @@ impl Replica {
         }
 
         // This member still requests pre-votes, which shows its position to the others, but never wins them.
-        let is_granted = is(MessageType::MsgRequestPreVoteResponse) && !message.reject;
-        !is_granted && !is(MessageType::MsgTimeoutNow)
+        let is_granted = kind == MessageKind::PreVoteResponse && !message.reject;
+        !is_granted && kind != MessageKind::TimeoutNow
     }
 
     /// Ends the loss once this member's log contains whatever it may have lost and still exists.
@@ -255,6 +254,8 @@ impl Replica {
 }
 
 fn is_vote_request(message: &RaftMessage) -> bool {
-    message.kind == MessageType::MsgRequestPreVote as i32
-        || message.kind == MessageType::MsgRequestVote as i32
+    matches!(
+        MessageKind::of(message),
+        MessageKind::PreVoteRequest | MessageKind::VoteRequest
+    )
 }

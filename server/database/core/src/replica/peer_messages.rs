@@ -6,7 +6,6 @@ use kvorum_proto::kvorumpb::{
     ForwardedResponse, ForwardedResponses, PeerMessage, RaftMessage, command::Op,
     forwarded_request::Request, forwarded_response::Response, peer_message::Body,
 };
-use raft::eraftpb::MessageType;
 
 use super::Replica;
 use super::corruption_check::CorruptionCheckResult;
@@ -20,7 +19,7 @@ use crate::auth::AuthInfo;
 use crate::backend::StateSummary;
 use crate::error::Error;
 use crate::feature_level::{FeatureLevel, decode_exact};
-use crate::raft_node::{Leadership, MessageError};
+use crate::raft_node::{Leadership, MessageError, MessageKind};
 use crate::types::{LeaseId, MemberId};
 
 pub(super) fn message(body: Body) -> PeerMessage {
@@ -56,7 +55,7 @@ impl Replica {
             self.add_incarnation(&mut raft);
             self.add_loss_report(&mut raft);
             self.add_stall_report(&mut raft, now_ms);
-            let channel = if raft.kind == MessageType::MsgAppend as i32 {
+            let channel = if MessageKind::of(&raft) == MessageKind::Append {
                 PeerChannel::Append
             } else {
                 PeerChannel::Control
@@ -85,7 +84,7 @@ impl Replica {
     ) -> Result<(), MessageError> {
         match message.body {
             Some(Body::Raft(mut raft)) => {
-                let kind = raft.kind;
+                let kind = MessageKind::of(&raft);
                 let report = raft.election.take();
 
                 // Read the leader first: a member that receives `MsgTimeoutNow` forgets its leader immediately.
@@ -94,7 +93,7 @@ impl Replica {
                 self.end_silence(from, now_ms);
 
                 let Leadership { leader, term, .. } = self.node.leadership();
-                if kind == MessageType::MsgHeartbeatResponse as i32 {
+                if kind == MessageKind::HeartbeatResponse {
                     self.elections.on_heartbeat_response(from, report.is_some());
                 } else if was_leader || leader == from.0 {
                     let elected = self
@@ -152,7 +151,7 @@ impl Replica {
             );
             return Err(MessageError::Malformed(text));
         }
-        if raft.kind == MessageType::MsgSnapshot as i32 {
+        if MessageKind::of(&raft) == MessageKind::Snapshot {
             let text = "snapshot message without snapshot data";
             return Err(MessageError::Malformed(text.into()));
         }
@@ -169,7 +168,7 @@ impl Replica {
         // Drop entries while the state store is too far behind. To the leader this looks like message loss, so it slows
         // down and resends them. Heartbeats still pass, so no election starts.
         if self.has_backpressure
-            && raft.kind == MessageType::MsgAppend as i32
+            && MessageKind::of(&raft) == MessageKind::Append
             && !raft.entries.is_empty()
         {
             return Ok(());
@@ -190,7 +189,7 @@ impl Replica {
         store: &impl StoreAccess,
         out: &mut ReplicaOutput,
     ) -> Result<(), MessageError> {
-        if raft.from != from.0 || raft.kind != MessageType::MsgSnapshot as i32 {
+        if raft.from != from.0 || MessageKind::of(&raft) != MessageKind::Snapshot {
             return Err(MessageError::Malformed(
                 "snapshot message has the wrong type or sender".into(),
             ));

@@ -7,10 +7,10 @@
 use std::collections::BTreeMap;
 
 use kvorum_proto::kvorumpb::{ElectionCause, RaftMessage};
-use raft::eraftpb::MessageType;
 
 use super::Replica;
 use crate::mutants::{self, Mutant};
+use crate::raft_node::MessageKind;
 use crate::types::{Index, MemberId};
 
 /// Election timeouts without progress after which a leader transfers leadership. Requests in flight outlast them.
@@ -34,7 +34,7 @@ impl StallDetector {
     pub(super) fn record_message(&mut self, message: &RaftMessage, now_ms: u64) {
         if message.is_stalled {
             self.healthy_ms.remove(&MemberId(message.from));
-        } else if message.kind == MessageType::MsgHeartbeatResponse as i32 {
+        } else if MessageKind::of(message) == MessageKind::HeartbeatResponse {
             self.healthy_ms.insert(MemberId(message.from), now_ms);
         }
     }
