@@ -124,8 +124,13 @@ pub fn encode_conf_state(voters: &[u64]) -> Bytes {
 }
 
 /// Decodes a configuration from the meta table.
-pub fn decode_conf_state(bytes: &[u8]) -> Result<eraftpb::ConfState, RaftStateError> {
-    let s = kvorumpb::ConfState::decode(bytes).map_err(RaftStateError::Decode)?;
+pub fn decode_conf_state(bytes: &[u8]) -> Result<kvorumpb::ConfState, RaftStateError> {
+    kvorumpb::ConfState::decode(bytes).map_err(RaftStateError::Decode)
+}
+
+/// Decodes a configuration from the meta table into the Raft library's type.
+pub(super) fn decode_raft_conf_state(bytes: &[u8]) -> Result<eraftpb::ConfState, RaftStateError> {
+    let s = decode_conf_state(bytes)?;
     Ok(eraftpb::ConfState {
         voters: s.voters,
         learners: s.learners,

@@ -61,7 +61,7 @@ pub(super) struct MemStorage {
 
 impl MemStorage {
     pub(super) fn new(start: RaftStart) -> Result<Self, RaftStateError> {
-        let conf_state = convert::decode_conf_state(&start.conf_state)?;
+        let conf_state = convert::decode_raft_conf_state(&start.conf_state)?;
         let applied = start.applied.0;
         let term = start.applied_term.0;
         let mut entries = VecDeque::from(start.entries);
