@@ -1,13 +1,13 @@
 //! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
-//! (`dependencies.rs`) and their folders (`layers.rs`),
-//! cargo features (`features.rs`), import cycles (`module_cycles/`) and where files are synced
-//! (`durability.rs`).
+//! (`dependencies.rs`) and between their folders (`layers.rs`), cargo features (`features.rs`), import cycles
+//! (`module_cycles/`), where files are synced (`durability.rs`), and who uses the Raft library (`raft_library.rs`).
 
 mod dependencies;
 mod durability;
 mod features;
 mod layers;
 mod module_cycles;
+mod raft_library;
 
 use std::fs;
 use std::path::Path;
