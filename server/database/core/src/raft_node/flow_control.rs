@@ -39,6 +39,15 @@ impl RaftNode {
                 self.peer_progress(peer).become_replicate();
                 self.raw.raft.send_append(peer);
             }
+            // A late rejection can move a probe back to entries that the peer has already acknowledged. The library
+            // then stays paused until a heartbeat response, which no longer resumes it. Send the next entries now.
+            (MessageType::MsgAppendResponse, Some(progress))
+                if accepts_repeated_entries(&message, progress) =>
+            {
+                self.step_raft(message);
+                self.peer_progress(peer).resume();
+                self.raw.raft.send_append(peer);
+            }
             _ => self.step_raft(message),
         }
     }
@@ -84,6 +93,15 @@ fn accepts_empty_probe(response: &Message, progress: &Progress) -> bool {
         && progress.next_idx == progress.matched + 1
 }
 
+/// Returns `true` if the peer accepts the current probe, and that probe had only entries that it had acknowledged before.
+fn accepts_repeated_entries(response: &Message, progress: &Progress) -> bool {
+    progress.state == ProgressState::Probe
+        && !response.reject
+        && response.index <= progress.matched
+        && progress.next_idx <= progress.matched
+        && progress.next_idx <= response.index + 1
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::VecDeque;
@@ -92,9 +110,14 @@ mod tests {
 
     use super::super::{MESSAGE_BYTES_MAX, RaftNodeOptions, RaftStart, Ready, encode_conf_state};
     use super::*;
-    use crate::types::MemberId;
+    use crate::raft_log::{Entry, EntryKind, HardState};
+    use crate::types::{Index, MemberId};
 
     fn node(id: u64) -> RaftNode {
+        node_from(id, RaftStart::default())
+    }
+
+    fn node_from(id: u64, start: RaftStart) -> RaftNode {
         let options = RaftNodeOptions {
             id,
             election_ticks: 10,
@@ -103,7 +126,7 @@ mod tests {
         };
         let start = RaftStart {
             conf_state: encode_conf_state(&[1, 2]),
-            ..RaftStart::default()
+            ..start
         };
         RaftNode::new(options, start).expect("a valid start")
     }
@@ -181,5 +204,63 @@ mod tests {
             assert_eq!(sent, BACKLOG);
             assert!(in_flight_max <= 16, "{in_flight_max}");
         }
+    }
+
+    /// Returns a log of uncommitted entries of term 1, each of which fills a message.
+    fn uncommitted_log(last_index: u64) -> RaftStart {
+        let entry = |index| Entry {
+            term: 1,
+            index,
+            kind: EntryKind::Normal,
+            data: vec![0_u8; MESSAGE_BYTES_MAX].into(),
+        };
+        RaftStart {
+            hard_state: HardState {
+                term: 1,
+                vote: 0,
+                commit: 0,
+            },
+            entries: (1..=last_index).map(entry).collect(),
+            ..RaftStart::default()
+        }
+    }
+
+    #[test]
+    fn late_rejection_does_not_stall_replication() {
+        const INHERITED: u64 = 4;
+
+        let mut leader = node_from(1, uncommitted_log(INHERITED));
+        let mut follower = node(2);
+
+        // The follower receives the inherited entries but not the leader's own, so nothing commits. Its first rejection
+        // is delayed.
+        let mut late_rejection = None;
+        for _ in 0..100 {
+            leader.tick(true);
+            for message in take_messages(&mut leader) {
+                if message.entries.iter().all(|entry| entry.index <= INHERITED) {
+                    follower.step(message).expect("a valid message");
+                }
+            }
+            for response in take_messages(&mut follower) {
+                if response.reject && late_rejection.is_none() {
+                    late_rejection = Some(response);
+                } else {
+                    leader.step(response).expect("a valid message");
+                }
+            }
+        }
+        assert_eq!(leader.progress()[0].matched, Index(INHERITED));
+        assert_eq!(leader.committed(), Index(0));
+
+        // The connection breaks, and the leader takes the rejection for the response to its new probe.
+        take_messages(&mut leader);
+        leader.report_unreachable(MemberId(2));
+        let rejection = late_rejection.expect("the empty follower rejects the first probe");
+        assert_eq!((rejection.index, rejection.reject_hint), (INHERITED, 0));
+        leader.step(rejection).expect("a valid message");
+
+        run_slow_link(&mut leader, &mut follower);
+        assert_eq!(leader.committed(), Index(INHERITED + 1));
     }
 }
