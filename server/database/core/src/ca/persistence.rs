@@ -7,7 +7,7 @@ use kvorum_proto::kvorumpb::{
     AdmissionRecord, CaMetadata, ClientKey, JoinToken, KeyCutoff, MemberCaStatus, Revocation,
     RootCaRecord,
 };
-use prost::Message;
+use prost::{DecodeError, Message};
 
 use super::CaState;
 use super::removed_members::self_issuer;
@@ -59,42 +59,60 @@ impl CaTableKey<'_> {
 
 impl CaState {
     /// Loads one metadata row. Returns `false` if the key is not a CA key.
+    ///
+    /// A row that does not decode is skipped and stays in the state store. Rows have checksums, so it was written that
+    /// way, and every member has it: an error would keep all of them from starting.
     pub fn restore(&mut self, key: &str, value: &Bytes) -> bool {
+        self.try_restore(key, value).unwrap_or(true)
+    }
+
+    /// Like [`restore`](Self::restore), for callers that report corruption.
+    ///
+    /// # Errors
+    /// Returns an error, without changing the state, if a row of a known table does not decode.
+    pub fn try_restore(&mut self, key: &str, value: &Bytes) -> Result<bool, DecodeError> {
         let Some(name) = key.strip_prefix(PREFIX) else {
-            return false;
+            return Ok(false);
         };
 
-        let table = name.split('/').next();
+        let table = name.split_once('/').map_or(name, |(table, _)| table);
         let value = value.clone();
-        match table.unwrap_or_default() {
-            "metadata" => self.metadata = CaMetadata::decode(value).unwrap_or_default(),
-            "cluster-key" => self.cluster_key = Message::decode(value).unwrap_or_default(),
-            "admission" => self.admission = Message::decode(value).unwrap_or_default(),
-            "lockout" => self.lockout = Message::decode(value).ok(),
+        match table {
+            "metadata" => self.metadata = CaMetadata::decode(value)?,
+            "cluster-key" => self.cluster_key = Message::decode(value)?,
+            "admission" => self.admission = Message::decode(value)?,
+            "lockout" => self.lockout = Some(Message::decode(value)?),
             "root" => {
-                let row = RootCaRecord::decode(value);
-                self.roots.extend(row.map(|row| (row.id, row)));
+                let row = RootCaRecord::decode(value)?;
+                self.roots.insert(row.id, row);
             }
             "token" => {
-                let row = JoinToken::decode(value);
-                self.tokens.extend(row.map(|row| (row.id.clone(), row)));
+                let row = JoinToken::decode(value)?;
+                self.tokens.insert(row.id.clone(), row);
             }
             "client-key" => {
-                let row = ClientKey::decode(value);
-                (self.client_keys).extend(row.map(|row| (row.sha256.clone(), row)));
+                let row = ClientKey::decode(value)?;
+                self.client_keys.insert(row.sha256.clone(), row);
             }
             "cutoff" => {
-                let row = KeyCutoff::decode(value);
-                self.cutoffs.extend(row.map(|row| (row.user.clone(), row)));
+                let row = KeyCutoff::decode(value)?;
+                self.cutoffs.insert(row.user.clone(), row);
             }
             "member" => {
-                let row = MemberCaStatus::decode(value);
-                (self.member_statuses).extend(row.map(|row| (MemberId(row.member_id), row)));
+                let row = MemberCaStatus::decode(value)?;
+                self.member_statuses.insert(MemberId(row.member_id), row);
             }
-            _ => self.insert_revocation(Revocation::decode(value).unwrap_or_default()),
+            "revoked-serial" | "revoked-user" => self.insert_revocation(Revocation::decode(value)?),
+            // Revocations have had other table names, and dropping one would restore the access that it ended. The row
+            // may also belong to a later version, so it is no error if it does not decode.
+            _ => {
+                if let Ok(revocation) = Revocation::decode(value) {
+                    self.insert_revocation(revocation);
+                }
+            }
         }
 
-        true
+        Ok(true)
     }
 
     /// Returns the complete state as writes to an empty meta table; none without a CA.

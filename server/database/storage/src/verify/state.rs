@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use kvorum_core::backend::RecoveredState;
+use kvorum_core::ca::CaState;
 use kvorum_core::mvcc::encoding::decode_meta;
 use kvorum_core::raft_node::decode_conf_state;
 use kvorum_core::types::{Index, Revision, Term};
@@ -118,7 +119,7 @@ fn invalid_record(store: &StateStore, at: Revision, created: Option<i64>) -> Sto
     StorageError::corrupt_file(store.path(), reason)
 }
 
-/// Checks that leases and the Raft configuration can be decoded.
+/// Checks that leases, the rows of the CA and the Raft configuration can be decoded.
 fn check_tables(store: &StateStore, restored: &RecoveredState) -> Vec<StorageError> {
     let mut findings = Vec::new();
     let mut report =
@@ -128,6 +129,13 @@ fn check_tables(store: &StateStore, restored: &RecoveredState) -> Vec<StorageErr
             Ok(lease) if lease.id == id.0 => {}
             Ok(lease) => report(format!("lease {:x} has mismatched ID {:x}", id.0, lease.id)),
             Err(e) => report(format!("failed to decode lease {:x}: {e}", id.0)),
+        }
+    }
+
+    let mut ca = CaState::default();
+    for (key, row) in &restored.meta {
+        if let Err(e) = ca.try_restore(key, row) {
+            report(format!("failed to decode the CA row {key:?}: {e}"));
         }
     }
 

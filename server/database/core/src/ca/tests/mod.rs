@@ -477,3 +477,18 @@ fn restore_keeps_revocations_and_drops_tokens() {
     assert!(rotation.without_members.is_empty() && !rotation.skip_unreachable);
     assert_eq!(CaState::default().to_metadata_writes(), []);
 }
+
+#[test]
+fn undecodable_row_is_an_error_only_in_a_known_table() {
+    let invalid = bytes(0xff, 1);
+    let mut ca = CaState::default();
+
+    for key in ["ca/metadata", "ca/root/1", "ca/revoked-user/alice"] {
+        assert!(ca.try_restore(key, &invalid).is_err(), "{key}");
+        assert!(ca.restore(key, &invalid), "{key}");
+    }
+
+    assert_eq!(ca.try_restore("ca/unknown/1", &invalid), Ok(true));
+    assert_eq!(ca.try_restore("member/1", &invalid), Ok(false));
+    assert!(!ca.is_initialized());
+}
