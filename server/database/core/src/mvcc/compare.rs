@@ -10,6 +10,7 @@ use super::interval::Interval;
 use super::key_index::LatestVersion;
 use super::store::MvccStore;
 use crate::backend::BackendError;
+use crate::types::Revision;
 
 /// Evaluates the compares of a transaction, and of the nested ones in the chosen branches, against the state before
 /// the transaction. Appends to `out` one flag per transaction, in execution order, and returns the number of compares.
@@ -95,12 +96,17 @@ fn evaluate_key(
                 Some(TargetUnion::Value(v)) => v.as_ref(),
                 _ => &[],
             };
-            let actual = KeyValue::decode(store.load_latest(meta.revision)?).ok();
 
-            matches_ordering(
-                compare.result,
-                actual.unwrap_or_default().value.as_ref().cmp(expected),
-            )
+            // The other members compare the real value. A substitute could select another branch here, and this member
+            // would diverge.
+            let actual = KeyValue::decode(store.load_latest(meta.revision)?).map_err(|_| {
+                let Revision { main, sub } = meta.revision;
+                BackendError::corrupt(format!(
+                    "the record at revision {main}.{sub} is not a key-value pair; restore this member"
+                ))
+            })?;
+
+            matches_ordering(compare.result, actual.value.as_ref().cmp(expected))
         }
         (Ok(CompareTarget::Version), Some(TargetUnion::Version(v))) => {
             compare_number(meta.version, *v)
