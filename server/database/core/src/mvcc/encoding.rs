@@ -2,6 +2,10 @@
 //!
 //! Reads, watches, the disk and hashes share the encoded bytes, so that each key-value pair is encoded only once.
 //! Canonical means that fields are in number order and zero fields are omitted, as in etcd.
+//!
+//! A member builds its index with [`decode_meta`], and rejects a state store with an invalid pair. The functions that
+//! only extract the key rely on that check and return no error. Their result for invalid bytes is empty, which no key
+//! is.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use prost::encoding::{encode_varint, encoded_len_varint};
@@ -70,28 +74,30 @@ pub const ARENA_BYTES: usize = 32 * 1024;
 #[must_use]
 pub fn key_of(kv: &[u8]) -> &[u8] {
     match key_span(kv) {
-        Some((start, end)) => kv.get(start..end).unwrap_or_default(),
+        Some((start, end)) => &kv[start..end],
         None => &[],
     }
 }
 
-/// Returns the encoded pair up to the end of its key field.
+/// Returns the encoded pair up to the end of its key field, empty if the bytes are invalid.
 #[must_use]
 pub fn key_field(kv: &[u8]) -> &[u8] {
-    key_span(kv)
-        .and_then(|(_, end)| kv.get(..end))
-        .unwrap_or_default()
-}
-
-/// Returns the key of an encoded pair without copying it.
-#[must_use]
-pub fn key_bytes(kv: &Bytes) -> Bytes {
     match key_span(kv) {
-        Some((start, end)) if end <= kv.len() => kv.slice(start..end),
-        _ => Bytes::new(),
+        Some((_, end)) => &kv[..end],
+        None => &[],
     }
 }
 
+/// Returns the key of an encoded pair without copying it, empty if the bytes are invalid.
+#[must_use]
+pub fn key_bytes(kv: &Bytes) -> Bytes {
+    match key_span(kv) {
+        Some((start, end)) => kv.slice(start..end),
+        None => Bytes::new(),
+    }
+}
+
+/// Returns the start and end of the key. Both are within `kv`.
 fn key_span(kv: &[u8]) -> Option<(usize, usize)> {
     let (&tag, rest) = kv.split_first()?;
     if tag != KEY {
@@ -100,7 +106,8 @@ fn key_span(kv: &[u8]) -> Option<(usize, usize)> {
     let mut cursor = rest;
     let length = usize::try_from(prost::encoding::decode_varint(&mut cursor).ok()?).ok()?;
     let start = kv.len() - cursor.len();
-    start.checked_add(length).map(|end| (start, end))
+    let end = start.checked_add(length)?;
+    (end <= kv.len()).then_some((start, end))
 }
 
 /// Returns the length of tag, length and bytes of a submessage with `len` bytes.

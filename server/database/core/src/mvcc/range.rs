@@ -425,8 +425,9 @@ pub fn filter_and_sort(r: &pb::RangeRequest, mut kvs: Vec<Bytes>) -> Vec<Bytes> 
 
 /// Rows with equal sort keys stay in key order, ascending and descending.
 fn sort<K: Ord>(kvs: &mut [Bytes], descend: bool, by: impl Fn(KeyValue) -> K) {
-    // The store's own encoding always decodes.
-    let by = |kv: &Bytes| by(KeyValue::decode(kv.clone()).unwrap_or_default());
+    // Every stored pair is validated when the index is built, and has a checksum. It still comes from a file, and this
+    // runs during apply, so a pair that does not decode gets no sort key instead of causing a panic.
+    let by = |kv: &Bytes| KeyValue::decode(kv.clone()).ok().map(&by);
     if descend {
         kvs.sort_by_cached_key(|kv| std::cmp::Reverse(by(kv)));
     } else {

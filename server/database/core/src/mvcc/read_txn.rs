@@ -33,7 +33,9 @@ impl<'r> ReadTxn<'r> {
 
         let mut branches = Vec::new();
         let compared = compare::evaluate_compares(store, request, &mut branches)?;
-        let succeeded = branches.first().copied().unwrap_or_default();
+        let succeeded = *branches
+            .first()
+            .expect("`evaluate_compares` appends a flag for the outermost transaction");
         let ops = compare::selected_ops(request, succeeded).iter();
         let ranges: Vec<_> = ops
             .filter_map(|op| match &op.request {
