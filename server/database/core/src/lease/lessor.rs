@@ -39,9 +39,7 @@ impl Lease {
     /// Returns the lease with its remaining TTL, or `None` if this member does not track deadlines.
     fn active(&self, id: LeaseId, now_ms: u64) -> Option<ActiveLease<'_>> {
         // A new leader adds an election timeout, which is not part of the TTL.
-        let granted_ms = u64::try_from(self.ttl_s)
-            .unwrap_or_default()
-            .saturating_mul(1000);
+        let granted_ms = ttl_to_ms(self.ttl_s);
         Some(ActiveLease {
             id,
             granted_s: self.ttl_s,
@@ -57,10 +55,14 @@ impl Lease {
         } else {
             self.ttl_s
         };
-        u64::try_from(ttl_s)
-            .unwrap_or_default()
-            .saturating_mul(1000)
+        ttl_to_ms(ttl_s)
     }
+}
+
+/// Converts a TTL to milliseconds. A grant never has a negative TTL, but a stored lease is not validated; such a TTL
+/// counts as 0.
+pub(super) fn ttl_to_ms(ttl_s: i64) -> u64 {
+    u64::try_from(ttl_s).unwrap_or(0).saturating_mul(1000)
 }
 
 /// Lease whose deadline this member tracks.
@@ -239,9 +241,7 @@ impl Lessor {
 
         let ttl_s = lease.ttl_s;
         let clear_checkpoint = lease.remaining_s > 0;
-        let ttl_ms = u64::try_from(ttl_s)
-            .unwrap_or_default()
-            .saturating_mul(1000);
+        let ttl_ms = ttl_to_ms(ttl_s);
         self.set_deadline(id, Some(now_ms.saturating_add(ttl_ms)));
 
         RenewResult::Renewed {

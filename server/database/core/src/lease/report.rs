@@ -1,6 +1,6 @@
 //! Overview of the leases for administrators. Computed on the replica thread, so its size and time are limited.
 
-use super::lessor::{ActiveLease, Lessor};
+use super::lessor::{ActiveLease, Lessor, ttl_to_ms};
 use crate::types::LeaseId;
 
 /// Maximum number of leases in a report without IDs.
@@ -50,10 +50,7 @@ pub struct LeaseStatus {
 
 impl ActiveLease<'_> {
     fn is_overdue(&self) -> bool {
-        let granted_ms = u64::try_from(self.granted_s)
-            .unwrap_or_default()
-            .saturating_mul(1000);
-        self.remaining_ms < granted_ms / 2
+        self.remaining_ms < ttl_to_ms(self.granted_s) / 2
     }
 }
 
