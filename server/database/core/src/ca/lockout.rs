@@ -94,6 +94,8 @@ impl CaState {
     /// Returns the fingerprint by which an administrator confirms a member and its keys.
     #[must_use]
     pub fn member_fingerprint(&self, id: MemberId) -> Bytes {
+        // A member that has not reported its keys yet gets the fingerprint of empty keys. Its first report changes the
+        // fingerprint, so an earlier confirmation does not cover those keys.
         let status = self.member_statuses.get(&id).cloned().unwrap_or_default();
         let id = id.0.to_be_bytes();
         fingerprint(

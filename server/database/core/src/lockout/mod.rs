@@ -84,6 +84,7 @@ fn name(bytes: &[u8]) -> String {
 }
 
 /// Withdraws the users, roles and settings that were not confirmed, and ends all sessions, tokens and login links.
+/// Call it only after `ca` has accepted a `LockoutAdvance`.
 pub(crate) fn withdraw_unconfirmed(
     ca: &mut CaState,
     auth: &mut Arc<AuthStore>,
@@ -91,7 +92,10 @@ pub(crate) fn withdraw_unconfirmed(
     (session_key, now_unix_s): (&Bytes, i64),
     writes: &mut Vec<MetadataWrite>,
 ) -> AuthApplyResult {
-    let lockout = ca.lockout().cloned().unwrap_or_default();
+    let lockout = ca
+        .lockout()
+        .cloned()
+        .expect("a successful `LockoutAdvance` has just stored the lockout");
     let confirmed: BTreeSet<_> = lockout.confirmed.iter().collect();
     let users = auth
         .users()

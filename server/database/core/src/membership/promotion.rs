@@ -19,7 +19,7 @@ pub fn next_promotion(
 ) -> Option<MemberChange> {
     let is_ready = |id: &_| {
         let has_started = members.get(*id).is_some_and(|m| !m.name.is_empty());
-        let matched = context.matched.get(id).copied().unwrap_or_default();
+        let matched = context.matched.get(id).copied().unwrap_or(Index(0));
         has_started && context.connected.contains(id) && matched.0 + LAG_ENTRIES >= committed.0
     };
     let promotion = |id: crate::types::MemberId| MemberChange {

@@ -171,8 +171,8 @@ impl ReconfigContext {
 
     fn check_promote(&self, members: &ClusterMembership, id: MemberId) -> Result<(), Error> {
         let matched = self.matched.get(&id).ok_or(Error::MemberNotFound)?;
-        let own_index = self.matched.get(&self.id).copied().unwrap_or_default();
-        if matched.0.saturating_mul(10) < own_index.0.saturating_mul(READY_TENTHS) {
+        let own_index = self.matched.get(&self.id).map_or(0, |index| index.0);
+        if matched.0.saturating_mul(10) < own_index.saturating_mul(READY_TENTHS) {
             return Err(Error::LearnerNotReady);
         }
 

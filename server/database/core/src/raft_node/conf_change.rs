@@ -80,7 +80,10 @@ impl RaftNode {
         let mut remaining: BTreeSet<_> = current.into_iter().map(MemberId).collect();
         let mut added = BTreeSet::new();
         for entry in unapplied.into_iter().map(convert::entry) {
-            let change = decode_member_change(&entry).ok()?.unwrap_or_default();
+            let Some(change) = decode_member_change(&entry).ok()? else {
+                continue;
+            };
+
             for single in change.ops.iter().map(conf_change_single) {
                 let id = MemberId(single.get_node_id());
                 if single.get_change_type() == ConfChangeType::AddNode {

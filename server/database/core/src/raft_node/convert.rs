@@ -279,7 +279,12 @@ pub(super) fn raft_message(m: kvorumpb::RaftMessage) -> Result<eraftpb::Message,
         let metadata = snapshot.mut_metadata();
         metadata.index = received.index;
         metadata.term = received.term;
-        metadata.set_conf_state(raft_conf_state(received.conf_state.unwrap_or_default()));
+
+        // `message_check` requires the configuration in a `MsgSnapshot`, and Raft ignores the snapshot of any other
+        // message.
+        if let Some(conf_state) = received.conf_state {
+            metadata.set_conf_state(raft_conf_state(conf_state));
+        }
         message.set_snapshot(snapshot);
     }
 

@@ -294,8 +294,7 @@ impl RaftNode {
     #[must_use]
     pub fn last_entry(&self) -> (Index, Term) {
         let log = &self.raw.raft.raft_log;
-        let index = log.last_index();
-        (Index(index), Term(log.term(index).unwrap_or_default()))
+        (Index(log.last_index()), Term(log.last_term()))
     }
 
     /// Returns `true` if the log has no entry after the initial state of a cluster, which is entry 1.

@@ -84,7 +84,7 @@ impl WatchHub {
             id,
             created: true,
             canceled: error.is_some(),
-            reason: error.unwrap_or_default().to_owned(),
+            reason: error.unwrap_or("").to_owned(),
             ..ControlResponse::default()
         };
         if r.start_revision < 0 {

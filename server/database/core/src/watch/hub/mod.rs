@@ -425,10 +425,10 @@ impl WatchHub {
                 self.send(key, fragments, None);
             } else {
                 // The watcher starts inside or after this batch, so it cannot share the group's encoding.
-                let rest = events
+                let start = events
                     .iter()
                     .position(|e| e.record.revision.main >= w.next_revision);
-                let rest = rest.and_then(|i| events.get(i..)).unwrap_or_default();
+                let rest = &events[start.unwrap_or(events.len())..];
                 let fragments = encode_events(selector, rest, history)?.split(fragment);
                 self.send(key, &fragments, None);
             }

@@ -159,7 +159,8 @@ impl WatchHub {
         let queued = if w.synced { end } else { w.next_revision };
         let next = unread.map_or(queued, |unread| unread.first.min(queued));
         WatcherLag {
-            revisions: u64::try_from(end - next).unwrap_or_default(),
+            // A watcher may start at a future revision, and is then not behind.
+            revisions: u64::try_from(end - next).unwrap_or(0),
             bytes: unread.map_or(0, |unread| unread.bytes),
         }
     }
@@ -167,6 +168,6 @@ impl WatchHub {
     /// Returns `true` if the client has not read the revision marked by the second-to-last `tick_lag`.
     fn is_lagging(&self, lag: WatcherLag) -> bool {
         let [_, mark] = self.lag_marks;
-        lag.revisions > u64::try_from(self.revision - mark).unwrap_or_default()
+        lag.revisions > u64::try_from(self.revision - mark).unwrap_or(0)
     }
 }
