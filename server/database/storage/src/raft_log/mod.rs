@@ -49,6 +49,7 @@ use crate::disk::{Disk, DiskFile, SyncMethod};
 use crate::error::StorageError;
 
 use frame::{FrameWriter, LastEntry, OVERHEAD, batch_len};
+use recovery::BEFORE_FIRST_FRAME;
 use segment::{SegmentId, round_up_to_block};
 use sync_marker::{SyncMarker, SyncMarkerFile};
 
@@ -339,7 +340,7 @@ impl RaftLog {
         });
         let older = older.collect::<Result<_, StorageError>>()?;
 
-        let (sequence, previous_crc) = replay.last_frame.unwrap_or_default();
+        let (sequence, previous_crc) = replay.last_frame.unwrap_or(BEFORE_FIRST_FRAME);
         Ok(Self {
             marker: SyncMarkerFile::create(disk.clone(), marker)?,
             disk,

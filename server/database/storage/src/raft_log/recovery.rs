@@ -30,6 +30,8 @@ const WINDOW: usize = 1 << 20;
 /// Bytes of entries to replay before dropping those that are already applied. A leader may have retained far more of
 /// the log for its peers than fits in memory.
 const REPLAYED_BYTES_MAX: usize = 64 << 20;
+/// Sequence number and checksum that the first frame of a new log continues.
+pub(super) const BEFORE_FIRST_FRAME: (u64, u32) = (0, 0);
 
 /// Segment file, open for reading.
 #[derive(Debug)]
@@ -128,7 +130,7 @@ impl SegmentReader {
         offset: u64,
         previous: Option<(u64, u32)>,
     ) -> Result<bool, StorageError> {
-        let previous = previous.unwrap_or_default();
+        let previous = previous.unwrap_or(BEFORE_FIRST_FRAME);
         Ok(offset < self.len && FrameHeader::resembles_next(self.block(offset)?, previous))
     }
 

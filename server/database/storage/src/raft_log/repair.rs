@@ -11,7 +11,7 @@ use std::sync::Arc;
 use kvorum_core::raft_log::{Entry, HardState, LogBatch, LogLoss, LogPosition};
 
 use super::frame::{LastEntry, OVERHEAD, batch_len};
-use super::recovery::{LogReplay, SegmentListing, SegmentReader};
+use super::recovery::{BEFORE_FIRST_FRAME, LogReplay, SegmentListing, SegmentReader};
 use super::recycler::SegmentRecycler;
 use super::segment::{corrupt_name, name};
 use super::sync_marker::SyncMarker;
@@ -141,7 +141,7 @@ impl FrameRuns {
 
     /// Decides what the repaired log contains. `applied` is the last entry in the state store.
     fn into_repair(self, marker: Option<SyncMarker>, applied: LastEntry) -> LogRepair {
-        let (last_sequence, _) = self.last.last_frame.unwrap_or_default();
+        let (last_sequence, _) = self.last.last_frame.unwrap_or(BEFORE_FIRST_FRAME);
         let (last_tail, last_state) = (self.last.tail, self.last.hard_state);
         let has_marker = marker.is_some();
         let marker = marker.unwrap_or_default();
@@ -169,7 +169,7 @@ impl FrameRuns {
             (last_state.term, true, last_state.vote),
             (marker.term, true, marker.vote),
         ];
-        let (term, _, vote) = votes.into_iter().max().unwrap_or_default();
+        let (term, _, vote) = votes.into_iter().max().expect("the array is not empty");
         let hard_state = HardState {
             term,
             vote,

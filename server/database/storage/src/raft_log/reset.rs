@@ -7,7 +7,7 @@
 use kvorum_core::raft_log::{HardState, LogBatch};
 
 use super::frame::{LastEntry, OVERHEAD};
-use super::recovery::{LogReplay, SegmentReader};
+use super::recovery::{BEFORE_FIRST_FRAME, LogReplay, SegmentReader};
 use super::sync_marker::SyncMarker;
 use super::{AppendStats, ExtraRecord, RaftLog, RaftLogOptions, RecoveredLog, segment};
 use crate::disk::Disk;
@@ -110,7 +110,7 @@ impl LogReplay {
         disk: &dyn Disk,
         options: &RaftLogOptions,
     ) -> Result<LogReset, StorageError> {
-        let (sequence, _) = self.last_frame.unwrap_or_default();
+        let (sequence, _) = self.last_frame.unwrap_or(BEFORE_FIRST_FRAME);
         if let Some(marker) = SyncMarker::read(disk)?.filter(|marker| marker.sequence > sequence) {
             let reason = format!(
                 "the log ends at frame {sequence}, but frame {} was synced",

@@ -2,9 +2,8 @@
 //!
 //! redb reuses free pages, so a file never grows beyond its peak usage, but after a large compaction most of it may
 //! stay free. The copy runs in steps between flushes. Records never change, so each step copies the records after the
-//! last
-//! copied one from the current state. The store tracks records that are removed after they were copied, and the next
-//! step removes them from the copy. The last step copies the remaining tables, with no flush in between. A crash
+//! last copied one from the current state. The store tracks records that are removed after they were copied, and the
+//! next step removes them from the copy. The last step copies the remaining tables, with no flush in between. A crash
 //! leaves either complete file, and the next start removes the other.
 
 use std::ops::Bound;
@@ -94,7 +93,8 @@ impl Defragmenter {
     /// Removes records from the copy that the store has removed. Later records were never copied.
     fn apply_removals(&mut self) -> Result<(), StorageError> {
         let removed = self.store.removed().replace(Vec::new());
-        let removed = removed.unwrap_or_default();
+        let removed =
+            removed.expect("removals are tracked until the only `Defragmenter` is dropped");
         if removed.is_empty() {
             return Ok(());
         }

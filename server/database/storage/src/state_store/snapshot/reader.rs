@@ -52,6 +52,8 @@ impl SnapshotReader {
             .len()
             .map_err(|e| store.storage_error("read", e))?;
 
+        // Only an empty store has no configuration; a member does not start with any other that lacks it. An empty
+        // configuration has no voters, so a receiver would reject the snapshot.
         let conf_state = restored.meta.iter().find(|(key, _)| key == META_CONF_STATE);
         let header = SnapshotHeader {
             id,

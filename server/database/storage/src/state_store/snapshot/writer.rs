@@ -199,7 +199,7 @@ impl SnapshotWriter {
         let mut count = 0;
 
         for row in RowIter(body) {
-            let (key, value) = check_row(row)?;
+            let CheckedRow { key, value, .. } = check_row(row)?;
             if key.len() != codec::KEY_LEN || value.len() <= codec::RECORD_HEAD_LEN {
                 return Err(inconsistent("truncated record"));
             }
@@ -234,7 +234,7 @@ impl SnapshotWriter {
         let mut count = 0;
 
         for row in RowIter(body) {
-            let (key, value) = check_row(row)?;
+            let CheckedRow { key, value, .. } = check_row(row)?;
             if key.len() != size_of::<i64>() {
                 return Err(inconsistent("truncated lease"));
             }
@@ -264,14 +264,14 @@ impl SnapshotWriter {
         let mut count = 0;
 
         for row in RowIter(body) {
-            let (key, value) = check_row(row)?;
+            let CheckedRow {
+                key,
+                value,
+                content,
+            } = check_row(row)?;
             let name = str::from_utf8(key);
             let name = name.map_err(|_| inconsistent("metadata key is not UTF-8"))?;
-            summarize_row(
-                &mut self.summary,
-                name,
-                codec::decode_row(key, value).unwrap_or_default(),
-            );
+            summarize_row(&mut self.summary, name, content);
 
             let old = table
                 .insert(name, value)
@@ -314,14 +314,25 @@ impl SnapshotWriter {
     }
 }
 
+/// Row whose checksum matches.
+struct CheckedRow<'a> {
+    key: &'a [u8],
+    /// Value as it is stored, with its checksum.
+    value: &'a [u8],
+    /// Value without its checksum.
+    content: &'a [u8],
+}
+
 /// Returns the row if it is complete and its checksum matches.
-fn check_row<'a>(
-    row: Option<(&'a [u8], &'a [u8])>,
-) -> Result<(&'a [u8], &'a [u8]), SnapshotChunkError> {
+fn check_row<'a>(row: Option<(&'a [u8], &'a [u8])>) -> Result<CheckedRow<'a>, SnapshotChunkError> {
     let (key, value) = row.ok_or_else(|| inconsistent("truncated row"))?;
-    codec::decode_row(key, value)
-        .map(|_| (key, value))
-        .ok_or_else(|| inconsistent("row checksum mismatch"))
+    let content =
+        codec::decode_row(key, value).ok_or_else(|| inconsistent("row checksum mismatch"))?;
+    Ok(CheckedRow {
+        key,
+        value,
+        content,
+    })
 }
 
 fn inconsistent(reason: &str) -> SnapshotChunkError {
