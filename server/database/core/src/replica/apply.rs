@@ -47,6 +47,8 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) -> Result<(), ApplyError> {
+        // Events reach the watchers only after `advance` returns. A long backlog is therefore applied in several
+        // passes, which bounds their delay and the memory for their events.
         let mut entries: VecDeque<Entry> = std::mem::take(&mut self.committed);
         while out.events.events.len() < EVENTS_PER_TURN {
             let Some(entry) = entries.pop_front() else {
@@ -88,6 +90,8 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) -> Result<(), ApplyError> {
+        // The whole entry is decoded before its first command is applied. A build that does not know one of the
+        // commands thus stops between two entries, and a later build can continue there.
         let batch = match decode_batch(entry, self.options.upgrade.supported) {
             Err(_) if mutants::on(Mutant::SkippedUnknownCommand) => return Ok(()),
             decoded => decoded?,
@@ -100,6 +104,9 @@ impl Replica {
             unix_ms: batch.unix_ms,
             response_bytes_max: None,
         };
+
+        // Readers on other threads need the lock of the store, so a large entry releases it between chunks. Each
+        // command is atomic by itself, so they still see only whole revisions.
         observer.begin();
         for chunk in batch.commands.chunks(COMMANDS_PER_LOCK) {
             store.with(|store| self.apply_chunk(store, observer, context, chunk, out))?;
@@ -123,9 +130,14 @@ impl Replica {
                 response_bytes_max: has_client.then_some(RESPONSE_BYTES_MAX),
                 ..context
             };
+
             let changes_view = changes_member_view(command);
             let next_event = changes_view.then(|| self.state_machine.console().next_number());
+
             let mut applied = self.state_machine.apply(store, context, command)?;
+
+            // Digests are comparable only at the same point of the log. Later commands of this entry may change the
+            // store, so the digest is taken now.
             if let Some(Op::DigestCheck(_)) = &command.op {
                 let digest = store.digest();
                 self.record_digest(context.index, digest, out);
@@ -191,7 +203,8 @@ impl Replica {
         let change = store.with(|store| self.change_members(store, entry))?;
         self.report_audit_events(next_event, observer);
 
-        // A change rejected by the membership rules must not reach Raft either.
+        // The member list and Raft's configuration must name the same members, so Raft skips a change that the
+        // membership rules have rejected. The second half of a joint change has no result, and always reaches Raft.
         if change.as_ref().is_none_or(|c| c.result.is_ok()) {
             let conf_state = self.node.apply_conf_change(entry);
             let conf_state = conf_state.map_err(|e| invalid_entry(entry, e))?;

@@ -53,6 +53,8 @@ impl CorruptionChecker {
     ) -> Option<CorruptionCheckResult> {
         let reports = self.reports.entry(index).or_default();
         reports.insert(from, digest);
+
+        // Learners report too, and are notified if they differ, but only voters count toward the majority.
         let votes = |value: u64| {
             let agree = |v: &&MemberId| reports.get(v) == Some(&value);
             voters.iter().filter(agree).count()
@@ -61,6 +63,7 @@ impl CorruptionChecker {
             .values()
             .copied()
             .find(|d| votes(*d) * 2 > voters.len());
+
         match majority {
             Some(majority) => {
                 let differs = |(_, d): &(&MemberId, &u64)| **d != majority;

@@ -49,6 +49,7 @@ pub(super) struct Failover {
 impl Replica {
     /// Records that the connection to a peer broke, and that its host then reported that the member is not running.
     pub fn on_refused(&mut self, peer: MemberId, now_ms: u64) {
+        // A learner neither campaigns nor votes, so it would gain nothing by forgetting its leader.
         if self.node.leadership().leader == peer.0 && self.node.is_voter(self.id()) {
             self.start_failover(Evidence::Refusal, now_ms);
         }
@@ -89,7 +90,8 @@ impl Replica {
             return true;
         };
 
-        // A member with a damaged log requests pre-votes only to report its position.
+        // A pre-vote request carries the term that its sender would start, which is one above the current term. A
+        // member that has lost entries sends such requests only to report its position, so it is no candidate.
         let is_candidate = MessageKind::of(message) == MessageKind::PreVoteRequest
             && message.term.checked_sub(1) == Some(failover.term.0)
             && message.loss_session == 0;
@@ -115,6 +117,9 @@ impl Replica {
         if failover.evidence == Evidence::Refusal {
             self.elections.record_crash();
         }
+
+        // Raft ignores vote requests while it has a recent leader. This member therefore forgets the leader even if it
+        // does not campaign itself, so that it can support another candidate.
         self.node.forget_leader();
         if self.own_rank(now_ms) > failover.best_peer {
             self.node.request_pre_votes();

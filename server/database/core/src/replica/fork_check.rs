@@ -33,8 +33,9 @@ impl Replica {
         let from = MemberId(message.from);
         let leader = self.node.leadership().leader;
 
-        // Without a quorum of its own, this member can only catch up by following the sender. Only a voter notices
-        // that its leader is gone.
+        // The check is a linearizable read, which needs a quorum. A member without one of its own can only catch up by
+        // following the sender, so it admits the message. A learner never campaigns and keeps its leader's ID after
+        // that leader is gone, so only the leader of a voter counts as a sign of a quorum.
         let has_other_leader = leader != 0 && leader != from.0 && self.node.is_voter(self.id());
         let has_own_quorum = self.commits_alone() || has_other_leader;
         if !has_own_quorum || self.is_known_voter(from) || mutants::on(Mutant::UncheckedFork) {
@@ -46,6 +47,8 @@ impl Replica {
             return self.node.is_in_configuration(from);
         }
 
+        // A voter repeats its heartbeats and vote requests. One check per election timeout is therefore enough, and a
+        // read that times out is started again.
         if now_ms >= self.next_fork_check_ms {
             self.next_fork_check_ms = now_ms + self.options.election_timeout_ms;
             self.reads.add(ReadWaiter::ForkCheck(from), now_ms);
@@ -72,11 +75,13 @@ impl Replica {
             return false;
         }
 
-        // These let the runtime serve reads by itself, and report that it is ready.
+        // The runtime serves reads by itself on a confirmed sole voter, and reports a member that has caught up as
+        // ready. This member's state is not the cluster's, so it must claim neither.
         self.confirmed_term = None;
         self.has_caught_up = false;
 
-        // The disk work remains, so that the files stay consistent with the applied state.
+        // The entries of this pass are already applied in memory, so the disk work remains to keep the files consistent
+        // with them. Only the output for clients and peers is withdrawn.
         out.responses.clear();
         out.events = Default::default();
         out.messages.clear();

@@ -161,6 +161,8 @@ impl PendingRequests {
         for (sequence, pending) in requests {
             let request = self.to_forwarded(sequence, pending);
             let len = request.encoded_len();
+
+            // A request cannot be split, so one that exceeds the target size gets a message of its own.
             if bytes > 0 && bytes + len > MESSAGE_BYTES {
                 messages.push(std::mem::replace(&mut message, empty()));
                 bytes = 0;
@@ -263,6 +265,7 @@ impl PendingRequests {
         let retryable = self.in_flight.extract_if(.., |_, request| {
             request.since_ms <= before_ms && (!request.was_sent || is_lease(request))
         });
+
         let error = |(_, request): (u64, InFlightRequest)| {
             if is_lease(&request) {
                 (request.pending.id(), Error::NoLeader)
@@ -283,6 +286,9 @@ impl PendingRequests {
     /// Drops requests older than `timeout_ms`, and schedules a retry for those without a response after `retry_ms`.
     pub(super) fn tick(&mut self, now_ms: u64, timeout_ms: u64, retry_ms: u64) {
         let is_older = |since: u64, limit: u64| now_ms.saturating_sub(since) >= limit;
+
+        // A request that timed out may still be applied, so there is no certain result to report. It is dropped without
+        // a response, and the caller's own timeout ends the wait.
         self.in_flight
             .retain(|_, request| !is_older(request.since_ms, timeout_ms));
 

@@ -15,6 +15,8 @@ use crate::types::MemberId;
 impl Replica {
     /// Returns the incarnation to publish, if this member has data but no incarnation.
     pub(super) fn unpublished_incarnation(&self) -> Option<u64> {
+        // Once the incarnation is published, peers take an empty log for lost data. A power failure could still empty a
+        // log that is not synced, so this member waits for the sync.
         let is_due = self.node.has_synced_entries() && self.own_incarnation() == 0;
         is_due.then_some(self.options.session.max(1))
     }

@@ -81,12 +81,16 @@ impl Replica {
         self.report_election(election, out);
         out.leadership = Some(leadership);
 
+        // A member can lose its leadership and win a later term between two passes. Its leader state belongs to the old
+        // term, so it stops leading in that case too.
         let changed = before.leader != leadership.leader || before.term != leadership.term;
         if before.is_leader && (!leadership.is_leader || changed) {
             self.stop_leading(out);
         }
 
         if changed {
+            // The previous leader may never respond to the reads and requests that it has received, so they are sent
+            // again. A command that it did propose is recognized by its proposal ID, and applied only once.
             self.reads.restart();
             if leadership.leader != 0 {
                 self.decided_term = leadership.term;
@@ -96,10 +100,12 @@ impl Replica {
     }
 
     pub(super) fn stop_leading(&mut self, out: &mut ReplicaOutput) {
-        // Commands with a proposal ID are retried by the member that sent them. Internal commands are left to the
-        // next leader.
+        // Commands with a proposal ID are retried by the member that sent them, and the next leader creates its own
+        // internal commands. Nothing would retry the commands that this member accepted as a sole voter, so only those
+        // stay queued.
         self.commands
             .retain(|c| c.proposal_id.is_none() && c.request_id != 0);
+
         self.corruption_checker.clear_reports();
         self.return_pending_changes(out);
         self.confirmed_term = None;
@@ -141,6 +147,9 @@ impl Replica {
         self.confirmed_term = Some(self.leadership.term);
         self.next_digest_ms = now_ms + self.options.digest_interval_ms;
         self.restart_lease_timers(now_ms);
+
+        // `set_initial_level` recognizes a new cluster by its missing cluster version. The level is therefore proposed
+        // before the version: otherwise a leader change between the two could leave it unset.
         self.set_initial_level();
         self.publish_attributes(now_ms);
         self.update_cluster_version(now_ms);
@@ -148,11 +157,13 @@ impl Replica {
 
     /// Returns `true` if writes to this member's log are stalled. A leader then gives up leadership if that helps.
     pub(super) fn check_slow_disk(&mut self, now_ms: u64) -> bool {
+        // A sole voter has no successor, and must be able to elect itself however slow its disk is.
         if self.node.is_sole_voter() {
             return false;
         }
 
-        // Batches that wait for a snapshot to be installed say nothing about the disk.
+        // Log batches are held back while a snapshot is installed. That wait says nothing about the disk, so it must
+        // not lengthen the election timeout.
         if !self.node.is_installing() {
             self.slow_disk.observe(now_ms);
         }
@@ -209,6 +220,8 @@ impl Replica {
             Ok(()) => self.transfers.push((id, to, now_ms)),
             Err(error) => out.respond(id, ReplicaResponse::Rejected(error)),
         }
+
+        // If the target already leads, no leader change will follow, and the request is complete now.
         self.complete_transfers(out);
     }
 

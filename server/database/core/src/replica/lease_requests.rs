@@ -84,7 +84,8 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) {
-        // The requester retries with the next leader.
+        // Only a confirmed leader has a current lease table and running timers. Any other member drops the request, and
+        // the requester sends it again after a leader change or its retry interval.
         if self.confirmed_term.is_none() {
             return;
         }
@@ -117,12 +118,16 @@ impl Replica {
         match self.state_machine.lessor_mut().renew(lease, now_ms) {
             RenewResult::Unknown => Some(0),
             RenewResult::Expiring | RenewResult::NotPrimary => None,
+            // A proposed checkpoint has the remaining TTL from before this renewal. It must be applied first, so that
+            // the retry can see it and clear it.
             RenewResult::Renewed { .. } if is_checkpointing => None,
             RenewResult::Renewed {
                 ttl_s,
                 clear_checkpoint: false,
             } => Some(ttl_s),
             RenewResult::Renewed { .. } => {
+                // The next leader would start from the checkpoint, and expire the lease earlier than this renewal
+                // promises. The response therefore waits until the checkpoint is cleared.
                 self.propose_checkpoints(vec![(lease, 0)]);
                 None
             }
@@ -145,6 +150,9 @@ impl Replica {
     pub(super) fn tick_leases(&mut self, now_ms: u64) {
         if now_ms >= self.leases.expire_at_ms {
             self.leases.expire_at_ms = now_ms + EXPIRE_INTERVAL_MS;
+
+            // This leader blocks renewals of an expiring lease, but a later one would not. The command therefore names
+            // the term, and is void in an entry of any other term.
             let term = self.leadership.term.0;
             let lessor = self.state_machine.lessor_mut();
             for LeaseId(id) in lessor.take_expired(now_ms, EXPIRE_MAX) {
@@ -163,6 +171,8 @@ impl Replica {
 
     /// Proposes remaining TTLs in seconds; 0 clears the checkpoint.
     fn propose_checkpoints(&mut self, mut remaining: Vec<(LeaseId, i64)>) {
+        // `checkpointing` has one flag per lease, which the first applied checkpoint clears. A second one in flight
+        // would go unnoticed by renewals, so it is not proposed.
         remaining.retain(|(lease, _)| self.leases.checkpointing.insert(*lease));
         if remaining.is_empty() {
             return;
@@ -203,6 +213,7 @@ impl Replica {
     pub(super) fn restart_lease_timers(&mut self, now_ms: u64) {
         let lessor = self.state_machine.lessor_mut();
         lessor.promote(now_ms, self.timeouts.election_ms());
+
         while let Some(lease) = self.leases.waiting.keys().next() {
             self.retry_renewals(*lease, now_ms);
         }

@@ -112,6 +112,8 @@ impl Replica {
             message.loss_session = self.options.session.max(1);
         }
 
+        // A peer with a loss uses this list to decide whose reports it still needs. A member that may have lost a
+        // membership change could name too few voters, so it sends none, which means unknown.
         if is_vote_request(message) && !self.may_lack_members() {
             let voters = self.node.possible_voters().unwrap_or_default();
             message.possible_voters = voters.iter().map(|id| id.0).collect();
@@ -121,6 +123,10 @@ impl Replica {
     /// Applies the rules of a loss to a message. Returns `false` if Raft must not see it.
     pub(super) fn admit_despite_loss(&mut self, message: &mut RaftMessage) -> bool {
         let from = MemberId(message.from);
+
+        // Raft never lowers the index that a follower has acknowledged, so a leader would not send lost entries again.
+        // The peer reports its loss in every message until it is settled; resetting its progress each time would undo
+        // the catch-up, so that happens once per process of the peer.
         let session = message.loss_session;
         if session != 0 && self.loss.sessions.insert(from, session) != Some(session) {
             self.node.forget_progress(from);
@@ -154,13 +160,19 @@ impl Replica {
                     .map(MemberId)
                     .collect(),
             };
+
+            // The request is recorded before it is judged, because it may be the last missing report, which can lower
+            // the required position.
             self.loss.reports.insert(from, report);
             self.loss.best_log_voters = self.best_log_voters().unwrap_or_default();
             self.loss.best_reported = self.best_peer_position().or(self.loss.best_reported);
+
             return position >= self.required_position(loss);
         }
 
-        // This member still requests pre-votes, which shows its position to the others, but never wins them.
+        // A leader must have every committed entry, so this member must not start an election. It still requests
+        // pre-votes, which shows its position to the others, but it drops the grants, and also a leadership transfer,
+        // which skips the pre-vote.
         let is_granted = kind == MessageKind::PreVoteResponse && !message.reject;
         !is_granted && kind != MessageKind::TimeoutNow
     }
@@ -168,6 +180,9 @@ impl Replica {
     /// Ends the loss once this member's log contains whatever it may have lost and still exists.
     pub(super) fn settle_loss(&mut self, out: &mut ReplicaOutput) {
         let Some(loss) = self.loss.own else { return };
+
+        // Settling erases the record of the loss. Entries that are only in memory would be lost again in a crash, so
+        // they count only once they are durable.
         let has_entries = self.has_log_loss()
             && self.own_position() >= self.required_position(loss)
             && self.node.is_log_durable();

@@ -141,6 +141,8 @@ impl Replica {
     /// Records a peer's notice that this member was removed. The leader may never send this member the commit of that
     /// change, so clients that requested the removal through this member get their response now.
     pub fn on_removal_notice(&mut self, by: MemberId, out: &mut ReplicaOutput) {
+        // In a sole voter's own history, no other member can have committed its removal. The notice thus comes from
+        // another history, which this member has forked from.
         if self.commits_alone() {
             self.forked_from = Some(by);
             return;
@@ -247,19 +249,25 @@ impl Replica {
     /// Proposes the next membership changes, once the previous one is finished.
     pub(super) fn propose_changes(&mut self, now_ms: u64, out: &mut ReplicaOutput) {
         let timeout_ms = self.options.request_timeout_ms;
-        // A leader that steps down returns the changes in `stop_leading`.
+
+        // Raft ignores a change while another one is pending, and drops proposals during a transfer, so the changes
+        // wait in the queue. If this member stops leading meanwhile, `stop_leading` returns them to their requesters.
         while self.confirmed_term.is_some()
             && self.node.leadership().is_leader
             && !self.node.is_transferring_leadership()
             && !self.node.has_pending_change()
             && let Some(next) = self.membership.pending_changes.pop_front()
         {
-            // The request has timed out, and the client may have sent another one since.
+            // After the timeout, the client has given up and may have requested another change. Proposing this one now
+            // could undo that, so it is dropped.
             if now_ms.saturating_sub(next.since_ms) >= timeout_ms {
                 continue;
             }
 
             let context = self.reconfig_context(now_ms);
+
+            // Earlier changes and lost connections may have made this change unsafe while it was queued, so it is
+            // checked only now.
             let mut result = check(self.state_machine.members(), &next.change, &context);
             if result.is_ok()
                 && !next.transfer_attempted
@@ -272,6 +280,8 @@ impl Replica {
                 return self.membership.pending_changes.push_front(deferred);
             }
 
+            // Under load, a follower is almost always a few entries behind. Proposals therefore pause until both
+            // remaining voters have the whole log, and the change is rejected only if that does not happen in time.
             if result.is_ok() && self.node.would_leave_single_copy(&next.change) {
                 let paused_until_ms = next.paused_until_ms.or_else(|| self.begin_pause(now_ms));
                 if paused_until_ms.is_some_and(|until_ms| now_ms < until_ms) {
@@ -300,7 +310,8 @@ impl Replica {
             return None;
         }
 
-        // The waiting writes must not time out.
+        // Client writes wait during the pause, and their timeout keeps running. The pause takes at most half of it, so
+        // that they can still commit afterward.
         let length_ms = REMOVAL_PAUSE_MAX * self.timeouts.election_ms();
         let length_ms = length_ms.min(self.options.request_timeout_ms / 2);
         self.membership.pause_at_ms = now_ms + REMOVAL_PAUSE_SPACING * length_ms;
@@ -381,13 +392,19 @@ impl Replica {
         let members = self.state_machine.members();
         let member = members.get(id);
         let is_learner = member.is_some_and(|m| m.is_learner);
+
+        // A member that has just joined may not have applied the entry that added it. It is then missing from its own
+        // list, and is treated as a learner.
         let promote = options.auto_promote && (is_learner || member.is_none());
         let needs_promotion = promote && !members.pending_promotions().any(|pending| pending == id);
+
+        // Clients discover endpoints from the member list. An arbiter serves no clients, so it publishes no URLs.
         let client_urls = if self.is_arbiter() {
             &[]
         } else {
             &options.client_urls[..]
         };
+
         let is_published =
             member.is_some_and(|m| m.name == options.name && m.client_ur_ls == client_urls);
         let incarnation = self.unpublished_incarnation();

@@ -170,8 +170,11 @@ impl Replica {
         node.trim(applied, options.tail_bytes);
         node.set_arbiters(state_machine.members().arbiters());
 
+        // A linearizable read completes only when there is a leader, and this member has applied the commit index of
+        // that leader. One such read therefore shows when this member has caught up.
         let mut reads = ReadIndexQueue::new(options.node.id, options.session);
         reads.add(ReadWaiter::Startup, 0);
+
         Ok(Self {
             leadership: node.leadership(),
             node,
@@ -314,10 +317,14 @@ impl Replica {
 
     /// Advances the time by one heartbeat interval.
     pub fn tick(&mut self, now_ms: u64) {
+        // A pause of the process looks like a stalled disk or leader to the checks below, so it is excluded first.
+        // `detect_pause` also overwrites `last_tick_ms`.
         let since_tick_ms = now_ms.saturating_sub(self.last_tick_ms);
         self.detect_pause(now_ms);
+
         let is_stalled = self.check_slow_disk(now_ms);
         self.check_progress(now_ms);
+
         // A sole voter elects itself on a Raft tick. Withhold the tick while the cluster may have members that this one
         // does not know of, because its log has lost entries or its files may be an old copy.
         let is_held = self.node.is_sole_voter()
@@ -336,6 +343,7 @@ impl Replica {
         self.tick_failover(now_ms);
         self.tick_silence(since_tick_ms, now_ms);
         self.reject_without_leader(now_ms);
+
         self.reads.tick(
             now_ms,
             self.options.request_timeout_ms,
@@ -346,6 +354,7 @@ impl Replica {
             self.options.request_timeout_ms,
             2 * self.options.election_timeout_ms,
         );
+
         self.tick_transfers(now_ms);
         if self.confirmed_term.is_some() {
             self.tick_leader(now_ms);
@@ -415,6 +424,7 @@ impl Replica {
                 out.respond(id, ReplicaResponse::LeaderTransferred);
             }
         }
+
         if mutants::on(Mutant::UnconfirmedRenewal) && self.leadership.is_leader {
             self.handle_own_requests(now_ms, out);
         }
@@ -429,7 +439,8 @@ impl Replica {
             let response = ReplicaResponse::Rejected(Error::NotCapable);
             out.respond(RequestId(command.request_id), response);
         } else if self.node.is_sole_voter() {
-            // Fast path: with no other voter to retry with, the command needs no proposal ID.
+            // A proposal ID lets a command be retried with another leader. A sole voter has no other leader, so it
+            // skips the ID and the tracking of the request.
             self.commands.push(command);
         } else {
             self.pending_requests
@@ -491,10 +502,13 @@ impl Replica {
             applied >= self.applied,
             "a snapshot is never older than the state"
         );
+
         self.node.set_arbiters(state_machine.members().arbiters());
         self.state_machine = state_machine;
         self.applied = applied;
         self.applied_term = self.node.on_installed(&mut self.ready);
+
+        // The installation has reset the log to the snapshot, so the batches that follow it can be written now.
         out.log_batches.append(&mut self.held_batches);
         out.view_changed = true;
     }
@@ -518,12 +532,16 @@ impl Replica {
             out.respond(id, ReplicaResponse::Rejected(error));
         }
 
+        // Proposals and read requests are inputs to Raft. They come before `ready`, so that their log batches and
+        // messages leave in this pass.
         self.send_requests(now_ms, out);
         self.start_read_round(now_ms);
+
         // Take more work from Raft only once the apply backlog is empty. This bounds `committed`, and applies all
         // earlier entries before a snapshot replaces the state.
         let has_more = self.committed.is_empty() && self.node.ready(&mut self.ready);
         self.process_ready(now_ms, out);
+
         let applied_term = self.applied_term;
         self.apply(store, observer, now_ms, out)?;
 
@@ -533,8 +551,12 @@ impl Replica {
             self.reads.restart();
         }
 
+        // Lease requests, and the reads of a sole voter, are served only by a confirmed leader. The entries that were
+        // just applied may confirm this one, so check that first.
         self.confirm_leadership(now_ms);
         self.serve_reads(now_ms, out);
+
+        // A fork check is one of those reads. If it has found a fork, the responses of this pass must not leave.
         if self.halt_if_forked(out) {
             return Ok(false);
         }
@@ -543,6 +565,7 @@ impl Replica {
         self.complete_transfers(out);
         self.send_responses(out);
         self.send_silence_report(out);
+
         Ok(has_more
             || !self.committed.is_empty()
             || self.can_propose()
@@ -586,6 +609,8 @@ impl Replica {
         } else {
             self.leadership.leader != 0
         };
+
+        // No other member can have been elected beside a sole voter, so `serve_reads` serves its reads without a round.
         has_leader && !self.node.is_sole_voter() && self.reads.can_start_round()
     }
 

@@ -55,6 +55,9 @@ impl Replica {
             self.add_incarnation(&mut raft);
             self.add_loss_report(&mut raft);
             self.add_stall_report(&mut raft, now_ms);
+
+            // Entries can be large, and a heartbeat or vote that waited behind them could cause an election. They
+            // therefore use a connection of their own.
             let channel = if MessageKind::of(&raft) == MessageKind::Append {
                 PeerChannel::Append
             } else {
@@ -143,6 +146,8 @@ impl Replica {
         now_ms: u64,
         out: &mut ReplicaOutput,
     ) -> Result<(), MessageError> {
+        // `from` comes from the connection, while Raft trusts the sender that the message names. Without this check,
+        // one peer could vote or acknowledge entries for another.
         if raft.from != from.0 {
             let text = format!(
                 "{from:x} sent a Raft message on behalf of {:x}",
@@ -151,6 +156,9 @@ impl Replica {
             );
             return Err(MessageError::Malformed(text));
         }
+
+        // Raft would discard its log for a snapshot, and expect the state to be replaced. That message is therefore
+        // accepted only by `on_snapshot_received`, together with the data.
         if MessageKind::of(&raft) == MessageKind::Snapshot {
             let text = "snapshot message without snapshot data";
             return Err(MessageError::Malformed(text.into()));
@@ -158,6 +166,10 @@ impl Replica {
 
         self.check_incarnation(&raft, out)?;
         self.stall.record_message(&raft, now_ms);
+
+        // Each filter records something about the messages that it sees, so their order matters. A message from another
+        // history must not count as a report on a loss, and a candidate that a loss rules out must not be ranked in a
+        // failover.
         if !self.admit_unknown_voter(&raft, now_ms)
             || !self.admit_despite_loss(&mut raft)
             || !self.admit_candidate(&raft, now_ms)
@@ -331,9 +343,12 @@ impl Replica {
     }
 
     fn receive_responses(&mut self, responses: ForwardedResponses, out: &mut ReplicaOutput) {
+        // Sequence numbers start at 1 in each process. A late response to an earlier process could therefore match an
+        // unrelated request of this one.
         if responses.session != self.pending_requests.session() {
             return;
         }
+
         for forwarded in responses.responses {
             if let Some(response) = forwarded.response {
                 self.complete_request(forwarded.sequence, response, out);
@@ -343,9 +358,12 @@ impl Replica {
 
     /// Passes the leader's response to the client of this member.
     fn complete_request(&mut self, sequence: u64, response: Response, out: &mut ReplicaOutput) {
+        // `NotLeader` proves that the request was not proposed. Even a membership change can then be sent again, so the
+        // client keeps waiting.
         if response == Response::Rejected(Error::NotLeader.code()) {
             return self.pending_requests.allow_retry(sequence);
         }
+
         let Some(pending) = self.pending_requests.complete(sequence) else {
             return;
         };
@@ -392,6 +410,8 @@ impl Replica {
         report: &DigestReport,
         out: &mut ReplicaOutput,
     ) {
+        // Reports are stored by index. Accepting them only for the last checks that this leader has applied keeps a
+        // peer from filling its memory with others.
         if !self.leadership.is_leader || self.corruption_checker.own_digest(report.index).is_none()
         {
             return;
@@ -424,9 +444,12 @@ impl Replica {
 
     /// Handles the pending requests of this leader's own clients.
     pub(super) fn handle_own_requests(&mut self, now_ms: u64, out: &mut ReplicaOutput) {
+        // A leader proposes nothing during a transfer, so the requests stay unsent. They go to its successor, or are
+        // handled here if the transfer fails.
         if !self.pending_requests.has_unsent() || self.node.is_transferring_leadership() {
             return;
         }
+
         for (sequence, pending) in self.pending_requests.take_unsent(now_ms) {
             match pending {
                 PendingRequest::Command(command) => {

@@ -189,6 +189,9 @@ impl ReadIndexQueue {
         if self.rounds.iter().any(is_timed_out) {
             self.restart();
         }
+
+        // Nothing would repeat the startup read, and the member never counts as caught up without it, so it has no
+        // timeout.
         self.waiting.retain(|r| {
             matches!(r.waiter, ReadWaiter::Startup)
                 || now_ms.saturating_sub(r.since_ms) < timeout_ms

@@ -104,7 +104,8 @@ impl Replica {
             return;
         };
 
-        // After an election timeout, the ordinary rules take over.
+        // After an election timeout, Raft starts an election by itself. This detection therefore covers only the time
+        // between the threshold and that timeout.
         let silent_ms = now_ms.saturating_sub(silence.heard_ms.max(silence.resumed_ms));
         if !(threshold_ms..self.timeouts.detection_ms()).contains(&silent_ms)
             || silence.term != self.node.leadership().term
@@ -113,7 +114,12 @@ impl Replica {
             return;
         }
 
+        // This also runs for each report of a peer. If every report triggered another one, the followers would exchange
+        // them without pause, so only a tick repeats this member's own.
         silence.is_report_due |= is_tick;
+
+        // A peer that hears from the leader again does not withdraw its report; it only stops repeating it. Only recent
+        // reports count for that reason.
         let suspects = |id| {
             let reported_ms = silence.peers.get(&id);
             id == own
@@ -121,6 +127,9 @@ impl Replica {
         };
         if !silence.has_started_failover && self.node.has_quorum(suspects) {
             silence.has_started_failover = true;
+
+            // The peers ignore pre-vote requests until they see a majority too, and they may need this member's report
+            // for that. It is sent now instead of at the next tick.
             silence.is_report_due = true;
             self.start_failover(Evidence::Silence, now_ms);
         }

@@ -77,6 +77,8 @@ impl SlowDiskDetector {
             return None;
         }
 
+        // A transfer needs no election timeout, so it is tried first. It can fail, and the heartbeats of this leader
+        // would keep the followers from campaigning, so the leader eventually steps down.
         match self.transfer_started_ms {
             None => {
                 self.transfer_started_ms = Some(now_ms);

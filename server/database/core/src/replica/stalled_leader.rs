@@ -66,6 +66,8 @@ impl Replica {
             let at_ms = self.stall.healthy_ms.get(&id);
             at_ms.is_some_and(|at_ms| now_ms.saturating_sub(*at_ms) <= timeout_ms)
         };
+
+        // `healthy_ms` contains only followers, so the quorum here is one that does not need this leader.
         if !self.leadership.is_leader
             || !has_work
             || has_applied
@@ -88,7 +90,8 @@ impl Replica {
         let waited_ms = now_ms - *self.stall.waiting_since_ms.get_or_insert(now_ms);
         let limit_ms = (TRANSFER_AFTER * timeout_ms).max(self.timeouts.stall_limit_ms());
         if waited_ms >= limit_ms + timeout_ms {
-            // The transfer has failed.
+            // Raft cancels a transfer after an election timeout. This member still leads, so the transfer has failed,
+            // and only stepping down lets the others campaign.
             self.node.step_down();
         } else if waited_ms >= limit_ms && !self.stall.has_tried_transfer {
             self.stall.has_tried_transfer = true;

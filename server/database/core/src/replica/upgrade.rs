@@ -83,7 +83,8 @@ impl Replica {
         let wait_ms = self.options.upgrade.wait_ms;
         let step_ms = (wait_ms / WAIT_STEPS).max(self.options.election_timeout_ms);
 
-        // The start and the cancellation of a waiting period are recorded promptly.
+        // Progress is recorded once per step, which can take minutes. The start and the cancellation of a waiting
+        // period have no progress to accumulate, so they are recorded after one election timeout.
         let waited_ms = state
             .next
             .filter(|(next, _)| *next == common)
@@ -124,6 +125,9 @@ impl Replica {
         out: &mut ReplicaOutput,
     ) {
         let (level, is_complete) = self.common_level();
+
+        // The build of a disconnected member is unknown. It might not support the new level, and could then no longer
+        // apply the log.
         if !is_complete || !self.is_member() {
             return out.respond(id, ReplicaResponse::Rejected(Error::Unhealthy));
         }
