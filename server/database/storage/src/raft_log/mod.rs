@@ -277,7 +277,9 @@ impl RaftLog {
         let recycler =
             SegmentRecycler::new(disk.clone(), segment_bytes, seed, next_id, spares, ready);
 
-        // The loss must be durable before the next frame overwrites its evidence.
+        // The next frame overwrites a torn one, which is the only evidence that this member may have acknowledged more
+        // than it has. The loss therefore goes into the marker, which `resume` makes durable before any frame is
+        // written. A log without a marker has no earlier loss on record.
         let previous = SyncMarker::read(&*disk)?.unwrap_or_default();
         let torn_write = replay.torn.as_ref().map(|_| LogLoss::TORN_WRITE);
         let loss = LogLoss::merge(previous.loss, torn_write);
@@ -298,7 +300,9 @@ impl RaftLog {
             repaired: None,
             sync_method: log.active.method,
         };
-        // Complete a snapshot installation that a crash interrupted before the log was reset.
+
+        // A snapshot is installed in the state store first, and the log is reset afterward. If a crash came between the
+        // two, the log does not continue the state, so the reset is completed now.
         if let Some((base, hard_state)) = reset {
             log.reset(base.0, base.1, hard_state)?;
             recovered.reset_to(base, hard_state);
@@ -558,6 +562,9 @@ impl RaftLog {
 
         let start = Instant::now();
         let mut frame = FrameWriter::new(&mut self.buffer);
+
+        // The hard state is written only when it changes, and the segment with the last change may be released. Each
+        // segment therefore starts with a copy.
         if rolled || self.active.end == BLOCK as u64 {
             frame.hard_state(&self.hard_state);
         }
@@ -569,6 +576,7 @@ impl RaftLog {
         batches.iter().for_each(|batch| frame.batch(batch));
         let sequence = self.sequence + 1;
         let crc = frame.seal(self.active.id, sequence, self.previous_crc, self.tail);
+
         let encoded = Instant::now();
         let written = self.active.write(self.buffer.as_slice());
         stats.encoding += encoded - start;
@@ -576,6 +584,9 @@ impl RaftLog {
         stats.bytes += self.buffer.len() as u64;
         stats.frames += 1;
         self.buffer.clear();
+
+        // After a failed write or sync, the frame may or may not be on the disk, and a second sync could report success
+        // for data that the kernel has dropped. Only recovery can tell where the log ends.
         if written.is_err() {
             self.poisoned = true;
         }
@@ -585,6 +596,9 @@ impl RaftLog {
         self.previous_crc = crc;
         self.record_written(batches, extra);
 
+        // If this frame is corrupted later, a repair needs a second record of the vote, or the member could vote twice
+        // in one term. The vote is sent only after this call returns, so the marker is written now. It follows the
+        // frame, because recovery takes a marker beyond the end of the log for corruption.
         let marked = self.marker.written;
         if (marked.term, marked.vote) != (self.hard_state.term, self.hard_state.vote) {
             self.write_sync_marker()?;

@@ -301,6 +301,9 @@ impl LogReplay {
             } else {
                 BLOCK as u64
             };
+
+            // Replay cannot tell a corrupt header from unused space, and just stops there. The frame may have been
+            // acknowledged, so it is reported as torn, which makes the leader check this member's position again.
             if reader.header(offset)?.is_none()
                 && reader.resembles_frame_after(offset, self.last_frame)?
             {
@@ -331,7 +334,8 @@ impl LogReplay {
                 break;
             };
 
-            // The checksums are valid, so a defect from here on cannot be a torn write.
+            // A torn write leaves a wrong checksum. Both checksums of this frame are valid, so a defect from here on is
+            // corruption, even in the last frame.
             self.check_chain(&header)
                 .and_then(|()| self.replay_frame(body))
                 .map_err(|e| StorageError::corrupt(&reader.path, offset, e.to_string()))?;
@@ -494,6 +498,9 @@ impl LogReplay {
 
     fn drop_applied(&mut self) {
         self.replayed_bytes = 0;
+
+        // The entry at the applied index itself stays, because `open_or_repair` compares its term with that of the
+        // state store.
         while let Some(Entry { index, term, .. }) =
             self.entries.pop_front_if(|e| e.index < self.applied)
         {

@@ -63,6 +63,8 @@ impl RaftLog {
             opened => return opened,
         };
 
+        // The corrupt frame may have held the last vote, and the marker is its only other record. Without a marker, a
+        // repair could lose the vote, which `MayLose::Entries` does not permit.
         let marker = SyncMarker::read(&*disk)?;
         if marker.is_none() && may_lose == MayLose::Entries {
             return Err(corruption);
@@ -71,9 +73,13 @@ impl RaftLog {
         let listing = SegmentListing::read(&*disk)?;
         let runs = FrameRuns::read(&*disk, &listing.segments, applied.index)?;
         let repair = runs.into_repair(marker, applied);
+
+        // Nothing has been repaired so far. The files therefore stay as they are if the repair would lose synced
+        // entries without permission.
         if may_lose == MayLose::Vote && repair.marker.loss.is_some_and(|loss| loss.is_certain()) {
             return Err(corruption);
         }
+
         repair.write(&disk, listing, options)?;
 
         let (log, mut recovered) = Self::open(disk, options)?;
@@ -114,6 +120,8 @@ impl FrameRuns {
 
     /// Replays the frame at `offset`, if there is an intact one. Returns the number of bytes to advance.
     fn read_frame(&mut self, reader: &mut SegmentReader, offset: u64) -> Result<u64, StorageError> {
+        // The length of a corrupt frame cannot be trusted, but every frame starts on a block. The search for the next
+        // intact one therefore advances block by block.
         let Some(header) = reader.header(offset)? else {
             self.has_damaged_end |= reader.resembles_frame_after(offset, self.last.last_frame)?;
             return Ok(BLOCK as u64);
@@ -124,6 +132,8 @@ impl FrameRuns {
         };
 
         if self.last.check_chain(&header).is_err() {
+            // This frame does not continue the previous one, so it starts a new run. The run that ends here is useful
+            // only if it leaves no gap after the applied index.
             let next = LogReplay::starting_at(&header, &self.last);
             let ended = std::mem::replace(&mut self.last, next);
             if ended.base.index <= ended.applied {
@@ -131,10 +141,13 @@ impl FrameRuns {
             }
         }
 
-        // A frame with valid checksums and invalid content was not damaged by the disk, so nothing can be trusted.
+        // Corruption by the disk breaks a checksum. A frame with valid checksums and invalid content was written that
+        // way, so the other frames cannot be trusted either, and the repair fails.
         self.last
             .replay_frame(body)
             .map_err(|e| StorageError::corrupt(&reader.path, offset, e.to_string()))?;
+
+        // An intact frame follows whatever was corrupt before it, so that was a gap and not the end of the log.
         self.has_damaged_end = false;
         Ok(header.disk_len())
     }
@@ -144,7 +157,12 @@ impl FrameRuns {
         let (last_sequence, _) = self.last.last_frame.unwrap_or(BEFORE_FIRST_FRAME);
         let (last_tail, last_state) = (self.last.tail, self.last.hard_state);
         let has_marker = marker.is_some();
+
+        // A marker whose numbers are all 0 raises none of the bounds below, so it stands in for a missing one.
         let marker = marker.unwrap_or_default();
+
+        // The state store has only committed entries. If the last run reaches back to the applied index but lacks that
+        // entry, later frames must have replaced or extended it, and they are lost.
         let is_last_superseded =
             self.last.base.index <= applied.index && !self.last.continues(applied);
 
@@ -163,7 +181,9 @@ impl FrameRuns {
         };
         let kept_index = entries.last().map_or(applied.index, |entry| entry.index);
 
-        // If only the state store knows the term, the vote of that term is unknown and must count as cast.
+        // The highest term wins, and within a term a recorded vote wins over an unknown one. If only the state store
+        // knows that term, this member may have voted in it. The vote then goes to an ID that stands for no member, so
+        // that it cannot be cast again.
         let votes = [
             (applied.term, false, u64::MAX),
             (last_state.term, true, last_state.vote),
@@ -176,6 +196,8 @@ impl FrameRuns {
             commit: kept.hard_state.commit.clamp(applied.index, kept_index),
         };
 
+        // If the last intact frame is known to be the last one written, its last entry bounds the loss exactly.
+        // Otherwise the member may have acknowledged any entry up to the end of its current term.
         let has_end = !self.has_damaged_end
             && !is_last_superseded
             && last_sequence >= marker.sequence.max(1)
@@ -189,7 +211,8 @@ impl FrameRuns {
                 synced_index: last_tail.index,
             })
         } else {
-            // Without the marker, nothing shows that the log ended where it does now.
+            // A marker beyond the last intact frame names the last index that is known to have been synced. Without any
+            // marker, nothing shows that the log ended where it does now, so one more entry counts as synced.
             let synced_index = match has_marker {
                 true if marker.sequence > last_sequence => marker.last_index,
                 true => last_tail.index,
@@ -249,7 +272,8 @@ impl LogRepair {
             None,
         );
         let replay = LogReplay {
-            // Skipping a number keeps the new frame from continuing a damaged one.
+            // After a crash, the next repair sees the old segments and the new frame together. A corrupt frame may have
+            // the number after `last_sequence`, so the new frame leaves a gap, and always starts a run of its own.
             last_frame: Some((self.last_sequence + 2, 0)),
             hard_state: self.hard_state,
             tail: self.applied,
@@ -270,7 +294,8 @@ impl LogRepair {
         )?;
         log.write_sync_marker()?;
 
-        // Entries after a gap may be the only copy. Older sets of such files are dropped to bound the disk usage.
+        // If synced entries are lost, the old segments may hold the only copy of those after the gap, so they are kept
+        // for an administrator. The files of earlier repairs are then removed to bound the disk usage.
         let is_kept = self.marker.loss.is_some_and(|loss| loss.is_certain());
         let io_error = |op, file: &str, e| StorageError::io(disk.path(file), op, e);
         for file in listing

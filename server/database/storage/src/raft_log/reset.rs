@@ -81,6 +81,7 @@ impl LogReplay {
         options: &RaftLogOptions,
     ) -> Result<(Vec<SegmentReader>, LogReset), StorageError> {
         self.applied = options.applied.unwrap_or(0);
+
         let mut readers = Vec::new();
         let mut open_error = None;
         for id in segments {
@@ -93,8 +94,9 @@ impl LogReplay {
             }
         }
 
+        // The segments before an unreadable one may have a defect too. They are replayed first, so that the error names
+        // the earliest defect and the first entry that is missing.
         let empty = self.run(readers);
-        // The segments before the unreadable file were replayed anyway, so that the earliest defect is reported.
         if let Some(error) = open_error {
             return Err(empty.err().unwrap_or(error));
         }
@@ -110,6 +112,8 @@ impl LogReplay {
         disk: &dyn Disk,
         options: &RaftLogOptions,
     ) -> Result<LogReset, StorageError> {
+        // A marker is written only after the frame that it names is durable. If the log ends before that frame, no
+        // crash explains it, even if the end looks like a torn write.
         let (sequence, _) = self.last_frame.unwrap_or(BEFORE_FIRST_FRAME);
         if let Some(marker) = SyncMarker::read(disk)?.filter(|marker| marker.sequence > sequence) {
             let reason = format!(
@@ -124,7 +128,8 @@ impl LogReplay {
 
         let applied = options.applied.unwrap_or(0);
         if let Some(base) = options.base.filter(|base| self.needs_reset(*base)) {
-            // Raft installs a snapshot only beyond the commit index, and committed entries never conflict.
+            // Raft installs a snapshot only beyond the commit index, and committed entries never conflict. A log that
+            // has committed the base and still differs there is therefore corrupt, and a reset would hide that.
             if self.hard_state.commit >= base.0 {
                 let reason = format!(
                     "committed entry {} differs between the log and the state store",

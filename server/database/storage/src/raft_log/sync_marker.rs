@@ -40,6 +40,7 @@ impl SyncMarker {
     }
 
     fn encode(self, generation: u64) -> Vec<u8> {
+        // A torn write is a loss whose numbers are all 0, so a separate flag tells it from no loss.
         let loss = self.loss.unwrap_or_default();
         let numbers = [
             generation,
@@ -134,10 +135,13 @@ impl SyncMarkerFile {
             generation,
             written: marker,
         };
-        // Writing both blocks allocates them for a full disk. It also leaves no block whose sync may have failed in the
-        // previous process.
+
+        // A marker must be writable when the disk is full, so both blocks are allocated now. If a sync failed in the
+        // previous process, a block may also be in the page cache but not on the disk; writing it again repairs that.
         opened.write(marker)?;
         opened.write(marker)?;
+
+        // The file may be new, and its name is durable only once the directory is synced.
         disk.sync_dir()
             .map_err(|e| io_error("sync the directory of", e))?;
         Ok(opened)
@@ -146,6 +150,8 @@ impl SyncMarkerFile {
     /// Writes and syncs a marker.
     pub(crate) fn write(&mut self, marker: SyncMarker) -> Result<(), StorageError> {
         let generation = self.generation + 1;
+
+        // Consecutive generations use different blocks, so a torn write cannot destroy the latest intact marker.
         let offset = generation % 2 * BLOCK as u64;
         let written = self.file.write_at(offset, &marker.encode(generation));
         written
