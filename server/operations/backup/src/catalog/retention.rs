@@ -13,17 +13,22 @@ impl Catalog {
         let mut kept: BTreeSet<&Entry> = BTreeSet::new();
         let mut is_superseded = false;
         for timeline in &timelines {
-            // An earlier timeline has the state at `since_ms` until a later one reaches back that far.
+            // The timelines come newest first. After a restore, the new one may not reach back to `since_ms`, and the
+            // state at that time is then in an earlier one. A timeline that ended before `since_ms` is therefore
+            // dropped only once a later one has a snapshot that old.
             if is_superseded && timeline.end().unix_ms < since_ms {
                 continue;
             }
 
+            // A restore starts from a snapshot and replays the changes after it, so the last snapshot up to `since_ms`
+            // is needed however old it is. A timeline without such a snapshot is kept whole.
             let base = timeline.base(since_ms, now_ms);
             is_superseded |= base.is_some();
             kept.extend(&timeline.entries[base.map_or(0, |base| timeline.first_needed(base))..]);
         }
 
-        // Files outside of all timelines may be the start of one, or an upload in progress.
+        // An entry outside of all timelines is on a short branch, which `timelines` takes for the last files of a
+        // former leader. No snapshot shows whether it is needed, so it expires only by its own age.
         let listed: BTreeSet<&Entry> = timelines
             .iter()
             .flat_map(|timeline| &timeline.entries)
@@ -34,11 +39,14 @@ impl Catalog {
         let (expired, remaining): (Vec<&Entry>, Vec<&Entry>) =
             self.entries.iter().partition(is_expired);
 
+        // A snapshot file is uploaded before its entry is written, so one without an entry may belong to a backup in
+        // progress. It is deleted only if no remaining entry names it and it is older than `since_ms`.
         let needed: BTreeSet<BackupFile> = remaining.into_iter().map(Entry::content).collect();
         let snapshots = self.snapshots.keys().filter(|file| file.unix_ms < since_ms);
         let snapshots = snapshots
             .map(|file| BackupFile::Snapshot(*file))
             .filter(|file| !needed.contains(file));
+
         expired
             .into_iter()
             .map(|entry| BackupFile::Entry(*entry))
@@ -66,7 +74,9 @@ impl Timeline {
         let is_later = |entry: &Entry| *entry == base || entry.end.revision > base.revision;
         let first_later = self.entries.iter().position(is_later).unwrap_or(0);
 
-        // Each snapshot entry directly follows a state, but the changes during its upload precede both.
+        // A restore needs the changes after the snapshot's revision, and the state that is written directly before the
+        // snapshot's entry. Changes made during the upload are written before both, so either may come first in the
+        // chain.
         let before_base = self.entries.iter().take_while(|entry| **entry != base);
         let states = before_base
             .enumerate()
