@@ -187,7 +187,7 @@ impl Client {
 
     pub(crate) async fn learner_add(&mut self, url: &str) -> Result<pb::MemberAddResponse> {
         let request = pb::MemberAddRequest {
-            peer_ur_ls: vec![url.to_owned()],
+            peer_urls: vec![url.to_owned()],
             is_learner: true,
         };
         self.unary("/etcdserverpb.Cluster/MemberAdd", request).await

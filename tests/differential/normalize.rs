@@ -76,7 +76,7 @@ fn normalize_one(response: &mut RpcResponse, term: u64) -> Result<(), String> {
 /// Removes the port from client URLs, because it differs between the servers.
 fn members(reply: &mut pb::MemberListResponse) -> Result<(), String> {
     for member in &mut reply.members {
-        for url in &mut member.client_ur_ls {
+        for url in &mut member.client_urls {
             if !url.starts_with("http://127.0.0.1:") {
                 return Err(format!("client URL {url}"));
             }

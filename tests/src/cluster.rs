@@ -171,11 +171,11 @@ impl Cluster {
         is_learner: bool,
     ) -> (MemberIndex, u64) {
         let index = self.push_proxied(&self.members[through].dir().clone());
-        let peer_ur_ls = vec![self.members[index].peer_url()];
+        let peer_urls = vec![self.members[index].peer_url()];
         self.admin(
             through,
             pb::MemberAddRequest {
-                peer_ur_ls,
+                peer_urls,
                 is_learner,
             },
         )
@@ -211,14 +211,14 @@ impl Cluster {
         let added = response
             .members
             .iter()
-            .find(|member| member.peer_ur_ls == [&*url]);
+            .find(|member| member.peer_urls == [&*url]);
         let id = added.expect("the list has the new member").id;
 
         let mut urls = vec![named_url(&self.members[index])];
         for other in response.members.iter().filter(|member| member.id != id) {
             urls.extend(
                 other
-                    .peer_ur_ls
+                    .peer_urls
                     .iter()
                     .map(|url| format!("{}={url}", other.name)),
             );

@@ -1,8 +1,12 @@
 //! Compiles the `.proto` files without protoc, lists the RPCs, and embeds the descriptors for JSON conversion.
 
-use std::{env, fmt::Write as _, fs, path::PathBuf};
+use std::fmt::Write as _;
+use std::path::PathBuf;
+use std::{env, fs};
 
-use protox::prost_reflect::{DescriptorPool, ServiceDescriptor, prost::Message as _};
+use protox::prost_reflect::prost::Message as _;
+use protox::prost_reflect::prost_types::FileDescriptorSet;
+use protox::prost_reflect::{DescriptorPool, ServiceDescriptor};
 
 const FILES: &[&str] = &[
     "rpc.proto",
@@ -25,7 +29,7 @@ const PEER_SERVICE: &str = "kvorumpb.PeerTransport";
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=proto");
-    let descriptors = protox::compile(FILES, ["proto"])?;
+    let mut descriptors = protox::compile(FILES, ["proto"])?;
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
     let pool = DescriptorPool::from_file_descriptor_set(descriptors.clone())?;
     fs::write(out.join("methods.rs"), methods(&pool)?)?;
@@ -37,6 +41,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
 
     fs::write(out.join("descriptors.bin"), embedded.encode_to_vec())?;
+    rename_url_fields(&mut descriptors);
     prost_build::Config::new()
         .enable_type_names()
         // Keys and values are passed through the server without copying.
@@ -47,6 +52,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .boxed(".kvorumpb.Command.requester")
         .compile_fds(descriptors)?;
     Ok(())
+}
+
+/// prost would turn etcd's `peerURLs` into `peer_ur_ls`. The embedded descriptors keep etcd's names, for JSON and reflection.
+fn rename_url_fields(descriptors: &mut FileDescriptorSet) {
+    let messages = descriptors
+        .file
+        .iter_mut()
+        .flat_map(|file| &mut file.message_type);
+    for field in messages.flat_map(|message| &mut message.field) {
+        if let Some(prefix) = field.name().strip_suffix("URLs") {
+            field.name = Some(format!("{prefix}_urls"));
+        }
+    }
 }
 
 /// Generates `kvorum_proto::METHODS`: the RPCs of all client-facing services.

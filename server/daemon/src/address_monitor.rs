@@ -7,12 +7,12 @@ use kvorum_storage::data_dir::PKI;
 use tracing::{info, warn};
 
 use crate::config::{
-    Config, SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
+    HostSettings, SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
 use crate::host::network::HostNetwork;
 
 /// Saves the advertised address and its interface for later starts.
-pub fn save_address(settings: &Config) {
+pub fn save_address(settings: &HostSettings) {
     let dir = &settings.data_dir.join(PKI);
     let advertise = settings.advertise.as_ref();
     if !dir.is_dir() && (advertise.is_none() || !settings.trust.is_enabled()) {
@@ -67,7 +67,7 @@ pub(crate) struct AddressMonitor {
 
 impl AddressMonitor {
     /// Returns `None` if the address of the member is fixed.
-    pub(crate) fn new(settings: &Config) -> Option<Self> {
+    pub(crate) fn new(settings: &HostSettings) -> Option<Self> {
         let dir = settings.data_dir.join(PKI);
         Some(Self {
             address: settings.advertise.as_ref()?.followed()?,

@@ -4,14 +4,14 @@ use std::path::PathBuf;
 
 use kvorum_backup::{AllowedPaths, HostConfig, RestoreOptions};
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::startup::transport;
 
 /// Peer URL of a single-member cluster. It is updated once the member has a reachable address.
 const PEER_URL: &str = "http://localhost:2380";
 
 /// Returns the backup configuration that the cluster settings cannot change.
-pub(crate) fn host_config(settings: &Config) -> HostConfig {
+pub(crate) fn host_config(settings: &HostSettings) -> HostConfig {
     let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
 
     HostConfig {
@@ -25,7 +25,7 @@ pub(crate) fn host_config(settings: &Config) -> HostConfig {
 }
 
 /// Returns the options for restoring the configured member as the only member of a new cluster.
-pub fn first_member(settings: &Config) -> RestoreOptions {
+pub fn first_member(settings: &HostSettings) -> RestoreOptions {
     let mut peer_urls = transport::peer_urls(settings);
     if peer_urls.is_empty() {
         peer_urls.push(PEER_URL.to_owned());

@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 
 use rustls::pki_types::DnsName;
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::listeners::AdvertisedUrls;
 
 /// Included in every certificate, for local clients.
 const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
 
 /// Returns the names for the certificates of this member, without duplicates.
-pub(crate) fn certificate_names(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+pub(crate) fn certificate_names(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
     let host_name = rustix::system::uname();
     let host_name = host_name.nodename().to_string_lossy().into_owned();
     let advertised = (settings.advertise_client_urls.iter()).chain(&settings.peers.advertise);

@@ -10,7 +10,7 @@ use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::PKI;
 use tracing::warn;
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::listeners::AdvertisedUrls;
 
 /// Name of the file in `pki/`.
@@ -27,7 +27,7 @@ pub(crate) struct EndpointsFile {
 
 impl EndpointsFile {
     /// Returns `None` if the member has never used the cluster CA.
-    pub(crate) fn new(settings: &Config, urls: &AdvertisedUrls) -> Option<Self> {
+    pub(crate) fn new(settings: &HostSettings, urls: &AdvertisedUrls) -> Option<Self> {
         let dir = settings.data_dir.join(PKI);
         dir.is_dir().then(|| Self {
             dir,
@@ -48,7 +48,7 @@ impl EndpointsFile {
     pub(crate) fn update(&mut self, handle: &MemberHandle) {
         let own_id = handle.identity().member_id.0;
         let others = handle.members().into_iter().filter(|m| m.id != own_id);
-        let all = with_others(&self.own, others.flat_map(|member| member.client_ur_ls));
+        let all = with_others(&self.own, others.flat_map(|member| member.client_urls));
         if self.written.as_ref() == Some(&all) {
             return;
         }
@@ -86,7 +86,7 @@ fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<Stri
 }
 
 /// Returns this member's URLs that local commands can use, without duplicates.
-pub fn own_endpoints(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+pub fn own_endpoints(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
     let any_tls = urls.clients.iter().any(|url| has_tls(url));
     let mut all = Vec::new();
 

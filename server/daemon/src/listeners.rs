@@ -14,7 +14,7 @@ use kvorum_v3rpc::{Listener, ListenerScope, ListenerTls};
 use rustix::io::Errno;
 use rustix::net::{AddressFamily, SocketFlags, SocketType, listen, socket_with, sockopt};
 
-use crate::config::{ClientAddress, Config, ListenUrl, Scheme, UnixUrl};
+use crate::config::{ClientAddress, HostSettings, ListenUrl, Scheme, UnixUrl};
 
 /// Maximum number of connections waiting to be accepted; the kernel may reduce it.
 const BACKLOG: i32 = 4096;
@@ -71,7 +71,7 @@ pub struct AdvertisedUrls {
 
 impl AdvertisedUrls {
     /// Returns the configured URLs without binding them.
-    pub fn unbound(settings: &Config) -> Self {
+    pub fn unbound(settings: &HostSettings) -> Self {
         let to_strings = |urls: &[ListenUrl]| urls.iter().map(ToString::to_string).collect();
         let clients = settings.listen.clients.iter();
         Self {
@@ -86,7 +86,7 @@ impl AdvertisedUrls {
 }
 
 /// Binds all configured TCP listeners.
-pub fn bind(settings: &Config) -> Result<Listeners, BindError> {
+pub fn bind(settings: &HostSettings) -> Result<Listeners, BindError> {
     let mut clients = Vec::new();
     let mut urls = AdvertisedUrls::default();
     for client in &settings.listen.clients {
@@ -133,7 +133,7 @@ pub fn bind(settings: &Config) -> Result<Listeners, BindError> {
 
 impl Listeners {
     /// Binds the configured Unix sockets.
-    pub(crate) fn bind_unix(&mut self, settings: &Config) -> Result<()> {
+    pub(crate) fn bind_unix(&mut self, settings: &HostSettings) -> Result<()> {
         let listen = &settings.listen;
         for (configured, urls, scope) in [
             (

@@ -18,18 +18,18 @@ use sd_notify::NotifyState;
 use tokio::sync::watch;
 use tracing::{Level, error, info, warn};
 
-use crate::config::{Config, ConfigError};
+use crate::config::{ConfigError, HostSettings};
 use crate::console_server::ConsoleCertificate;
 use crate::host::systemd;
 use crate::logging;
 
 /// Reads the settings from the same sources as at startup.
-pub type ReadSettings<'a> = &'a dyn Fn() -> Result<Config, Vec<ConfigError>>;
+pub type ReadSettings<'a> = &'a dyn Fn() -> Result<HostSettings, Vec<ConfigError>>;
 
 /// Effective settings of a running member, and the components that a reload updates.
 pub(crate) struct LiveSettings<'a> {
     read: ReadSettings<'a>,
-    current: Config,
+    current: HostSettings,
     /// Effective log level, which may come from a cluster setting.
     log_level: Level,
     /// TLS configuration of the client listeners, if they use certificate files.
@@ -50,7 +50,7 @@ pub(crate) struct LiveSettings<'a> {
 
 impl<'a> LiveSettings<'a> {
     pub(crate) fn new(
-        settings: &Config,
+        settings: &HostSettings,
         read: ReadSettings<'a>,
         issued: Option<&CertificateManager>,
     ) -> Self {
@@ -185,7 +185,7 @@ impl<'a> LiveSettings<'a> {
         systemd::notify(&[NotifyState::Ready]);
     }
 
-    fn apply(&mut self, new: Config, cluster: &SettingsHandle) {
+    fn apply(&mut self, new: HostSettings, cluster: &SettingsHandle) {
         let pending = self.current.needs_restart(&new);
         if let (Some(clients), Some(files)) = (&self.clients, &new.tls) {
             clients.send_replace(files.clone());
@@ -218,7 +218,7 @@ impl<'a> LiveSettings<'a> {
     }
 }
 
-fn required_certificate(settings: &Config) -> Option<Validity> {
+fn required_certificate(settings: &HostSettings) -> Option<Validity> {
     let is_required = settings.listen.clients.iter().all(|client| !client.plain);
     let files = settings.tls_files.as_ref().filter(|_| is_required)?;
     let chain = CertificateChain::from_pem(&std::fs::read(&files.cert).ok()?).ok()?;
@@ -228,7 +228,7 @@ fn required_certificate(settings: &Config) -> Option<Validity> {
 /// Inode and ctime (seconds, nanoseconds) of a file; `None` if it is inaccessible.
 type FileVersion = Option<(u64, i64, i64)>;
 
-fn certificate_files(settings: &Config) -> Vec<FileVersion> {
+fn certificate_files(settings: &HostSettings) -> Vec<FileVersion> {
     let files = [&settings.tls_files, &settings.peers.tls_files];
     let files = files.into_iter().flatten();
     let paths = files.flat_map(|files| {

@@ -22,7 +22,7 @@ use tracing::{info, warn};
 
 use crate::address_monitor::AddressMonitor;
 use crate::backup::host_config;
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::console_server::{self, ConsoleServer};
 use crate::endpoints_file::EndpointsFile;
 use crate::exit::{ProcessExit, system_error};
@@ -141,7 +141,7 @@ fn start_clients(
     member: &Member,
     clients: Vec<Listener>,
     options: ServerOptions,
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
 ) -> Result<ClientServer, EarlyExit> {
     let handles: Result<Vec<_>, _> = (0..settings.io_threads).map(|_| member.handle()).collect();
@@ -156,7 +156,7 @@ fn start_clients(
         .map_err(|error| system_error("start a thread", &error))
 }
 
-fn start_traces(settings: &Config) -> Result<Option<Traces>, EarlyExit> {
+fn start_traces(settings: &HostSettings) -> Result<Option<Traces>, EarlyExit> {
     let started = settings.traces.as_ref();
     let started = started.map(|config| Traces::start(config, &settings.name));
     started
@@ -165,7 +165,7 @@ fn start_traces(settings: &Config) -> Result<Option<Traces>, EarlyExit> {
 }
 
 fn server_options(
-    settings: &Config,
+    settings: &HostSettings,
     certificates: Option<&CertificateManager>,
     admin_api: &AdminApi,
 ) -> Result<ServerOptions, EarlyExit> {
@@ -196,7 +196,7 @@ fn server_options(
 }
 
 /// Opens the socket for etcdctl's commands on this host. On an arbiter, they use the other members instead.
-fn open_local_socket(settings: &Config) -> Option<std::os::unix::net::UnixListener> {
+fn open_local_socket(settings: &HostSettings) -> Option<std::os::unix::net::UnixListener> {
     if settings.is_arbiter {
         return None;
     }
@@ -209,7 +209,7 @@ fn open_local_socket(settings: &Config) -> Option<std::os::unix::net::UnixListen
 }
 
 /// Saves the replicated role if this process was started with another one. Returns `true` if it must restart.
-fn save_changed_role(handle: &MemberHandle, settings: &Config) -> bool {
+fn save_changed_role(handle: &MemberHandle, settings: &HostSettings) -> bool {
     let Some(is_arbiter) = handle
         .is_self_arbiter()
         .filter(|is_arbiter| *is_arbiter != settings.is_arbiter)
@@ -224,7 +224,7 @@ fn save_changed_role(handle: &MemberHandle, settings: &Config) -> bool {
 }
 
 /// Starts the tasks that keep the store below its quota. They stop with the runtime.
-fn start_space_management(member: &Member, settings: &Config) -> Result<(), EarlyExit> {
+fn start_space_management(member: &Member, settings: &HostSettings) -> Result<(), EarlyExit> {
     let handle = member
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
@@ -260,7 +260,7 @@ fn report_to_systemd(member: &Member) -> Result<(), EarlyExit> {
 /// Starts the backup service, except on an arbiter.
 fn start_backups(
     member: &Member,
-    settings: &Config,
+    settings: &HostSettings,
 ) -> Result<(Option<Backups>, BackupService), EarlyExit> {
     let service = BackupService::new(host_config(settings));
     if settings.is_arbiter {
@@ -274,7 +274,7 @@ fn start_backups(
 }
 
 /// `initial-cluster` applies only to an empty data directory, so adding hosts to it does not grow a cluster of one.
-fn warn_of_unused_initial_cluster(settings: &Config, members: usize) {
+fn warn_of_unused_initial_cluster(settings: &HostSettings, members: usize) {
     let listed = settings.cluster.initial.len();
     if settings.etcd.is_some() && members == 1 && listed > 1 {
         let reason = format!(
@@ -326,7 +326,11 @@ enum ServerEvent {
 
 impl RunningServer<'_> {
     /// Announces readiness and starts the background tasks that need a ready member.
-    fn on_ready(&mut self, urls: &AdvertisedUrls, settings: &Config) -> Result<(), EarlyExit> {
+    fn on_ready(
+        &mut self,
+        urls: &AdvertisedUrls,
+        settings: &HostSettings,
+    ) -> Result<(), EarlyExit> {
         let handle = self
             .member
             .spawn_handle()
@@ -368,7 +372,7 @@ impl RunningServer<'_> {
     async fn until_stopped(
         mut self,
         urls: &AdvertisedUrls,
-        settings: &Config,
+        settings: &HostSettings,
     ) -> Result<ProcessExit, EarlyExit> {
         let mut announced = false;
         let mut is_slow = false;

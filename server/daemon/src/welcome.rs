@@ -12,7 +12,7 @@ use kvorum_pki::{secret_files, shell_quote};
 use kvorum_storage::data_dir::PKI;
 use tracing::info;
 
-use crate::config::{Config, SHOW_LINK_VARIABLE, default_data_dir};
+use crate::config::{HostSettings, SHOW_LINK_VARIABLE, default_data_dir};
 use crate::endpoints_file::own_endpoints;
 use crate::host::sudo;
 use crate::listeners::AdvertisedUrls;
@@ -21,7 +21,7 @@ const PROGRAM: &str = "kvorum";
 
 /// Prints the next steps when a member has been started on a terminal.
 pub(crate) async fn print(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
     handle: &MemberHandle,
     setup_link: Option<(MemberHandle, String)>,
@@ -48,7 +48,7 @@ fn may_show_link() -> bool {
 }
 
 /// Logs how to create the first administrator, unless one exists.
-pub(crate) async fn log_setup_advice(handle: &MemberHandle, settings: &Config) {
+pub(crate) async fn log_setup_advice(handle: &MemberHandle, settings: &HostSettings) {
     // Logins then need no quorum.
     if let Err(error) = handle.create_session_key().await {
         info!(%error, "failed to create the console's session key; the first login creates it");
@@ -63,7 +63,7 @@ pub(crate) async fn log_setup_advice(handle: &MemberHandle, settings: &Config) {
 }
 
 /// Returns the flag that selects this member, with a leading space; empty for the default directory.
-fn data_dir_flag(settings: &Config) -> String {
+fn data_dir_flag(settings: &HostSettings) -> String {
     if settings.data_dir == default_data_dir() {
         String::new()
     } else {
@@ -74,7 +74,7 @@ fn data_dir_flag(settings: &Config) -> String {
 /// Returns the next steps. Each indented line can be pasted as is. `link` creates the first console account.
 /// `prefix` precedes the commands that need the member's files.
 pub fn next_steps(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
     has_login: bool,
     link: Option<&SetupLink>,
@@ -145,7 +145,7 @@ pub fn next_steps(
 }
 
 /// Returns an etcdctl command line with the endpoint and TLS flags.
-fn etcdctl(settings: &Config, urls: &AdvertisedUrls, command: &str) -> String {
+fn etcdctl(settings: &HostSettings, urls: &AdvertisedUrls, command: &str) -> String {
     let endpoints = own_endpoints(settings, urls).join(",");
     let pki = settings.data_dir.join(PKI);
     let file = |name: &str| shell_quote(&absolute(&pki.join(name)));

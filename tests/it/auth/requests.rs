@@ -136,16 +136,16 @@ fn cluster(name: &str) -> Vec<RequestCase> {
         "MemberAdd" => case(
             ExpectedAccess::Root,
             &pb::MemberAddRequest {
-                peer_ur_ls: vec!["none".to_owned()],
+                peer_urls: vec!["none".to_owned()],
                 is_learner: true,
             },
         ),
         "MemberRemove" => case(ExpectedAccess::Root, &pb::MemberRemoveRequest { id: 1 }),
         "MemberUpdate" => {
-            let peer_ur_ls = vec!["http://127.0.0.1:1".to_owned()];
+            let peer_urls = vec!["http://127.0.0.1:1".to_owned()];
             case(
                 ExpectedAccess::Root,
-                &pb::MemberUpdateRequest { id: 1, peer_ur_ls },
+                &pb::MemberUpdateRequest { id: 1, peer_urls },
             )
         }
         "MemberPromote" => case(ExpectedAccess::Root, &pb::MemberPromoteRequest { id: 1 }),

@@ -178,7 +178,7 @@ async fn readds_removed_member_immediately() {
     let rpc = cluster.rpc(0).await;
     for _ in 0..5 {
         let request = pb::MemberAddRequest {
-            peer_ur_ls: vec!["http://127.0.0.1:9".to_owned()],
+            peer_urls: vec!["http://127.0.0.1:9".to_owned()],
             is_learner: true,
         };
         let added = rpc.call(request).await.expect("added");

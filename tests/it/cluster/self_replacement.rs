@@ -28,7 +28,7 @@ async fn heals_after_lost_replacement_response() {
     cluster.kill(victim);
 
     let add = pb::MemberAddRequest {
-        peer_ur_ls: vec![cluster.members[victim].peer_url()],
+        peer_urls: vec![cluster.members[victim].peer_url()],
         is_learner: true,
     };
     cluster.admin(leader, pb::MemberRemoveRequest { id }).await;

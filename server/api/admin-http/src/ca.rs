@@ -12,7 +12,7 @@ use kvorum_trust::KeyOrigin;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 
 pub(crate) async fn status(Call { console, .. }: Call, _: Empty) -> Result<CaResponse, ApiError> {
     let public = console.public.as_ref();
@@ -52,7 +52,10 @@ pub(crate) async fn issue(
     request: IssueCertificateRequest,
 ) -> Result<IssuedCertificate, ApiError> {
     let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
-    let is_socket = matches!(caller, Caller::Administrator(Administrator::Local, _));
+    let is_socket = matches!(
+        caller,
+        ConsoleCaller::Administrator(Administrator::Local, _)
+    );
 
     // The member would write to a path that a remote caller chose.
     if request.managed_dir.is_some() && !is_socket {

@@ -10,13 +10,13 @@ use kvorum_member::ConnectionInfo;
 use kvorum_proto::kvorumpb::AuditEvent;
 
 use crate::error::ApiError;
-use crate::login::{Caller, Gate};
+use crate::login::{ConsoleCaller, Gate};
 use crate::state::ConsoleState;
 
 /// Request that has passed the access rule of its route.
 pub(crate) struct Call {
     pub(crate) console: Arc<ConsoleState>,
-    pub(crate) caller: Caller,
+    pub(crate) caller: ConsoleCaller,
     pub(crate) peer: ConnectionInfo,
     pub(crate) headers: HeaderMap,
     /// The file of an upload.
@@ -26,7 +26,7 @@ pub(crate) struct Call {
 /// Returns the caller as the author of a bulk operation, which ends with the caller's session.
 pub(crate) fn requester(
     gate: &Arc<Gate>,
-    caller: Caller,
+    caller: ConsoleCaller,
     peer: ConnectionInfo,
 ) -> Result<Requester, ApiError> {
     let gate = Arc::clone(gate);
@@ -49,7 +49,7 @@ pub(crate) async fn run_to_completion<T: Send + 'static>(
 /// Returns an error if the caller has no name, which the route's access rule normally prevents.
 pub(crate) async fn record<T, E: Display>(
     gate: &Gate,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     attempt: impl Into<AuditEvent>,
     result: &Result<T, E>,

@@ -10,7 +10,7 @@ use kvorum_settings::DISMISSED_ADVICE;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
 pub(crate) async fn list(
@@ -55,7 +55,7 @@ pub(crate) async fn dismiss(
 }
 
 /// Returns the overview with the checks that `caller` may see.
-pub(crate) fn visible_overview(console: &ConsoleState, caller: &Caller) -> Overview {
+pub(crate) fn visible_overview(console: &ConsoleState, caller: &ConsoleCaller) -> Overview {
     let mut overview = console.admin.overview();
     if !sees_all_checks(&console.member, caller) {
         overview.checks.retain(|check| !check.name.requires_root());
@@ -65,12 +65,12 @@ pub(crate) fn visible_overview(console: &ConsoleState, caller: &Caller) -> Overv
 }
 
 /// Returns `true` if `caller` has the root role now, or neither the console nor the store requires a login.
-pub(crate) fn sees_all_checks(member: &MemberHandle, caller: &Caller) -> bool {
+pub(crate) fn sees_all_checks(member: &MemberHandle, caller: &ConsoleCaller) -> bool {
     let users = member.auth().store();
     match caller {
-        Caller::Administrator(..) => true,
-        Caller::SignedIn(_) => caller.user().is_some_and(|user| users.is_root(user)),
-        Caller::AuthDisabled => !users.is_enabled(),
-        Caller::Anonymous => false,
+        ConsoleCaller::Administrator(..) => true,
+        ConsoleCaller::SignedIn(_) => caller.user().is_some_and(|user| users.is_root(user)),
+        ConsoleCaller::AuthDisabled => !users.is_enabled(),
+        ConsoleCaller::Anonymous => false,
     }
 }

@@ -24,7 +24,7 @@ use kvorum_telemetry::history::RequestType;
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
 /// Maximum number of deleted keys listed in an audit event.
@@ -243,7 +243,7 @@ pub(crate) async fn revoke(
 /// Runs and audits a change. It yields its result, and a text to append to the audit detail.
 async fn change<T: Send + Sync + 'static>(
     console: Arc<ConsoleState>,
-    caller: Caller,
+    caller: ConsoleCaller,
     peer: ConnectionInfo,
     mut attempt: AuditRecord,
     change: impl Future<Output = Result<(T, String), Error>> + Send + 'static,

@@ -16,7 +16,7 @@ use kvorum_proto::prefix_range_end;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::login::{Caller, Gate, Login, Session};
+use crate::login::{ConsoleCaller, Gate, Login, Session};
 
 /// Login state, with the headers that set or clear the cookie.
 type SessionReply = (HeaderMap, SessionState);
@@ -35,15 +35,17 @@ pub(crate) async fn session(
     Ok((headers, state(&console.gate, &caller, &peer)))
 }
 
-fn state(gate: &Gate, caller: &Caller, peer: &ConnectionInfo) -> SessionState {
+fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionState {
     let users = gate.member.auth().store();
     match caller {
-        Caller::AuthDisabled | Caller::Administrator(..) => SessionState::LoginDisabled,
-        Caller::Anonymous => SessionState::SignedOut {
+        ConsoleCaller::AuthDisabled | ConsoleCaller::Administrator(..) => {
+            SessionState::LoginDisabled
+        }
+        ConsoleCaller::Anonymous => SessionState::SignedOut {
             first_run: users.users().all(|user| user.password.is_empty()),
             certificate: peer.admin.as_ref().map(|admin| admin.user.clone()),
         },
-        Caller::SignedIn(user) => {
+        ConsoleCaller::SignedIn(user) => {
             let known = users.user(&user.session.user);
             SessionState::SignedIn {
                 user: user.session.user.clone(),
@@ -182,8 +184,8 @@ pub(crate) async fn sign_out(
 ) -> Result<SessionReply, ApiError> {
     console.gate.sign_out(&headers, &peer).await;
     let caller = match console.gate.login {
-        Login::Off => Caller::AuthDisabled,
-        Login::Required => Caller::Anonymous,
+        Login::Off => ConsoleCaller::AuthDisabled,
+        Login::Required => ConsoleCaller::Anonymous,
     };
 
     let mut headers = set_cookie(console.gate.cookie().clear());

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use clap::Args;
 use kvorum_admin_api::{CreateSetupLinkRequest, Empty, endpoints};
-use kvorum_daemon::config::{Config, Flags, SingleAddress};
+use kvorum_daemon::config::{Flags, HostSettings, SingleAddress};
 use kvorum_daemon::data_dir::owner;
 use kvorum_daemon::host::network::HostNetwork;
 use kvorum_daemon::host::sudo;
@@ -142,7 +142,7 @@ fn init(flags: Flags) -> Result<String> {
 }
 
 /// Reads the service's settings. If they contain no address, this host's address is detected and added.
-pub(crate) fn settings(mut flags: Flags) -> Result<Config> {
+pub(crate) fn settings(mut flags: Flags) -> Result<HostSettings> {
     let settings = service::settings(&flags)?;
     if flags.iter().any(|(name, _)| *name == config::ADVERTISE) {
         return match &settings.advertise {

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use kvorum_admin_api::{MemberRole, StatusReport, endpoints};
-use kvorum_daemon::config::{Config, Flags, SingleAddress};
+use kvorum_daemon::config::{Flags, HostSettings, SingleAddress};
 use kvorum_daemon::data_dir::owner;
 use kvorum_daemon::host::{network, sudo};
 use kvorum_daemon::startup::{bind, certificates, transport};
@@ -149,7 +149,7 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
 }
 
 /// Returns `true` if the data directory has a usable member of the cluster that created the token.
-fn is_member_of(settings: &Config, token: &JoinToken) -> bool {
+fn is_member_of(settings: &HostSettings, token: &JoinToken) -> bool {
     let dir = &settings.data_dir;
     let roots = safe_path::read(&dir.join(PKI).join(secret_files::CA_PEM)).unwrap_or_default();
     let roots = certificates_from_pem(&roots).unwrap_or_default();
@@ -162,10 +162,10 @@ fn is_member_of(settings: &Config, token: &JoinToken) -> bool {
 /// If the settings have no peer URL, advertises the local address from which this host reaches the cluster.
 fn with_address(
     flags: &mut Flags,
-    settings: Config,
+    settings: HostSettings,
     token: &JoinToken,
-    read: impl Fn(&Flags) -> Result<Config>,
-) -> Result<Config> {
+    read: impl Fn(&Flags) -> Result<HostSettings>,
+) -> Result<HostSettings> {
     if !transport::peer_urls(&settings).is_empty() {
         return Ok(settings);
     }
@@ -177,7 +177,7 @@ fn with_address(
 }
 
 /// Redeems the token for the new member's certificates and writes its files.
-fn use_token(token: &JoinToken, settings: &Config) -> Result<JoinedMember> {
+fn use_token(token: &JoinToken, settings: &HostSettings) -> Result<JoinedMember> {
     // The name may resolve to a NAT gateway, so it need not be a local address.
     bind::check_resolvable(settings)?;
     owner::as_owner(&settings.data_dir, || {
@@ -187,7 +187,7 @@ fn use_token(token: &JoinToken, settings: &Config) -> Result<JoinedMember> {
     })
 }
 
-fn options(settings: &Config) -> JoinOptions {
+fn options(settings: &HostSettings) -> JoinOptions {
     JoinOptions {
         data_dir: settings.data_dir.clone(),
         name: settings.name.clone(),

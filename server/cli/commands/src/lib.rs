@@ -48,7 +48,7 @@ use std::process::ExitCode;
 use anyhow::{Context as _, Result};
 use clap::Subcommand;
 use clap::builder::{PathBufValueParser, TypedValueParser};
-use kvorum_daemon::config::{Config, ConfigError, Flags};
+use kvorum_daemon::config::{ConfigError, Flags, HostSettings};
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_daemon::{config, report_invalid_settings};
@@ -63,7 +63,7 @@ pub enum Outcome {
     /// The command line asks for a member.
     Serve {
         /// Reads its settings, at the start and for each reload.
-        read_settings: Box<dyn Fn() -> Result<Config, Vec<ConfigError>>>,
+        read_settings: Box<dyn Fn() -> Result<HostSettings, Vec<ConfigError>>>,
         /// An uninitialized data directory is an error, instead of the start of a new cluster.
         requires_existing: bool,
     },
@@ -209,7 +209,7 @@ impl Command {
 struct InvalidSettings(Vec<ConfigError>);
 
 /// Reads a member's settings from the flags, the environment and the configuration file.
-fn read_settings(flags: &Flags) -> Result<Config, InvalidSettings> {
+fn read_settings(flags: &Flags) -> Result<HostSettings, InvalidSettings> {
     config::read(flags.clone(), std::env::vars_os()).map_err(InvalidSettings)
 }
 

@@ -14,7 +14,7 @@ use kvorum_backup::{
 use kvorum_core::formation::HostList;
 use kvorum_daemon::address_monitor;
 use kvorum_daemon::backup::first_member;
-use kvorum_daemon::config::{Config, Flags};
+use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
 use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
 use kvorum_storage::DataDir;
@@ -177,7 +177,7 @@ impl RestoreArgs {
 
     fn restore(
         &self,
-        settings: &Config,
+        settings: &HostSettings,
         from: &str,
         prepared: Option<PreparedRestore>,
         site: SiteOptions,
@@ -205,7 +205,7 @@ impl RestoreArgs {
 }
 
 /// Moves the member's files aside, and adds the name and the address that they had saved to `flags`.
-fn set_files_aside(settings: &Config, flags: &mut Flags) -> Result<()> {
+fn set_files_aside(settings: &HostSettings, flags: &mut Flags) -> Result<()> {
     let dir = &settings.data_dir;
     if check_empty(dir).is_ok() {
         return Ok(());
@@ -230,9 +230,9 @@ fn set_files_aside(settings: &Config, flags: &mut Flags) -> Result<()> {
 /// service, this also starts the service.
 pub(crate) fn create_first_member(
     flags: &Flags,
-    create: impl FnOnce(&Config) -> Result<String>,
+    create: impl FnOnce(&HostSettings) -> Result<String>,
 ) -> Result<String> {
-    let instructions = |settings: &Config| match settings.formation {
+    let instructions = |settings: &HostSettings| match settings.formation {
         Some(_) => {
             "  start kvorum with an empty data directory on the hosts in the members setting; they join by themselves\n"
         }

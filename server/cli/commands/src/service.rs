@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_admin_api::{StatusReport, endpoints};
 use kvorum_backup::check_empty;
-use kvorum_daemon::config::{Config, DATA_DIR, Flags};
+use kvorum_daemon::config::{DATA_DIR, Flags, HostSettings};
 use kvorum_daemon::host::file_owner::{ids, user};
 use kvorum_daemon::startup::{bind, decide};
 use kvorum_daemon::{config, listeners};
@@ -62,7 +62,7 @@ pub(crate) fn is_targeted_by(flags: &Flags) -> bool {
 
 /// Reads the settings that the service will run with. Only the address and name are saved for its later starts, so
 /// other flags are rejected.
-pub(crate) fn settings(flags: &Flags) -> Result<Config> {
+pub(crate) fn settings(flags: &Flags) -> Result<HostSettings> {
     let allowed = [CONFIG.name, DATA_DIR, config::NAME, config::ADVERTISE];
     if let Some((name, _)) = flags.iter().find(|(name, _)| !allowed.contains(name)) {
         bail!(
@@ -80,7 +80,7 @@ pub(crate) fn settings(flags: &Flags) -> Result<Config> {
 }
 
 /// Checks that the service's ports are available and creates its data directory.
-pub(crate) fn prepare(settings: &Config) -> Result<()> {
+pub(crate) fn prepare(settings: &HostSettings) -> Result<()> {
     if unit_state()?.is("active") && !decide::must_wait(settings) {
         bail!("the service is already running; see `kvorum status`");
     }
@@ -92,7 +92,7 @@ pub(crate) fn prepare(settings: &Config) -> Result<()> {
 }
 
 /// Checks that the listen addresses of a stopped member are available.
-pub(crate) fn check_ports(settings: &Config) -> Result<()> {
+pub(crate) fn check_ports(settings: &HostSettings) -> Result<()> {
     listeners::bind(settings).map(drop).map_err(|error| {
         let remedy = format!("change {} in {CONFIG_FILE}", error.key);
         anyhow!(bind::describe(&error, &remedy))
@@ -138,8 +138,8 @@ fn service_user() -> Result<(u32, u32)> {
 /// `create` runs as root, because backups, keys and etcd's data may be readable only by root. The directory is owned by
 /// root meanwhile, so that no other user can write to it.
 pub(crate) fn start_with(
-    settings: &Config,
-    create: impl FnOnce(&Config) -> Result<String>,
+    settings: &HostSettings,
+    create: impl FnOnce(&HostSettings) -> Result<String>,
 ) -> Result<String> {
     let dir = &settings.data_dir;
     if check_empty(dir).is_err() {
@@ -198,7 +198,7 @@ fn chown_recursive(dir: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
 /// Enables and starts the service, and waits until `is_ready` holds, showing the unit's status as progress. If the
 /// service fails, the error includes its last logged error.
 pub(crate) fn start(
-    settings: &Config,
+    settings: &HostSettings,
     is_ready: impl Fn(&StatusReport) -> bool,
 ) -> Result<StatusReport> {
     systemctl(&["--quiet", "enable", UNIT])?;

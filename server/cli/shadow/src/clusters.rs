@@ -114,14 +114,14 @@ impl Clusters<'_> {
         let mut voters = call(target.cluster().member_list(request)).await?.members;
         voters.retain(|member| !member.is_learner);
         // A started member without client URLs is an arbiter.
-        voters.retain(|member| member.name.is_empty() || !member.client_ur_ls.is_empty());
+        voters.retain(|member| member.name.is_empty() || !member.client_urls.is_empty());
         let configured = if self.is_other_source {
             self.session.endpoints()?
         } else {
             self.other_endpoints.clone()
         };
         let options = configured.first().cloned().unwrap_or_default();
-        let addresses = voters.iter().flat_map(|member| member.client_ur_ls.clone());
+        let addresses = voters.iter().flat_map(|member| member.client_urls.clone());
         let listed = addresses.map(|address| Endpoint {
             address,
             data_dir: None,
@@ -147,7 +147,7 @@ impl Clusters<'_> {
         }
 
         let connected = voters.iter().map(|member| {
-            let name = format!("{:x} ({})", member.id, member.client_ur_ls.join(", "));
+            let name = format!("{:x} ({})", member.id, member.client_urls.join(", "));
             match members.remove(&member.id) {
                 Some(client) => Ok((name, client)),
                 None => Err(unreachable_error(&name, &failures).into()),

@@ -7,13 +7,13 @@ use kvorum_admin_api::SettingReport;
 use kvorum_admin_api::settings::LocalSetting;
 use kvorum_settings::{self as catalog, SettingDefinition, SettingKind, host_settings};
 
-use super::settings::Config;
+use super::settings::HostSettings;
 use super::sources::{ConfigSource, NOTIFICATIONS};
 use super::units;
 use super::url::ClientAddress;
 use crate::logging::LogFormat;
 
-impl Config {
+impl HostSettings {
     /// Returns the effective value of every setting. No secrets are included: keys are configured as files, and only
     /// the paths are returned.
     pub fn effective(&self) -> Vec<SettingReport> {

@@ -1,7 +1,7 @@
 //! Configuration: merges flags, environment variables and the configuration file, and validates the result.
 //!
 //! [`kvorum_settings`] defines every setting. Start reading at [`sources`], which merges the raw values; [`settings`]
-//! parses them into a [`Config`]. [`etcd`] translates etcd's configuration.
+//! parses them into a [`HostSettings`]. [`etcd`] translates etcd's configuration.
 
 use std::ffi::OsString;
 use std::path::Path;
@@ -43,8 +43,8 @@ pub(crate) use error::InvalidValue;
 pub use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};
 pub use saved_address::SingleAddress;
 pub(crate) use saved_address::{SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, saved_interface};
-pub use settings::Config;
 pub(crate) use settings::EtcdSettings;
+pub use settings::HostSettings;
 pub use sources::CLIENT_VARIABLES;
 pub(crate) use sources::SHOW_LINK_VARIABLE;
 use sources::{ConfigSource, MergedConfig, RawValue};
@@ -64,7 +64,7 @@ pub type Flags = Vec<(&'static str, String)>;
 pub fn read(
     flags: Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     read_selecting(flags, environment, Selection::Existing)
 }
 
@@ -72,7 +72,7 @@ pub fn read(
 pub fn read_for_start(
     flags: Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     read_selecting(flags, environment, Selection::ExistingOrNew)
 }
 
@@ -80,7 +80,7 @@ fn read_selecting(
     flags: Flags,
     environment: impl Iterator<Item = (OsString, OsString)>,
     selection: Selection,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     let environment: Vec<_> = environment.collect();
     let mut merged = sources::merge(flags, environment.iter().cloned())?;
     if let Some(given) = merged.get_mut(DATA_DIR) {
@@ -108,7 +108,7 @@ fn read_selecting(
 fn complete(
     mut merged: MergedConfig,
     etcd: Option<parser::EtcdRules>,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     saved_name::add(&mut merged, etcd.is_some());
     formation::add_own_entry(&mut merged);
     saved_address::add(&mut merged);

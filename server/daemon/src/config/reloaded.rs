@@ -2,10 +2,10 @@
 
 use kvorum_settings::{Reload, SettingDefinition, host_settings};
 
-use super::settings::Config;
+use super::settings::HostSettings;
 use super::sources::{APPLICATIONS, NOTIFICATIONS};
 
-impl Config {
+impl HostSettings {
     /// Returns the names of settings that differ in `new` and take effect only after a restart.
     pub(crate) fn needs_restart(&self, new: &Self) -> Vec<&'static str> {
         host_settings()

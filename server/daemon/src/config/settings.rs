@@ -1,4 +1,4 @@
-//! Parses the merged settings into a validated [`Config`].
+//! Parses the merged settings into a validated [`HostSettings`].
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -40,7 +40,7 @@ use crate::data_dir::etcd::EtcdDir;
 use crate::logging::LogConfig;
 
 #[derive(Clone, Debug)]
-pub struct Config {
+pub struct HostSettings {
     /// Raw values and their sources.
     pub(super) given: MergedConfig,
     pub data_dir: PathBuf,
@@ -53,7 +53,7 @@ pub struct Config {
     pub(super) channels: Channels,
     /// Why declared channels are disabled.
     pub(crate) channel_errors: Vec<String>,
-    /// True if the member starts as an arbiter. Not a setting: see [`Config::make_arbiter`].
+    /// True if the member starts as an arbiter. Not a setting: see [`HostSettings::make_arbiter`].
     pub(crate) is_arbiter: bool,
     /// Address of the member, if it is defined by `advertise` alone.
     pub advertise: Option<SavedAddress>,
@@ -143,9 +143,9 @@ pub(crate) struct TimingConfig {
 }
 
 /// Validates all settings. Reports all problems, not only the first.
-pub(crate) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>> {
+pub(crate) fn check(mut parser: ConfigParser) -> Result<HostSettings, Vec<ConfigError>> {
     match settings(&mut parser) {
-        Some(settings) if parser.problems.is_empty() => Ok(Config {
+        Some(settings) if parser.problems.is_empty() => Ok(HostSettings {
             warnings: parser.warnings,
             ..settings
         }),
@@ -153,7 +153,7 @@ pub(crate) fn check(mut parser: ConfigParser) -> Result<Config, Vec<ConfigError>
     }
 }
 
-impl Config {
+impl HostSettings {
     /// Returns the hosts of `members`, if this host is one of them.
     pub fn fleet_hosts(&self) -> Option<&HostList> {
         let hosts = self.formation.as_ref().map(|options| &options.hosts);
@@ -191,7 +191,7 @@ impl Config {
     }
 }
 
-fn settings(parser: &mut ConfigParser) -> Option<Config> {
+fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
     let data_dir = data_dir(parser);
     let name = parser.name(catalog::NAME);
     let cluster = cluster::read(parser);
@@ -255,7 +255,7 @@ fn settings(parser: &mut ConfigParser) -> Option<Config> {
         check_advertised(parser, &listen);
     }
 
-    Some(Config {
+    Some(HostSettings {
         given: parser.merged().clone(),
         data_dir: data_dir?,
         name: name?,

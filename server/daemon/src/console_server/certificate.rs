@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::certificate_names::certificate_names;
-use crate::config::{Config, InvalidValue};
+use crate::config::{HostSettings, InvalidValue};
 use crate::exit::{ProcessExit, system_error};
 use crate::listeners::AdvertisedUrls;
 
@@ -30,7 +30,7 @@ impl ConsoleCertificate {
     /// Returns the certificate: from the configured files, or else from the cluster CA. `None` for a plaintext
     /// console.
     pub(crate) fn new(
-        settings: &Config,
+        settings: &HostSettings,
         urls: &AdvertisedUrls,
         certificates: Option<&CertificateManager>,
     ) -> Result<Option<Self>, ProcessExit> {
@@ -64,7 +64,7 @@ impl ConsoleCertificate {
 
     /// Builds the console's TLS configuration with the client listeners' certificate.
     pub(crate) fn config(
-        settings: &Config,
+        settings: &HostSettings,
         clients: &ServerConfig,
     ) -> Result<Arc<ServerConfig>, PkiError> {
         let resolver = Arc::clone(&clients.cert_resolver);
@@ -111,7 +111,7 @@ pub(super) struct PublicCertificate {
 
 impl PublicCertificate {
     /// Starts the renewal if public names are configured. For other names, the console keeps its own certificate.
-    pub(super) fn start(settings: &Config, own: Option<&ConsoleCertificate>) -> Option<Self> {
+    pub(super) fn start(settings: &HostSettings, own: Option<&ConsoleCertificate>) -> Option<Self> {
         let options = settings.console_acme.clone()?;
         let own = own?;
         let acme = AcmeManager::new(options, own.live.clone());

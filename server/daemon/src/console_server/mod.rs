@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tracing::warn;
 
-use crate::config::{Config, Scheme};
+use crate::config::{HostSettings, Scheme};
 use crate::exit::ProcessExit;
 use crate::exit::system_error;
 use crate::listeners::{AdvertisedUrls, BoundSocket};
@@ -41,7 +41,7 @@ impl ConsoleServer {
     pub(crate) fn start(
         listener: Option<BoundSocket>,
         member: &Member,
-        settings: &Config,
+        settings: &HostSettings,
         certificate: Option<ConsoleCertificate>,
         program: ProcessInfo,
         client_port: &AdminApi,
@@ -137,7 +137,7 @@ impl ConsoleServer {
 
 /// Returns the URL under which browsers reach the console; `None` if it is disabled.
 pub(crate) fn console_url(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
     certificate: Option<&ConsoleCertificate>,
 ) -> Option<String> {
@@ -171,7 +171,7 @@ fn browser_url(url: &str, names: &[String]) -> String {
     }
 }
 
-fn addresses(settings: &Config) -> Vec<std::net::IpAddr> {
+fn addresses(settings: &HostSettings) -> Vec<std::net::IpAddr> {
     let bound = settings.listen.console.map(|url| url.address.ip());
     bound
         .filter(|address| !address.is_unspecified())
@@ -180,7 +180,7 @@ fn addresses(settings: &Config) -> Vec<std::net::IpAddr> {
 }
 
 /// Returns `true` if browsers connect over TLS.
-fn uses_tls(settings: &Config) -> bool {
+fn uses_tls(settings: &HostSettings) -> bool {
     settings
         .listen
         .console

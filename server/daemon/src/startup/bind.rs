@@ -9,14 +9,14 @@ use kvorum_member::StartError;
 use kvorum_storage::data_dir::PKI;
 use tracing::{error, warn};
 
-use crate::config::{Config, SAVED_ADDRESS_FILE};
+use crate::config::{HostSettings, SAVED_ADDRESS_FILE};
 use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
 use crate::host::{network, port_user};
 use crate::listeners::{self, BindError, Listeners};
 
 /// Binds all ports and Unix sockets of the settings.
-pub(super) fn run(settings: &Config) -> Result<Listeners, ProcessExit> {
+pub(super) fn run(settings: &HostSettings) -> Result<Listeners, ProcessExit> {
     let bound = listeners::bind(settings);
     let mut listeners = bound.map_err(|error| report(settings, &error))?;
     listeners.bind_unix(settings).map_err(|error| {
@@ -30,7 +30,7 @@ pub(super) fn run(settings: &Config) -> Result<Listeners, ProcessExit> {
 
 /// Logs an error if another process is using the data directory. When a member is started twice, this is the real cause
 /// of the "address in use" error.
-fn report_data_dir_in_use(settings: &Config) -> Option<ProcessExit> {
+fn report_data_dir_in_use(settings: &HostSettings) -> Option<ProcessExit> {
     if !settings.data_dir.exists() {
         return None;
     }
@@ -45,7 +45,7 @@ fn report_data_dir_in_use(settings: &Config) -> Option<ProcessExit> {
 }
 
 /// Logs why an address cannot be bound, with the remedy.
-pub(crate) fn report(settings: &Config, bind_error: &BindError) -> ProcessExit {
+pub(crate) fn report(settings: &HostSettings, bind_error: &BindError) -> ProcessExit {
     let key = bind_error.key;
     let address = bind_error.address;
     let kind = bind_error.error.kind();
@@ -82,7 +82,7 @@ pub fn describe(bind_error: &BindError, remedy: &str) -> String {
     }
 }
 
-fn report_unavailable(settings: &Config, bind_error: &BindError) {
+fn report_unavailable(settings: &HostSettings, bind_error: &BindError) {
     let key = bind_error.key;
     let address = bind_error.address;
     let hint = network::default_address().map_or_else(
@@ -112,7 +112,7 @@ fn report_unavailable(settings: &Config, bind_error: &BindError) {
 
 /// Logs a warning if a name in `advertise` does not resolve to this host. This is not an error, because other hosts may
 /// use different DNS servers. The check runs in the background, because DNS may be unresponsive.
-fn check_advertised_name(settings: &Config) {
+fn check_advertised_name(settings: &HostSettings) {
     let Some(hosts) = settings.advertise.as_ref().map(|saved| saved.hosts.clone()) else {
         return;
     };
@@ -131,7 +131,7 @@ fn check_advertised_name(settings: &Config) {
 }
 
 /// Checks that all advertised names resolve. Blocks on DNS.
-pub fn check_resolvable(settings: &Config) -> Result<()> {
+pub fn check_resolvable(settings: &HostSettings) -> Result<()> {
     let mut hosts = settings.advertise.iter().flat_map(|saved| &saved.hosts);
     hosts.try_for_each(|host| resolve(host).map(drop))
 }

@@ -16,7 +16,7 @@ use tracing::{error, info, warn};
 use super::{failure, transport};
 use crate::address_monitor::save_address;
 use crate::certificate_names::certificate_names;
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::data_dir::owner;
 use crate::exit::ProcessExit;
 use crate::listeners::AdvertisedUrls;
@@ -44,7 +44,7 @@ pub fn check_new(data_dir: &Path) -> Result<()> {
 
 /// Opens the certificates of this member, if the cluster has a CA.
 pub(super) fn run(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
 ) -> Result<Option<CertificateManager>, ProcessExit> {
     let options = open(settings, urls)?;
@@ -61,7 +61,7 @@ pub(super) fn run(
 /// Returns this member's CA options, creating the CA on the first start. Returns `None` if the operator provides all
 /// certificates.
 pub(super) fn open(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
 ) -> Result<Option<CaOptions>, ProcessExit> {
     if !settings.trust.is_enabled() {
@@ -106,7 +106,7 @@ fn check_files(dir: &Path) -> Result<(), SecretFileError> {
     }
 }
 
-fn options(settings: &Config, urls: &AdvertisedUrls, member_id: MemberId) -> CaOptions {
+fn options(settings: &HostSettings, urls: &AdvertisedUrls, member_id: MemberId) -> CaOptions {
     CaOptions {
         tls_policy: settings.tls_policy.clone(),
         pki_dir: settings.data_dir.join(PKI),
@@ -121,7 +121,11 @@ fn options(settings: &Config, urls: &AdvertisedUrls, member_id: MemberId) -> CaO
 }
 
 /// Checks that this member may create the cluster CA. It must not if the cluster could already have one.
-fn check_can_create_ca(settings: &Config, planned: &PlannedIdentity, dir: &Path) -> Result<()> {
+fn check_can_create_ca(
+    settings: &HostSettings,
+    planned: &PlannedIdentity,
+    dir: &Path,
+) -> Result<()> {
     if planned.has_run {
         check_no_leftovers(dir)?;
     } else if settings.cluster.state == ClusterState::Existing {
@@ -188,7 +192,7 @@ fn check_no_leftovers(dir: &Path) -> Result<()> {
 }
 
 /// Rejects a second CA for a cluster that has one, as no member would trust both.
-fn check_no_existing_ca(settings: &Config) -> Result<()> {
+fn check_no_existing_ca(settings: &HostSettings) -> Result<()> {
     if kvorum_backup::has_cluster_ca(&settings.data_dir)? {
         bail!(
             "this cluster has a CA, but {}/{PKI} with its keys is missing; restore it from a backup. If there are \
@@ -204,7 +208,7 @@ fn check_no_existing_ca(settings: &Config) -> Result<()> {
 
 /// Logs a warning if the cluster has other members and this one has no peer listener: if they are voters, it would
 /// wait for them forever. This is not an error, as they may be learners only.
-fn warn_unreachable(settings: &Config, planned: &PlannedIdentity) {
+fn warn_unreachable(settings: &HostSettings, planned: &PlannedIdentity) {
     if planned.is_alone || !settings.listen.peers.is_empty() {
         return;
     }
@@ -231,14 +235,14 @@ fn flag_for(url: &str) -> String {
     }
 }
 
-fn planned(settings: &Config, urls: &AdvertisedUrls) -> Result<PlannedIdentity, StartError> {
+fn planned(settings: &HostSettings, urls: &AdvertisedUrls) -> Result<PlannedIdentity, StartError> {
     let peer_urls = transport::identifying_urls(settings, urls);
     kvorum_member::planned_identity(&settings.data_dir, &peer_urls, &settings.cluster.token)
 }
 
 /// Creates a CA for a cluster that runs without one. The member must be stopped; after its next start with the same
 /// settings, the cluster uses the CA.
-pub fn create(settings: &Config) -> Result<TrustDomain> {
+pub fn create(settings: &HostSettings) -> Result<TrustDomain> {
     let path = settings.data_dir.display();
     let dir = settings.data_dir.join(PKI);
     if !settings.data_dir.join(IDENTITY).exists() {

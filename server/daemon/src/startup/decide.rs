@@ -9,7 +9,7 @@ use sd_notify::NotifyState;
 use tracing::error;
 
 use super::failure;
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::data_dir::files::interrupted_restore;
 use crate::exit::ProcessExit;
 use crate::host::{process, systemd};
@@ -25,7 +25,7 @@ pub(super) enum Next {
 }
 
 /// Returns the next phase, or logs why there is none.
-pub(super) fn run(settings: &Config, requires_existing: bool) -> Result<Next, ProcessExit> {
+pub(super) fn run(settings: &HostSettings, requires_existing: bool) -> Result<Next, ProcessExit> {
     let dir = &settings.data_dir;
     let evidence = gather(settings, requires_existing)
         .map_err(|error| failure::inaccessible(settings, &error, error.is_permission_denied()))?;
@@ -72,7 +72,7 @@ pub(super) fn run(settings: &Config, requires_existing: bool) -> Result<Next, Pr
 }
 
 /// Returns `true` if this host would wait for the other fleet hosts, because it has no trace of a member.
-pub fn must_wait(settings: &Config) -> bool {
+pub fn must_wait(settings: &HostSettings) -> bool {
     gather(settings, false).is_ok_and(|evidence| {
         let without_restore = StartEvidence {
             is_restoring: false,
@@ -82,7 +82,7 @@ pub fn must_wait(settings: &Config) -> bool {
     })
 }
 
-fn gather(settings: &Config, requires_existing: bool) -> Result<StartEvidence, DataDirError> {
+fn gather(settings: &HostSettings, requires_existing: bool) -> Result<StartEvidence, DataDirError> {
     let (found, _) = kvorum_member::inspect_data_dir(&settings.data_dir)?;
     let is_rejected = process::rejoin_reason().is_some() && settings.fleet() == Fleet::Listed;
 

@@ -10,7 +10,7 @@ use sd_notify::NotifyState;
 use tracing::error;
 
 use super::launch;
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::data_dir::owner;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::{process, systemd};
@@ -19,14 +19,18 @@ use crate::host::{process, systemd};
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
 /// On a fleet host, restarts the process to rejoin its cluster. Returns on any other.
-pub(super) fn rejoin_if_listed(settings: &Config, reason: &dyn Display) {
+pub(super) fn rejoin_if_listed(settings: &HostSettings, reason: &dyn Display) {
     if settings.fleet() == Fleet::Listed {
         process::restart_to_rejoin(&reason.to_string());
     }
 }
 
 /// Logs why the directory cannot be opened. For an ownership problem, gives advice that covers all of it instead.
-pub(super) fn inaccessible(settings: &Config, error: &dyn Display, is_denied: bool) -> ProcessExit {
+pub(super) fn inaccessible(
+    settings: &HostSettings,
+    error: &dyn Display,
+    is_denied: bool,
+) -> ProcessExit {
     let advice = is_denied
         .then(|| owner::advice(&settings.data_dir))
         .flatten();
@@ -36,7 +40,7 @@ pub(super) fn inaccessible(settings: &Config, error: &dyn Display, is_denied: bo
 }
 
 /// Handles a member that cannot start.
-pub(super) fn not_started(error: &RebuildError, settings: &Config) -> ProcessExit {
+pub(super) fn not_started(error: &RebuildError, settings: &HostSettings) -> ProcessExit {
     let error = match error {
         RebuildError::RestartRequired => return process::restart(),
         RebuildError::Certificate(error) => return inaccessible(settings, error, false),
@@ -75,7 +79,7 @@ pub(super) fn not_started(error: &RebuildError, settings: &Config) -> ProcessExi
 }
 
 /// Handles a member that has stopped on its own.
-pub(crate) fn stopped(reason: ExitReason, settings: &Config) -> ProcessExit {
+pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExit {
     match reason {
         ExitReason::StateCorrupt(reason) => {
             error!(
@@ -117,7 +121,7 @@ pub(crate) fn stopped(reason: ExitReason, settings: &Config) -> ProcessExit {
 }
 
 /// Returns the command with which a member without peers gets its data back.
-fn restore_advice(settings: &Config) -> String {
+fn restore_advice(settings: &HostSettings) -> String {
     if settings.etcd.is_some() {
         return "If the cluster has no other member, restore a snapshot into a new data directory with `etcdutl snapshot \
                 restore`".to_owned();

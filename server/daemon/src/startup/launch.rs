@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use kvorum_admin::{ClientTls, HostInfo, Launch, Supervisor};
 use kvorum_pki::shell_quote;
 
-use crate::config::{self, Config};
+use crate::config::{self, HostSettings};
 use crate::host::file_owner;
 
 const PROGRAM: &str = "kvorum";
@@ -14,7 +14,7 @@ const PROGRAM: &str = "kvorum";
 const PACKAGE_DIR: &str = "/usr/bin";
 
 /// Returns the facts about this process that the console's instructions depend on.
-pub(crate) fn host_info(settings: &Config) -> HostInfo {
+pub(crate) fn host_info(settings: &HostSettings) -> HostInfo {
     HostInfo {
         client_tls: ClientTls {
             uses_cluster_ca: settings.trust.clients,
@@ -28,7 +28,7 @@ pub(crate) fn host_info(settings: &Config) -> HostInfo {
 }
 
 /// Returns a command line that runs a subcommand with the settings of this process.
-pub(super) fn command_line(settings: &Config, arguments: &str) -> String {
+pub(super) fn command_line(settings: &HostSettings, arguments: &str) -> String {
     let flags = words(settings.explicit_flags(), &mut Vec::new());
     let flags: String = flags
         .iter()
@@ -48,7 +48,7 @@ pub(super) fn command_line(settings: &Config, arguments: &str) -> String {
     )
 }
 
-fn launch(settings: &Config) -> Launch {
+fn launch(settings: &HostSettings) -> Launch {
     let data_dir = absolute(&settings.data_dir);
     let mut launch = Launch {
         supervisor: supervisor(&data_dir),

@@ -6,7 +6,7 @@ use kvorum_trust::replacement;
 use tracing::info;
 
 use super::{failure, transport};
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::memory_limits::{self, MemoryLimits};
@@ -15,7 +15,7 @@ use crate::listeners::AdvertisedUrls;
 
 /// Opens the files of the member, and starts it.
 pub(super) fn start(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
     peers: Peers,
 ) -> Result<Member, ProcessExit> {
@@ -33,7 +33,7 @@ pub(super) fn start(
     Ok(member)
 }
 
-fn options(settings: &Config, urls: &AdvertisedUrls) -> MemberOptions {
+fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
     let advertised = match settings.advertise_client_urls.as_slice() {
         [] => urls.clients.clone(),
         urls => urls.to_vec(),

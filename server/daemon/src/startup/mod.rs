@@ -34,7 +34,7 @@ use kvorum_storage::data_dir::Marker;
 use kvorum_trust::CertificateManager;
 use tracing::{error, info, warn};
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::process;
@@ -43,7 +43,7 @@ use crate::reload::ReadSettings;
 
 /// A member that runs, and whose ports are bound. It serves no client yet.
 pub(crate) struct Started {
-    pub(crate) settings: Config,
+    pub(crate) settings: HostSettings,
     pub(crate) executable: Arc<Executable>,
     pub(crate) clients: Vec<BoundSocket>,
     pub(crate) console: Option<BoundSocket>,
@@ -59,7 +59,7 @@ pub(crate) struct Started {
 /// # Errors
 /// Returns the exit status, after logging its cause.
 pub(crate) fn start(
-    mut settings: Config,
+    mut settings: HostSettings,
     read: ReadSettings<'_>,
     requires_existing: bool,
 ) -> Result<Started, ProcessExit> {
@@ -108,7 +108,7 @@ pub(crate) fn start(
     })
 }
 
-fn log_settings(settings: &Config) {
+fn log_settings(settings: &HostSettings) {
     let data_dir = settings.data_dir.display();
     let arbiter = settings.is_arbiter.then_some(true);
     info!(version = env!("CARGO_PKG_VERSION"), name = settings.name, %data_dir, arbiter, "starting");

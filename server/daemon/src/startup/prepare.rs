@@ -6,12 +6,12 @@ use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use super::takeover_checks;
-use crate::config::{Config, EtcdSettings};
+use crate::config::{EtcdSettings, HostSettings};
 use crate::host::{process, systemd};
 
 /// In etcd mode, takes over etcd's data and applies `force-new-cluster`. Also restricts the permissions of private
 /// keys.
-pub(super) fn run(settings: &Config) -> Result<()> {
+pub(super) fn run(settings: &HostSettings) -> Result<()> {
     if let Some(etcd) = &settings.etcd {
         prepare_as_etcd(settings, etcd)?;
     }
@@ -29,7 +29,7 @@ pub(super) fn run(settings: &Config) -> Result<()> {
     Ok(())
 }
 
-fn prepare_as_etcd(settings: &Config, etcd: &EtcdSettings) -> Result<()> {
+fn prepare_as_etcd(settings: &HostSettings, etcd: &EtcdSettings) -> Result<()> {
     let _extended = systemd::extend_start();
 
     // etcd's rule: one and a half election timeouts, rounded up to seconds.

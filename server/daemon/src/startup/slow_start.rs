@@ -6,19 +6,19 @@ use kvorum_member::MemberHandle;
 use tracing::warn;
 
 use super::transport;
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::listeners::AdvertisedUrls;
 
 /// Time after which a member that is not ready logs what it is waiting for.
 pub(crate) const SLOW_START: Duration = Duration::from_secs(10);
 
 /// Logs the likely reason for the delay.
-pub(crate) fn report(handle: &MemberHandle, settings: &Config, urls: &AdvertisedUrls) {
+pub(crate) fn report(handle: &MemberHandle, settings: &HostSettings, urls: &AdvertisedUrls) {
     let own_urls = &fixed_peer_urls(settings, urls);
     let own = handle.identity().member_id.0;
     let members = handle.members();
     let listed = members.iter().find(|member| member.id == own);
-    let listed = listed.map(|member| member.peer_ur_ls.clone());
+    let listed = listed.map(|member| member.peer_urls.clone());
     if let Some(listed) = listed.filter(|listed| has_moved(listed, own_urls)) {
         let old = listed.join(",");
         let new = own_urls.join(",");
@@ -57,7 +57,7 @@ pub(crate) fn report(handle: &MemberHandle, settings: &Config, urls: &Advertised
 }
 
 /// Returns this member's peer URLs, unless it updates the member list with them automatically.
-fn fixed_peer_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+fn fixed_peer_urls(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
     if urls.peers.is_empty() || settings.peers.is_announced {
         Vec::new()
     } else {

@@ -4,12 +4,12 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_backup::StoppedEtcd;
 use kvorum_core::membership::PeerUrl;
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::config::certificates::tls::unsupported_root;
 use crate::error_chain::error_chain;
 
 /// Fails if an in-place takeover would lose keys, or lock out peers or clients.
-pub fn check(etcd: &StoppedEtcd, settings: &Config) -> Result<()> {
+pub fn check(etcd: &StoppedEtcd, settings: &HostSettings) -> Result<()> {
     check_v2_keys(etcd, settings)?;
     if settings.takeover_skips.certificates {
         return Ok(());
@@ -21,7 +21,7 @@ pub fn check(etcd: &StoppedEtcd, settings: &Config) -> Result<()> {
 }
 
 /// Fails if there are keys of the v2 API, which no conversion keeps.
-pub fn check_v2_keys(etcd: &StoppedEtcd, settings: &Config) -> Result<()> {
+pub fn check_v2_keys(etcd: &StoppedEtcd, settings: &HostSettings) -> Result<()> {
     if settings.takeover_skips.v2_keys {
         return Ok(());
     }
@@ -50,7 +50,7 @@ fn with_advice(problem: &anyhow::Error, remedy: &str, check: &str) -> anyhow::Er
     )
 }
 
-fn check_client_ca(settings: &Config) -> Result<()> {
+fn check_client_ca(settings: &HostSettings) -> Result<()> {
     let files = settings.tls_files.as_ref();
     let Some(path) = files.and_then(|files| files.trusted_ca.as_ref()) else {
         return Ok(());
@@ -65,7 +65,7 @@ fn check_client_ca(settings: &Config) -> Result<()> {
 
 /// Checks that peers would accept this member's certificate. They are stopped or still run etcd, but normally trust the
 /// same CA as this member, so it tests a TLS handshake with itself.
-fn check_peer_certificate(etcd: &StoppedEtcd, settings: &Config) -> Result<()> {
+fn check_peer_certificate(etcd: &StoppedEtcd, settings: &HostSettings) -> Result<()> {
     let members = etcd.members();
     let Some(tls) = settings.peers.tls.as_ref().filter(|_| members.len() > 1) else {
         return Ok(());
@@ -74,7 +74,7 @@ fn check_peer_certificate(etcd: &StoppedEtcd, settings: &Config) -> Result<()> {
     let own = members
         .iter()
         .filter(|member| member.id == etcd.member_id().0);
-    let urls = own.flat_map(|member| &member.peer_ur_ls);
+    let urls = own.flat_map(|member| &member.peer_urls);
     let results = urls.filter_map(|url| PeerUrl::parse(url).ok()).map(|url| {
         if !url.is_https {
             return Ok(());

@@ -5,11 +5,11 @@ use std::io;
 use kvorum_peer::{PeerListener, PeerOptions, Peers};
 use kvorum_trust::CertificateManager;
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::listeners::AdvertisedUrls;
 
 /// Returns the advertised peer URLs; empty without a peer listener.
-fn advertised(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+fn advertised(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
     match settings.peers.advertise.as_slice() {
         [] => urls.peers.clone(),
         urls => urls.to_vec(),
@@ -17,7 +17,7 @@ fn advertised(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
 }
 
 /// Returns the advertised peer URLs that are known without binding.
-pub fn peer_urls(settings: &Config) -> Vec<String> {
+pub fn peer_urls(settings: &HostSettings) -> Vec<String> {
     let bound = || settings.listen.peers.iter();
     if settings.peers.advertise.is_empty() {
         bound()
@@ -30,7 +30,7 @@ pub fn peer_urls(settings: &Config) -> Vec<String> {
 }
 
 /// Returns the peer URLs from which the member ID is derived.
-pub(super) fn identifying_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<String> {
+pub(super) fn identifying_urls(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
     match advertised(settings, urls) {
         // Without a peer URL, the ID is derived from etcd's default URL.
         urls if urls.is_empty() => kvorum_member::MemberOptions::default().peer_urls,
@@ -40,7 +40,7 @@ pub(super) fn identifying_urls(settings: &Config, urls: &AdvertisedUrls) -> Vec<
 
 /// Starts the transport. Certificate files take precedence over the cluster CA.
 pub(super) fn start(
-    settings: &Config,
+    settings: &HostSettings,
     urls: &AdvertisedUrls,
     listeners: Vec<PeerListener>,
     certificates: Option<&CertificateManager>,

@@ -54,7 +54,7 @@ pub fn known_member(member: &pb::Member) -> StoredMember {
     StoredMember {
         id: MemberId(member.id),
         name: member.name.clone(),
-        peer_urls: member.peer_ur_ls.clone(),
+        peer_urls: member.peer_urls.clone(),
     }
 }
 
@@ -63,7 +63,7 @@ pub(crate) fn member_of(stored: &StoredMember) -> pb::Member {
     pb::Member {
         id: stored.id.0,
         name: stored.name.clone(),
-        peer_ur_ls: stored.peer_urls.clone(),
+        peer_urls: stored.peer_urls.clone(),
         ..Default::default()
     }
 }

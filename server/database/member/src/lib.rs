@@ -79,4 +79,4 @@ pub use state::console_query::ConsoleQuery;
 pub use state::memory::budget::{
     MemoryBudget, MemoryBudgetUsage, MemoryReservation, REPLY_FREE_BYTES,
 };
-pub use state::store::history::KeyVersion;
+pub use state::store::history::RetainedChange;

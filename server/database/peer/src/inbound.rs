@@ -41,7 +41,7 @@ use crate::inbound_connections::AcceptedCall;
 use crate::metrics::label;
 use crate::outbound::{PINGS, ping_ticks};
 use crate::requests::JoinOrigin;
-use crate::tls::{Caller, PeerTls, PresentedCertificate, wait_revoked};
+use crate::tls::{PeerTls, PresentedCertificate, RemoteParty, wait_revoked};
 use crate::transport_state::TransportState;
 use crate::wall_clock::system_unix_ms;
 use crate::{PeerEvent, handshake, rpc, snapshot};
@@ -97,7 +97,7 @@ pub(crate) fn serve(state: &Arc<TransportState>, connection: NewConnection, remo
             state: state.clone(),
             number,
             remote,
-            caller: Caller::Member(None),
+            caller: RemoteParty::Member(None),
             is_client_port: matches!(connection, NewConnection::Enrollment(_)),
             accepted: Mutex::default(),
         };
@@ -111,7 +111,7 @@ struct PeerService {
     /// Number of the connection.
     number: u64,
     remote: SocketAddr,
-    caller: Caller,
+    caller: RemoteParty,
     is_client_port: bool,
     /// Reports the accepted call; `None` once a call has been accepted.
     accepted: Mutex<Option<oneshot::Sender<AcceptedCall>>>,
@@ -214,13 +214,13 @@ impl PeerService {
 
     /// Returns `true` if the connection can only be used for the join protocol.
     fn is_join_only(&self) -> bool {
-        !matches!(self.caller, Caller::Member(_))
+        !matches!(self.caller, RemoteParty::Member(_))
     }
 
     fn certificate(&self) -> Option<&PresentedCertificate> {
         match &self.caller {
-            Caller::Member(certificate) => certificate.as_ref(),
-            Caller::Joining(_) | Caller::Listed(_) => None,
+            RemoteParty::Member(certificate) => certificate.as_ref(),
+            RemoteParty::Joining(_) | RemoteParty::Listed(_) => None,
         }
     }
 
@@ -477,8 +477,8 @@ impl PeerTransport for PeerService {
             address: self.remote,
             is_client_port: self.is_client_port,
             certificate: match &self.caller {
-                Caller::Joining(certificate) => certificate.clone(),
-                Caller::Member(_) | Caller::Listed(_) => None,
+                RemoteParty::Joining(certificate) => certificate.clone(),
+                RemoteParty::Member(_) | RemoteParty::Listed(_) => None,
             },
         };
         let response = rpc::handle_join(&self.state, request.into_inner(), origin);
@@ -489,7 +489,7 @@ impl PeerTransport for PeerService {
         &self,
         request: Request<FormationRequest>,
     ) -> Result<Response<FormationResponse>, Status> {
-        let (Caller::Listed(options), Ok(())) =
+        let (RemoteParty::Listed(options), Ok(())) =
             (&self.caller, self.accept((MemberId(0), CallKind::Join)))
         else {
             return Err(Status::permission_denied(

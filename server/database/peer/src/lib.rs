@@ -359,11 +359,11 @@ impl Peers {
         for member in members {
             let id = MemberId(member.id);
             if let Some(known) = peers.get(&id) {
-                known.addresses.lock().set_listed(&member.peer_ur_ls);
+                known.addresses.lock().set_listed(&member.peer_urls);
             } else if id == own.member_id {
-                state.own_listed_urls.lock().clone_from(&member.peer_ur_ls);
+                state.own_listed_urls.lock().clone_from(&member.peer_urls);
             } else {
-                peers.insert(id, state.connect(id, &member.peer_ur_ls, false));
+                peers.insert(id, state.connect(id, &member.peer_urls, false));
             }
         }
 

@@ -87,7 +87,7 @@ pub(crate) struct PresentedCertificate {
 
 /// Remote side of an accepted connection.
 #[derive(Clone)]
-pub(crate) enum Caller {
+pub(crate) enum RemoteParty {
     /// Member, with its certificate unless the connection is plaintext.
     Member(Option<PresentedCertificate>),
     /// User of the join protocol, with its verified client certificate, if it has presented one.
@@ -221,13 +221,13 @@ impl PeerTls {
     pub(crate) async fn accept(
         &self,
         hello: StartHandshake<TcpStream>,
-    ) -> Result<(AcceptedStream, Caller), TransportError> {
+    ) -> Result<(AcceptedStream, RemoteParty), TransportError> {
         if PeerAlpn::from_client_hello(hello.client_hello().alpn()) == PeerAlpn::Formation {
             let options = self.formation().ok_or(TransportError::NoSecret)?;
             let stream = hello.into_stream(options.secret.server.clone()).await;
             return Ok((
                 stream.map_err(|error| formation_error(&error))?,
-                Caller::Listed(options),
+                RemoteParty::Listed(options),
             ));
         }
 
@@ -244,9 +244,9 @@ impl PeerTls {
 
         let chain = stream.get_ref().1.peer_certificates();
         let caller = if is_join {
-            Caller::Joining(chain.and_then(|chain| Some(chain.first()?.clone().into_owned())))
+            RemoteParty::Joining(chain.and_then(|chain| Some(chain.first()?.clone().into_owned())))
         } else {
-            Caller::Member(Some(config.present(chain, changes)?))
+            RemoteParty::Member(Some(config.present(chain, changes)?))
         };
         Ok((stream, caller))
     }

@@ -209,7 +209,7 @@ fn address(member: Member) -> MemberAddress {
     MemberAddress {
         id: MemberId(member.id),
         name: member.name,
-        peer_urls: member.peer_ur_ls,
+        peer_urls: member.peer_urls,
     }
 }
 

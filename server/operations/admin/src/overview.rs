@@ -113,8 +113,8 @@ impl OverviewReader {
                     peer.and_then(|peer| peer.behind)
                 },
                 name: member.name,
-                client_urls: member.client_ur_ls,
-                peer_urls: member.peer_ur_ls,
+                client_urls: member.client_urls,
+                peer_urls: member.peer_urls,
             }
         };
 

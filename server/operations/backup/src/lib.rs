@@ -28,7 +28,7 @@ mod target;
 
 pub use kvorum_member::{SnapshotStatus, StoreHash};
 
-pub use browse::{BackupView, KeyVersion, ViewEntry, ViewError, ViewPlan, ViewSource};
+pub use browse::{BackedUpVersion, BackupView, ViewEntry, ViewError, ViewPlan, ViewSource};
 pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint};
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
 pub use format::{

@@ -45,7 +45,7 @@ impl Cluster {
         let first = pb::Member {
             id: id.0,
             name: creator.name.clone(),
-            peer_ur_ls: vec![creator.peer_url()],
+            peer_urls: vec![creator.peer_url()],
             ..pb::Member::default()
         };
         let rows = ClusterMembership::initial([first])

@@ -312,7 +312,7 @@ impl Member {
         let rows = voters.iter().map(|id| {
             let member = pb::Member {
                 id: *id,
-                peer_ur_ls: vec![url(*id)],
+                peer_urls: vec![url(*id)],
                 ..Default::default()
             };
             MetadataWrite::MetaPut(format!("member/{id:016x}"), member.encode_to_vec().into())

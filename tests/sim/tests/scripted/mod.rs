@@ -73,7 +73,7 @@ pub(crate) fn bootstrap_meta(voters: &[u64]) -> Vec<(String, bytes::Bytes)> {
     let rows = voters.iter().map(|id| {
         let member = pb::Member {
             id: *id,
-            peer_ur_ls: vec![format!("http://sim/{id}")],
+            peer_urls: vec![format!("http://sim/{id}")],
             ..Default::default()
         };
         (format!("member/{id:016x}"), member.encode_to_vec().into())

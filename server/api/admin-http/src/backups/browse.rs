@@ -25,7 +25,7 @@ use super::source::BackupSource;
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::state::view_slots::OpenView;
 
@@ -90,7 +90,7 @@ fn describe(point: RestorePoint) -> String {
 /// Starts the download and the indexing, and returns the ID of the view. The keys are dropped when they end.
 fn start(
     console: &ConsoleState,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     source: BackupSource,
     plan: ViewPlan,
     keys: DecryptionKeys,

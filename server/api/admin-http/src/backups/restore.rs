@@ -15,7 +15,7 @@ use kvorum_admin_api::backups::{
     RestoreAction, RestoreKeysRequest, RestorePreview, RestorePreviewKey,
 };
 use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString, ErrorCode, KeyMask};
-use kvorum_backup::{BackupView, KeyVersion};
+use kvorum_backup::{BackedUpVersion, BackupView};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::{Admission, AuthInfo};
 use kvorum_proto::mvccpb::KeyValue;
@@ -24,7 +24,7 @@ use super::browse::excerpt;
 use crate::call::{Call, requester};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::state::view_slots::OpenView;
 
@@ -77,7 +77,7 @@ struct Comparison {
 impl Comparison {
     fn new(
         console: &Arc<ConsoleState>,
-        caller: &Caller,
+        caller: &ConsoleCaller,
         request: &RestoreKeysRequest,
         revision: i64,
     ) -> Result<Self, ApiError> {
@@ -213,7 +213,7 @@ fn read_page(
     is_prefix: bool,
     from: &[u8],
 ) -> std::io::Result<Vec<BackupKey>> {
-    let mut keys: Vec<(Vec<u8>, KeyVersion)> = view.keys(selected, from, PAGE_KEYS)?;
+    let mut keys: Vec<(Vec<u8>, BackedUpVersion)> = view.keys(selected, from, PAGE_KEYS)?;
     keys.retain(|(key, _)| is_prefix || key == selected);
 
     let mut page = Vec::new();

@@ -13,7 +13,7 @@ use kvorum_proto::AuditOperation;
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
 use crate::keys::masking::key_mask;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
 /// Body size limit: a 1.5 MiB value in base64, plus headroom. A member that accepts larger values raises it.
@@ -71,7 +71,7 @@ pub(crate) async fn delete(
 /// Applies and audits a change.
 async fn apply(
     console: Arc<ConsoleState>,
-    caller: Caller,
+    caller: ConsoleCaller,
     peer: ConnectionInfo,
     change: KeyChange,
     lease: Option<i64>,

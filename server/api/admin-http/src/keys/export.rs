@@ -22,7 +22,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::keys::file_line::FileLine;
 use crate::keys::masking::{key_mask, record_disclosure};
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
 
@@ -34,7 +34,7 @@ const PAGE_KEYS: usize = 1000;
 /// Export in progress.
 struct Export {
     console: Arc<ConsoleState>,
-    caller: Caller,
+    caller: ConsoleCaller,
     peer: ConnectionInfo,
     request: PrefixListingRequest,
     format: FileFormat,

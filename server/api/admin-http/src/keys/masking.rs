@@ -11,7 +11,7 @@ use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_settings::MASKED_PREFIXES;
 
 use crate::error::ApiError;
-use crate::login::{Caller, Gate};
+use crate::login::{ConsoleCaller, Gate};
 
 /// Actor of an audit event if the console has no login.
 const ANONYMOUS: &str = "anonymous";
@@ -32,7 +32,7 @@ pub(crate) fn key_mask(member: &MemberHandle) -> KeyMask {
 /// Returns an error if the audit event was not committed. The values must not be sent then.
 pub(crate) async fn record_disclosure(
     gate: &Gate,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     operation: AuditOperation,
     detail: String,

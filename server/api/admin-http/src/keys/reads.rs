@@ -16,7 +16,7 @@ use crate::call::Call;
 use crate::error::ApiError;
 use crate::keys::json_views;
 use crate::keys::masking::{key_mask, record_disclosure};
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
 
@@ -69,7 +69,7 @@ pub(crate) async fn key(
 
 async fn record_reveal(
     console: &ConsoleState,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     kv: &KeyValue,
 ) -> Result<(), ApiError> {

@@ -31,7 +31,7 @@ const ENDED_MAX: usize = 256;
 
 /// Login state of a request.
 #[derive(Clone, Debug)]
-pub(crate) enum Caller {
+pub(crate) enum ConsoleCaller {
     /// Login is disabled for this console.
     AuthDisabled,
     /// Not signed in.
@@ -50,7 +50,7 @@ pub(crate) struct SignedIn {
     pub(crate) is_root: bool,
 }
 
-impl Caller {
+impl ConsoleCaller {
     /// Returns the name of the signed-in user.
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
@@ -160,17 +160,17 @@ impl Gate {
     }
 
     /// Returns the login state of a request.
-    pub(crate) fn caller(&self, headers: &HeaderMap, peer: &ConnectionInfo) -> Caller {
+    pub(crate) fn caller(&self, headers: &HeaderMap, peer: &ConnectionInfo) -> ConsoleCaller {
         if self.login == Login::Off {
-            return Caller::AuthDisabled;
+            return ConsoleCaller::AuthDisabled;
         }
         let session = self.session_of(headers);
         let session = session.filter(|session| self.is_live(session, peer));
-        session.map_or(Caller::Anonymous, |session| self.signed_in(session))
+        session.map_or(ConsoleCaller::Anonymous, |session| self.signed_in(session))
     }
 
     /// Returns the caller for an administrator whom a listener has verified; anonymous if it no longer is one.
-    pub(crate) fn administrator(&self, administrator: Administrator) -> Caller {
+    pub(crate) fn administrator(&self, administrator: Administrator) -> ConsoleCaller {
         match self
             .member
             .auth()
@@ -179,8 +179,8 @@ impl Gate {
             Ok(CallerIdentity {
                 auth_info,
                 administrator: Some(_),
-            }) => Caller::Administrator(administrator, auth_info),
-            _ => Caller::Anonymous,
+            }) => ConsoleCaller::Administrator(administrator, auth_info),
+            _ => ConsoleCaller::Anonymous,
         }
     }
 
@@ -189,11 +189,11 @@ impl Gate {
         self.member.auth().identify(&Credential::Login(user.into()))
     }
 
-    pub(crate) fn signed_in(&self, session: Session) -> Caller {
+    pub(crate) fn signed_in(&self, session: Session) -> ConsoleCaller {
         let Ok(identity) = self.identify(&session.user) else {
-            return Caller::Anonymous;
+            return ConsoleCaller::Anonymous;
         };
-        Caller::SignedIn(SignedIn {
+        ConsoleCaller::SignedIn(SignedIn {
             auth_info: identity.auth_info,
             is_root: identity.administrator.is_some(),
             session: Arc::new(session),
@@ -238,31 +238,31 @@ impl Gate {
 
     /// Returns `true` while an event stream may continue. A browser that is still in use reconnects with its renewed
     /// cookie.
-    pub(crate) fn may_stream(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
+    pub(crate) fn may_stream(&self, caller: &ConsoleCaller, peer: &ConnectionInfo) -> bool {
         match caller {
-            Caller::AuthDisabled => self.login == Login::Off,
-            Caller::Anonymous => false,
+            ConsoleCaller::AuthDisabled => self.login == Login::Off,
+            ConsoleCaller::Anonymous => false,
             // The listener closes the connection when its certificate is revoked.
-            Caller::Administrator(administrator, _) => {
+            ConsoleCaller::Administrator(administrator, _) => {
                 self.administrator(administrator.clone()).is_root()
             }
-            Caller::SignedIn(user) => self.is_live(&user.session, peer),
+            ConsoleCaller::SignedIn(user) => self.is_live(&user.session, peer),
         }
     }
 
     /// Returns `true` while a long-running operation started by this caller may continue. Ignores the idle timeout.
-    pub(crate) fn should_continue(&self, caller: &Caller, peer: &ConnectionInfo) -> bool {
+    pub(crate) fn should_continue(&self, caller: &ConsoleCaller, peer: &ConnectionInfo) -> bool {
         match caller {
-            Caller::SignedIn(user) => self.is_valid(&user.session, peer),
-            Caller::AuthDisabled | Caller::Anonymous | Caller::Administrator(..) => {
-                self.may_stream(caller, peer)
-            }
+            ConsoleCaller::SignedIn(user) => self.is_valid(&user.session, peer),
+            ConsoleCaller::AuthDisabled
+            | ConsoleCaller::Anonymous
+            | ConsoleCaller::Administrator(..) => self.may_stream(caller, peer),
         }
     }
 
     /// Returns a `Set-Cookie` value that extends the session's idle timeout, if a renewal is due.
-    pub(crate) fn renew(&self, caller: &Caller) -> Option<HeaderValue> {
-        let Caller::SignedIn(user) = caller else {
+    pub(crate) fn renew(&self, caller: &ConsoleCaller) -> Option<HeaderValue> {
+        let ConsoleCaller::SignedIn(user) = caller else {
             return None;
         };
         let renewed = user.session.renew(self.now_ms())?;

@@ -8,5 +8,5 @@ mod gate;
 mod session;
 
 pub use gate::Login;
-pub(crate) use gate::{Caller, Gate};
+pub(crate) use gate::{ConsoleCaller, Gate};
 pub(crate) use session::Session;

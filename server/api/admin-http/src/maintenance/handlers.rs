@@ -19,7 +19,7 @@ use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
 /// Interval between checks for free space after a compaction.
@@ -104,7 +104,11 @@ pub(crate) async fn clear_alarm(
 
 /// Clears the `NOSPACE` alarms as soon as all members have free space again. Gives up if there is still none after the
 /// compaction.
-async fn clear_when_resolved(console: Arc<ConsoleState>, caller: Caller, peer: ConnectionInfo) {
+async fn clear_when_resolved(
+    console: Arc<ConsoleState>,
+    caller: ConsoleCaller,
+    peer: ConnectionInfo,
+) {
     let started = Instant::now();
     loop {
         let mut alarms = console.admin.overview().alarms;
@@ -145,7 +149,7 @@ async fn disks(console: &ConsoleState) -> Vec<MemberReport<DiskReport>> {
 /// Clears an alarm unless `obstacle` is set, and audits the attempt.
 async fn clear(
     console: &ConsoleState,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     alarm: &Alarm,
     obstacle: Option<ApiError>,

@@ -17,7 +17,7 @@ use kvorum_proto::AuditOperation;
 
 use crate::call::{Call, record};
 use crate::error::ApiError;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::upload::Upload;
 
@@ -82,7 +82,7 @@ pub(crate) async fn download(
 /// Starts a snapshot and waits for its first chunk, which is available once the whole file has been written.
 async fn start(
     console: &ConsoleState,
-    caller: &Caller,
+    caller: &ConsoleCaller,
 ) -> Result<(SnapshotStream, SnapshotChunk), ApiError> {
     let unavailable =
         |error: SnapshotError| ApiError::new(ErrorCode::Unavailable, error.to_string());
@@ -133,7 +133,7 @@ pub(crate) async fn check(
 
 async fn receive(
     console: &ConsoleState,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     upload: &mut Upload,
 ) -> Result<SnapshotSummary, ApiError> {

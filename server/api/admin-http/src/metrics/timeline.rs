@@ -8,7 +8,7 @@ use kvorum_admin_api::{Empty, LeaderChange, LeaderChangeCause};
 use crate::call::Call;
 use crate::error::ApiError;
 use crate::health::sees_all_checks;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
 fn matches(query: &EventsQuery, event: &ClusterEvent) -> bool {
@@ -70,7 +70,7 @@ pub(crate) async fn leaders(
 }
 
 /// Only users who may read all keys see who requested a transfer.
-async fn visible_changes(console: &ConsoleState, caller: &Caller) -> Vec<LeaderChange> {
+async fn visible_changes(console: &ConsoleState, caller: &ConsoleCaller) -> Vec<LeaderChange> {
     let mut changes = events::leader_changes(&console.admin).await;
     if console.store.check_read_all(caller.auth_info()).is_err() {
         for change in &mut changes {

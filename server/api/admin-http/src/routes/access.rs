@@ -6,10 +6,14 @@ use kvorum_admin_api::ErrorCode;
 use super::rule::RouteAccess::{Administrator, Public, Root, Session, SignedIn, User};
 use super::table::RULES;
 use crate::error::ApiError;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 
 /// Returns an error unless the route table has this route, and `caller` may use it.
-pub(crate) fn authorize(method: &Method, path: &str, caller: &Caller) -> Result<(), ApiError> {
+pub(crate) fn authorize(
+    method: &Method,
+    path: &str,
+    caller: &ConsoleCaller,
+) -> Result<(), ApiError> {
     let access = |method: Method| {
         let mut rules = RULES.iter();
         let rule = rules.find(|rule| rule.route.path == path && rule.method() == method);
@@ -23,7 +27,7 @@ pub(crate) fn authorize(method: &Method, path: &str, caller: &Caller) -> Result<
     };
 
     // An anonymous client does not learn which routes exist.
-    if matches!(caller, Caller::Anonymous) && required.or(get).or(post) != Some(Public) {
+    if matches!(caller, ConsoleCaller::Anonymous) && required.or(get).or(post) != Some(Public) {
         return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
     }
     let Some(required) = required else {
@@ -39,17 +43,17 @@ pub(crate) fn authorize(method: &Method, path: &str, caller: &Caller) -> Result<
     };
 
     let denial = match (required, caller) {
-        (Public | Session, Caller::Administrator(..)) => {
+        (Public | Session, ConsoleCaller::Administrator(..)) => {
             "sessions exist only on the console's port"
         }
-        (_, Caller::Administrator(..)) | (Public | SignedIn, _) => return Ok(()),
+        (_, ConsoleCaller::Administrator(..)) | (Public | SignedIn, _) => return Ok(()),
         (Administrator, _) => "this is not available in the console: use the kvorum command",
-        (_, Caller::AuthDisabled | Caller::Anonymous) => {
+        (_, ConsoleCaller::AuthDisabled | ConsoleCaller::Anonymous) => {
             "this requires a user, but the console has no login: enable it (--console-login required), or use \
              the kvorum or etcdctl command"
         }
         (Root, _) if !caller.is_root() => "the root role is required: ask an administrator",
-        (Session | User | Root, Caller::SignedIn(_)) => return Ok(()),
+        (Session | User | Root, ConsoleCaller::SignedIn(_)) => return Ok(()),
     };
     Err(ApiError::new(ErrorCode::Forbidden, denial))
 }

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use super::access::{authorize, method_not_allowed};
 use super::{static_files, table};
 use crate::error::ApiError;
-use crate::login::{Caller, Gate};
+use crate::login::{ConsoleCaller, Gate};
 use crate::options::ConsoleOptions;
 use crate::state::ConsoleState;
 use crate::web::json_body::is_json;
@@ -162,7 +162,7 @@ async fn guard_request(
 
 impl RequestGuard {
     /// Rejects cross-site requests and those without the required session. Attaches the
-    /// [`Caller`] to accepted requests.
+    /// [`ConsoleCaller`] to accepted requests.
     fn admit(&self, request: &mut Request) -> Result<(), ApiError> {
         let peer = request.extensions().get::<ConnectionInfo>().cloned();
         let peer = peer.unwrap_or_default();
@@ -183,8 +183,10 @@ impl RequestGuard {
         if !request.method().is_safe() {
             self.check_csrf(request.headers(), &authority)?;
         }
-        if matches!(caller, Caller::SignedIn(_) | Caller::Administrator(..))
-            && let Some(slot) = request.extensions().get::<ConnectionSlot>()
+        if matches!(
+            caller,
+            ConsoleCaller::SignedIn(_) | ConsoleCaller::Administrator(..)
+        ) && let Some(slot) = request.extensions().get::<ConnectionSlot>()
         {
             slot.authenticate();
         }

@@ -16,7 +16,7 @@ use utoipa::{IntoParams, ToSchema};
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::login::{Caller, Gate};
+use crate::login::{ConsoleCaller, Gate};
 use crate::routes::docs::{Described, RouteDocs};
 use crate::routes::handler::{Handler, Reply};
 use crate::state::ConsoleState;
@@ -34,7 +34,7 @@ pub(crate) enum RouteAccess {
     Session,
     /// Signed-in clients, or any client if login is disabled.
     SignedIn,
-    /// Signed-in users. The handler passes `Caller::auth_info` to the store, which checks their permissions. Rejected
+    /// Signed-in users. The handler passes `ConsoleCaller::auth_info` to the store, which checks their permissions. Rejected
     /// if login is disabled, because there would be no user to audit.
     User,
     /// Signed-in users with the root role.
@@ -109,14 +109,14 @@ where
 /// Checks the caller again, now that the request has arrived, and against the cluster's latest state.
 async fn confirm(
     gate: &Gate,
-    caller: &Caller,
+    caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     input: Input,
 ) -> Result<(), ApiError> {
     let confirmed = gate.member.confirm_admission(input != Input::Get).await;
     confirmed.map_err(AdminError::from)?;
 
-    if matches!(caller, Caller::SignedIn(_)) && !gate.should_continue(caller, peer) {
+    if matches!(caller, ConsoleCaller::SignedIn(_)) && !gate.should_continue(caller, peer) {
         return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
     }
     Ok(())
@@ -146,7 +146,7 @@ impl RouteRule {
     ) -> Result<Response, ApiError> {
         let (mut head, body) = request.into_parts();
         let caller = head.extensions.remove().zip(head.extensions.remove());
-        let (caller, peer): (Caller, ConnectionInfo) =
+        let (caller, peer): (ConsoleCaller, ConnectionInfo) =
             caller.ok_or_else(|| ApiError::new(ErrorCode::Internal, "request has no caller"))?;
 
         let should_compress =

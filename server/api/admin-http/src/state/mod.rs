@@ -18,7 +18,7 @@ use kvorum_member::{ConnectionInfo, MemberHandle};
 use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
 
-use crate::login::{Caller, Gate};
+use crate::login::{ConsoleCaller, Gate};
 use crate::options::ConsoleOptions;
 use overview_stream::OverviewStream;
 use tail_limit::TailLimit;
@@ -59,7 +59,7 @@ impl ConsoleState {
 /// Returns a response that streams events until the client's session ends or the process stops.
 pub(crate) fn event_stream<E: Into<BoxError> + Send + 'static>(
     console: &ConsoleState,
-    caller: Caller,
+    caller: ConsoleCaller,
     peer: ConnectionInfo,
     events: impl Stream<Item = Result<sse::Event, E>> + Send + 'static,
 ) -> Response {

@@ -30,7 +30,7 @@ use super::fetch;
 use super::harness::{PASSWORD, TestConsole, TestMember};
 use super::login::{CODE, assert_error};
 use crate::ConsoleOptions;
-use crate::login::Caller;
+use crate::login::ConsoleCaller;
 use crate::routes::access::authorize;
 use crate::routes::rule::{RouteAccess, RouteRule};
 use crate::routes::table::RULES;
@@ -234,8 +234,11 @@ fn rejects_unlisted_route() {
     let method = axum::http::Method::GET;
     let code =
         |caller| authorize(&method, "/admin/v1/backdoor", &caller).map_err(|error| error.code);
-    assert_eq!(code(Caller::Anonymous), Err(ErrorCode::SignInRequired));
-    assert_eq!(code(Caller::AuthDisabled), Err(ErrorCode::NotFound));
+    assert_eq!(
+        code(ConsoleCaller::Anonymous),
+        Err(ErrorCode::SignInRequired)
+    );
+    assert_eq!(code(ConsoleCaller::AuthDisabled), Err(ErrorCode::NotFound));
 }
 
 #[tokio::test]

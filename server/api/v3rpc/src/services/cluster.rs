@@ -44,11 +44,11 @@ impl Cluster for ServiceContext {
 
     async fn member_add(&self, request: Request<MemberAddRequest>) -> Reply<MemberAddResponse> {
         let (caller, request) = unpack(request)?;
-        let description = (AuditOperation::MemberAdded, request.peer_ur_ls.join(","));
+        let description = (AuditOperation::MemberAdded, request.peer_urls.join(","));
         let adding = self.run_audited(&caller, description, async move |handle, by| {
             handle
                 .cluster()
-                .member_add(&by, &request.peer_ur_ls, request.is_learner)
+                .member_add(&by, &request.peer_urls, request.is_learner)
                 .await
         });
         let added = adding.await?;
@@ -94,7 +94,7 @@ impl Cluster for ServiceContext {
     ) -> Reply<MemberUpdateResponse> {
         let (caller, request) = unpack(request)?;
         let id = MemberId(request.id);
-        let urls = request.peer_ur_ls;
+        let urls = request.peer_urls;
         let detail = format!("{} to {}", self.describe_member(id), urls.join(","));
         let description = (AuditOperation::MemberUpdated, detail);
         let updating = self.run_audited(&caller, description, async move |handle, by| {

@@ -10,7 +10,7 @@ use kvorum_admin_api::queries::CrlQuery;
 use kvorum_admin_api::{
     CertificateKind, ClusterCaStatus, Empty, RevocationList, RootState, RotateCaRequest, endpoints,
 };
-use kvorum_daemon::config::Config;
+use kvorum_daemon::config::HostSettings;
 use kvorum_daemon::data_dir::owner;
 use kvorum_daemon::startup::certificates;
 use kvorum_pki::safe_path;
@@ -110,7 +110,7 @@ impl CaCommand {
     }
 }
 
-fn create(settings: &Config) -> Result<String> {
+fn create(settings: &HostSettings) -> Result<String> {
     owner::check(&settings.data_dir, "ca create ...")?;
     let domain = certificates::create(settings)?;
 

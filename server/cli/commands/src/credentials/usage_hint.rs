@@ -51,7 +51,7 @@ pub(super) fn prefer_remote(mut urls: Vec<String>) -> Vec<String> {
 /// Returns the voters' client URLs, preferring those that remote clients can use.
 pub(super) fn voter_urls(members: Vec<kvorum_proto::etcdserverpb::Member>) -> Vec<String> {
     let voters = members.into_iter().filter(|member| !member.is_learner);
-    prefer_remote(voters.flat_map(|member| member.client_ur_ls).collect())
+    prefer_remote(voters.flat_map(|member| member.client_urls).collect())
 }
 
 fn is_loopback(url: &str) -> bool {

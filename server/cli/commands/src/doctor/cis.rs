@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_daemon::config::{Config, ListenUrl, Scheme, TlsFilePaths, check_leaf};
+use kvorum_daemon::config::{HostSettings, ListenUrl, Scheme, TlsFilePaths, check_leaf};
 use kvorum_daemon::host::file_owner::{OTHERS, group, mode, user};
 use kvorum_pki::{safe_path, shell_quote};
 use kvorum_storage::data_dir::PKI;
@@ -18,7 +18,7 @@ use super::finding::{Verdict, outcome, skip};
 
 #[derive(Debug)]
 pub(super) struct CheckInput<'a> {
-    pub(super) settings: &'a Config,
+    pub(super) settings: &'a HostSettings,
     /// Configuration file, if one is used.
     pub(super) config: Option<PathBuf>,
     /// The Kubernetes CA, which must differ from the store's CA.
@@ -269,7 +269,7 @@ fn client_auth(input: &CheckInput<'_>) -> Verdict {
     }
 }
 
-fn no_peers(settings: &Config) -> Verdict {
+fn no_peers(settings: &HostSettings) -> Verdict {
     check_settings_match(settings)?;
     skip("no peer listener is configured")
 }

@@ -5,13 +5,13 @@ use std::io::{Error, ErrorKind};
 use std::path::Path;
 
 use anyhow::{Result, anyhow, bail};
-use kvorum_daemon::config::Config;
+use kvorum_daemon::config::HostSettings;
 use kvorum_daemon::endpoints_file::{ENDPOINTS, own_endpoints};
 use kvorum_daemon::listeners::AdvertisedUrls;
 use kvorum_pki::safe_path;
 use kvorum_storage::data_dir::PKI;
 
-pub(super) fn check_settings_match(settings: &Config) -> Result<()> {
+pub(super) fn check_settings_match(settings: &HostSettings) -> Result<()> {
     let dir = &settings.data_dir;
     if !dir.try_exists().map_err(|error| unreadable(dir, &error))? {
         bail!(

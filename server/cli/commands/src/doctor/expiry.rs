@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
-use kvorum_daemon::config::Config;
+use kvorum_daemon::config::HostSettings;
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::{Validity, certificates_from_pem, safe_path};
 use kvorum_storage::data_dir::PKI;
@@ -23,7 +23,7 @@ const ACME_ADVICE: &str = "a running member renews it via ACME; see its log for 
 const OPERATOR_ADVICE: &str = "replace it";
 
 /// Checks all certificates that the member uses with these settings.
-pub(super) fn check(settings: &Config, now_unix_s: i64) -> Vec<Finding> {
+pub(super) fn check(settings: &HostSettings, now_unix_s: i64) -> Vec<Finding> {
     let pki = settings.data_dir.join(PKI);
     let node_lifetime_s = settings.trust.lifetimes.node.as_secs().cast_signed();
     let managed = MANAGED_FILES.map(|name| pki.join(name));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use anyhow::{anyhow, bail};
 use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
 use kvorum_admin_api::{BackupReport, StatusReport, endpoints};
-use kvorum_daemon::config::Config;
+use kvorum_daemon::config::HostSettings;
 use kvorum_pki::safe_path;
 
 use super::encryption;
@@ -24,7 +24,7 @@ const WRITE_BYTES: usize = 4096;
 /// Highest acceptable median latency of a synced write. etcd's documentation recommends the same limit.
 const WRITE_LATENCY_MAX: Duration = Duration::from_millis(10);
 
-pub(super) fn check(settings: &Config) -> Vec<Finding> {
+pub(super) fn check(settings: &HostSettings) -> Vec<Finding> {
     let finding = |subject: &str, verdict| Finding {
         subject: subject.to_owned(),
         verdict,

@@ -12,7 +12,7 @@ use kvorum_backup::{
 use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_daemon::address_monitor;
 use kvorum_daemon::backup::first_member;
-use kvorum_daemon::config::Config;
+use kvorum_daemon::config::HostSettings;
 use kvorum_daemon::data_dir::etcd::EtcdDir;
 use kvorum_daemon::data_dir::owner;
 
@@ -64,7 +64,7 @@ impl ImportArgs {
     }
 }
 
-fn import(args: &ImportArgs, settings: &Config) -> Result<String> {
+fn import(args: &ImportArgs, settings: &HostSettings) -> Result<String> {
     owner::check(&settings.data_dir, "migrate import ...")?;
     // Fail before downloading a large snapshot.
     check_empty(&settings.data_dir)?;
@@ -99,7 +99,7 @@ fn import(args: &ImportArgs, settings: &Config) -> Result<String> {
 }
 
 /// Creates the first member of a cluster from the data of a stopped etcd. Also returns the size of that etcd's cluster.
-fn restore_directory(dir: &EtcdDir, settings: &Config) -> Result<(RestoredMember, usize)> {
+fn restore_directory(dir: &EtcdDir, settings: &HostSettings) -> Result<(RestoredMember, usize)> {
     let etcd = StoppedEtcd::open(&dir.snap_dir(), &dir.wal_dir())?;
     let wal_dir = dir.wal_dir();
     if !etcd.has_wal() {
@@ -129,7 +129,7 @@ fn restore_directory(dir: &EtcdDir, settings: &Config) -> Result<(RestoredMember
     Ok((restored, etcd.members().len()))
 }
 
-fn restore_file(file: &Path, settings: &Config) -> Result<RestoredMember> {
+fn restore_file(file: &Path, settings: &HostSettings) -> Result<RestoredMember> {
     let options = RestoreOptions {
         file: file.to_owned(),
         ..first_member(settings)
@@ -165,7 +165,7 @@ fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy>
     Ok(snapshot)
 }
 
-fn describe(restored: &RestoredMember, settings: &Config, start: Instant) -> String {
+fn describe(restored: &RestoredMember, settings: &HostSettings, start: Instant) -> String {
     let notes = restored.notes.iter().map(|note| format!("note: {note}\n"));
     format!(
         "Imported revision {} into {}: {}, {} ({:.1} s)\n{}",

@@ -109,7 +109,7 @@ impl Member {
             Self::Update { id, peer_urls } => {
                 let request = MemberUpdateRequest {
                     id: id.parse()?,
-                    peer_ur_ls: split_urls(&peer_urls)?,
+                    peer_urls: split_urls(&peer_urls)?,
                 };
                 let id = request.id;
                 let client = session.connect().await?;
@@ -164,7 +164,7 @@ async fn add(
     };
 
     let request = MemberAddRequest {
-        peer_ur_ls: split_urls(peer_urls)?,
+        peer_urls: split_urls(peer_urls)?,
         is_learner: learner,
     };
     let client = session.connect().await?;
@@ -189,7 +189,7 @@ fn simple_add(added: &MemberAddResponse, name: &str, peer_urls: &str) -> String 
             &member.name
         };
         member
-            .peer_ur_ls
+            .peer_urls
             .iter()
             .map(move |url| format!("{name}={url}"))
     });
@@ -252,8 +252,8 @@ fn row(member: &MemberRow) -> Vec<String> {
         format!("{:x}", member.id),
         state.to_owned(),
         member.name.clone(),
-        member.peer_ur_ls.join(","),
-        member.client_ur_ls.join(","),
+        member.peer_urls.join(","),
+        member.client_urls.join(","),
         member.is_learner.to_string(),
     ]
 }
@@ -264,10 +264,10 @@ fn fields_list(fields: Fields, list: &MemberListResponse) -> Fields {
         fields
             .id("ID", member.id)
             .quoted("Name", &member.name)
-            .each(&member.peer_ur_ls, |fields, url| {
+            .each(&member.peer_urls, |fields, url| {
                 fields.quoted("PeerURL", url)
             })
-            .each(&member.client_ur_ls, |fields, url| {
+            .each(&member.client_urls, |fields, url| {
                 fields.quoted("ClientURL", url)
             })
             .line("IsLearner", member.is_learner)
@@ -291,8 +291,8 @@ fn hex_json(list: &MemberListResponse) -> String {
             "{{\"ID\":\"{:x}\",\"name\":{},\"peerURLs\":{},\"clientURLs\":{}}}",
             member.id,
             format_string(&member.name),
-            urls(&member.peer_ur_ls),
-            urls(&member.client_ur_ls)
+            urls(&member.peer_urls),
+            urls(&member.client_urls)
         )
     });
     format!(
@@ -369,7 +369,7 @@ pub(crate) async fn endpoints(session: &Session, cluster: bool) -> Result<Vec<En
     let urls = list
         .members
         .into_iter()
-        .flat_map(|member| member.client_ur_ls);
+        .flat_map(|member| member.client_urls);
 
     let endpoint = |address| Endpoint {
         address,

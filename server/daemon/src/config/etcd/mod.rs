@@ -21,7 +21,7 @@ use kvorum_settings as catalog;
 
 use super::error::{ConfigError, InvalidValue, quote_value};
 use super::parser::EtcdRules;
-use super::settings::{Config, EtcdSettings};
+use super::settings::{EtcdSettings, HostSettings};
 use super::sources::{Collected, ConfigSource, MergedConfig, RawValue};
 use crate::config::certificates::key_file_mode;
 use crate::data_dir::etcd::EtcdDir;
@@ -36,7 +36,7 @@ const CONFIG_FILE_VARIABLE: &str = "ETCD_CONFIG_FILE";
 pub fn read(
     flags: &EtcdFlags,
     environment: impl Iterator<Item = (OsString, OsString)>,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     let environment: Vec<_> = environment.collect();
     let mut translation = Translation::default();
     let variable = environment
@@ -109,7 +109,7 @@ pub fn read(
 
     let mut config = complete(merged, rules, &dir)?;
     warnings.append(&mut config.warnings);
-    Ok(Config {
+    Ok(HostSettings {
         warnings,
         etcd: Some(EtcdSettings {
             dir,
@@ -145,7 +145,7 @@ fn complete(
     mut merged: MergedConfig,
     rules: EtcdRules,
     dir: &EtcdDir,
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     match super::complete(merged.clone(), Some(rules)) {
         Err(_) if dir.has_member() => {
             merged.remove(catalog::INITIAL_CLUSTER);

@@ -10,7 +10,7 @@ use super::values::switch;
 use super::*;
 use crate::config::tests::{Pair, TempDir};
 
-fn read_with(args: &str, variables: &[(&str, &str)]) -> anyhow::Result<Config> {
+fn read_with(args: &str, variables: &[(&str, &str)]) -> anyhow::Result<HostSettings> {
     let args = args.split_whitespace().map(OsString::from).collect();
     let EtcdCommand::Start(flags) = parse(args)? else {
         anyhow::bail!("expected a start command");
@@ -21,7 +21,7 @@ fn read_with(args: &str, variables: &[(&str, &str)]) -> anyhow::Result<Config> {
     read(&flags, variables).map_err(|problems| anyhow::anyhow!(crate::config::describe(&problems)))
 }
 
-fn value(config: &Config, name: &str) -> Option<String> {
+fn value(config: &HostSettings, name: &str) -> Option<String> {
     let settings = config.effective();
     settings.into_iter().find(|s| s.name == name)?.value
 }
@@ -72,7 +72,7 @@ fn flags_env_and_file_are_equivalent() {
         &[("ETCD_CONFIG_FILE", &file.to_string_lossy())],
     );
     let _ = std::fs::remove_file(&file);
-    let values = |config: &Config| {
+    let values = |config: &HostSettings| {
         host_settings()
             .map(|key| value(config, key.name))
             .collect::<Vec<_>>()

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::{Config, ConfigError, read};
+use super::{ConfigError, HostSettings, read};
 
 mod console;
 mod effective;
@@ -49,7 +49,7 @@ impl Drop for TempDir {
 fn parse(
     flags: &[(&'static str, &str)],
     environment: &[(&str, &str)],
-) -> Result<Config, Vec<ConfigError>> {
+) -> Result<HostSettings, Vec<ConfigError>> {
     let mut flags: Vec<_> = flags
         .iter()
         .map(|(name, value)| (*name, (*value).to_owned()))
@@ -72,11 +72,11 @@ fn parse(
     read(flags, environment)
 }
 
-fn parse_valid(flags: &[(&'static str, &str)]) -> Config {
+fn parse_valid(flags: &[(&'static str, &str)]) -> HostSettings {
     parse(flags, &[]).expect("valid settings")
 }
 
-fn problems(result: Result<Config, Vec<ConfigError>>) -> Vec<String> {
+fn problems(result: Result<HostSettings, Vec<ConfigError>>) -> Vec<String> {
     result
         .expect_err("invalid settings")
         .iter()

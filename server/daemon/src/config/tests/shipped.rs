@@ -2,7 +2,7 @@
 
 use kvorum_settings::host_settings;
 
-use super::{Config, TempDir, parse_valid};
+use super::{HostSettings, TempDir, parse_valid};
 
 #[test]
 fn packaged_config_lists_all_defaults() {
@@ -44,7 +44,7 @@ fn packaged_config_lists_all_defaults() {
 
     let dir = TempDir::new("shipped");
     let shipped = parse_valid(&[("config", &dir.write("kvorum.toml", &text))]);
-    let values = |mut config: Config| {
+    let values = |mut config: HostSettings| {
         config.given.clear(); // They have different sources.
         format!("{config:?}")
     };

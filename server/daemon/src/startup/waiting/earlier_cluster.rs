@@ -11,13 +11,13 @@ use kvorum_backup::{BackupTarget, find_backups};
 use kvorum_pki::recovery_key::BackupKey;
 use tracing::warn;
 
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::error_chain::error_chain;
 
 const TARGET_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Describes the evidence, if there is any.
-pub(super) async fn find(settings: &Config) -> Option<String> {
+pub(super) async fn find(settings: &HostSettings) -> Option<String> {
     let mut dirs = settings
         .applications
         .iter()
@@ -48,7 +48,7 @@ pub(super) async fn find(settings: &Config) -> Option<String> {
     folder.map(|folder| format!("{folder} has backups of this site"))
 }
 
-async fn backups(settings: &Config, target: String) -> Result<Option<BackupTarget>> {
+async fn backups(settings: &HostSettings, target: String) -> Result<Option<BackupTarget>> {
     // The key identifies this site's backups. If it is missing or invalid, any backup in the target counts as evidence.
     // An invalid key is reported later, by the running member.
     let key_file = settings.backup.key_file.as_ref();

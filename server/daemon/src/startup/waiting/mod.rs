@@ -22,7 +22,7 @@ use tracing::{error, info, warn};
 
 use super::decide::must_wait;
 use super::{bind, certificates, failure};
-use crate::config::Config;
+use crate::config::HostSettings;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::signals::Signals;
 use crate::host::{process, systemd};
@@ -36,7 +36,7 @@ const PAUSE_MAX: Duration = Duration::from_secs(1);
 /// Waits until this host has a member, and restarts. Returns after an error or a shutdown signal.
 /// `unusable` is why its files cannot run, if it has any.
 pub(super) fn run(
-    settings: &Config,
+    settings: &HostSettings,
     read: ReadSettings<'_>,
     unusable: Option<&str>,
 ) -> ProcessExit {
@@ -78,7 +78,7 @@ pub(super) fn run(
 
 /// Returns once the data directory has a member, or the settings have changed.
 async fn form(
-    settings: &Config,
+    settings: &HostSettings,
     read: ReadSettings<'_>,
     unusable: Option<&str>,
 ) -> Result<(), ProcessExit> {
@@ -147,7 +147,7 @@ async fn form(
 
 /// Opens the peer port. Returns `None` if this host has not found its entry in the list.
 fn listen(
-    settings: &Config,
+    settings: &HostSettings,
     old_files: Option<OldFiles>,
 ) -> Result<Option<WaitingHost>, ProcessExit> {
     let Some(hosts) = settings.fleet_hosts() else {
@@ -176,7 +176,7 @@ fn listen(
 }
 
 /// Creates the CA. From then on this host has data, and its next start creates the cluster.
-fn create(settings: &Config) -> Result<(), ProcessExit> {
+fn create(settings: &HostSettings) -> Result<(), ProcessExit> {
     info!("all fleet hosts are empty; creating the cluster");
 
     // An interrupted join may have left files. The joining key is what marks the trust domain file as incomplete, so

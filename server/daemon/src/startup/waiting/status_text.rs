@@ -2,9 +2,9 @@
 
 use kvorum_core::formation::WaitReason;
 
-use crate::config::Config;
+use crate::config::HostSettings;
 
-fn own_list(settings: &Config) -> String {
+fn own_list(settings: &HostSettings) -> String {
     settings
         .formation
         .iter()
@@ -12,7 +12,7 @@ fn own_list(settings: &Config) -> String {
         .collect()
 }
 
-pub(super) fn unlisted(settings: &Config) -> String {
+pub(super) fn unlisted(settings: &HostSettings) -> String {
     format!(
         "this host ({}) does not find itself in members ({}): no single entry has its name or its address\n\
          Check its host name and network, or set name to that of its entry.",
@@ -21,7 +21,7 @@ pub(super) fn unlisted(settings: &Config) -> String {
     )
 }
 
-pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
+pub(super) fn waiting(settings: &HostSettings, reason: &WaitReason) -> String {
     match reason {
         WaitReason::Unknown(hosts) => {
             let hosts: Vec<_> = hosts
@@ -83,7 +83,7 @@ pub(super) fn waiting(settings: &Config, reason: &WaitReason) -> String {
 }
 
 /// Returns the status of a host with this `progress`. `unusable` is why its files cannot run, if it has any.
-pub(crate) fn describe(settings: &Config, unusable: Option<&str>, progress: &str) -> String {
+pub(crate) fn describe(settings: &HostSettings, unusable: Option<&str>, progress: &str) -> String {
     let Some(reason) = unusable else {
         return format!("this host has no data, and {progress}");
     };

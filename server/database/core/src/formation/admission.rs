@@ -32,7 +32,7 @@ pub fn plan_admission(
     // A member has no name until its first start.
     let url = host.peer_url();
     let is_former = |member: &&pb::Member| {
-        member.name == host.name || (member.name.is_empty() && member.peer_ur_ls.contains(&url))
+        member.name == host.name || (member.name.is_empty() && member.peer_urls.contains(&url))
     };
     let remove = members
         .iter()

@@ -297,7 +297,7 @@ impl ClusterMembership {
         self.check_urls(id, &new.peer_urls)?;
         let member = pb::Member {
             id: new.id,
-            peer_ur_ls: new.peer_urls.clone(),
+            peer_urls: new.peer_urls.clone(),
             is_learner,
             ..Default::default()
         };
@@ -353,7 +353,7 @@ impl ClusterMembership {
 
     fn check_urls(&self, id: MemberId, urls: &[String]) -> Result<(), Error> {
         let others = self.iter().filter(|m| m.id != id.0);
-        let mut used_urls = others.flat_map(|m| &m.peer_ur_ls);
+        let mut used_urls = others.flat_map(|m| &m.peer_urls);
         if used_urls.any(|url| urls.contains(url)) {
             Err(Error::PeerUrlExists)
         } else {
@@ -377,7 +377,7 @@ impl ClusterMembership {
 
         self.check_urls(id, &update.peer_urls)?;
         if let Some(member) = self.members.get_mut(&id) {
-            member.peer_ur_ls.clone_from(&update.peer_urls);
+            member.peer_urls.clone_from(&update.peer_urls);
             writes.push(member_write(member));
         }
 
@@ -398,7 +398,7 @@ impl ClusterMembership {
         member.name.clone_from(&attributes.name);
         // A new arbiter may publish before it has learned its role.
         if !self.arbiters.contains(&id) {
-            member.client_ur_ls.clone_from(&attributes.client_urls);
+            member.client_urls.clone_from(&attributes.client_urls);
         }
         writes.push(member_write(member));
         if member.is_learner && attributes.promote && self.pending_promotions.insert(id) {

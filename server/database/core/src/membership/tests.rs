@@ -16,8 +16,8 @@ fn member(id: u64, name: &str, is_learner: bool) -> pb::Member {
     pb::Member {
         id,
         name: name.into(),
-        peer_ur_ls: vec![url(id)],
-        client_ur_ls: Vec::new(),
+        peer_urls: vec![url(id)],
+        client_urls: Vec::new(),
         is_learner,
     }
 }
@@ -371,7 +371,7 @@ fn update_changes_only_peer_urls() {
     assert!(try_update(2, "http://x:1").is_ok());
 
     let changed = members.get(MemberId(2)).expect("member exists");
-    assert_eq!(changed.peer_ur_ls, ["http://x:1"]);
+    assert_eq!(changed.peer_urls, ["http://x:1"]);
     assert_eq!(changed.name, "m");
 }
 

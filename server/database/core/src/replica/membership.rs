@@ -406,7 +406,7 @@ impl Replica {
         };
 
         let is_published =
-            member.is_some_and(|m| m.name == options.name && m.client_ur_ls == client_urls);
+            member.is_some_and(|m| m.name == options.name && m.client_urls == client_urls);
         let incarnation = self.unpublished_incarnation();
         if is_published && !needs_promotion && incarnation.is_none() {
             return;

@@ -191,7 +191,7 @@ impl ClusterHandle<'_> {
         let caller = AuthInfo::internal();
         for other in self.handle.members() {
             let holder = MemberId(other.id);
-            let holds_url = holder != id && other.peer_ur_ls.iter().any(|url| urls.contains(url));
+            let holds_url = holder != id && other.peer_urls.iter().any(|url| urls.contains(url));
             if holds_url && (holder == own || !self.handle.shared.peers.is_at_listed_url(holder)) {
                 self.member_update(&caller, holder, &[placeholder_url(holder)])
                     .await?;
@@ -213,14 +213,14 @@ impl ClusterHandle<'_> {
             .members()
             .into_iter()
             .find(|member| member.id == id.0);
-        member.map(|member| member.peer_ur_ls).unwrap_or_default()
+        member.map(|member| member.peer_urls).unwrap_or_default()
     }
 }
 
 /// Returns the peer URLs of a member at other hosts.
 fn urls_at(member: &pb::Member, hosts: &str) -> Result<Vec<String>, RelocateError> {
     let listed = member
-        .peer_ur_ls
+        .peer_urls
         .iter()
         .find_map(|url| PeerUrl::parse(url).ok());
     let url_at = |host: &str| {

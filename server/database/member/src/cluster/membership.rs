@@ -224,7 +224,7 @@ impl ClusterHandle<'_> {
             let members = self.handle.members();
             // The hash concatenates the URLs and the nonce, so different requests can yield the same ID.
             let is_replacement = |member: &pb::Member| {
-                member.id == id.0 && peer_urls(&member.peer_ur_ls).as_ref() == Ok(&urls)
+                member.id == id.0 && peer_urls(&member.peer_urls).as_ref() == Ok(&urls)
             };
             let is_replaced = members.iter().all(|member| member.id != replacement.old.0);
             if is_replaced && members.iter().any(is_replacement) {
@@ -375,7 +375,7 @@ impl ClusterHandle<'_> {
             .iter()
             .filter(|member| Some(MemberId(member.id)) != owner);
         let other_urls: Vec<PeerUrl> = others
-            .flat_map(|member| &member.peer_ur_ls)
+            .flat_map(|member| &member.peer_urls)
             .filter_map(|url| PeerUrl::parse(url).ok())
             .filter(|url| !is_placeholder(url))
             .collect();

@@ -12,7 +12,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use prost::Message as _;
 
 use crate::handle::MemberHandle;
-use crate::state::store::history::{KeyVersion, StoreHistory};
+use crate::state::store::history::{RetainedChange, StoreHistory};
 
 /// Reads the key index and the stored records. Except for [`key_history`](Self::key_history), it checks no permissions: see
 /// [`MemberHandle::begin_read`]. Methods that return records may block on the disk, and stop the member if that fails.
@@ -140,7 +140,7 @@ impl<'a> StoreReader<'a> {
         caller: &AuthInfo,
         key: &[u8],
         limit: usize,
-    ) -> Result<Vec<KeyVersion>, Error> {
+    ) -> Result<Vec<RetainedChange>, Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
         let versions = StoreHistory(&self.handle.shared.store).versions(key, limit);

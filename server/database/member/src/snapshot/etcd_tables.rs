@@ -7,10 +7,10 @@ use kvorum_etcd_files::bbolt::{EtcdMember, SnapshotTables};
 pub fn etcd_tables(machine: &StateMachine) -> SnapshotTables {
     let members = machine.members().iter().map(|m| EtcdMember {
         id: m.id,
-        peer_urls: m.peer_ur_ls.clone(),
+        peer_urls: m.peer_urls.clone(),
         is_learner: m.is_learner,
         name: m.name.clone(),
-        client_urls: m.client_ur_ls.clone(),
+        client_urls: m.client_urls.clone(),
     });
 
     let alarms = machine.alarms().list(0);

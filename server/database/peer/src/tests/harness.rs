@@ -167,7 +167,7 @@ impl TestMember {
             .iter()
             .map(|(id, url)| pb::Member {
                 id: *id,
-                peer_ur_ls: url.split(',').map(str::to_owned).collect(),
+                peer_urls: url.split(',').map(str::to_owned).collect(),
                 ..pb::Member::default()
             })
             .collect();

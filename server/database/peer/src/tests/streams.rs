@@ -171,7 +171,7 @@ fn tries_all_peer_urls() {
 
     let member = |urls: Vec<String>| kvorum_proto::etcdserverpb::Member {
         id: 2,
-        peer_ur_ls: urls,
+        peer_urls: urls,
         ..Default::default()
     };
     let none = std::collections::BTreeSet::new();

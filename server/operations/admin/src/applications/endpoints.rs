@@ -32,7 +32,7 @@ impl Endpoints {
         let voters = member.members().into_iter();
         let voters =
             voters.filter(|voter| !voter.is_learner && !member.is_arbiter(MemberId(voter.id)));
-        let mut urls: Vec<String> = voters.flat_map(|voter| voter.client_ur_ls).collect();
+        let mut urls: Vec<String> = voters.flat_map(|voter| voter.client_urls).collect();
         urls.retain(|url| url.starts_with("http"));
         urls.sort();
 

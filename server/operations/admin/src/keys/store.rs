@@ -66,7 +66,7 @@ pub struct KeyAt {
 #[derive(Debug)]
 pub struct KeyRevisions {
     /// Changes, newest first.
-    pub changes: Vec<kvorum_member::KeyVersion>,
+    pub changes: Vec<kvorum_member::RetainedChange>,
     /// Whether older retained changes were omitted.
     pub is_truncated: bool,
     /// −1 if the store was never compacted.

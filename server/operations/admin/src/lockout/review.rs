@@ -202,7 +202,7 @@ fn member_item(
     item(
         format!("member/{}", MemberId(member.id)),
         &ca.member_fingerprint(MemberId(member.id)),
-        format!("{} at {}, {key}", member.name, member.peer_ur_ls.join(",")),
+        format!("{} at {}, {key}", member.name, member.peer_urls.join(",")),
         group,
         since_ms.is_none_or(|ms| ms >= since_unix_ms),
     )

@@ -11,7 +11,7 @@ use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::{ScratchTable, ScratchWriter, StorageError};
 use prost::Message as _;
 
-use super::{BackupView, KeyVersion, SUPERSEDED};
+use super::{BackedUpVersion, BackupView, SUPERSEDED};
 use crate::catalog::{Catalog, RestorePlan};
 use crate::format::{
     BackupFile, ChangeLog, ChangeLogError, DecryptionKeys, Digest, EncryptionError, Entry,
@@ -214,11 +214,11 @@ impl ViewWriter<'_, '_, '_> {
                     continue;
                 }
 
-                let version = KeyVersion {
+                let version = BackedUpVersion {
                     mod_revision: record.revision.main,
                     is_leased: kv.lease != 0,
                     deleted_revision: SUPERSEDED,
-                    ..KeyVersion::default()
+                    ..BackedUpVersion::default()
                 };
                 self.index.insert(&kv.key, &version.encode_to_vec())?;
             }
@@ -281,7 +281,7 @@ impl ViewWriter<'_, '_, '_> {
 
     fn add(&mut self, revision: i64, is_deleted: bool, kv: &KeyValue) -> io::Result<()> {
         if !is_deleted {
-            let version = KeyVersion {
+            let version = BackedUpVersion {
                 offset: self.values.written,
                 bytes: kv.value.len() as u64,
                 mod_revision: revision,
@@ -293,13 +293,13 @@ impl ViewWriter<'_, '_, '_> {
         }
 
         let previous = self.index.get(&kv.key)?.unwrap_or_default();
-        let previous = KeyVersion::decode(&previous[..])?;
+        let previous = BackedUpVersion::decode(&previous[..])?;
         // Leased keys are not restored, so their expiry is of no interest.
         if revision <= self.oldest_revision || previous.is_leased {
             return self.index.remove(&kv.key);
         }
 
-        let version = KeyVersion {
+        let version = BackedUpVersion {
             deleted_revision: revision,
             ..previous
         };

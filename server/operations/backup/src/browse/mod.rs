@@ -24,7 +24,7 @@ const SUPERSEDED: i64 = -1;
 
 /// Last version of a key.
 #[derive(Clone, Copy, PartialEq, Eq, Message)]
-pub struct KeyVersion {
+pub struct BackedUpVersion {
     /// Position of the value in the value file.
     #[prost(uint64, tag = "1")]
     offset: u64,
@@ -54,7 +54,7 @@ pub struct ViewEntry {
     /// Total size of the existing values.
     pub bytes: u64,
     /// Set for an existing key.
-    pub version: Option<KeyVersion>,
+    pub version: Option<BackedUpVersion>,
 }
 
 /// The keys at one revision. All methods block on the disk.
@@ -118,7 +118,7 @@ impl BackupView {
         prefix: &[u8],
         from: &[u8],
         limit: usize,
-    ) -> io::Result<Vec<(Vec<u8>, KeyVersion)>> {
+    ) -> io::Result<Vec<(Vec<u8>, BackedUpVersion)>> {
         let mut keys = Vec::new();
         self.scan(prefix, from, |key, version| {
             if keys.len() == limit {
@@ -143,7 +143,7 @@ impl BackupView {
     }
 
     /// Reads the first `bytes_max` bytes of a value.
-    pub fn value(&self, version: KeyVersion, bytes_max: usize) -> io::Result<Vec<u8>> {
+    pub fn value(&self, version: BackedUpVersion, bytes_max: usize) -> io::Result<Vec<u8>> {
         let bytes = usize::try_from(version.bytes).map_or(bytes_max, |all| all.min(bytes_max));
         let mut value = vec![0; bytes];
         self.values.read_exact_at(&mut value, version.offset)?;
@@ -178,14 +178,14 @@ impl BackupView {
         &self,
         prefix: &[u8],
         from: &[u8],
-        mut visit: impl FnMut(&[u8], KeyVersion) -> ControlFlow<()>,
+        mut visit: impl FnMut(&[u8], BackedUpVersion) -> ControlFlow<()>,
     ) -> io::Result<()> {
         self.index.scan(prefix.max(from), |key, row| {
             if !key.starts_with(prefix) {
                 return Ok(ControlFlow::Break(()));
             }
 
-            let version = KeyVersion::decode(row)?;
+            let version = BackedUpVersion::decode(row)?;
             Ok(match version.deleted_revision {
                 SUPERSEDED => ControlFlow::Continue(()),
                 _ => visit(key, version),

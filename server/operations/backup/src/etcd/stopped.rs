@@ -131,8 +131,8 @@ impl StoppedEtcd {
         let members = members.map(|m| pb::Member {
             id: m.id,
             name: m.name.clone(),
-            peer_ur_ls: m.peer_urls.clone(),
-            client_ur_ls: m.client_urls.clone(),
+            peer_urls: m.peer_urls.clone(),
+            client_urls: m.client_urls.clone(),
             is_learner: m.is_learner && !voters.contains(&m.id),
         });
         members.collect()

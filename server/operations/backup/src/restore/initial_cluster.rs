@@ -61,7 +61,7 @@ impl InitialMembers {
                 pb::Member {
                     id: member_id(&urls, &token).0,
                     name: name.clone(),
-                    peer_ur_ls: urls,
+                    peer_urls: urls,
                     ..Default::default()
                 }
             })
@@ -92,10 +92,10 @@ impl InitialMembers {
 
         let mut peer_urls = peer_urls.to_vec();
         peer_urls.sort();
-        if member.peer_ur_ls != peer_urls {
+        if member.peer_urls != peer_urls {
             return Err(rejected(format!(
                 "--initial-cluster has {name}={}, but --initial-advertise-peer-urls is {}: they must match",
-                member.peer_ur_ls.join(","),
+                member.peer_urls.join(","),
                 peer_urls.join(",")
             )));
         }

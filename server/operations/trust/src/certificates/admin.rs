@@ -236,12 +236,12 @@ impl CaHandle<'_> {
 
         let first_address = |member: &pb::Member| {
             let urls = if !on_client_port {
-                member.peer_ur_ls.iter()
+                member.peer_urls.iter()
             } else if member.id == own {
                 // A member publishes its client URLs only shortly after startup.
                 self.handle.options().client_urls.iter()
             } else {
-                member.client_ur_ls.iter()
+                member.client_urls.iter()
             };
             let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
             let PeerUrl { host, port, .. } = urls.find(|url| url.is_https)?;

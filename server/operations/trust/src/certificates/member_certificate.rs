@@ -22,7 +22,7 @@ pub(crate) fn member_subject(
     name: &str,
     extra_names: &[&str],
 ) -> CertificateSubject {
-    let hosts = member.peer_ur_ls.iter();
+    let hosts = member.peer_urls.iter();
     let hosts = hosts.filter_map(|url| Some(PeerUrl::parse(url).ok()?.host));
     let extra_names = extra_names.iter().map(|name| (*name).to_owned());
     CertificateSubject::Member {

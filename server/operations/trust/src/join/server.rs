@@ -434,7 +434,7 @@ async fn add_member(
             let add = MemberOp { op: Some(add) };
             Ok(handle.cluster().change(&caller, vec![add]).await?)
         }
-        Some(own) if peer_urls(&own.peer_ur_ls).as_ref() == Ok(&urls) => Ok(members),
+        Some(own) if peer_urls(&own.peer_urls).as_ref() == Ok(&urls) => Ok(members),
         // An earlier attempt had other peer URLs.
         Some(_) => handle.cluster().member_update(&caller, id, &urls).await,
     }
@@ -478,11 +478,7 @@ fn describe_conflict(
 }
 
 fn describe_owner(members: &[pb::Member], peer_urls: &[String]) -> Option<String> {
-    let owner_of = |url: &String| {
-        members
-            .iter()
-            .find(|member| member.peer_ur_ls.contains(url))
-    };
+    let owner_of = |url: &String| members.iter().find(|member| member.peer_urls.contains(url));
     let (url, member) = peer_urls
         .iter()
         .find_map(|url| Some((url, owner_of(url)?)))?;
@@ -601,7 +597,7 @@ mod tests {
     fn address_conflict_names_owner_and_fix() {
         let member = |id, url: &str| pb::Member {
             id,
-            peer_ur_ls: vec!["https://x:1".to_owned(), url.to_owned()],
+            peer_urls: vec!["https://x:1".to_owned(), url.to_owned()],
             ..pb::Member::default()
         };
         let members = [member(10, "https://a:2380"), member(255, "https://b:2380")];

@@ -425,7 +425,7 @@ fn find_previous_member(
             ..
         }) => {
             let mut members = members.iter();
-            let stored = members.find(|m| peer_urls(&m.peer_ur_ls).as_ref() == Ok(&own));
+            let stored = members.find(|m| peer_urls(&m.peer_urls).as_ref() == Ok(&own));
             let stored = stored.map(|m| (ClusterId(cluster_id), MemberId(m.id)));
             stored.ok_or_else(|| ResponseError::UnknownMember(own.join(",")))
         }

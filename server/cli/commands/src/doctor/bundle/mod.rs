@@ -14,7 +14,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{LogLevel, LogPage, MemberReport, SettingReport, StatusReport, endpoints};
-use kvorum_daemon::config::Config;
+use kvorum_daemon::config::HostSettings;
 use kvorum_host::durable;
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use kvorum_pki::safe_path;
@@ -29,7 +29,11 @@ const MODE: u32 = 0o600;
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Writes the archive to a new file. Returns the names of the files that a running member would have provided.
-pub(super) fn write(path: &Path, settings: &Config, findings: String) -> Result<Vec<&'static str>> {
+pub(super) fn write(
+    path: &Path,
+    settings: &HostSettings,
+    findings: String,
+) -> Result<Vec<&'static str>> {
     let data_dir = &settings.data_dir;
     let version = format!("kvorum {}\n", env!("CARGO_PKG_VERSION"));
     let report = AdminClient::local(data_dir).get(endpoints::GetStatus).ok();

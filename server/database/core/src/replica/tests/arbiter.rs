@@ -162,7 +162,7 @@ fn arbiter_publishes_no_client_urls() {
     assert!(
         members
             .iter()
-            .all(|m| m.client_ur_ls.is_empty() == (m.id == ARBITER))
+            .all(|m| m.client_urls.is_empty() == (m.id == ARBITER))
     );
 }
 

@@ -87,7 +87,7 @@ fn initial_members(ids: &[u64]) -> RecoveredState {
     let mut members = ClusterMembership::initial(ids.iter().map(|id| pb::Member {
         id: *id,
         name: format!("m{id}"),
-        peer_ur_ls: vec![format!("https://h{id}:2380")],
+        peer_urls: vec![format!("https://h{id}:2380")],
         ..Default::default()
     }));
     if ids.contains(&ARBITER) {

@@ -260,7 +260,7 @@ fn cluster_mismatch(
 /// Returns `true` if the member has published its client URLs, which it does once it runs. An arbiter publishes only
 /// its name.
 fn is_started(member: &pb::Member, response: &PeerMembersResponse) -> bool {
-    !member.client_ur_ls.is_empty()
+    !member.client_urls.is_empty()
         || (response.arbiters.contains(&member.id) && !member.name.is_empty())
 }
 
@@ -365,16 +365,16 @@ fn join_once(
     }
 
     for member in &response.members {
-        let urls = peer_urls(&member.peer_ur_ls).unwrap_or_default();
+        let urls = peer_urls(&member.peer_urls).unwrap_or_default();
         if !initial.iter().any(|m| m.peer_urls == urls) {
             return Err(validation_error(format!(
                 "PeerURLs: no match found for existing member ({:x}, {:?})",
-                member.id, member.peer_ur_ls
+                member.id, member.peer_urls
             )));
         }
     }
 
-    let is_own = |m: &&pb::Member| peer_urls(&m.peer_ur_ls).as_deref() == Ok(&own.peer_urls[..]);
+    let is_own = |m: &&pb::Member| peer_urls(&m.peer_urls).as_deref() == Ok(&own.peer_urls[..]);
     let Some(known) = response.members.iter().find(is_own) else {
         return Err(validation_error("member count is unequal".into()));
     };

@@ -152,7 +152,7 @@ fn rejects_inconsistent_settings_with_etcd_messages() {
 fn rejects_bootstrap_that_contradicts_running_cluster() {
     let started = response(|response| {
         response.members[0]
-            .client_ur_ls
+            .client_urls
             .push("http://10.0.0.1:2379".into())
     });
     let fresh = response(|_| {});
@@ -255,13 +255,13 @@ fn rejects_invalid_join() {
         ),
         (
             Some(response(|response| {
-                response.members[2].peer_ur_ls = vec!["http://x:1".into()]
+                response.members[2].peer_urls = vec!["http://x:1".into()]
             })),
             "no match found for existing member",
         ),
         (
             Some(response(|response| {
-                response.members[0].client_ur_ls = vec!["http://x:1".into()]
+                response.members[0].client_urls = vec!["http://x:1".into()]
             })),
             "has already been bootstrapped",
         ),

@@ -12,7 +12,7 @@ use super::SharedStore;
 
 /// Retained change of a key.
 #[derive(Clone, Debug, PartialEq)]
-pub struct KeyVersion {
+pub struct RetainedChange {
     /// Revision of the change.
     pub revision: Revision,
     /// Key-value pair, `None` for a deletion.
@@ -81,7 +81,7 @@ impl StoreHistory<'_> {
         &self,
         key: &[u8],
         limit: usize,
-    ) -> Result<Vec<KeyVersion>, BackendError> {
+    ) -> Result<Vec<RetainedChange>, BackendError> {
         let changes = self.0.read().history(key);
         let mut versions = Vec::new();
 
@@ -90,7 +90,7 @@ impl StoreHistory<'_> {
             let Some(record) = self.any_record(change.revision, change.revision)? else {
                 continue;
             };
-            versions.push(KeyVersion {
+            versions.push(RetainedChange {
                 revision: change.revision,
                 kv: KeyValue::decode(record.kv)
                     .ok()
