@@ -6,13 +6,6 @@ use kvorum_proto::{etcdserverpb as pb, kvorumpb::CertificateKind};
 use crate::in_process::InProcessMember;
 use crate::revoked::open_watch;
 
-fn put() -> pb::PutRequest {
-    pb::PutRequest {
-        key: "k".into(),
-        ..Default::default()
-    }
-}
-
 #[tokio::test]
 async fn watch_ends_with_its_permission() {
     let cluster = InProcessMember::start().await;
@@ -25,7 +18,10 @@ async fn watch_ends_with_its_permission() {
 
     let delete = pb::AuthUserDeleteRequest { name: "bob".into() };
     admin.call(delete).await.expect("the user exists");
-    admin.call(put()).await.expect("an administrator");
+    admin
+        .call(pb::PutRequest::new("k", ""))
+        .await
+        .expect("an administrator");
 
     assert_eq!(kept.next().await.expect("a response").events.len(), 1);
     let response = lost.next().await.expect("a response");
@@ -51,7 +47,10 @@ async fn watch_survives_auth_enable_if_permitted() {
         .call(pb::AuthEnableRequest {})
         .await
         .expect("root exists");
-    admin.call(put()).await.expect("an administrator");
+    admin
+        .call(pb::PutRequest::new("k", ""))
+        .await
+        .expect("an administrator");
 
     assert_eq!(kept.next().await.expect("a response").events.len(), 1);
     let response = lost.next().await.expect("a response");
@@ -84,7 +83,8 @@ async fn changes_of_other_roles_fail_no_request() {
                 key: "k".into(),
                 ..Default::default()
             };
-            let (written, read) = tokio::join!(app.call(put()), app.call(get));
+            let (written, read) =
+                tokio::join!(app.call(pb::PutRequest::new("k", "")), app.call(get));
             written.expect("the write succeeds");
             read.expect("the read succeeds");
         }

@@ -14,14 +14,6 @@ use tonic::{Code, Status};
 
 use crate::in_process::{ClientCredentials, InProcessMember, expect_end};
 
-fn put() -> pb::PutRequest {
-    pb::PutRequest {
-        key: "k".into(),
-        value: "v".into(),
-        ..Default::default()
-    }
-}
-
 /// Opens a stream with one watch.
 pub(crate) async fn open_watch(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
     let mut watch = rpc.open_with(metadata);
@@ -135,7 +127,10 @@ async fn assert_revocation_closes_streams(by_user: bool) {
         cluster.revoke_certificate(&ann).await
     }
 
-    bob_rpc.call(put()).await.expect("bob is unaffected");
+    bob_rpc
+        .call(pb::PutRequest::new("k", "v"))
+        .await
+        .expect("bob is unaffected");
     let assert_revoked = |status: Status| {
         assert_eq!(status.code(), Code::PermissionDenied, "{status}");
         let message = status.message();
@@ -163,7 +158,7 @@ async fn assert_revocation_closes_streams(by_user: bool) {
     expect_end("a stream of the gateway", stream).await;
     expect_end("a websocket", socket).await;
     expect_end("the connection", async {
-        while let Err(status) = ann_rpc.call(put()).await {
+        while let Err(status) = ann_rpc.call(pb::PutRequest::new("k", "v")).await {
             if status.code() != Code::PermissionDenied {
                 return;
             }
@@ -175,7 +170,10 @@ async fn assert_revocation_closes_streams(by_user: bool) {
     let elapsed = start.elapsed();
     println!("by user {by_user}: all open streams ended after {elapsed:?}");
 
-    assert_eq!(also_rpc.call(put()).await.is_ok(), !by_user);
+    assert_eq!(
+        also_rpc.call(pb::PutRequest::new("k", "v")).await.is_ok(),
+        !by_user
+    );
     let event = bob_watch.next().await.expect("bob's watch continues");
     assert!(!event.events.is_empty(), "{event:?}");
 
@@ -187,7 +185,9 @@ async fn assert_revocation_closes_streams(by_user: bool) {
 async fn assert_rejected(cluster: &InProcessMember, credentials: &ClientCredentials) {
     let tls = cluster.tls(Some(credentials), b"h2");
     if let Ok(rpc) = Rpc::connect_tls(cluster.address, tls).await {
-        rpc.call(put()).await.expect_err("the client is rejected");
+        rpc.call(pb::PutRequest::new("k", "v"))
+            .await
+            .expect_err("the client is rejected");
     }
 }
 
@@ -263,10 +263,12 @@ async fn revocation_takes_effect_immediately() {
     for round in 0..40 {
         let credentials = cluster.application("ann").await;
         let rpc = cluster.rpc(Some(&credentials)).await;
-        rpc.call(put()).await.expect("served");
+        rpc.call(pb::PutRequest::new("k", "v"))
+            .await
+            .expect("served");
         cluster.revoke_certificate(&credentials).await;
         // Any error will do, as the connection may have ended by then.
-        let response = rpc.call(put()).await;
+        let response = rpc.call(pb::PutRequest::new("k", "v")).await;
         assert!(response.is_err(), "round {round}: {response:?}");
     }
 }
@@ -294,7 +296,7 @@ async fn unrevoke_of_user_and_serial_restores_access() {
         loop {
             let tls = cluster.tls(Some(&credentials), b"h2");
             if let Ok(rpc) = Rpc::connect_tls(cluster.address, tls).await
-                && rpc.call(put()).await.is_ok()
+                && rpc.call(pb::PutRequest::new("k", "v")).await.is_ok()
             {
                 return;
             }

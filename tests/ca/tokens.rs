@@ -109,10 +109,7 @@ async fn revoked_user_is_rejected_by_token_and_password() {
     let error = error.expect_err("wrong");
     assert!(error.message().contains("authentication failed"), "{error}");
 
-    let put = pb::PutRequest {
-        key: "k".into(),
-        ..Default::default()
-    };
+    let put = pb::PutRequest::new("k", "");
     rpc.with(&bob, put).await.expect("bob has permission");
     let event = bob_watch.next().await.expect("bob's watch continues");
     assert_eq!(event.events.len(), 1);

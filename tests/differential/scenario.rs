@@ -150,21 +150,13 @@ impl Scenario {
             100_000, 1_000_000, 1_572_800, 1_572_864, 1_700_000, 2_097_000, 2_097_140, 2_097_152,
             2_500_000,
         ]);
-        let put = pb::PutRequest {
-            key: "large".into(),
-            value: vec![b'x'; size].into(),
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new("large", vec![b'x'; size]);
         Step::Call(Rpc::Put, put.encode_to_vec().into())
     }
 
     /// Returns a write that exceeds the small quota by itself.
     fn over_quota(&mut self) -> Step {
-        let put = pb::PutRequest {
-            key: "a".into(),
-            value: vec![b'x'; SMALL_QUOTA_BYTES + 1_000].into(),
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new("a", vec![b'x'; SMALL_QUOTA_BYTES + 1_000]);
         if self.rng.one_in(2) {
             return Step::Call(Rpc::Put, put.encode_to_vec().into());
         }

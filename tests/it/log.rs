@@ -45,18 +45,10 @@ async fn connect(url: &str, process: &mut KillOnDrop) -> Rpc {
         let exit = process.0.try_wait().expect("the child can be reaped");
         assert!(exit.is_none(), "{exit:?}");
         let rpc = Rpc::connect(url).await.map_err(|error| error.to_string())?;
-        let written = rpc.call(put()).await;
+        let written = rpc.call(pb::PutRequest::new("k", "v")).await;
         written.map(|_| rpc).map_err(|status| status.to_string())
     })
     .await
-}
-
-fn put() -> pb::PutRequest {
-    pb::PutRequest {
-        key: "k".into(),
-        value: "v".into(),
-        ..Default::default()
-    }
 }
 
 #[tokio::test]
@@ -74,7 +66,9 @@ async fn issue_22214_serves_with_blocked_log_pipe() {
     drop(command); // Close our copy of the write end, or the read below never sees EOF.
     let rpc = connect(&member.url(), &mut process).await;
     for _ in 0..100 {
-        rpc.call(put()).await.expect("served");
+        rpc.call(pb::PutRequest::new("k", "v"))
+            .await
+            .expect("served");
         let range = pb::RangeRequest {
             key: "k".into(),
             ..Default::default()

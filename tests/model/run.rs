@@ -178,10 +178,7 @@ impl Run {
     }
 
     fn finish(&mut self) -> Verdict {
-        let last = Operation::Put(pb::PutRequest {
-            key: "end".into(),
-            ..Default::default()
-        });
+        let last = Operation::Put(pb::PutRequest::new("end", ""));
         for (alarm, member_id) in self.model.alarms().collect::<Vec<_>>() {
             self.step(&Operation::Alarm(pb::AlarmRequest {
                 action: 2,

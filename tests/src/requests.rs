@@ -3,11 +3,7 @@
 use kvorum_proto::etcdserverpb as pb;
 
 pub fn put(key: &str, value: &str) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_owned().into(),
-        ..Default::default()
-    }
+    pb::PutRequest::new(key, value)
 }
 
 pub fn get(key: &str) -> pb::RangeRequest {

@@ -11,15 +11,14 @@ use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::network::TEST_PROCESS;
-use kvorum_tests::requests::{get, put};
+use kvorum_tests::requests::get;
 use rustix::process::Signal;
 
 use crate::elections::{failover, firewall};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
-use crate::operator;
 use crate::site::{Site, client_url};
-use crate::{checks, files, fleet};
+use crate::{checks, files, fleet, operator};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Action {
@@ -592,7 +591,7 @@ fn recover(site: &mut Site, survivor: HostId) -> Outcome {
 
     let server = site.pick(&site.model.servers());
     let written = site.wait(Invariant::Progress, |site| {
-        site.call(server, put("survives", "yes"))
+        site.call(server, pb::PutRequest::new("survives", "yes"))
     })?;
     let revision = written.header.map_or(0, |header| header.revision);
     site.wait(Invariant::Progress, |site| {

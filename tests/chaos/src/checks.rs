@@ -1,7 +1,6 @@
 //! The checks that compare a cluster with its model.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::requests::put;
 use serde_json::Value;
 
 use crate::files;
@@ -173,7 +172,7 @@ pub(crate) fn check_restore(site: &mut Site) -> Outcome {
         ..Default::default()
     };
     let before = site.wait(Invariant::Progress, |site| {
-        site.call(host, put("last", ""))
+        site.call(host, pb::PutRequest::new("last", ""))
             .and_then(|_| site.call(host, all.clone()))
     })?;
     let revision = before.header.map_or(0, |header| header.revision);

@@ -8,10 +8,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
+use kvorum_proto::etcdserverpb::PutRequest;
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::send_signal;
-use kvorum_tests::requests::put;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Rpc};
 use kvorum_tests::tls::{Files, PresentedCertificates};
@@ -475,7 +475,7 @@ impl Site {
     /// Commits a write through one host, as a part of the history.
     pub(crate) fn write(&mut self, host: HostId) -> Result<(), String> {
         let Some(load) = &self.load else {
-            return self.call(host, put("probe", "")).map(drop);
+            return self.call(host, PutRequest::new("probe", "")).map(drop);
         };
 
         // The probe has its own timeout. If it were canceled, the history would lack its write.

@@ -100,10 +100,7 @@ fn new_replica() -> Replica {
 
 fn put() -> Command {
     Command {
-        op: Some(Op::Put(PutRequest {
-            key: "k".into(),
-            ..PutRequest::default()
-        })),
+        op: Some(Op::Put(PutRequest::new("k", ""))),
         proposal_id: Some(ProposalId {
             session: 2,
             sequence: 1,

@@ -140,10 +140,7 @@ async fn watch_is_canceled_on_permission_loss() {
 
     // A user who still has permission keeps receiving events.
     let mut root_watch = root_watch;
-    let put = pb::PutRequest {
-        key: b"k".as_slice().into(),
-        ..Default::default()
-    };
+    let put = pb::PutRequest::new(b"k".as_slice(), "");
     rpc.with(&root, put).await.expect("root has permission");
     assert_eq!(root_watch.next().await.expect("an event").events.len(), 1);
 }

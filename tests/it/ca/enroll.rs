@@ -63,11 +63,7 @@ async fn put(at: SocketAddr, files: &Files) {
         .connect(at)
         .await
         .expect("the certificate is accepted");
-    let request = pb::PutRequest {
-        key: "k".into(),
-        value: "v".into(),
-        ..Default::default()
-    };
+    let request = pb::PutRequest::new("k", "v");
     rpc.call(request).await.expect("the put succeeds");
 }
 

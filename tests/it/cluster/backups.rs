@@ -82,10 +82,7 @@ async fn restores_random_revisions_under_load() {
     load.stop().await;
     let (last, _) = sample(&cluster).await;
     wait_until_saved(&cluster, &target, last).await;
-    let put = pb::PutRequest {
-        key: "last".into(),
-        ..Default::default()
-    };
+    let put = pb::PutRequest::new("last", "");
     cluster.admin(cluster.leader().await, put).await;
     (0..3).for_each(|member| cluster.stop(member));
     assert!(

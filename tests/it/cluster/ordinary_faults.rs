@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
+use kvorum_proto::etcdserverpb::PutRequest;
 use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::member::{Member, ServerKind};
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::reference;
-use kvorum_tests::requests::{get, put};
+use kvorum_tests::requests::get;
 use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::{until, until_async};
 use rustix::process::Signal;
@@ -129,8 +130,15 @@ impl Site {
         let leader = self.cluster.wait_for_stable_leader().await;
         let (survivor, dead) = ((leader + 1) % 3, (leader + 2) % 3);
         let url = self.cluster.members[leader].url();
-        until_async(async || call(&url, put("round", &round.to_string()), CALL_TIMEOUT).await)
-            .await;
+        until_async(async || {
+            call(
+                &url,
+                PutRequest::new("round", round.to_string()),
+                CALL_TIMEOUT,
+            )
+            .await
+        })
+        .await;
 
         match fault {
             Fault::PowerLossWithDeadMember => {
@@ -172,7 +180,12 @@ impl Site {
             self.cluster.members[index].process().signal(Signal::STOP);
         }
         let url = self.cluster.members[leader].url();
-        let unacknowledged = call(&url, put("torn", &value), Duration::from_millis(500)).await;
+        let unacknowledged = call(
+            &url,
+            PutRequest::new("torn", &value),
+            Duration::from_millis(500),
+        )
+        .await;
         assert!(unacknowledged.is_err());
         (0..3).for_each(|index| self.cluster.kill(index));
 
@@ -192,7 +205,7 @@ impl Site {
         let filler = self.disk.join("filler");
         fill(&filler);
         for number in 0..8 {
-            let large = put(&format!("large/{number}"), &"x".repeat(1 << 20));
+            let large = PutRequest::new(format!("large/{number}"), "x".repeat(1 << 20));
             let _may_fail = call(url, large, CALL_TIMEOUT).await;
         }
         fs::remove_file(filler).expect("exists");
@@ -207,7 +220,8 @@ impl Site {
     async fn wait_serving(&self, members: &[usize], round: usize) {
         for index in members {
             let url = self.cluster.members[*index].url();
-            until_async(async || call(&url, put("probe", ""), CALL_TIMEOUT).await).await;
+            until_async(async || call(&url, PutRequest::new("probe", ""), CALL_TIMEOUT).await)
+                .await;
 
             let found = until_async(async || call(&url, get("round"), CALL_TIMEOUT).await).await;
             assert_eq!(found.kvs[0].value, round.to_string());

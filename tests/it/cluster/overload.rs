@@ -24,11 +24,7 @@ const CONNECTIONS: u64 = 4;
 const PAIRS: usize = 50;
 
 fn put(key: &str) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.as_bytes().to_vec().into(),
-        value: vec![b'v'; 128].into(),
-        ..Default::default()
-    }
+    pb::PutRequest::new(key, vec![b'v'; 128])
 }
 
 /// Runs sequential put and get pairs and returns their latencies.

@@ -11,11 +11,7 @@ use super::{Browser, PASSWORD, member_with_login, setup_code};
 async fn with_authentication(server: &Member) {
     let rpc = server.rpc().await;
     for value in ["first", "second"] {
-        let put = pb::PutRequest {
-            key: "secret/a".into(),
-            value: value.into(),
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new("secret/a", value);
         rpc.call(put).await.expect("written");
     }
 

@@ -11,11 +11,7 @@ const KEYS_PER_TXN: usize = 128;
 const PAGE: i64 = 10_000;
 
 pub(crate) fn put_bytes(key: &[u8], value: Vec<u8>) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.to_vec().into(),
-        value: value.into(),
-        ..Default::default()
-    }
+    pb::PutRequest::new(key, value)
 }
 
 /// Writes `count` keys in batches.

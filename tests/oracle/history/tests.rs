@@ -39,11 +39,7 @@ impl Recorder {
 }
 
 fn put(key: &str, value: &str) -> Request {
-    Request::Put(pb::PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_owned().into(),
-        ..Default::default()
-    })
+    Request::Put(pb::PutRequest::new(key, value))
 }
 
 fn get(key: &str) -> Request {

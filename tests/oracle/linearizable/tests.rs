@@ -14,11 +14,7 @@ fn put(called: u64, returned: u64, value: &str) -> Call {
     Call {
         called,
         returned,
-        request: Request::Put(pb::PutRequest {
-            key: "k".into(),
-            value: value.to_owned().into(),
-            ..Default::default()
-        }),
+        request: Request::Put(pb::PutRequest::new("k", value)),
         reply: Some(Reply::Put(pb::PutResponse::default())),
     }
 }
@@ -44,11 +40,7 @@ fn get(called: u64, returned: u64, value: Option<&str>) -> Call {
 }
 
 fn swap(called: u64, returned: u64, from: &str, to: &str, succeeded: bool) -> Call {
-    let put = pb::PutRequest {
-        key: "k".into(),
-        value: to.to_owned().into(),
-        ..Default::default()
-    };
+    let put = pb::PutRequest::new("k", to);
     Call {
         called,
         returned,

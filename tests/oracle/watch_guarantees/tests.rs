@@ -11,11 +11,7 @@ use crate::model::{Model, Selection};
 fn history() -> Model {
     let mut model = Model::default();
     for key in ["a", "b", "a"] {
-        let put = PutRequest {
-            key: key.into(),
-            value: key.into(),
-            ..PutRequest::default()
-        };
+        let put = PutRequest::new(key, key);
         model.put(&put).expect("a put");
     }
 
@@ -24,12 +20,7 @@ fn history() -> Model {
         ..DeleteRangeRequest::default()
     };
     model.delete_range(&delete).expect("a delete");
-    model
-        .put(&PutRequest {
-            key: "a".into(),
-            ..PutRequest::default()
-        })
-        .expect("a put");
+    model.put(&PutRequest::new("a", "")).expect("a put");
     model
 }
 

@@ -204,11 +204,7 @@ fn read_compacted(history: &mut AppliedHistory) -> Option<Error> {
     }
 
     history.compact(4);
-    let write = pb::PutRequest {
-        key: "x".into(),
-        value: "v".into(),
-        ..Default::default()
-    };
+    let write = pb::PutRequest::new("x", "v");
 
     let read = pb::RangeRequest {
         key: "k".into(),

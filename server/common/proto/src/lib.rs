@@ -9,18 +9,6 @@ pub mod descriptor;
 mod duration;
 mod methods;
 
-/// Returns the deepest folder that contains both keys.
-#[must_use]
-pub fn common_folder<'a>(first: &'a [u8], second: &[u8]) -> &'a [u8] {
-    let shared = first
-        .iter()
-        .zip(second)
-        .take_while(|(left, right)| left == right)
-        .count();
-    let end = first[..shared].iter().rposition(|byte| *byte == b'/');
-    &first[..end.map_or(0, |end| end + 1)]
-}
-
 #[cfg(test)]
 mod tests;
 
@@ -78,4 +66,34 @@ pub fn prefix_range_end(prefix: &[u8]) -> Option<Vec<u8>> {
     let mut end = prefix.get(..=last)?.to_vec();
     *end.last_mut()? += 1;
     Some(end)
+}
+
+/// Returns the deepest folder that contains both keys.
+#[must_use]
+pub fn common_folder<'a>(first: &'a [u8], second: &[u8]) -> &'a [u8] {
+    let shared = first
+        .iter()
+        .zip(second)
+        .take_while(|(left, right)| left == right)
+        .count();
+    let end = first[..shared].iter().rposition(|byte| *byte == b'/');
+    &first[..end.map_or(0, |end| end + 1)]
+}
+
+impl etcdserverpb::PutRequest {
+    /// Returns a put without options. The key and the value are copied.
+    #[must_use]
+    pub fn new(key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Self {
+        Self {
+            key: key.as_ref().to_vec().into(),
+            value: value.as_ref().to_vec().into(),
+            ..Self::default()
+        }
+    }
+
+    /// Attaches the key to a lease; 0 means none.
+    #[must_use]
+    pub fn with_lease(self, lease: i64) -> Self {
+        Self { lease, ..self }
+    }
 }

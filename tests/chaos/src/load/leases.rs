@@ -9,7 +9,6 @@ use kvorum_tests::rpc::Rpc;
 use tokio::time::timeout;
 
 use super::LoadState;
-use kvorum_tests::requests::put;
 
 /// The minimum TTL that etcd grants with default timeouts.
 const TTL_S: i64 = 2;
@@ -60,7 +59,7 @@ async fn run_lease(shared: &LoadState, id: i64, random: &mut Rng) -> Option<Leas
 
     let leased = pb::PutRequest {
         lease: id,
-        ..put(&record.key, &format!("lease {id}"))
+        ..pb::PutRequest::new(&record.key, format!("lease {id}"))
     };
     let request = Request::Put(leased);
     let put_result = super::record(shared, &rpc, request, &mut record.calls).await;

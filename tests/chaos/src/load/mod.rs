@@ -4,22 +4,19 @@ mod leases;
 mod watchers;
 mod workload;
 
-use std::{
-    sync::{Arc, Mutex, PoisonError},
-    time::{Duration, Instant},
-};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-use kvorum_oracle::{
-    history::{Call, Reply, Request},
-    watch_guarantees::WatcherLog,
-};
+use kvorum_oracle::history::{Call, Reply, Request};
+use kvorum_oracle::watch_guarantees::WatcherLog;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::requests::put;
 use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use rustls::ClientConfig;
-use tokio::{sync::watch, task::JoinHandle, time::timeout};
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
 use tonic::Status;
 
 pub use leases::LeaseRecord;
@@ -221,7 +218,7 @@ impl Load {
         let response = record(
             &self.shared,
             rpc,
-            Request::Put(put("probe", &value)),
+            Request::Put(pb::PutRequest::new("probe", &value)),
             &mut calls,
         )
         .await;

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kvorum_oracle::history::{Reply, Request};
-use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::mvccpb::KeyValue;
+use kvorum_tests::requests::{delete, get, op, range, txn};
 use kvorum_tests::rng::Rng;
-
-use kvorum_tests::requests::{delete, get, op, put, range, txn};
 
 /// Few enough keys that clients conflict.
 const KEYS: u64 = 12;
@@ -71,7 +71,7 @@ impl OperationSource {
         let value = self.value();
         pb::PutRequest {
             prev_kv: self.random.below(3) == 0,
-            ..put(key, &value)
+            ..pb::PutRequest::new(key, &value)
         }
     }
 

@@ -154,11 +154,7 @@ impl Fixture {
                 id: LEASE,
             })
             .await;
-        let put = pb::PutRequest {
-            key: b"k".as_slice().into(),
-            lease: LEASE,
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new(b"k".as_slice(), "").with_lease(LEASE);
         rpc.call(put).await.expect("an administrator");
     }
 

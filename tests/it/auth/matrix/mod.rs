@@ -112,11 +112,7 @@ impl Matrix<'_> {
 
         // Fails if the lease still exists.
         let _ = self.plain.with(&root, grant).await;
-        let put = pb::PutRequest {
-            key: b"k".as_slice().into(),
-            lease: LEASE,
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new(b"k".as_slice(), "").with_lease(LEASE);
         self.plain
             .with(&root, put)
             .await

@@ -25,11 +25,7 @@ fn text(text: &str) -> Bytes {
 }
 
 fn put(key: &str, value: &str) -> PutRequest {
-    PutRequest {
-        key: text(key),
-        value: text(value),
-        ..PutRequest::default()
-    }
+    PutRequest::new(key, value)
 }
 
 fn delete(key: &str, range_end: &str) -> DeleteRangeRequest {

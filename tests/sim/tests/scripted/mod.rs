@@ -33,11 +33,7 @@ pub(crate) fn assert_detects(mutant: Mutant, scenario: impl Fn() -> ScenarioResu
 }
 
 pub(crate) fn put(key: &str, value: &str) -> Op {
-    Op::Put(pb::PutRequest {
-        key: key.to_owned().into(),
-        value: value.to_owned().into(),
-        ..Default::default()
-    })
+    Op::Put(pb::PutRequest::new(key, value))
 }
 
 pub(crate) fn command(request_id: u64, op: Op) -> Command {

@@ -170,12 +170,7 @@ impl TestMember {
     }
 
     pub(super) async fn put_with_lease(&self, key: &str, value: &[u8], lease: i64) {
-        let request = pb::PutRequest {
-            key: key.to_owned().into(),
-            value: value.to_vec().into(),
-            lease,
-            ..Default::default()
-        };
+        let request = pb::PutRequest::new(key, value).with_lease(lease);
         let response = self.handle.put(&AuthInfo::internal(), request).await;
         response.expect("the put succeeds");
     }

@@ -27,11 +27,7 @@ async fn console_with_quota(quota_backend_bytes: i64) -> TestConsole {
 }
 
 async fn put(member: &TestMember, key: &str) -> Result<(), Error> {
-    let request = PutRequest {
-        key: key.to_owned().into(),
-        value: vec![b'x'; 1000].into(),
-        ..Default::default()
-    };
+    let request = PutRequest::new(key, vec![b'x'; 1000]);
     member
         .handle
         .put(&AuthInfo::internal(), request)

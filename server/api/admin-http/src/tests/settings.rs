@@ -150,11 +150,7 @@ async fn quota_and_compaction_change_without_restart() {
         "change both together",
     );
 
-    let request = PutRequest {
-        key: "large".into(),
-        value: vec![0; 1 << 20].into(),
-        ..PutRequest::default()
-    };
+    let request = PutRequest::new("large", vec![0; 1 << 20]);
     assert_eq!(
         handle.put(&AuthInfo::internal(), request).await.err(),
         Some(Error::NoSpace)

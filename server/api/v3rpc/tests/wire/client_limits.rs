@@ -21,14 +21,6 @@ const RANGE: &str = "/etcdserverpb.KV/Range";
 /// Timeout far above the duration of any operation here; it expires only if the server hangs.
 const TEST_TIMEOUT: Duration = Duration::from_secs(60);
 
-fn put(value_bytes: usize) -> PutRequest {
-    PutRequest {
-        key: "k".into(),
-        value: vec![7; value_bytes].into(),
-        ..PutRequest::default()
-    }
-}
-
 fn get() -> RangeRequest {
     RangeRequest {
         key: "k".into(),
@@ -54,7 +46,7 @@ async fn slow_large_messages_do_not_starve_other_clients() {
     })
     .await;
 
-    let message = framed(&put(500_000));
+    let message = framed(&PutRequest::new("k", vec![7; 500_000]));
     let mut calls = Vec::new();
     for _ in 0..30 {
         let client = Client::connect(&server).await;
@@ -69,7 +61,7 @@ async fn slow_large_messages_do_not_starve_other_clients() {
     }
 
     // Sent in two parts, so that it needs a reservation.
-    let other_message = framed(&put(60_000));
+    let other_message = framed(&PutRequest::new("k", vec![7; 60_000]));
     let client = connect_other_client(&server).await;
     let mut call = client.open(PUT, &[]).await;
     let head = other_message.slice(..20_000);
@@ -115,7 +107,7 @@ async fn exhausted_receive_budget_times_out() {
     // The limit of one client is 576 KiB here, plus one message beyond it; less than 8 KiB are left.
     for bytes in [500_000, 81_000, 100_000, 8_000] {
         let mut call = client.open(PUT, &[]).await;
-        let head = framed(&put(bytes)).slice(..5_000);
+        let head = framed(&PutRequest::new("k", vec![7; bytes])).slice(..5_000);
         call.requests.send_data(head, false).expect("open");
         client
             .unary::<RangeResponse>(RANGE, &get())
@@ -154,7 +146,9 @@ async fn connect_with_window(server: &TestServer, bytes: u32) -> h2::client::Sen
 async fn limits_unread_grpc_responses() {
     let server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
-    let stored = client.unary::<PutResponse>(PUT, &put(60_000)).await;
+    let stored = client
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![7; 60_000]))
+        .await;
     stored.expect("stored");
 
     let sender = connect_with_window(&server, 0).await;
@@ -198,7 +192,9 @@ async fn limits_unread_grpc_responses() {
 async fn limits_unread_json_responses() {
     let server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
-    let stored = client.unary::<PutResponse>(PUT, &put(40_000)).await;
+    let stored = client
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![7; 40_000]))
+        .await;
     stored.expect("stored");
 
     let sender = connect_with_window(&server, 0).await;
@@ -232,7 +228,9 @@ async fn limits_unread_json_responses() {
 async fn shutdown_waits_for_response_in_progress() {
     let mut server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
-    let stored = client.unary::<PutResponse>(PUT, &put(60_000)).await;
+    let stored = client
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![7; 60_000]))
+        .await;
     stored.expect("stored");
 
     let sender = connect_with_window(&server, 10_000).await;

@@ -1,23 +1,19 @@
 //! Response headers of all RPCs.
 
-use kvorum_proto::{
-    etcdserverpb::{
-        AlarmRequest, AuthDisableRequest, AuthStatusRequest, CompactionRequest, CompactionResponse,
-        DefragmentRequest, DeleteRangeRequest, DowngradeRequest, HashKvRequest, HashRequest,
-        LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
-        MemberListRequest, MemberListResponse, MoveLeaderRequest, RangeRequest, ResponseHeader,
-        StatusRequest, TxnRequest,
-    },
-    v3electionpb::{CampaignRequest, LeaderRequest},
-    v3lockpb::{LockRequest, UnlockRequest},
+use kvorum_proto::etcdserverpb::{
+    AlarmRequest, AuthDisableRequest, AuthStatusRequest, CompactionRequest, CompactionResponse,
+    DefragmentRequest, DeleteRangeRequest, DowngradeRequest, HashKvRequest, HashRequest,
+    LeaseGrantRequest, LeaseLeasesRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
+    MemberListRequest, MemberListResponse, MoveLeaderRequest, PutRequest, RangeRequest,
+    ResponseHeader, StatusRequest, TxnRequest,
 };
+use kvorum_proto::v3electionpb::{CampaignRequest, LeaderRequest};
+use kvorum_proto::v3lockpb::{LockRequest, UnlockRequest};
 use prost::Message;
 
-use crate::{
-    client::Client,
-    test_server::start_server,
-    unary::{PUT, RANGE, get, put},
-};
+use crate::client::Client;
+use crate::test_server::start_server;
+use crate::unary::{PUT, RANGE, get};
 
 /// Expected content of a header.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -70,8 +66,8 @@ fn keys() -> Vec<TestCall> {
 
     vec![
         row(RANGE, &get("k"), At(1)),
-        row(PUT, &put("k", "v"), At(2)),
-        row(PUT, &put("k", "v"), At(3)),
+        row(PUT, &PutRequest::new("k", "v"), At(2)),
+        row(PUT, &PutRequest::new("k", "v"), At(3)),
         row(RANGE, &past, At(3)),
         row(delete_range, &delete("none"), At(3)),
         row(delete_range, &delete("k"), At(4)),

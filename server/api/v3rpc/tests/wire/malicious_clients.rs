@@ -7,17 +7,12 @@ use bytes::Bytes;
 use kvorum_proto::etcdserverpb::{
     PutRequest, PutResponse, RangeRequest, RangeResponse, WatchResponse,
 };
-use tokio::{
-    io::{AsyncReadExt, AsyncWriteExt},
-    net::TcpStream,
-};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
 
-use crate::{
-    client::{Client, framed},
-    streams::{WATCH, create},
-    test_server::{TestServer, TestServerOptions},
-    unary::put,
-};
+use crate::client::{Client, framed};
+use crate::streams::{WATCH, create};
+use crate::test_server::{TestServer, TestServerOptions};
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
@@ -182,11 +177,7 @@ async fn connection_setup_steps_time_out() {
 async fn incomplete_message_times_out() {
     let server = start_with_short_timeouts().await;
     let client = Client::connect(&server).await;
-    let put = PutRequest {
-        key: "k".into(),
-        value: vec![7; 10_000].into(),
-        ..PutRequest::default()
-    };
+    let put = PutRequest::new("k", vec![7; 10_000]);
     let message = framed(&put);
 
     for (sent, text) in [
@@ -221,11 +212,7 @@ async fn partial_messages_share_budget() {
     })
     .await;
 
-    let put = PutRequest {
-        key: "k".into(),
-        value: vec![7; 50_000].into(),
-        ..PutRequest::default()
-    };
+    let put = PutRequest::new("k", vec![7; 50_000]);
     let message = framed(&put);
     let mut calls = Vec::new();
 
@@ -332,7 +319,7 @@ async fn accepts_burst_of_small_requests() {
     let open_window = frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 24).to_be_bytes());
     socket.write_all(&open_window).await.expect("open");
 
-    let message = framed(&put("k", "v"));
+    let message = framed(&PutRequest::new("k", "v"));
     let burst = |streams: std::ops::Range<u32>, flags| {
         let request = |number| {
             let stream = 2 * number + 1;
@@ -404,7 +391,9 @@ async fn keepalive_closes_only_unresponsive_connections() {
     }
 
     assert!(is_open(&mut long_lived).await, "a fixed timeout");
-    let stored = client.unary::<PutResponse>(PUT, &put("k", "v")).await;
+    let stored = client
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
+        .await;
     stored.expect("the same connection");
     let event: WatchResponse = watch.next().await.expect("open").expect("an event");
     assert_eq!(event.events.len(), 1);

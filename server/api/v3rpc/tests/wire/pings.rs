@@ -1,15 +1,14 @@
 //! Client pings: allowed between responses, rate-limited otherwise.
 
 use h2::{Ping, PingPong};
-use kvorum_proto::etcdserverpb::{PutResponse, WatchResponse};
-use tokio::{net::TcpStream, task::JoinHandle};
+use kvorum_proto::etcdserverpb::{PutRequest, PutResponse, WatchResponse};
+use tokio::net::TcpStream;
+use tokio::task::JoinHandle;
 
-use crate::{
-    client::Client,
-    streams::{WATCH, create},
-    test_server::{TestServer, start_server},
-    unary::{PUT, put},
-};
+use crate::client::Client;
+use crate::streams::{WATCH, create};
+use crate::test_server::{TestServer, start_server};
+use crate::unary::PUT;
 
 async fn connect(server: &TestServer) -> (Client, Pinger) {
     let socket = TcpStream::connect(server.address).await.expect("listening");
@@ -77,7 +76,7 @@ async fn allows_pings_between_responses() {
     let (client, mut pinger) = connect(&server).await;
     for _ in 0..20 {
         client
-            .unary::<PutResponse>(PUT, &put("k", "v"))
+            .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
             .await
             .expect("stored");
         let pong = pinger.ping.ping(Ping::opaque()).await;

@@ -3,15 +3,13 @@
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
-    AuthenticateRequest, AuthenticateResponse, CompactionRequest, CompactionResponse, PutResponse,
-    RangeRequest, RangeResponse, RangeStreamResponse,
+    AuthenticateRequest, AuthenticateResponse, CompactionRequest, CompactionResponse, PutRequest,
+    PutResponse, RangeRequest, RangeResponse, RangeStreamResponse,
 };
 
-use crate::{
-    client::{CallError, Client, framed},
-    test_server::start_server,
-    unary::{PUT, RANGE, put},
-};
+use crate::client::{CallError, Client, framed};
+use crate::test_server::start_server;
+use crate::unary::{PUT, RANGE};
 
 const RANGE_STREAM: &str = "/etcdserverpb.KV/RangeStream";
 
@@ -27,7 +25,7 @@ fn all(limit: i64) -> RangeRequest {
 /// Writes 200 keys of 2 KiB, which gives several chunks of 64 KiB, the request limit of this server.
 async fn fill(client: &Client) {
     for number in 0..200 {
-        let request = put(&format!("k{number:03}"), vec![b'x'; 2048]);
+        let request = PutRequest::new(format!("k{number:03}"), vec![b'x'; 2048]);
         client
             .unary::<PutResponse>(PUT, &request)
             .await
@@ -136,7 +134,7 @@ async fn slow_reader_sees_single_revision() {
 
     // The rest exceeds the client's window. It must not contain these later writes.
     for number in 0..200 {
-        let request = put(&format!("k{number:03}"), "new");
+        let request = PutRequest::new(format!("k{number:03}"), "new");
         client
             .unary::<PutResponse>(PUT, &request)
             .await
@@ -171,7 +169,7 @@ async fn compaction_ends_stream() {
 
     for _ in 0..2 {
         client
-            .unary::<PutResponse>(PUT, &put("k", "v"))
+            .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
             .await
             .expect("stored");
     }

@@ -3,25 +3,19 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use kvorum_proto::{
-    etcdserverpb::{
-        LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
-        PutResponse, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
-        watch_request::RequestUnion,
-    },
-    healthpb::{HealthCheckRequest, HealthCheckResponse},
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::etcdserverpb::{
+    LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
+    PutRequest, PutResponse, WatchCancelRequest, WatchCreateRequest, WatchRequest, WatchResponse,
 };
+use kvorum_proto::healthpb::{HealthCheckRequest, HealthCheckResponse};
+use tonic_reflection::pb::v1::server_reflection_request::MessageRequest;
+use tonic_reflection::pb::v1::server_reflection_response::MessageResponse;
+use tonic_reflection::pb::v1::{ServerReflectionRequest, ServerReflectionResponse};
 
-use tonic_reflection::pb::v1::{
-    ServerReflectionRequest, ServerReflectionResponse, server_reflection_request::MessageRequest,
-    server_reflection_response::MessageResponse,
-};
-
-use crate::{
-    client::{Call, Client},
-    test_server::start_server,
-    unary::{PUT, put},
-};
+use crate::client::{Call, Client};
+use crate::test_server::start_server;
+use crate::unary::PUT;
 
 pub(crate) const WATCH: &str = "/etcdserverpb.Watch/Watch";
 
@@ -59,7 +53,7 @@ async fn watch_receives_puts_until_canceled() {
     assert_eq!(created.header.expect("a header").revision, 1);
 
     client
-        .unary::<PutResponse>(PUT, &put("k", "v"))
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
         .await
         .expect("stored");
 
@@ -82,7 +76,7 @@ async fn half_closed_watch_continues() {
     assert!(next(&mut call).await.created);
 
     client
-        .unary::<PutResponse>(PUT, &put("k", "v"))
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
         .await
         .expect("stored");
     assert_eq!(next(&mut call).await.events.len(), 1);
@@ -101,7 +95,7 @@ async fn slow_watcher_receives_all_events_in_order() {
         let mut value = vec![b'x'; 10_000];
         value.splice(..4, number.to_be_bytes());
         client
-            .unary::<PutResponse>(PUT, &put("k", value))
+            .unary::<PutResponse>(PUT, &PutRequest::new("k", value))
             .await
             .expect("stored");
     }
@@ -134,7 +128,7 @@ async fn malformed_watch_request_ends_only_its_stream() {
     );
 
     client
-        .unary::<PutResponse>(PUT, &put("k", "v"))
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
         .await
         .expect("still served");
 }
@@ -221,7 +215,7 @@ async fn shutdown_drains_unary_calls_and_drops_streams() {
     let mut call = client.open(PUT, &[]).await;
     // The response to a later call proves that the server has read the headers of this one.
     client
-        .unary::<PutResponse>(PUT, &put("other", "v"))
+        .unary::<PutResponse>(PUT, &PutRequest::new("other", "v"))
         .await
         .expect("stored");
 
@@ -234,7 +228,7 @@ async fn shutdown_drains_unary_calls_and_drops_streams() {
         tokio::time::sleep(Duration::from_millis(1)).await;
     }
 
-    call.send(&put("k", "v"));
+    call.send(&PutRequest::new("k", "v"));
     let response: PutResponse = call.next().await.expect("served").expect("a response");
     assert!(response.header.is_some());
 

@@ -3,19 +3,18 @@
 use std::io::Write;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use flate2::{Compression, write::GzEncoder};
+use flate2::Compression;
+use flate2::write::GzEncoder;
 use http::{Method, Request};
 use kvorum_proto::etcdserverpb::{
-    LeaseKeepAliveResponse, PutResponse, RangeResponse, WatchResponse,
+    LeaseKeepAliveResponse, PutRequest, PutResponse, RangeResponse, WatchResponse,
 };
 use prost::Message;
 
-use crate::{
-    client::{Client, framed},
-    streams::WATCH,
-    test_server::start_server,
-    unary::{PUT, RANGE, get, put},
-};
+use crate::client::{Client, framed};
+use crate::streams::WATCH;
+use crate::test_server::start_server;
+use crate::unary::{PUT, RANGE, get};
 
 fn head(method: Method, headers: &[(&str, &str)]) -> Request<()> {
     let mut request = Request::builder()
@@ -85,7 +84,7 @@ async fn rejects_invalid_headers_like_grpc_go() {
         ),
     ] {
         let (status, error) = client
-            .send_request(head(method, headers), framed(&put("k", "v")))
+            .send_request(head(method, headers), framed(&PutRequest::new("k", "v")))
             .await;
         assert_eq!(
             (status, error.code, &*error.message),
@@ -119,7 +118,11 @@ async fn decompresses_gzip_within_limit() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
     client
-        .raw::<PutResponse>(PUT, compressed(&put("k", vec![b'x'; 10_000])), GZIP)
+        .raw::<PutResponse>(
+            PUT,
+            compressed(&PutRequest::new("k", vec![b'x'; 10_000])),
+            GZIP,
+        )
         .await
         .expect("decompressed");
 
@@ -130,7 +133,11 @@ async fn decompresses_gzip_within_limit() {
     assert_eq!(read.kvs[0].value.len(), 10_000);
 
     let bomb = client
-        .raw::<PutResponse>(PUT, compressed(&put("k", vec![0; 5_000_000])), GZIP)
+        .raw::<PutResponse>(
+            PUT,
+            compressed(&PutRequest::new("k", vec![0; 5_000_000])),
+            GZIP,
+        )
         .await
         .expect_err("too large");
     assert_eq!(

@@ -15,14 +15,6 @@ use crate::{
 pub(crate) const PUT: &str = "/etcdserverpb.KV/Put";
 pub(crate) const RANGE: &str = "/etcdserverpb.KV/Range";
 
-pub(crate) fn put(key: &str, value: impl Into<Bytes>) -> PutRequest {
-    PutRequest {
-        key: key.to_owned().into(),
-        value: value.into(),
-        ..Default::default()
-    }
-}
-
 pub(crate) fn get(key: &str) -> RangeRequest {
     RangeRequest {
         key: key.to_owned().into(),
@@ -41,7 +33,10 @@ fn call_error(code: u8, message: &str) -> CallError {
 async fn put_is_read_back_with_full_headers() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
-    let response: PutResponse = client.unary(PUT, &put("k", "v")).await.expect("stored");
+    let response: PutResponse = client
+        .unary(PUT, &PutRequest::new("k", "v"))
+        .await
+        .expect("stored");
     let written = response.header.expect("a header");
     assert_eq!(written.revision, 2);
 
@@ -101,7 +96,9 @@ async fn headers_depend_on_service() {
 async fn errors_have_etcd_code_and_text() {
     let server = start_server().await;
     let client = Client::connect(&server).await;
-    let no_key = client.unary::<PutResponse>(PUT, &put("", "v")).await;
+    let no_key = client
+        .unary::<PutResponse>(PUT, &PutRequest::new("", "v"))
+        .await;
     assert_eq!(
         no_key,
         Err(call_error(3, "etcdserver: key is not provided"))
@@ -192,7 +189,7 @@ async fn malformed_messages_keep_connection_open() {
     }
 
     client
-        .unary::<PutResponse>(PUT, &put("k", "v"))
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", "v"))
         .await
         .expect("still served");
 }
@@ -204,7 +201,7 @@ async fn enforces_message_size_limit() {
 
     // The listener of these tests allows requests of 64 KiB and messages that are 512 KiB larger.
     let message_bytes_max = 64 * 1024 + 512 * 1024;
-    let large = put("k", vec![0; message_bytes_max]);
+    let large = PutRequest::new("k", vec![0; message_bytes_max]);
     let bytes = framed(&large).len() - 5;
     assert_eq!(
         client.unary::<PutResponse>(PUT, &large).await,
@@ -216,7 +213,7 @@ async fn enforces_message_size_limit() {
 
     // The member of these tests has etcd's own limit, above what is sent here.
     client
-        .unary::<PutResponse>(PUT, &put("k", vec![0; 500_000]))
+        .unary::<PutResponse>(PUT, &PutRequest::new("k", vec![0; 500_000]))
         .await
         .expect("below the limit");
     let read: RangeResponse = client.unary(RANGE, &get("k")).await.expect("found");
@@ -255,7 +252,7 @@ async fn multiplexes_concurrent_calls() {
             tokio::spawn(async move {
                 let key = format!("key-{number}");
                 client
-                    .unary::<PutResponse>(PUT, &put(&key, vec![b'x'; number]))
+                    .unary::<PutResponse>(PUT, &PutRequest::new(&key, vec![b'x'; number]))
                     .await
                     .expect("stored");
                 let read: RangeResponse = client.unary(RANGE, &get(&key)).await.expect("found");

@@ -15,7 +15,7 @@ use pb::request_op::Request as Operation;
 use prost::Message as _;
 
 use super::Running;
-use super::running::{add, put};
+use super::running::add;
 
 fn revoke(key: &str, end: &str) -> Op {
     Op::RoleRevokePermission(kvorumpb::RoleInterval {
@@ -198,9 +198,27 @@ async fn enforces_key_permissions() {
 
     assert_eq!(handle.txn(&user, read_txn("r/a")).await.err(), None);
     assert_eq!(handle.txn(&user, read_txn("w/a")).await.err(), denied);
-    assert_eq!(handle.put(&user, put("w/b", 0)).await.err(), None);
-    assert_eq!(handle.put(&user, put("r/a", 0)).await.err(), denied);
-    assert_eq!(handle.put(&user, put("w/b", 7)).await.err(), denied);
+    assert_eq!(
+        handle
+            .put(&user, pb::PutRequest::new("w/b", "v"))
+            .await
+            .err(),
+        None
+    );
+    assert_eq!(
+        handle
+            .put(&user, pb::PutRequest::new("r/a", "v"))
+            .await
+            .err(),
+        denied
+    );
+    assert_eq!(
+        handle
+            .put(&user, pb::PutRequest::new("w/b", "v").with_lease(7))
+            .await
+            .err(),
+        denied
+    );
 
     assert_eq!(handle.store().key_history(&user, b"r/a", 1).err(), None);
     assert_eq!(
@@ -212,7 +230,13 @@ async fn enforces_key_permissions() {
     let empty = Some(Error::UserEmpty);
     let all = range("\0", "\0", true);
     assert_eq!(handle.range(&anonymous, all).await.err(), empty);
-    assert_eq!(handle.put(&anonymous, put("w/b", 0)).await.err(), empty);
+    assert_eq!(
+        handle
+            .put(&anonymous, pb::PutRequest::new("w/b", "v"))
+            .await
+            .err(),
+        empty
+    );
 
     let empty_txn = pb::TxnRequest::default();
     assert_eq!(handle.txn(&anonymous, empty_txn).await.err(), empty);
@@ -370,7 +394,7 @@ async fn watch_requires_permission_for_its_lifetime() {
     running.change(add("v")).await;
     let internal = AuthInfo::internal();
     handle
-        .put(&internal, put("r/b", 0))
+        .put(&internal, pb::PutRequest::new("r/b", "v"))
         .await
         .expect("by the member");
     assert_eq!(next(&mut stream).await.events.len(), 1);
@@ -378,7 +402,7 @@ async fn watch_requires_permission_for_its_lifetime() {
     // Events written after the permission was revoked are not delivered.
     running.change(revoke("r/", "r0")).await;
     handle
-        .put(&internal, put("r/c", 0))
+        .put(&internal, pb::PutRequest::new("r/c", "v"))
         .await
         .expect("by the member");
 
@@ -423,7 +447,7 @@ async fn auth_state_survives_restart() {
         assert!(running.handle.auth().is_enabled());
         let anonymous = running
             .handle
-            .put(&AuthInfo::anonymous(), put("w/b", 0))
+            .put(&AuthInfo::anonymous(), pb::PutRequest::new("w/b", "v"))
             .await;
         assert_eq!(anonymous.err(), Some(Error::UserEmpty));
     }

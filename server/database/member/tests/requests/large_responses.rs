@@ -25,11 +25,7 @@ async fn applied_write_says_so_without_response_memory() {
         key: "k".into(),
         ..Default::default()
     };
-    let put = pb::PutRequest {
-        key: "k".into(),
-        value: vec![7; 100_000].into(),
-        ..Default::default()
-    };
+    let put = pb::PutRequest::new("k", vec![7; 100_000]);
     let operations = [Request::RequestPut(put), Request::RequestRange(get.clone())];
     let operations = operations.map(|request| pb::RequestOp {
         request: Some(request),

@@ -65,11 +65,7 @@ impl Drop for Running {
 impl Running {
     pub(super) async fn put(&self, pairs: Vec<(Vec<u8>, Vec<u8>)>) {
         let put = |(key, value): (Vec<u8>, Vec<u8>)| pb::RequestOp {
-            request: Some(Request::RequestPut(pb::PutRequest {
-                key: key.into(),
-                value: value.into(),
-                ..Default::default()
-            })),
+            request: Some(Request::RequestPut(pb::PutRequest::new(key, value))),
         };
         let request = pb::TxnRequest {
             success: pairs.into_iter().map(put).collect(),
@@ -106,7 +102,10 @@ impl Running {
         let granted = running.handle.lease_grant(&internal, lease).await;
         granted.expect("it is new");
         for (key, lease) in [("r/a", 7), ("w/a", 0), ("secret", 0)] {
-            let put = running.handle.put(&internal, put(key, lease)).await;
+            let put = running
+                .handle
+                .put(&internal, pb::PutRequest::new(key, "v").with_lease(lease))
+                .await;
             put.expect("authentication is still disabled");
         }
 
@@ -143,13 +142,4 @@ pub(super) fn grant(kind: Type, key: &str, end: &str) -> Op {
             range_end: end.to_owned().into(),
         }),
     })
-}
-
-pub(super) fn put(key: &str, lease: i64) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.to_owned().into(),
-        value: "v".into(),
-        lease,
-        ..Default::default()
-    }
 }

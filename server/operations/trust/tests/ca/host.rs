@@ -283,11 +283,7 @@ impl TestHost {
     }
 
     pub(crate) async fn put(&self, key: &str) -> Result<(), kvorum_member::Error> {
-        let request = pb::PutRequest {
-            key: key.to_owned().into(),
-            value: "value".into(),
-            ..pb::PutRequest::default()
-        };
+        let request = pb::PutRequest::new(key, "value");
         self.handle()
             .put(&AuthInfo::anonymous(), request)
             .await

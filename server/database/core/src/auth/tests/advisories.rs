@@ -61,8 +61,8 @@ impl Fixture {
         for id in [1, 2] {
             fixture.apply_internal(Op::LeaseGrant(pb::LeaseGrantRequest { id, ttl: 100 }));
         }
-        fixture.apply_internal(Op::Put(put("r/a", 1)));
-        fixture.apply_internal(Op::Put(put("w/a", 2)));
+        fixture.apply_internal(Op::Put(pb::PutRequest::new("r/a", "").with_lease(1)));
+        fixture.apply_internal(Op::Put(pb::PutRequest::new("w/a", "").with_lease(2)));
 
         let enable = auth_op::Op::Enable(kvorumpb::AuthEnable {});
         fixture.apply_internal(Op::Auth(kvorumpb::AuthOp { op: Some(enable) }));
@@ -110,14 +110,6 @@ impl Fixture {
             assert!(applied.events.is_empty());
         }
         applied.result.map(drop)
-    }
-}
-
-fn put(key: &str, lease: i64) -> pb::PutRequest {
-    pb::PutRequest {
-        key: key.to_owned().into(),
-        lease,
-        ..Default::default()
     }
 }
 
@@ -174,8 +166,14 @@ fn cve_2026_33343_nested_transactions_are_checked() {
             assert_eq!(apply_nested(range("secret")), DENIED);
             assert_eq!(apply_nested(range("w/a")), DENIED);
             assert_eq!(apply_nested(range("r/a")), Ok(()));
-            assert_eq!(apply_nested(Operation::RequestPut(put("r/b", 0))), DENIED);
-            assert_eq!(apply_nested(Operation::RequestPut(put("w/b", 0))), Ok(()));
+            assert_eq!(
+                apply_nested(Operation::RequestPut(pb::PutRequest::new("r/b", ""))),
+                DENIED
+            );
+            assert_eq!(
+                apply_nested(Operation::RequestPut(pb::PutRequest::new("w/b", ""))),
+                Ok(())
+            );
 
             let delete_op = |key| Operation::RequestDeleteRange(delete(key, false));
             assert_eq!(apply_nested(delete_op("r/a")), DENIED);
@@ -199,7 +197,7 @@ fn cve_2026_44283_prev_kv_requires_read_permission() {
         let mut fixture = Fixture::new();
         let old = |key: &str| pb::PutRequest {
             prev_kv: true,
-            ..put(key, 0)
+            ..pb::PutRequest::new(key, "")
         };
         let mut apply_nested = |request| fixture.apply_as_user(nested(request, depth, false));
         assert_eq!(apply_nested(Operation::RequestPut(old("w/a"))), DENIED);
@@ -220,13 +218,17 @@ fn cve_2026_44283_prev_kv_requires_read_permission() {
 fn cve_2026_44283_lease_attach_requires_write_permission() {
     for depth in 0..3 {
         let mut fixture = Fixture::new();
-        let put_with_lease = |lease| Operation::RequestPut(put("w/b", lease));
+        let put_with_lease =
+            |lease| Operation::RequestPut(pb::PutRequest::new("w/b", "").with_lease(lease));
         let mut apply_nested = |request| fixture.apply_as_user(nested(request, depth, false));
         assert_eq!(apply_nested(put_with_lease(1)), DENIED);
         assert_eq!(apply_nested(put_with_lease(2)), Ok(()));
-        assert_eq!(fixture.apply_as_user(Op::Put(put("w/b", 1))), DENIED);
+        assert_eq!(
+            fixture.apply_as_user(Op::Put(pb::PutRequest::new("w/b", "").with_lease(1))),
+            DENIED
+        );
         // A missing lease has no keys.
-        let unknown = fixture.apply_as_user(Op::Put(put("w/b", 7)));
+        let unknown = fixture.apply_as_user(Op::Put(pb::PutRequest::new("w/b", "").with_lease(7)));
         assert_eq!(unknown, Err(Error::LeaseNotFound));
     }
 }
@@ -364,15 +366,18 @@ fn rejects_command_with_old_auth_revision() {
         op: Some(add("other")),
     });
     fixture.apply_internal(unrelated);
-    let old = fixture.apply_as(&before, Op::Put(put("w/a", 0)));
+    let old = fixture.apply_as(&before, Op::Put(pb::PutRequest::new("w/a", "")));
     assert_eq!(old, Err(Error::AuthOldRevision));
-    assert_eq!(fixture.apply_as_user(Op::Put(put("w/a", 0))), Ok(()));
+    assert_eq!(
+        fixture.apply_as_user(Op::Put(pb::PutRequest::new("w/a", ""))),
+        Ok(())
+    );
 }
 
 #[test]
 fn rejects_anonymous_command_when_auth_enabled() {
     let mut fixture = Fixture::new();
-    let put = Op::Put(put("w/a", 0));
+    let put = Op::Put(pb::PutRequest::new("w/a", ""));
     let anonymous = fixture.apply_as(&AuthInfo::anonymous(), put);
     assert_eq!(anonymous, Err(Error::UserEmpty));
 }

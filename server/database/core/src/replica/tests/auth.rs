@@ -44,11 +44,7 @@ fn grant(kind: Type, prefix: &str, end: &str) -> Op {
 }
 
 fn put(key: &str, lease: i64) -> Op {
-    Op::Put(pb::PutRequest {
-        key: key.to_owned().into(),
-        lease,
-        ..Default::default()
-    })
+    Op::Put(pb::PutRequest::new(key, "").with_lease(lease))
 }
 
 /// Creates three members with root and `u`, who may write `w/` and read `r/`. Lease 1 holds `w/a`, lease 2 `r/a`,

@@ -415,11 +415,7 @@ impl Cluster {
     }
 
     pub(super) fn put(&mut self, member: u64, key: &str, value: &str) -> RequestId {
-        let put = pb::PutRequest {
-            key: key.to_owned().into(),
-            value: value.to_owned().into(),
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new(key, value);
         self.propose(member, Op::Put(put))
     }
 

@@ -16,10 +16,7 @@ use crate::raft_node::MessageError;
 use crate::types::MemberId;
 
 fn forwarded_put(sequence: u64) -> Body {
-    let put = pb::PutRequest {
-        key: "a".into(),
-        ..Default::default()
-    };
+    let put = pb::PutRequest::new("a", "");
     let command = Command {
         request_id: 77,
         op: Some(Op::Put(put)),

@@ -175,11 +175,7 @@ fn unknown_commands() -> [Vec<u8>; 2] {
     }
     .encode_to_vec();
 
-    let mut put = pb::PutRequest {
-        key: "k".into(),
-        ..Default::default()
-    }
-    .encode_to_vec();
+    let mut put = pb::PutRequest::new("k", "").encode_to_vec();
 
     let mut operation = head.clone();
     let mut field = head;
@@ -199,10 +195,7 @@ fn unknown_command_stops_member_before_apply() {
         let revision = cluster.revision(follower);
         let term = cluster.replica(leader).leadership().term.0;
 
-        let put = pb::PutRequest {
-            key: "known".into(),
-            ..Default::default()
-        };
+        let put = pb::PutRequest::new("known", "");
         let known = Command {
             op: Some(Op::Put(put)),
             ..Command::default()

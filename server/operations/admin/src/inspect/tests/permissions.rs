@@ -7,7 +7,7 @@ use kvorum_member::{AuthInfo, Error};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_telemetry::ClientOrigin;
 
-use super::running::{Running, put};
+use super::running::Running;
 use crate::inspect::Inspector;
 
 #[tokio::test]
@@ -42,7 +42,13 @@ async fn lease_and_lock_reports_respect_key_permissions() {
     assert_eq!(handle.lease_grant(&internal, lease).await.err(), None);
 
     for (key, lease) in [("r/lock/7", 7), ("secret/lock/1a", 0x1a)] {
-        assert_eq!(handle.put(&internal, put(key, lease)).await.err(), None);
+        assert_eq!(
+            handle
+                .put(&internal, pb::PutRequest::new(key, "v").with_lease(lease))
+                .await
+                .err(),
+            None
+        );
     }
 
     let client = Arc::new(ClientOrigin {

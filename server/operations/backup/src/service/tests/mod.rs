@@ -113,11 +113,10 @@ async fn content(handle: &MemberHandle) -> Vec<KeyValue> {
 }
 
 fn put(key: &str, size: u64) -> RequestOp {
-    op(Request::RequestPut(PutRequest {
-        key: key.to_owned().into(),
-        value: vec![b'x'; usize::try_from(size).expect("is small")].into(),
-        ..Default::default()
-    }))
+    op(Request::RequestPut(PutRequest::new(
+        key,
+        vec![b'x'; usize::try_from(size).expect("is small")],
+    )))
 }
 
 fn change(prefix: &str, random: &mut Rng) -> RequestOp {
