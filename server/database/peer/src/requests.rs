@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use kvorum_core::MemberId;
+use kvorum_core::{Error, MemberId};
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
 use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
-    FormationRequest, FormationResponse, JoinRequest, JoinResponse, PeerRequest, PeerResponse,
+    FormationRequest, FormationResponse, JoinRequest, JoinResponse, PeerRejectionCode, PeerRequest,
+    PeerResponse,
 };
 use tokio::sync::oneshot;
 
@@ -23,6 +24,9 @@ pub enum PeerRequestError {
     /// A member rejected the request.
     #[error("{0}")]
     Rejected(String),
+    /// A member rejected the request, because the cluster does not have the member that it names.
+    #[error("{0}")]
+    UnknownMember(String),
     /// A peer is connected to another process with this member's ID.
     #[error(
         "another process is connected to the cluster with this member's ID: this data directory is a copy. Stop the \
@@ -32,6 +36,23 @@ pub enum PeerRequestError {
     /// This member is stopping.
     #[error("the member is stopping")]
     Stopping,
+}
+
+impl PeerRequestError {
+    /// Returns the error for a peer's rejection.
+    pub(crate) fn from_rejection(code: PeerRejectionCode, reason: String) -> Self {
+        let is_unknown_member = match code {
+            PeerRejectionCode::UnknownMember => true,
+            // 0.1.0 sends no code.
+            PeerRejectionCode::Unspecified => reason.contains(&Error::MemberNotFound.to_string()),
+        };
+
+        if is_unknown_member {
+            Self::UnknownMember(reason)
+        } else {
+            Self::Rejected(reason)
+        }
+    }
 }
 
 /// Request received from a peer. Dropping it rejects the request.
@@ -48,9 +69,19 @@ pub struct IncomingRequest {
 impl IncomingRequest {
     /// Sends the response.
     pub fn respond(self, response: ResponseBody) {
+        self.send(response, PeerRejectionCode::Unspecified);
+    }
+
+    /// Rejects the request with a code on which the peer can act, and a reason for its log.
+    pub fn reject(self, code: PeerRejectionCode, reason: String) {
+        self.send(ResponseBody::Rejected(reason), code);
+    }
+
+    fn send(self, response: ResponseBody, code: PeerRejectionCode) {
         // The peer may have disconnected.
         let _ = self.responder.send(PeerResponse {
             response: Some(response),
+            rejection_code: code.into(),
         });
     }
 }
@@ -99,4 +130,29 @@ impl IncomingFormation {
 pub enum HostRequest {
     Join(IncomingJoin),
     Formation(IncomingFormation),
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn unknown_member_is_recognized_by_code_or_by_the_text_of_0_1_0() {
+        for (code, reason, is_unknown) in [
+            (PeerRejectionCode::UnknownMember, "any text", true),
+            (
+                PeerRejectionCode::Unspecified,
+                "etcdserver: member not found",
+                true,
+            ),
+            (PeerRejectionCode::Unspecified, "any text", false),
+        ] {
+            let error = PeerRequestError::from_rejection(code, reason.to_owned());
+            assert_eq!(
+                matches!(error, PeerRequestError::UnknownMember(_)),
+                is_unknown,
+                "{error:?}"
+            );
+        }
+    }
 }

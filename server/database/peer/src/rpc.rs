@@ -10,7 +10,7 @@ use kvorum_core::membership::PeerUrl;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection, JoinRequest, JoinResponse,
-    PeerRequest, PeerResponse,
+    PeerRejectionCode, PeerRequest, PeerResponse,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
@@ -40,6 +40,7 @@ pub(crate) async fn handle_request(
 ) -> PeerResponse {
     let wrap = |response| PeerResponse {
         response: Some(response),
+        ..PeerResponse::default()
     };
     let Some(local) = state.local() else {
         return wrap(ResponseBody::Starting(true));
@@ -116,7 +117,7 @@ async fn request_at(
     state: &TransportState,
     url: &str,
     request: &PeerRequest,
-) -> Result<ResponseBody, TransportError> {
+) -> Result<(ResponseBody, PeerRejectionCode), TransportError> {
     let parsed = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
     let invoke = |mut client: PeerClient, request| async move { client.request(request).await };
     let response = match call(state, &parsed, None, request.clone(), invoke).await {
@@ -125,7 +126,11 @@ async fn request_at(
         }
         called => called?.response,
     };
-    response.response.ok_or(TransportError::EmptyResponse)
+    let code = response.rejection_code();
+    Ok((
+        response.response.ok_or(TransportError::EmptyResponse)?,
+        code,
+    ))
 }
 
 /// Sends a request to each URL in turn, following redirects to the leader. Retries while members are starting or have
@@ -148,18 +153,18 @@ pub(crate) async fn send_request(
                 break;
             };
             failure = Some(match result {
-                Ok(ResponseBody::Rejected(reason)) => {
-                    return Err(PeerRequestError::Rejected(reason));
+                Ok((ResponseBody::Rejected(reason), code)) => {
+                    return Err(PeerRequestError::from_rejection(code, reason));
                 }
-                Ok(ResponseBody::Starting(_)) => format!("{url} is still starting"),
-                Ok(ResponseBody::Redirect(to)) => {
+                Ok((ResponseBody::Starting(_), _)) => format!("{url} is still starting"),
+                Ok((ResponseBody::Redirect(to), _)) => {
                     if redirects < REDIRECTS_MAX && to.leader != 0 {
                         redirects += 1;
                         next.extend(to.peer_urls);
                     }
                     format!("{url} has no leader")
                 }
-                Ok(response) => return Ok(response),
+                Ok((response, _)) => return Ok(response),
                 Err(TransportError::Duplicate) => return Err(PeerRequestError::Duplicate),
                 Err(error) => format!("{url}: {error}"),
             });

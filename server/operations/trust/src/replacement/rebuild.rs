@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use kvorum_core::membership::peer_urls;
-use kvorum_core::{ClusterId, Error, MemberId};
+use kvorum_core::{ClusterId, MemberId};
 use kvorum_host::durable;
 use kvorum_member::internals::{known_member, other_peer_urls, random};
 use kvorum_member::{MemberOptions, StartError};
@@ -371,7 +371,6 @@ fn request_until_accepted<T>(
     request: &PeerRequest,
     mut parse: impl FnMut(ResponseBody) -> Result<T, ResponseError>,
 ) -> Result<T, StartError> {
-    let removed = Error::MemberNotFound.to_string();
     let mut last_logged = String::new();
     let mut duplicate_since = None;
 
@@ -390,8 +389,7 @@ fn request_until_accepted<T>(
                 Ok(value) => return Ok(value),
                 Err(error) => error.to_string(),
             },
-            // Peers send rejections as text only.
-            Err(PeerRequestError::Rejected(reason)) if reason.contains(&removed) => {
+            Err(PeerRequestError::UnknownMember(reason)) => {
                 return Err(StartError::Recovery(format!(
                     "the cluster no longer knows this member ({reason}): move the data directory aside, add a new \
                      member, and start it with --initial-cluster-state existing"

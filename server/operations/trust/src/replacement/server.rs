@@ -1,11 +1,13 @@
 //! Handles requests from members that have lost their data and want to be replaced under a new ID.
 
-use kvorum_core::MemberId;
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::{Error, MemberId};
 use kvorum_member::{MemberHandle, MembershipError, Replacement};
 use kvorum_peer::IncomingRequest;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
-use kvorum_proto::kvorumpb::{PeerRedirect, PeerReplaceRequest, PeerReplaceResponse};
+use kvorum_proto::kvorumpb::{
+    PeerRedirect, PeerRejectionCode, PeerReplaceRequest, PeerReplaceResponse,
+};
 
 use crate::handle::MemberCa as _;
 use crate::key_store::CaRequestError;
@@ -24,6 +26,17 @@ enum ReplaceError {
     Membership(#[from] MembershipError),
     #[error(transparent)]
     Certificate(#[from] CaRequestError),
+}
+
+impl ReplaceError {
+    const fn code(&self) -> PeerRejectionCode {
+        match self {
+            Self::Membership(MembershipError::Rejected(Error::MemberNotFound)) => {
+                PeerRejectionCode::UnknownMember
+            }
+            _ => PeerRejectionCode::Unspecified,
+        }
+    }
 }
 
 /// Serves the replacement requests of peers for as long as the member runs. Until this is called, peers retry.
@@ -45,8 +58,10 @@ fn respond(handle: MemberHandle, request: PeerReplaceRequest, incoming: Incoming
     }
 
     tokio::spawn(async move {
-        let result = replace(&handle, &request, incoming.certified).await;
-        incoming.respond(result.unwrap_or_else(|error| ResponseBody::Rejected(error.to_string())));
+        match replace(&handle, &request, incoming.certified).await {
+            Ok(response) => incoming.respond(response),
+            Err(error) => incoming.reject(error.code(), error.to_string()),
+        }
     });
 }
 

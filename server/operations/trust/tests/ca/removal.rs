@@ -172,7 +172,10 @@ async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: 
             });
             let result = send(peers, host, request).await;
             assert!(
-                matches!(result, Err(PeerRequestError::Rejected(_))),
+                matches!(
+                    result,
+                    Err(PeerRequestError::Rejected(_) | PeerRequestError::UnknownMember(_))
+                ),
                 "{result:?}"
             );
         }
@@ -209,7 +212,7 @@ async fn removed_member_is_notified_and_has_no_access() {
     assert!(peers.statuses().iter().all(|peer| !peer.is_connected));
 
     let rejection = |result: Result<ResponseBody, PeerRequestError>| match result {
-        Err(PeerRequestError::Rejected(reason)) => reason,
+        Err(PeerRequestError::Rejected(reason) | PeerRequestError::UnknownMember(reason)) => reason,
         Ok(_) => panic!("unexpected response"),
         Err(error) => panic!("{error}"),
     };
