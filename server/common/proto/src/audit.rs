@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::kvorumpb::AuditEvent;
+
 /// Defines [`AuditOperation`] from rows of a variant and its name.
 macro_rules! operations {
     ($($variant:ident $name:literal,)*) => {
@@ -136,4 +138,41 @@ impl From<AuditOperation> for String {
     fn from(operation: AuditOperation) -> Self {
         operation.as_str().to_owned()
     }
+}
+
+impl AuditEvent {
+    /// Returns `true` if the attempt has succeeded. Any other `result` is the reason for a failure.
+    #[must_use]
+    pub fn has_succeeded(&self) -> bool {
+        self.result == "ok"
+    }
+
+    /// Returns `true` if this event may record a change of the user or role with this name.
+    ///
+    /// The operation decides whether an event is about accounts at all. The stored format has no field for their names,
+    /// so those are looked up in the detail, as whole words.
+    #[must_use]
+    pub fn changes_account(&self, name: &str) -> bool {
+        use AuditOperation as Op;
+
+        match AuditOperation::from_name(&self.operation) {
+            Some(Op::PasswordChanged | Op::SetupLinkUsed) => self.actor == name || has_word(&self.detail, name),
+            Some(
+                Op::UserAdded | Op::UserDeleted | Op::UserPasswordChanged | Op::RoleAdded | Op::RoleDeleted | Op::RoleGranted | Op::RoleRevoked | Op::PermissionGranted | Op::PermissionRevoked | Op::ApplicationAccessChanged | Op::ApplicationCreated | Op::ApplicationCredentialsReissued | Op::ApplicationDeleted | Op::SetupLinkCreated,
+            )
+            // An operation of a later version may be about accounts too.
+            | None => has_word(&self.detail, name),
+            Some(_) => false,
+        }
+    }
+}
+
+fn has_word(text: &str, word: &str) -> bool {
+    let is_boundary =
+        |next: Option<char>| next.is_none_or(|c| !c.is_alphanumeric() && !"-_".contains(c));
+    let mut found = text.match_indices(word);
+    found.any(|(at, _)| {
+        is_boundary(text[..at].chars().next_back())
+            && is_boundary(text[at + word.len()..].chars().next())
+    })
 }

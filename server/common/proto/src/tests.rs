@@ -164,3 +164,24 @@ fn every_rpc_is_listed_once() {
         .collect();
     assert_eq!(streams, ["Watch", "LeaseKeepAlive"]);
 }
+
+#[test]
+fn only_account_operations_change_accounts() {
+    use crate::AuditOperation as Op;
+
+    for (operation, detail, name, expected) in [
+        (Op::RoleGranted, "root to user eve", "eve", true),
+        (Op::RoleGranted, "root to user steve", "eve", false),
+        (Op::ApplicationCreated, "\"eve\", all keys", "eve", true),
+        (Op::KeyChanged, "/home/eve", "eve", false),
+        (Op::PasswordChanged, "other sessions ended", "ada", true),
+    ] {
+        let event = crate::kvorumpb::AuditEvent {
+            actor: "ada".to_owned(),
+            operation: operation.into(),
+            detail: detail.to_owned(),
+            ..Default::default()
+        };
+        assert_eq!(event.changes_account(name), expected, "{event:?}");
+    }
+}

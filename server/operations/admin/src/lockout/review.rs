@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
-use kvorum_admin_api::{AuditEvent, ErrorCode, format};
+use kvorum_admin_api::{ErrorCode, format};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was_on_host};
@@ -13,7 +13,7 @@ use kvorum_member::console_changes::digest;
 use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
-use kvorum_proto::kvorumpb::{CertificateKind, ClientKey, ClusterSetting, KeyRenewal};
+use kvorum_proto::kvorumpb::{AuditEvent, CertificateKind, ClientKey, ClusterSetting, KeyRenewal};
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 use kvorum_trust::MemberCa as _;
 
@@ -59,8 +59,8 @@ pub async fn review(
     let console = handle.console();
     let events = console
         .events(u64::MAX)
-        .filter(|event| event.unix_ms >= since_unix_ms && event.result == "ok");
-    let events: Vec<_> = events.map(api_event).collect();
+        .filter(|event| event.unix_ms >= since_unix_ms && event.has_succeeded());
+    let events: Vec<_> = events.collect();
 
     let mut items: Vec<_> = members
         .iter()
@@ -104,7 +104,7 @@ pub async fn review(
         since_unix_ms,
         code: HEXLOWER.encode(&digest(reviewed.as_bytes())[..8]),
         items,
-        events,
+        events: events.into_iter().map(api_event).collect(),
     })
 }
 
@@ -261,9 +261,9 @@ fn key_item(
     )
 }
 
-/// Returns the users and roles. They have no timestamps, so one counts as recent if a recent event names it.
-fn account_items(auth: &AuthStore, events: &[AuditEvent]) -> Vec<AccessItem> {
-    let is_recent = |name: &str| events.iter().any(|event| event.detail.contains(name));
+/// Returns the users and roles. They have no timestamps, so one counts as recent if a recent event has changed it.
+fn account_items(auth: &AuthStore, events: &[&AuditEvent]) -> Vec<AccessItem> {
+    let is_recent = |name: &str| events.iter().any(|event| event.changes_account(name));
     let users = auth.users().map(|user| {
         let name = String::from_utf8_lossy(&user.name);
         let is_root = user.roles.iter().any(|role| role == ROOT_ROLE);
