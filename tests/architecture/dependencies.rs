@@ -66,7 +66,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-types",
         workspace: &[],
-        only: Some(&["serde", "utoipa"]),
+        only: Some(&["chrono", "serde", "thiserror", "utoipa"]),
         deny_direct: &[],
         deny_transitive: &[],
     },

@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use kvorum_admin_api::{ParseTimeError, Timestamp};
 use kvorum_ui_logic::time_zone::day_and_time_in;
 use leptos::prelude::*;
 
@@ -53,14 +54,11 @@ pub(crate) fn moment(unix_ms: i64) -> String {
     format!("{day} {time}")
 }
 
-/// Returns a date with a time in Unix milliseconds. A trailing `Z` selects UTC.
-pub(crate) fn parse(text: &str) -> Option<u64> {
-    let mut text = text.trim().replacen(' ', "T", 1);
-    if !text.ends_with('Z') && is_utc() {
-        text.push('Z');
-    }
+/// Error for a date field, into which no offset can be typed.
+pub(crate) const UNCLEAR_TIME: &str =
+    "Daylight saving time skips or repeats this time. Switch to UTC to select it.";
 
-    // Browsers interpret a date without a time as UTC, so a time is required.
-    let unix_ms = js_sys::Date::parse(&text);
-    (unix_ms >= 0.0 && text.contains(':')).then_some(unix_ms as u64)
+/// Parses a time in the selected time zone, unless it ends in `Z` or an offset.
+pub(crate) fn parse(text: &str) -> Result<Timestamp, ParseTimeError> {
+    Timestamp::parse(text, |time| offset_ms(time.unsigned_ms()) / 1000)
 }

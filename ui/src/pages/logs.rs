@@ -217,12 +217,12 @@ fn log_line(line: LogEntry) -> AnyView {
         time, level, text, ..
     } = line;
     let time = move || match time_zone::parse(&time) {
-        Some(unix_ms) => format!(
+        Ok(time) => format!(
             "{}.{:03}",
-            time_zone::moment(unix_ms.cast_signed()),
-            unix_ms % 1000
+            time_zone::moment(time.unix_ms()),
+            time.unsigned_ms() % 1000
         ),
-        None => time.clone(),
+        Err(_) => time.clone(),
     };
     view! { <li data-level=level><time>{time}</time>" "<b>{level}</b>" "{text}</li> }.into_any()
 }

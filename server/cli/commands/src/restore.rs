@@ -9,7 +9,7 @@ use clap::{Args, value_parser};
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
     PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
-    check_empty, parse_time, restore_snapshot_file,
+    check_empty, restore_snapshot_file,
 };
 use kvorum_core::formation::HostList;
 use kvorum_daemon::address_monitor;
@@ -21,6 +21,7 @@ use kvorum_storage::DataDir;
 
 use crate::backup::setup::read_recovery_key;
 use crate::output::escape::escape_for_terminal;
+use crate::output::time::parse_unix_ms;
 use crate::setting_flags::SettingFlags;
 use crate::{confirm, init, print, read_settings, service};
 
@@ -47,7 +48,7 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "TARGET")]
     from: Option<String>,
     /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
+    #[arg(long, value_name = "TIME", value_parser = parse_unix_ms, conflicts_with = "revision")]
     to: Option<i64>,
     /// Restore to this revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]

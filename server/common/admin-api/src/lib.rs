@@ -75,7 +75,7 @@ pub use keys::{
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
     RecentChange, RevisionTime,
 };
-pub use kvorum_types::{ClusterId, LeaseId, MemberId};
+pub use kvorum_types::{ClusterId, Date, LeaseId, MemberId, ParseTimeError, Timestamp};
 pub use leases::{
     GrantLeaseRequest, LeaseRef, LeaseRenewal, LeaseReport, LeaseSummary, LockEntry, LockReport,
     LockSummary,

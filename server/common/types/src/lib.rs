@@ -3,5 +3,7 @@
 #![warn(missing_docs)]
 
 mod ids;
+mod timestamp;
 
 pub use ids::{ClusterId, LeaseId, MemberId, ParseIdError};
+pub use timestamp::{Date, ParseTimeError, Timestamp};

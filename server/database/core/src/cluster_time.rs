@@ -5,98 +5,89 @@
 //! times as fast as the monotonic clock; everything that deletes data uses it. A clock that is a year ahead for a
 //! minute therefore costs ten minutes of retention, and a year of downtime delays deletions by 41 days.
 
+use std::time::Duration;
+
+use kvorum_types::Timestamp;
+
 /// Maximum offset from the median at which a clock is considered correct, in milliseconds.
 pub const CLOCK_TOLERANCE_MS: i64 = 60_000;
 /// Maximum speed of the settled time relative to the monotonic clock.
-const CATCH_UP_FACTOR: i64 = 10;
+const CATCH_UP_FACTOR: u32 = 10;
 
 /// A member's best estimate of the wall-clock time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ClusterTime {
-    /// Current time, in milliseconds since the Unix epoch. If it is not known, this is the settled time, which is a
-    /// lower bound.
-    pub now_ms: i64,
-    /// Settled time, in milliseconds since the Unix epoch. Never exceeds `now_ms`.
-    pub settled_ms: i64,
+    /// Current time. If it is not known, this is the settled time, which is a lower bound.
+    pub now: Timestamp,
+    /// Settled time. Never exceeds `now`.
+    pub settled: Timestamp,
     /// False if every clock shows a time before this version was built.
     pub is_known: bool,
-}
-
-impl ClusterTime {
-    /// Returns the current time in seconds since the Unix epoch.
-    #[must_use]
-    pub const fn now_s(self) -> i64 {
-        self.now_ms / 1000
-    }
-
-    /// Returns the settled time in seconds since the Unix epoch.
-    #[must_use]
-    pub const fn settled_s(self) -> i64 {
-        self.settled_ms / 1000
-    }
 }
 
 /// Derives [`ClusterTime`] from clock readings.
 #[derive(Clone, Copy, Debug)]
 pub struct TimeEstimator {
-    earliest_ms: i64,
-    settled_ms: Option<i64>,
+    earliest: Timestamp,
+    settled: Option<Timestamp>,
     monotonic_ms: u64,
 }
 
 impl TimeEstimator {
-    /// Starts at monotonic time 0. Readings before `earliest_ms` are ignored. `settled_ms` is the settled time of the
-    /// previous run; without one, the first reading is trusted.
+    /// Starts at monotonic time 0. Readings before `earliest` are ignored. `settled` is the settled time of the previous
+    /// run; without one, the first reading is trusted.
     #[must_use]
-    pub const fn new(earliest_ms: i64, settled_ms: Option<i64>) -> Self {
+    pub const fn new(earliest: Timestamp, settled: Option<Timestamp>) -> Self {
         Self {
-            earliest_ms,
-            settled_ms,
+            earliest,
+            settled,
             monotonic_ms: 0,
         }
     }
 
-    /// Returns the time, given this member's wall clock and those of the connected peers, in milliseconds since the
-    /// Unix epoch.
-    pub fn estimate(&mut self, own_ms: i64, peers_ms: &[i64], monotonic_ms: u64) -> ClusterTime {
-        let elapsed_ms = monotonic_ms.saturating_sub(self.monotonic_ms).cast_signed();
+    /// Returns the time, given this member's wall clock and those of the connected peers.
+    pub fn estimate(
+        &mut self,
+        own: Timestamp,
+        peers: &[Timestamp],
+        monotonic_ms: u64,
+    ) -> ClusterTime {
+        let elapsed = Duration::from_millis(monotonic_ms.saturating_sub(self.monotonic_ms));
         self.monotonic_ms = self.monotonic_ms.max(monotonic_ms);
 
-        let now_ms = self.majority(own_ms, peers_ms);
-        let settled_ms = match (now_ms, self.settled_ms) {
-            (Some(now_ms), None) => now_ms,
-            (Some(now_ms), Some(before)) => {
-                now_ms.min(before.saturating_add(elapsed_ms * CATCH_UP_FACTOR))
+        let now = self.majority(own, peers);
+        let settled = match (now, self.settled) {
+            (Some(now), None) => now,
+            (Some(now), Some(before)) => now.min(before + elapsed * CATCH_UP_FACTOR),
+            (None, before) => {
+                before.map_or(self.earliest, |before| before.max(self.earliest)) + elapsed
             }
-            (None, before) => before
-                .unwrap_or(0)
-                .max(self.earliest_ms)
-                .saturating_add(elapsed_ms),
         };
-        self.settled_ms = Some(settled_ms);
+        self.settled = Some(settled);
 
         ClusterTime {
-            now_ms: now_ms.unwrap_or(settled_ms),
-            settled_ms,
-            is_known: now_ms.is_some(),
+            now: now.unwrap_or(settled),
+            settled,
+            is_known: now.is_some(),
         }
     }
 
     /// Returns the median of the plausible readings, or this member's own if that is close to it.
-    fn majority(&self, own_ms: i64, peers_ms: &[i64]) -> Option<i64> {
-        let mut readings = [peers_ms, &[own_ms]].concat();
-        readings.retain(|reading| *reading >= self.earliest_ms);
+    fn majority(&self, own: Timestamp, peers: &[Timestamp]) -> Option<Timestamp> {
+        let mut readings = [peers, &[own]].concat();
+        readings.retain(|reading| *reading >= self.earliest);
         readings.sort_unstable();
 
         // Of two middle readings, the one that has not jumped is closer to the settled time.
         let middle = readings.get(readings.len().checked_sub(1)? / 2..=readings.len() / 2)?;
-        let reference = self.settled_ms.unwrap_or(own_ms);
+        let reference = self.settled.unwrap_or(own);
         let median = *middle
             .iter()
-            .min_by_key(|reading| reading.abs_diff(reference))?;
+            .min_by_key(|reading| reading.distance(reference))?;
 
-        let is_within_tolerance = own_ms.abs_diff(median) <= CLOCK_TOLERANCE_MS.unsigned_abs();
-        Some(if is_within_tolerance { own_ms } else { median })
+        let is_within_tolerance =
+            own.distance(median) <= Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs());
+        Some(if is_within_tolerance { own } else { median })
     }
 }
 
@@ -107,6 +98,10 @@ mod tests {
     const DAY: i64 = 86_400_000;
     const BUILT: i64 = 20_000 * DAY;
     const NOW: i64 = BUILT + 500 * DAY;
+
+    fn at(unix_ms: i64) -> Timestamp {
+        Timestamp::from_unix_ms(unix_ms)
+    }
 
     #[test]
     fn wrong_clocks_are_outvoted() {
@@ -120,27 +115,33 @@ mod tests {
             (NOW, &[ahead]),
             (NOW, &[i64::MAX, i64::MIN]),
         ] {
-            let time = TimeEstimator::new(BUILT, Some(NOW)).estimate(own, peers, 0);
-            assert_eq!((time.now_ms, time.is_known), (NOW, true), "{own} {peers:?}");
+            let peers: Vec<_> = peers.iter().copied().map(at).collect();
+            let time = TimeEstimator::new(at(BUILT), Some(at(NOW))).estimate(at(own), &peers, 0);
+            assert_eq!(
+                (time.now, time.is_known),
+                (at(NOW), true),
+                "{own} {peers:?}"
+            );
         }
     }
 
     #[test]
     fn settled_time_advances_without_plausible_clock() {
         for (saved, start) in [(Some(NOW), NOW), (None, BUILT)] {
-            let time = TimeEstimator::new(BUILT, saved).estimate(0, &[5], 1000);
-            assert_eq!((time.now_ms, time.settled_ms), (start + 1000, start + 1000));
+            let time = TimeEstimator::new(at(BUILT), saved.map(at)).estimate(at(0), &[at(5)], 1000);
+            assert_eq!([time.now, time.settled], [at(start + 1000); 2]);
             assert!(!time.is_known);
         }
     }
 
     #[test]
     fn settled_time_follows_jump_gradually() {
-        let mut estimator = TimeEstimator::new(BUILT, Some(NOW));
+        let mut estimator = TimeEstimator::new(at(BUILT), Some(at(NOW)));
         let mut settled = |own, elapsed: i64| {
             estimator
-                .estimate(own, &[], elapsed.unsigned_abs())
-                .settled_ms
+                .estimate(at(own), &[], elapsed.unsigned_abs())
+                .settled
+                .unix_ms()
         };
 
         assert_eq!(settled(NOW + 400 * DAY, 20_000), NOW + 200_000);

@@ -18,6 +18,7 @@ use kvorum_proto::kvorumpb::{
     JoinRequest, JoinResponse, PeerMessage, PeerPong, PeerRequest, PeerResponse, SnapshotPart,
     SnapshotProgress,
 };
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tokio::net::TcpStream;
@@ -43,7 +44,6 @@ use crate::outbound::{PINGS, ping_ticks};
 use crate::requests::JoinOrigin;
 use crate::tls::{PeerTls, PresentedCertificate, RemoteParty, wait_revoked};
 use crate::transport_state::TransportState;
-use crate::wall_clock::system_unix_ms;
 use crate::{PeerEvent, handshake, rpc, snapshot};
 
 /// Maximum message size for a joining host.
@@ -339,7 +339,7 @@ impl PeerService {
                 let progress = state.progress();
                 pong.leader = progress.leader;
                 pong.log_wait_ms = progress.log_wait.as_millis().try_into().unwrap_or(u64::MAX);
-                pong.unix_ms = Some(system_unix_ms());
+                pong.unix_ms = Some(Timestamp::now().unix_ms());
             }
 
             Some((pong, receiver))

@@ -88,7 +88,7 @@ pub use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
 pub use transport_state::stalled_since;
 pub use transport_state::{LocalMember, LogProgress, PeerStatus};
-pub use wall_clock::{ClusterTime, WallClock, system_unix_ms};
+pub use wall_clock::{ClusterTime, WallClock};
 
 /// Listener for peer connections.
 #[derive(Debug)]

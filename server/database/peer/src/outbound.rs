@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use kvorum_core::feature_level::SupportedLevels;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::kvorumpb::{HandshakeRejection, PeerPong};
+use kvorum_types::Timestamp;
 use tokio::net::TcpStream;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 use tonic::Streaming;
@@ -193,7 +194,7 @@ async fn send(
                 };
                 idle_ticks = 0;
                 if channel == PeerChannel::Control {
-                    state.options.clock.set_peer(peer.id, pong.unix_ms);
+                    state.options.clock.set_peer(peer.id, pong.unix_ms.map(Timestamp::from_unix_ms));
                     state.history.receive(peer.id, &mut position, &pong.history);
                     peer.status.lock().record_leader(pong.leader, state.progress().leader);
                     peer.status.lock().record_log_wait(Duration::from_millis(pong.log_wait_ms));

@@ -15,6 +15,7 @@ use kvorum_pki::tls::{
     describe_io_error, describe_tls_error,
 };
 use kvorum_pki::{CertificatePurpose, IdentityKind, TrustStore};
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 use rustls::{
     AlertDescription as Alert, CertificateError, ClientConfig, ClientConnection, Connection, Error,
@@ -26,7 +27,6 @@ use tokio::sync::watch;
 use tokio_rustls::{LazyConfigAcceptor, StartHandshake, TlsConnector, client, server};
 
 use crate::error::TransportError;
-use crate::wall_clock::system_unix_ms;
 
 /// Reloadable TLS configuration for peer connections. No connections are possible until one is set.
 #[derive(Clone, Default)]
@@ -350,7 +350,7 @@ impl PeerTlsConfig {
         Ok(PresentedCertificate {
             member: self.identify(chain)?,
             chain: chain.into(),
-            presented_unix_s: system_unix_ms() / 1000,
+            presented_unix_s: Timestamp::now().unix_s(),
             changes,
         })
     }

@@ -32,8 +32,8 @@ pub use browse::{BackedUpVersion, BackupView, ViewEntry, ViewError, ViewPlan, Vi
 pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint};
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
 pub use format::{
-    BackupFile, ChangeLogError, DecryptionKeys, EncryptionError, Entry, ParseTimeError, PrivateKey,
-    SnapshotFile, TimelineId, format_time, parse_time,
+    BackupFile, ChangeLogError, DecryptionKeys, EncryptionError, Entry, PrivateKey, SnapshotFile,
+    TimelineId, format_time,
 };
 pub use offline::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, OfflineError,

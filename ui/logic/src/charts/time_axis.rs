@@ -2,7 +2,7 @@
 //!
 //! `offset_ms` returns the UTC offset at a given time. It is a function because of daylight saving time.
 
-use kvorum_admin_api::format;
+use kvorum_admin_api::{Date, Timestamp};
 
 use crate::charts::plot::TimeRange;
 
@@ -134,11 +134,14 @@ fn clock(local_ms: i64) -> String {
 }
 
 fn date(local_ms: i64) -> String {
-    let days = local_ms.div_euclid(DAY_MS);
-    let (_, month, day) = format::civil(days);
-    // January 1, 1970 was a Thursday.
-    let weekday = WEEKDAYS[(days + 4).rem_euclid(7) as usize];
-    let month = MONTHS[(month - 1).rem_euclid(12) as usize];
+    let Date {
+        month,
+        day,
+        weekday,
+        ..
+    } = Timestamp::from_unix_ms(local_ms).date();
+    let weekday = WEEKDAYS[weekday as usize];
+    let month = MONTHS[month as usize - 1];
     format!("{weekday} {day} {month}")
 }
 

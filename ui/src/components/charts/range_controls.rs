@@ -1,6 +1,6 @@
 //! Controls for the time range and the member that the charts show.
 
-use kvorum_admin_api::format;
+use kvorum_admin_api::{ParseTimeError, Timestamp, format};
 use kvorum_ui_logic::charts::chart_span::{
     ChartSpan, FROM, PRESET, PRESETS, TO, keep_span, replace_parameters,
 };
@@ -86,13 +86,19 @@ fn RangeForm(open: RwSignal<bool>) -> impl IntoView {
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
         let unix_s = |text: RwSignal<String>| {
-            time_zone::parse(&text.get_untracked()).unwrap_or_default() / 1000
+            time_zone::parse(&text.get_untracked()).map(Timestamp::unsigned_s)
         };
-        match check_range(
-            unix_s(from),
-            unix_s(to),
-            api::now_ms().max(shown.end_ms) / 1000,
-        ) {
+        let (from_s, to_s) = match (unix_s(from), unix_s(to)) {
+            (Ok(from_s), Ok(to_s)) => (from_s, to_s),
+            (Err(ParseTimeError::InvalidFormat), _) | (_, Err(ParseTimeError::InvalidFormat)) => {
+                (0, 0)
+            }
+            (Err(_), _) | (_, Err(_)) => {
+                return error.set(Some(time_zone::UNCLEAR_TIME));
+            }
+        };
+
+        match check_range(from_s, to_s, api::now_ms().max(shown.end_ms) / 1000) {
             Ok(range) => {
                 history.zoom.run(Some(range));
                 open.set(false);

@@ -1,6 +1,6 @@
 //! The listing's revision: the "View as of" dialog, and the banner of a past revision.
 
-use kvorum_admin_api::format;
+use kvorum_admin_api::{Timestamp, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
@@ -11,11 +11,10 @@ use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
 use super::{KeysContext, requests};
-use crate::api;
 use crate::async_value::use_async_value;
 use crate::components::{ConfirmContext, Timestamp};
 use crate::live_context::use_live;
-use crate::time_zone;
+use crate::{api, time_zone};
 
 /// Returns the oldest readable and the latest revision of the store, once they are known.
 fn use_revision_range() -> Memo<Option<(i64, i64)>> {
@@ -85,12 +84,8 @@ fn fields(range: Option<(i64, i64)>) -> Vec<FormField> {
 
 /// Returns a time in Unix seconds.
 fn parse_time(text: &str) -> Result<u64, ApiError> {
-    if let Some(unix_ms) = time_zone::parse(text) {
-        return Ok(unix_ms / 1000);
-    }
-
-    let message = "invalid time: expected a date and a time, such as 2026-12-01 14:05";
-    Err(ApiError::invalid_input(message))
+    let time = time_zone::parse(text).map(Timestamp::unsigned_s);
+    time.map_err(|error| ApiError::invalid_input(&format!("invalid time: {error}")))
 }
 
 /// Banner shown while the page is pinned to a revision.

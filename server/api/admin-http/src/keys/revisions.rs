@@ -52,7 +52,7 @@ async fn revision_at(console: &ConsoleState, unix_ms: i64) -> Result<i64, ApiErr
         let message = format!("no revision is recorded for {time}: {reason}");
         Err(ApiError::new(ErrorCode::NotFound, message))
     };
-    if unix_ms > console.member.wall_clock().time().now_ms + CLOCK_TOLERANCE_MS {
+    if unix_ms > console.member.wall_clock().time().now.unix_ms() + CLOCK_TOLERANCE_MS {
         return unknown("that time is in the future");
     }
 

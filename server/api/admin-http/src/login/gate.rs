@@ -129,7 +129,7 @@ impl Gate {
 
     /// Returns the cluster time, in Unix milliseconds.
     pub(crate) fn now_ms(&self) -> i64 {
-        let now_ms = self.member.time().now_ms;
+        let now_ms = self.member.time().now.unix_ms();
         #[cfg(test)]
         let now_ms = now_ms + self.clock_offset_ms.load(Ordering::Relaxed);
         now_ms

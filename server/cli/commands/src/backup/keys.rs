@@ -14,7 +14,6 @@ use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery, RevisionQuery}
 use kvorum_admin_api::{
     BulkChange, BulkChangeState, ByteString, ErrorCode, PrefixDeletion, base64, endpoints, format,
 };
-use kvorum_backup::parse_time;
 use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
@@ -22,6 +21,7 @@ use super::POLL_INTERVAL;
 use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, columns};
+use crate::output::time::parse_unix_ms;
 use crate::print;
 
 const RESTORE_HELP: &str = "\
@@ -36,7 +36,7 @@ then are kept, and keys that had a lease are skipped.";
 #[derive(Debug, Args)]
 struct PointArgs {
     /// Time, such as "2026-12-01 14:05"; append Z for UTC
-    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
+    #[arg(long, value_name = "TIME", value_parser = parse_unix_ms, conflicts_with = "revision")]
     at: Option<i64>,
     /// Revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]

@@ -4,15 +4,15 @@ use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::queries::RevisionQuery;
-use kvorum_backup::parse_time;
 
 use crate::client::EndpointArgs;
 use crate::output::report::JsonFlag;
+use crate::output::time::parse_unix_ms;
 
 #[derive(Debug, Args)]
 pub(crate) struct RevisionAtArgs {
     /// Time such as "2026-12-01 14:05", local unless it ends in Z or an offset
-    #[arg(value_name = "TIME", value_parser = parse_time)]
+    #[arg(value_name = "TIME", value_parser = parse_unix_ms)]
     unix_ms: i64,
     #[command(flatten)]
     json: JsonFlag,

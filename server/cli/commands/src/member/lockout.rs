@@ -45,7 +45,7 @@ pub(crate) struct LockoutArgs {
 /// Returns a time in Unix milliseconds.
 fn parse_since(text: &str) -> Result<i64> {
     let Ok(age) = kvorum_member::settings::values::days(text) else {
-        return kvorum_backup::parse_time(text)
+        return crate::output::time::parse_unix_ms(text)
             .context("expected a duration such as 12h, or a time");
     };
 

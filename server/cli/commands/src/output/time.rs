@@ -3,8 +3,10 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
+use chrono::{DateTime, Local};
 use kvorum_daemon::config::days;
 use kvorum_daemon::logging::timestamp;
+use kvorum_types::{ParseTimeError, Timestamp};
 
 /// Returns the current Unix time in seconds.
 pub(crate) fn now() -> i64 {
@@ -41,6 +43,21 @@ pub(crate) fn parse_lifetime(text: &str) -> Result<i64> {
         "must be at least one second; omit it to use the default"
     );
     i64::try_from(seconds).context("duration out of range")
+}
+
+/// Parses a time from the command line, in this host's time zone unless it has an offset.
+pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ParseTimeError> {
+    Timestamp::parse(text, |time| {
+        let utc = DateTime::from_timestamp_millis(time.unix_ms());
+        utc.map_or(0, |utc| {
+            utc.with_timezone(&Local).offset().local_minus_utc().into()
+        })
+    })
+}
+
+/// Like [`parse_time`], in Unix milliseconds.
+pub(crate) fn parse_unix_ms(text: &str) -> Result<i64, ParseTimeError> {
+    parse_time(text).map(Timestamp::unix_ms)
 }
 
 #[cfg(test)]

@@ -86,7 +86,7 @@ impl MemberHandle {
         op: Op,
     ) -> Result<(), ConsoleRequestError> {
         let change = ConsoleOp {
-            now_unix_ms: self.time().now_ms,
+            now_unix_ms: self.time().now.unix_ms(),
             op: Some(op),
         };
         let command = Command::Console(Box::new(change));
@@ -118,7 +118,7 @@ impl MemberHandle {
             by: by.to_owned(),
         };
 
-        let expires_unix_ms = self.time().now_ms + LINK_LIFETIME_MS;
+        let expires_unix_ms = self.time().now.unix_ms() + LINK_LIFETIME_MS;
         self.console_change(Op::LinkCreate(create)).await?;
         Ok(SetupLink {
             code,

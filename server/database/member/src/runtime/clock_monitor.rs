@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin_api::format;
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
-use kvorum_peer::system_unix_ms;
 use kvorum_telemetry::NoticeKind;
 use kvorum_telemetry::metrics::families::gauge;
+use kvorum_types::Timestamp;
 use prometheus::IntGauge;
 
 use crate::state::MemberState;
@@ -66,7 +66,9 @@ impl ClockMonitor {
     /// Updates the offset metric and returns a notice if any clock is skewed.
     fn check(&self, shared: &MemberState) -> Option<String> {
         let time = shared.wall_clock().time();
-        let own_offset_ms = system_unix_ms().saturating_sub(time.now_ms);
+        let own_offset_ms = Timestamp::now()
+            .unix_ms()
+            .saturating_sub(time.now.unix_ms());
         self.offset.set(own_offset_ms / 1000);
         if !time.is_known {
             return Some("No member's clock is set: all show a time before this version was built. Enable NTP.".into());

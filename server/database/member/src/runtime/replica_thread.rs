@@ -105,7 +105,7 @@ impl ReplicaThread {
                 next_tick = now + tick;
                 let (time, now_ms) = (self.shared.wall_clock().time(), self.shared.clock.now_ms());
                 self.replica
-                    .set_wall_clock(time.is_known.then_some(time.now_ms), now_ms);
+                    .set_wall_clock(time.is_known.then_some(time.now.unix_ms()), now_ms);
                 self.replica.tick(now_ms);
                 self.shared.log.set_retention(self.replica.log_retention());
                 self.update_timeouts(now);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum_core::replica::PeerChannel;
 use kvorum_pki::{CertificateSubject, IssuingCa, RootCa, TrustDomain, TrustStore, Validity, tls};
+use kvorum_types::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, ExtendedKeyUsagePurpose, IsCa,
     KeyPair,
@@ -13,7 +14,6 @@ use rcgen::{
 use super::super::tls::{PeerTlsConfig, TrustedPeers};
 use super::super::{CertificateFileError, CertificateFiles, PeerTls};
 use super::harness::{FaultyProxy, TIMEOUT, TestMember, TestMemberConfig, eventually};
-use crate::wall_clock::system_unix_ms;
 
 struct Authority(CertifiedIssuer<'static, KeyPair>);
 
@@ -163,7 +163,7 @@ impl ClusterCa {
             member_name: format!("node-{member_id}"),
             names: vec!["127.0.0.1".into()],
         };
-        let validity = Validity::from_now(system_unix_ms() / 1000, 3600);
+        let validity = Validity::from_now(Timestamp::now().unix_s(), 3600);
         let issued = self.issuer.issue(&subject, &self.domain, validity);
         let roots = vec![self.root.certificate.clone()];
         let trust = Arc::new(TrustStore::new(self.domain, roots));

@@ -301,7 +301,7 @@ impl Accounts<'_> {
     /// Rejects a name whose existing credentials would gain the new application's permissions.
     pub(super) fn check_no_credentials(&self, name: &str) -> Result<(), AdminError> {
         let ca_state = self.member.ca_state();
-        let now_s = self.member.time().now_s();
+        let now_s = self.member.time().now.unix_s();
         let has_open_token = ca_state.tokens.values().any(|token| {
             matches!(token.role(), TokenRole::Client | TokenRole::Admin)
                 && token.name == name

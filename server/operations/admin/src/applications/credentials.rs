@@ -122,7 +122,8 @@ impl Issued {
             false,
         ));
 
-        let archive = archive(connection.name, &files, member.time().now_s()).map_err(internal)?;
+        let archive =
+            archive(connection.name, &files, member.time().now.unix_s()).map_err(internal)?;
         Ok(ApplicationCredentials {
             name: connection.name.to_owned(),
             archive: Secret(base64::encode(&archive)),

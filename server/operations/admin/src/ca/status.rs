@@ -67,7 +67,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
     let statuses = ca_state.member_statuses.values();
     let missing_roots =
         statuses.filter(|status| status.bundle_version != ca_state.bundle_version());
-    let certificates = certificates(ca_state, &members, handle.time().now_s());
+    let certificates = certificates(ca_state, &members, handle.time().now.unix_s());
     let cross_signed_roots = ca_state.issuer().map_or(0, |issuer| issuer.cross_der.len());
 
     ClusterCaStatus {

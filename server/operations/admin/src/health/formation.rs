@@ -45,7 +45,7 @@ pub(super) fn formation(handle: &MemberHandle) -> Option<HealthCheck> {
 
 /// Returns a check for each recent replacement. They follow from the audit log, so that all members agree on them.
 pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
-    let now_ms = handle.time().now_s() * 1000;
+    let now_ms = handle.time().now.unix_s() * 1000;
     let is_recent = |event: &&AuditEvent| {
         event.unix_ms.abs_diff(now_ms) < REPLACED_WINDOW_MS
             && event.actor == ADMISSION_ACTOR

@@ -60,7 +60,7 @@ impl Inspector {
 
     /// Returns the latest revision known to be an hour old.
     fn revision_an_hour_ago(&self) -> Result<Option<i64>, Error> {
-        let unix_ms = self.handle.wall_clock().time().now_ms - HOUR_MS;
+        let unix_ms = self.handle.wall_clock().time().now.unix_ms() - HOUR_MS;
         Ok(match self.revision_at_time(unix_ms)? {
             RevisionAtTime::Found(revision) => Some(revision),
             RevisionAtTime::Compacted | RevisionAtTime::NotRecorded => None,

@@ -222,7 +222,7 @@ fn tasks(admin: &Admin) -> Vec<String> {
 /// Returns the task to replace the applications' keys that were generated on a stolen host, while any has access.
 fn exposed_keys_task(admin: &Admin) -> Option<String> {
     let ca_state = admin.member.ca_state();
-    let exposed = ca_state.exposed_keys(admin.member.time().now_s());
+    let exposed = ca_state.exposed_keys(admin.member.time().now.unix_s());
     let revocations: BTreeSet<_> = exposed
         .map(|key| {
             format!(

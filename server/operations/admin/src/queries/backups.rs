@@ -142,7 +142,7 @@ impl BackupRequest {
                         &site,
                         timeline,
                         restore_point(unix_ms, revision),
-                        handle.time().now_ms
+                        handle.time().now.unix_ms()
                     )?)
                 }
                 Self::Read { file, offset } => json!(read(&folder()?, &file, offset).await?),

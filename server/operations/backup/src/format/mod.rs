@@ -17,4 +17,4 @@ pub(crate) use encryption::{PublicKey, decrypt, encrypt};
 pub use file_name::{BackupFile, Entry, SnapshotFile, TimelineId};
 pub(crate) use file_name::{Digest, EntryKind};
 pub(crate) use rows::{decode_rows, encode_rows};
-pub use time::{ParseTimeError, format_time, parse_time};
+pub use time::format_time;

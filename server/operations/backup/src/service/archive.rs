@@ -318,7 +318,7 @@ impl History for Archive {
     }
 
     fn now_ms(&self) -> i64 {
-        self.handle.time().now_ms
+        self.handle.time().now.unix_ms()
     }
 }
 

@@ -365,7 +365,10 @@ impl BackupTask {
 
         let time = self.handle.time();
         if let Err(error) = writer
-            .prune(time.settled_ms - millis(self.config.retention), time.now_ms)
+            .prune(
+                time.settled.unix_ms() - millis(self.config.retention),
+                time.now.unix_ms(),
+            )
             .await
         {
             warn!(%error, "failed to delete expired backups; retrying after the next snapshot");
@@ -385,7 +388,7 @@ impl BackupTask {
         let Some(timeline) = self.timeline.as_ref().filter(|_| self.snapshot.is_none()) else {
             return;
         };
-        let now_ms = self.handle.time().now_ms;
+        let now_ms = self.handle.time().now.unix_ms();
         let is_recent =
             |unix_ms: &i64| now_ms.saturating_sub(*unix_ms).abs() < millis(self.config.interval);
         let is_due =

@@ -201,7 +201,7 @@ impl BackupStatus {
 
     fn summarize(&self, inventory: &BackupInventory) {
         // Later snapshots exist if the clock was set back.
-        let now_ms = self.clock.time().now_ms;
+        let now_ms = self.clock.time().now.unix_ms();
         let verified = inventory
             .snapshots
             .iter()
@@ -232,7 +232,7 @@ impl BackupStatus {
             None => {}
         }
 
-        let now_ms = self.clock.time().now_ms;
+        let now_ms = self.clock.time().now.unix_ms();
         let since_ms = *self.since_ms.get_or_insert(now_ms);
         let mut report = self
             .get_or_init(&mut self.shared.report.borrow().clone())

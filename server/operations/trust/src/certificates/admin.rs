@@ -205,7 +205,7 @@ impl CaHandle<'_> {
         }
 
         let token = JoinToken::generate(RootPin::from_certificate(&der(&root.der))?, &addresses)?;
-        let now_s = self.handle.time().now_s();
+        let now_s = self.handle.time().now.unix_s();
         let expires_unix_s = now_s + lifetime_s;
         let stored = StoredToken {
             id: token.id.clone(),
@@ -391,7 +391,7 @@ impl CaHandle<'_> {
         }
 
         let issuer = ca_state.issuer().ok_or(CaError::NotInitialized)?;
-        let validity = Validity::from_now(self.handle.time().now_s(), BROWSER_CERT_LIFETIME_S);
+        let validity = Validity::from_now(self.handle.time().now.unix_s(), BROWSER_CERT_LIFETIME_S);
         let root = keys.root(&ca_state, issuer.root)?;
         let certificate = root.constrained_to(&keys.domain, &names, validity)?;
         Ok(BrowserCertificate {
@@ -422,10 +422,10 @@ impl CaHandle<'_> {
         }
 
         let (issuer, _) = keys.issuer(&ca_state)?;
-        let now = self.handle.time().now_s();
+        let now = self.handle.time().now.unix_s();
 
         // CRL numbers must increase; deriving them from the time avoids a stored counter.
-        let number = self.handle.time().settled_ms.unsigned_abs() * 1000;
+        let number = self.handle.time().settled.unix_ms().unsigned_abs() * 1000;
         Ok(issuer.crl_pem(&revoked(&ca_state), number, now, now + lifetime_s)?)
     }
 }

@@ -102,7 +102,7 @@ impl ClientCertAuthenticator {
         // First, so that a lockout in between is not taken as known to the verification.
         let first_safe_root = self.trust.borrow().first_safe_root;
         let identity = self.verify(chain)?;
-        let now_s = self.clock.time().now_s();
+        let now_s = self.clock.time().now.unix_s();
         let address = address.to_canonical();
 
         let validity = Validity::from_certificate(&chain[0]).expect("the leaf was verified");
@@ -133,7 +133,7 @@ impl ClientCertAuthenticator {
         chain: &[CertificateDer<'static>],
     ) -> Result<CertificateIdentity, ClientCertError> {
         let trust = self.trust.borrow().clone();
-        let identity = trust.verify_client(chain, self.clock.time().now_s())?;
+        let identity = trust.verify_client(chain, self.clock.time().now.unix_s())?;
         if identity.member_id().is_some() {
             // A peer certificate must not identify a client, because it stays valid long after its member is removed.
             return Err(ClientCertError::MemberCertificate(identity.describe()));
@@ -152,7 +152,7 @@ impl ClientCertAuthenticator {
     /// Returns `true` if the client's access has ended since it was last verified, unless it was extended meanwhile.
     #[must_use]
     pub fn is_past_its_end(&self, client: &VerifiedClient) -> bool {
-        client.end_unix.get() < self.clock.time().now_s()
+        client.end_unix.get() < self.clock.time().now.unix_s()
     }
 
     /// Waits for the trust store to change. Returns `false` if the certificate manager has stopped.

@@ -145,7 +145,7 @@ impl CaHandle<'_> {
         order: ClientCertificateOrder,
     ) -> Result<CertificateChain, CaRequestError> {
         // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
-        let now_s = self.handle.time().now_s();
+        let now_s = self.handle.time().now.unix_s();
         let (chain, op) = order.sign(keys, ca_state, now_s)?;
         self.propose_ca_op(super::rotation::at(now_s, op)).await?;
         Ok(chain)

@@ -178,7 +178,7 @@ impl CaHandle<'_> {
     /// Describes the users whose last key loses its access within a day, whether or not it is in use.
     #[must_use]
     pub fn describe_last_certificates(self) -> Option<String> {
-        describe_last(&self.state(), self.handle.time().now_s())
+        describe_last(&self.state(), self.handle.time().now.unix_s())
     }
 }
 

@@ -344,7 +344,7 @@ async fn renew(
 ) -> Result<(), CaRequestError> {
     let ca = handle.ca();
     let ca_state = ca.state();
-    let now_s = handle.time().now_s();
+    let now_s = handle.time().now.unix_s();
 
     let level = handle.feature_level().level;
     let record = managed.record(&ca_state)?;

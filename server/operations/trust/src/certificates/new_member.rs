@@ -97,8 +97,11 @@ pub fn migrate_ca(
     };
 
     let node = member_subject(member, &member.name, &LOOPBACK);
-    let validity =
-        Validity::from_now(WallClock::default().time().now_s(), MEMBER_CERT_LIFETIME_S).backdated();
+    let validity = Validity::from_now(
+        WallClock::default().time().now.unix_s(),
+        MEMBER_CERT_LIFETIME_S,
+    )
+    .backdated();
 
     let (issuer, _) = keys.issuer(ca_state)?;
     let node = issuer.issue(&node, &keys.domain, validity)?;

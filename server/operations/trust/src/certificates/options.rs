@@ -109,7 +109,7 @@ impl CertUse {
     /// The node certificate is backdated, so that clients with slow clocks accept it, and never expires if the time is
     /// unknown. The console certificate is not backdated, because browsers limit the validity period.
     pub(crate) fn validity(self, lifetimes: CertificateLifetimes, time: ClusterTime) -> Validity {
-        let validity = Validity::from_now(time.now_s(), self.lifetime_s(lifetimes));
+        let validity = Validity::from_now(time.now.unix_s(), self.lifetime_s(lifetimes));
         match self {
             Self::Node if !time.is_known => Validity::UNLIMITED,
             Self::Node | Self::Join => validity.backdated(),

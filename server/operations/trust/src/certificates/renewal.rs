@@ -72,9 +72,9 @@ impl RenewalContext<'_> {
         let can_extend = kind == CertUse::Admin || !validity.never_expires();
         let is_expiring = validity
             .last(kind.lifetime_s(lifetimes))
-            .needs_renewal(time.now_s(), self.options.jitter())
+            .needs_renewal(time.now.unix_s(), self.options.jitter())
             || new.never_expires();
-        let is_misdated = validity.not_before_unix > time.now_s().max(0)
+        let is_misdated = validity.not_before_unix > time.now.unix_s().max(0)
             || validity.not_after_unix > new.not_after_unix.saturating_add(EXCESS_MAX_S);
 
         can_extend && is_expiring || time.is_known && is_misdated
@@ -135,7 +135,7 @@ impl MemberCerts {
 
     /// Updates the expiry metric, and logs an error for a certificate whose renewal is overdue.
     pub(crate) fn report_expiry(&mut self, expiry: &prometheus::GaugeVec, options: &CaOptions) {
-        let now_s = options.clock.time().now_s();
+        let now_s = options.clock.time().now.unix_s();
         let mut overdue = None;
 
         // The join certificate's validity period is never checked.

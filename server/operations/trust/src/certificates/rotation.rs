@@ -21,7 +21,8 @@ use crate::key_store::{CaKeyStore, MemberCertError, sealed_issuer, sealed_root};
 impl CaHandle<'_> {
     /// Proposes a change of the CA state, with the current time.
     pub(crate) async fn propose_ca_change(self, op: Op) -> Result<CommandResult, Error> {
-        self.propose_ca_op(at(self.handle.time().now_s(), op)).await
+        self.propose_ca_op(at(self.handle.time().now.unix_s(), op))
+            .await
     }
 
     /// Proposes changes one after the other, until one fails.
@@ -99,13 +100,13 @@ impl Leader<'_> {
     }
 
     fn step_now(&self, op: Op, description: &'static str) -> Option<Step> {
-        Some((at(self.view.time.now_s(), op), description))
+        Some((at(self.view.time.now.unix_s(), op), description))
     }
 
     fn cleanup(&self) -> Option<Step> {
         let ca_state = self.view.ca_state;
         // Purge first, because it frees space in a full revocation table.
-        if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled_s()) {
+        if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled.unix_s()) {
             return Some((
                 at(unix_s, Op::PurgeExpired(purge)),
                 "deleted expired entries",
@@ -113,7 +114,7 @@ impl Leader<'_> {
         }
 
         if let Some(purge) = ca_state.due_purge_of_rejected(self.level) {
-            let purge = at(self.view.time.settled_s(), purge);
+            let purge = at(self.view.time.settled.unix_s(), purge);
             return Some((purge, "deleted the records of revoked keys"));
         }
 

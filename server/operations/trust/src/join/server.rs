@@ -158,11 +158,15 @@ async fn renew(
     let presented = kvorum_pki::CertificateChain::new(vec![presented])?;
     let (keys, ca_state) = handle.ca().keys_and_state().await?;
     let time = handle.time();
-    let old = ca_state.renewable(&key_digest(&presented), time.now_s(), time.settled_s())?;
+    let old = ca_state.renewable(
+        &key_digest(&presented),
+        time.now.unix_s(),
+        time.settled.unix_s(),
+    )?;
 
     let mut chain_der = Vec::new();
     if join_request.request.renewal() == Renewal::Now
-        || ca_state.is_due_for_renewal(old, presented.serial.as_bytes(), time.now_s())
+        || ca_state.is_due_for_renewal(old, presented.serial.as_bytes(), time.now.unix_s())
     {
         let origin = KeyOrigin::Address(join_request.from.address.ip());
         let order = ClientCertificateOrder {
@@ -264,7 +268,7 @@ async fn join(
     }
 
     // The token was created while a clock was far ahead.
-    if token.created_unix_s > handle.time().now_s() + TOKEN_LIFETIME_MAX_S {
+    if token.created_unix_s > handle.time().now.unix_s() + TOKEN_LIFETIME_MAX_S {
         return Err(CaError::TokenExpired.into());
     }
 

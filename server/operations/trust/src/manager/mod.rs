@@ -154,8 +154,11 @@ impl CertificateManager {
 
             self.certs.report_expiry(&expiry, &self.options);
             let in_use = &self.listeners.authenticator.in_use;
-            let expiring =
-                in_use.report_expiry(&handle.ca().state(), handle.time().now_s(), &client_expiry);
+            let expiring = in_use.report_expiry(
+                &handle.ca().state(),
+                handle.time().now.unix_s(),
+                &client_expiry,
+            );
             handle
                 .notices()
                 .set(NoticeKind::ClientCertificates, expiring);
@@ -377,7 +380,7 @@ impl CertificateManager {
         let ca_state = view.ca_state;
         let chain = &self.certs.get(CertUse::Admin)?.chain;
         let is_listed = ca_state.client_keys.contains_key(&key_digest(chain));
-        if is_listed || chain.validity.not_after_unix <= view.time.now_s() {
+        if is_listed || chain.validity.not_after_unix <= view.time.now.unix_s() {
             return None;
         }
 

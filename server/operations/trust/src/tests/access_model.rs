@@ -128,7 +128,7 @@ impl History {
 
         let mut history = Self {
             rng: Rng::new(seed),
-            now_s: options.clock.time().now_s(),
+            now_s: options.clock.time().now.unix_s(),
             level: [FeatureLevel::BASE, FeatureLevel::V0_2][usize::from(seed.is_multiple_of(2))],
             signer: files.keys(options.lifetimes).expect("exist"),
             ca: CaState::default(),

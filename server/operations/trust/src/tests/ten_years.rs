@@ -14,7 +14,7 @@ use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaState};
 use kvorum_core::cluster_time::{ClusterTime, TimeEstimator};
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
-use kvorum_peer::{WallClock, system_unix_ms};
+use kvorum_peer::WallClock;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, CertificatePurpose, KeyPair, certificates_from_pem, csr};
 use kvorum_proto::etcdserverpb as pb;
@@ -24,6 +24,7 @@ use kvorum_proto::kvorumpb::{
     CaInit, CaOp, CertificateKind, ClientKey, KeyRenewal, ManagedCertificate, Revocation,
 };
 use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_types::Timestamp;
 use prost::Message as _;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
@@ -105,7 +106,7 @@ impl Simulation {
         // Renewals sync many small files.
         let temp = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
         let temp = temp.map_or_else(std::env::temp_dir, Path::to_owned);
-        let now_s = system_unix_ms() / 1000;
+        let now_s = Timestamp::now().unix_s();
         let mut sim = Self {
             seed,
             random: seed,
@@ -205,7 +206,7 @@ impl Simulation {
             ca_state: self.ca_state.clone(),
             address: Ipv4Addr::new(10, 0, 0, id),
             clock_offset_s: 0,
-            estimator: TimeEstimator::new(0, None),
+            estimator: TimeEstimator::new(Timestamp::EPOCH, None),
             uptime_s: 0,
             time: None,
         });
@@ -280,8 +281,10 @@ impl Simulation {
         let host = &mut self.hosts[host];
         host.options.names = vec![host.address.to_string()];
         host.manager = Some(CertificateManager::open(host.options.clone()).expect("opens"));
-        host.estimator =
-            TimeEstimator::new(self.built_s * 1000, host.time.map(|time| time.settled_ms));
+        host.estimator = TimeEstimator::new(
+            Timestamp::from_unix_s(self.built_s),
+            host.time.map(|time| time.settled),
+        );
         host.uptime_s = 0;
     }
 
@@ -329,9 +332,16 @@ impl Simulation {
             };
 
             host.uptime_s += seconds;
-            let time =
-                host.estimator
-                    .estimate(own_ms, &peers_ms, host.uptime_s.unsigned_abs() * 1000);
+            let peers: Vec<_> = peers_ms
+                .iter()
+                .copied()
+                .map(Timestamp::from_unix_ms)
+                .collect();
+            let time = host.estimator.estimate(
+                Timestamp::from_unix_ms(own_ms),
+                &peers,
+                host.uptime_s.unsigned_abs() * 1000,
+            );
             host.time = Some(time);
             if is_current {
                 host.ca_state = self.ca_state.clone();
@@ -363,22 +373,25 @@ impl Simulation {
             let reports = manager
                 .reports(&view)
                 .into_iter()
-                .map(|op| at(time.now_s(), op));
+                .map(|op| at(time.now.unix_s(), op));
             let members = ClusterMembership::initial(self.members.clone());
             let key_update =
                 cluster_key_update(&manager.keys, &host.ca_state, &members).expect("encrypts");
             let key_update = key_update
                 .filter(|_| is_current)
-                .map(|op| at(time.now_s(), op));
+                .map(|op| at(time.now.unix_s(), op));
             for change in key_update.or(step.flatten()).into_iter().chain(reports) {
                 self.apply(&change);
             }
 
             if let Some(managed) = self.managed.clone().filter(|_| index == 0 && is_current)
-                && managed.check(&self.ca_state, time.now_s()).expect("checks") == Due::Certificate
+                && managed
+                    .check(&self.ca_state, time.now.unix_s())
+                    .expect("checks")
+                    == Due::Certificate
             {
                 managed
-                    .install(&self.sign(managed.order(Vec::new()), time.now_s()))
+                    .install(&self.sign(managed.order(Vec::new()), time.now.unix_s()))
                     .expect("writes");
             }
         }

@@ -3,7 +3,7 @@
 mod browse;
 mod restore;
 
-use kvorum_admin_api::{ErrorCode, KeyOutline, PrefixDeletion, endpoints, format};
+use kvorum_admin_api::{ErrorCode, KeyOutline, ParseTimeError, PrefixDeletion, endpoints, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::keys_url::KeysUrl;
@@ -18,7 +18,6 @@ use leptos_router::hooks::use_navigate;
 
 use super::bulk::{Bulk, BulkView};
 use super::requests;
-use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
@@ -26,7 +25,7 @@ use crate::components::{
     TablesFuture,
 };
 use crate::query::use_query;
-use crate::time_zone;
+use crate::{api, time_zone};
 
 const REFRESH_MS: u32 = 3000;
 
@@ -238,16 +237,22 @@ fn point_form(url: Memo<UndeleteUrl>) -> AnyView {
     });
 
     let navigate = use_navigate();
+    let is_unclear = RwSignal::new(false);
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        let unix_ms = time_zone::parse(&time.get_untracked());
-        let point = match revision.get_untracked().trim().parse() {
-            Ok(revision) => Point::Revision(revision),
+        let point = match (
+            revision.get_untracked().trim().parse(),
+            time_zone::parse(&time.get_untracked()),
+        ) {
+            (Ok(revision), _) => Point::Revision(revision),
             // The whole second is included.
-            Err(_) => unix_ms.map_or(Point::Latest, |unix_ms| {
-                Point::Time(unix_ms.cast_signed() + 999)
-            }),
+            (Err(_), Ok(time)) => Point::Time(time.unix_ms() + 999),
+            // The field contains either a complete time or nothing.
+            (Err(_), Err(ParseTimeError::InvalidFormat)) => Point::Latest,
+            (Err(_), Err(_)) => return is_unclear.set(true),
         };
+
+        is_unclear.set(false);
         navigate(
             &url.get_untracked()
                 .folder(point, prefix.get_untracked().as_bytes()),
@@ -274,6 +279,7 @@ fn point_form(url: Memo<UndeleteUrl>) -> AnyView {
             </div>
             <Field id="backup-prefix" label="Prefix" value=prefix autocomplete="off" optional=true/>
             <button type="submit">"Show keys"</button>
+            {move || is_unclear.get().then(|| view! { <p class="form-error" role="alert">{time_zone::UNCLEAR_TIME}</p> })}
         </form>
     }
     .into_any()
