@@ -161,7 +161,8 @@ pub(crate) fn is_refused(status: &Status) -> bool {
 pub(crate) fn rejection(status: &Status) -> HandshakeRejection {
     let number = status.metadata().get("kvorum-rejection");
     let number = number.and_then(|number| number.to_str().ok()?.parse::<i32>().ok());
-    HandshakeRejection::try_from(number.unwrap_or_default()).unwrap_or_default()
+    let known = number.and_then(|number| HandshakeRejection::try_from(number).ok());
+    known.unwrap_or(HandshakeRejection::Unspecified)
 }
 
 /// Sends a join request to a member whose root certificate the join token pins.

@@ -86,17 +86,19 @@ pub(crate) fn describe(
     hello: &HandshakeRequest,
     local: Option<PeerIdentity>,
 ) -> String {
-    let local = local.unwrap_or_default();
-    let cluster = local.cluster_id.0;
-    let member = local.member_id.0;
+    // The reasons that name this member arise only once it has an identity.
+    let unknown = || "unknown".to_owned();
+    let cluster = local.map_or_else(unknown, |local| local.cluster_id.to_string());
+    let member = local.map_or_else(unknown, |local| local.member_id.to_string());
+
     match reason {
         Reason::Unspecified => "rejected without a reason".into(),
         Reason::WrongCluster => format!(
-            "the peer belongs to another cluster: {cluster:x}, not {:x}; check peer URLs and data directories",
+            "the peer belongs to another cluster: {cluster}, not {:x}; check peer URLs and data directories",
             hello.cluster_id
         ),
         Reason::WrongMember => format!(
-            "a different member is at this address: {member:x}, not {:x}; check peer URLs and data directories",
+            "a different member is at this address: {member}, not {:x}; check peer URLs and data directories",
             hello.to
         ),
         Reason::Removed => "the member has been permanently removed from the cluster".into(),
@@ -106,7 +108,7 @@ pub(crate) fn describe(
             hello.server_version, hello.protocol_min, hello.protocol
         ),
         Reason::Self_ => format!(
-            "the address leads back to member {member:x}, or its data directory was copied; check the peer URLs"
+            "the address leads back to member {member}, or its data directory was copied; check the peer URLs"
         ),
         Reason::Duplicate => format!(
             "another process is connected as member {:x}; unless this member has just restarted, its data directory \
@@ -115,7 +117,7 @@ pub(crate) fn describe(
         ),
         Reason::Starting => "the peer is still starting".into(),
         Reason::AwaitingReplacement => {
-            format!("member {member:x} has corrupt files, and waits for its replacement")
+            format!("member {member} has corrupt files, and waits for its replacement")
         }
         Reason::Busy => "peer connection limit reached".into(),
         Reason::Malformed => {

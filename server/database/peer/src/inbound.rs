@@ -257,6 +257,7 @@ impl PeerService {
     fn check(&self, metadata: &MetadataMap, kind: CallKind) -> Result<Option<MemberId>, Status> {
         let hello = metadata.get_bin("kvorum-handshake-bin");
         let hello = hello.and_then(|hello| HandshakeRequest::decode(hello.to_bytes().ok()?).ok());
+        // A missing handshake has protocol version 0, for which the check rejects it.
         let hello = hello.unwrap_or_default();
         let certified = self.certified_member();
         let identity = self.state.identity();
@@ -279,7 +280,7 @@ impl PeerService {
                 return Err(Reason::AwaitingReplacement);
             }
 
-            self.accept((from.unwrap_or_default(), kind))?;
+            self.accept((from.unwrap_or(MemberId(0)), kind))?;
             Ok(from)
         });
 
@@ -325,9 +326,15 @@ impl PeerService {
         })
     }
 
+    /// Like [`check`](Self::check), for a call that only members may make.
+    fn check_member(&self, metadata: &MetadataMap, kind: CallKind) -> Result<MemberId, Status> {
+        let from = self.check(metadata, kind)?;
+        from.ok_or_else(|| Status::permission_denied("only members may make this call"))
+    }
+
     /// Receives messages for as long as the response stream is polled.
     fn receive(&self, request: Request<Streaming<PeerMessage>>, kind: CallKind) -> Pongs {
-        let from = self.check(request.metadata(), kind)?.unwrap_or_default();
+        let from = self.check_member(request.metadata(), kind)?;
         let ticks = ping_ticks(self.state.idle_timeout());
         let position = matches!(kind, CallKind::Control).then(FeedPosition::default);
         let receiver = (self.state.clone(), request.into_inner(), ticks, position);
@@ -346,7 +353,7 @@ impl PeerService {
         });
 
         // Only the first pong has the fields that never change.
-        let mut run_id = Some(self.state.identity().unwrap_or_default().run_id);
+        let mut run_id = self.state.identity().map(|own| own.run_id);
         let level_max = supported_levels().offered(self.state.options.feature_level_limit);
         let pongs = pongs.map(move |mut pong| {
             if let (Ok(pong), Some(run_id)) = (&mut pong, run_id.take()) {
@@ -451,9 +458,8 @@ impl PeerTransport for PeerService {
         &self,
         request: Request<Streaming<SnapshotPart>>,
     ) -> Result<Response<Self::SnapshotStream>, Status> {
-        let from = self.check(request.metadata(), CallKind::Snapshot)?;
+        let from = self.check_member(request.metadata(), CallKind::Snapshot)?;
         let state = self.state.clone();
-        let from = from.unwrap_or_default();
         let progress = snapshot::receive(state, from, request.into_inner());
         Ok(Response::new(progress.boxed()))
     }

@@ -34,7 +34,7 @@ const PROBE_DELAY: Duration = Duration::from_millis(60);
 /// Adds jitter to a delay, so that members that disconnected at the same time do not retry in lockstep.
 pub(crate) fn jittered(backoff: Duration) -> Duration {
     // If no random number is available, the delay is just shorter.
-    let random = getrandom::u32().unwrap_or_default();
+    let random = getrandom::u32().unwrap_or(0);
     backoff.mul_f64(0.5 + f64::from(random) / f64::from(u32::MAX))
 }
 

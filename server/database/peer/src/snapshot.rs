@@ -72,7 +72,10 @@ pub(crate) async fn send(
 ) {
     // The semaphore is never closed.
     let _permit = state.sending.acquire().await;
-    let run_id = state.identity().unwrap_or_default().run_id;
+    let own = state
+        .identity()
+        .expect("only a running member sends snapshots");
+    let run_id = own.run_id;
     let mut timer = state.metrics.sent_snapshots.start(to);
     let mut sender = SnapshotSender {
         state: state.clone(),

@@ -252,13 +252,14 @@ impl TransportState {
 
     /// Returns the handshake for a call to a member, or to any member if `to` is `None`.
     pub(crate) fn hello(&self, to: Option<MemberId>) -> HandshakeRequest {
+        // On the wire, 0 stands for a host without a cluster, and for any member as the receiver.
         let identity = self.identity().unwrap_or_default();
         HandshakeRequest {
             protocol: PROTOCOL,
             protocol_min: PROTOCOL_MIN,
             cluster_id: identity.cluster_id.0,
             from: identity.member_id.0,
-            to: to.unwrap_or_default().0,
+            to: to.map_or(0, |to| to.0),
             run_id: identity.run_id,
             server_version: SERVER_VERSION.into(),
             peer_urls: self.options.advertise_urls.clone(),
@@ -337,7 +338,10 @@ impl TransportState {
             status.is_connected = is_connected;
             status.since = Instant::now();
             status.apart_since = None;
-            let own = self.identity().unwrap_or_default().member_id;
+            let own = self
+                .identity()
+                .expect("peers are added only after the local member");
+            let own = own.member_id;
             let labels = [label(own), label(peer.id)].concat();
             let active = self.metrics.active.with_label_values(&labels);
             active.set(f64::from(u8::from(is_connected)));

@@ -50,7 +50,7 @@ impl TokenProvider {
     /// Parses the setting and reads the key files that it refers to.
     pub fn from_setting(text: &str) -> Result<Self, TokenConfigError> {
         let mut parts = text.split(',');
-        match parts.next().unwrap_or_default() {
+        match parts.next().expect("a split has at least one part") {
             "simple" => match parts.next() {
                 None => Ok(Self::Simple),
                 Some(option) => Err(TokenConfigError::Option(option.to_owned())),

@@ -154,14 +154,14 @@ impl MemberHandle {
             // Yield to other connections if this task has used up its scheduler budget.
             consume_budget().await;
             let end = batch.min(rest.len());
-            let mut kvs = self.fetch_now(rest.get(..end).unwrap_or_default(), at)?;
+            let mut kvs = self.fetch_now(&rest[..end], at)?;
             let cost = sink.cost(&kvs);
             if !sink.reservation().try_grow(cost) {
                 drop(kvs);
                 rest.iter_mut().for_each(RangeRow::release);
                 sink.reservation().grow(cost).await?;
                 self.load_from_cache(rest);
-                kvs = self.fetch_now(rest.get(..end).unwrap_or_default(), at)?;
+                kvs = self.fetch_now(&rest[..end], at)?;
             }
 
             let bytes: usize = kvs.iter().map(Bytes::len).sum();

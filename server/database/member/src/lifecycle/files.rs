@@ -71,7 +71,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         return Err(StartError::Recovery(
             Marker::Fenced
                 .describe(&options.data_dir)
-                .unwrap_or_default(),
+                .unwrap_or_else(|| "this data directory is fenced".to_owned()),
         ));
     }
 

@@ -462,10 +462,8 @@ impl ReplicaThread {
 
     /// Passes a received snapshot to Raft, which decides if it is needed.
     fn handle_snapshot(&mut self, from: MemberId, mut raft: RaftMessage, staged: Staged) {
-        let Ok(staged) = staged.downcast::<StagedDatabase>() else {
-            // Unreachable: `peer_bridge` creates all of them.
-            return;
-        };
+        let staged = staged.downcast::<StagedDatabase>();
+        let staged = staged.expect("the peer bridge stages only databases");
 
         raft.snapshot = staged
             .header()

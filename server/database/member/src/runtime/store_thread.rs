@@ -203,7 +203,10 @@ impl StoreThread {
 
     fn save_members(&self, members: Vec<StoredMember>) -> Result<(), BackendError> {
         let mut dir = self.dir.lock();
-        let stored = dir.identity().cloned().unwrap_or_default();
+        let stored = dir
+            .identity()
+            .expect("the member was opened with an identity");
+        let stored = stored.clone();
         if stored.members == members {
             return Ok(());
         }

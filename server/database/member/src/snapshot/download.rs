@@ -241,7 +241,7 @@ fn write_temp_file(
     let restored = view.tables()?;
     writer.leases(&restored.leases)?;
     let tables = tables(shared, &restored)?;
-    let compacted = tables.scheduled_compact.unwrap_or_default();
+    let compacted = tables.scheduled_compact.unwrap_or(0);
     let bytes = writer.finish(&tables)?;
     tracing::info!(
         total_bytes = bytes,

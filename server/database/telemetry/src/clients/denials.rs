@@ -105,7 +105,7 @@ impl DenialTable {
         if self.0.len() >= USERS_MAX && !self.0.contains_key(&denial.user) {
             let last_ms = |user: &UserDenials| user.recent.front().map(|last| last.last_unix_ms);
             let oldest = self.0.iter().min_by_key(|(_, user)| last_ms(user));
-            let oldest = oldest.map(|(name, _)| name.clone()).unwrap_or_default();
+            let oldest = oldest.expect("the table is full").0.clone();
             self.0.remove(&oldest);
         }
 

@@ -178,7 +178,7 @@ fn encode_latency(ms: f64) -> u8 {
 
 /// Encodes a count logarithmically, with eight steps per doubling, so that it fits in one byte.
 fn encode_count(count: Option<u32>) -> u8 {
-    let count = f64::from(count.unwrap_or_default());
+    let count = f64::from(count.unwrap_or(0));
     ((1.0 + count).log2() * 8.0).round() as u8
 }
 

@@ -9,7 +9,7 @@ use rustix::time::{ClockId, clock_gettime};
 /// Returns the user and system CPU time of this process, in microseconds.
 pub(crate) fn cpu_time_us() -> u64 {
     let time = clock_gettime(ClockId::ProcessCPUTime);
-    u64::try_from(time.tv_sec * 1_000_000 + time.tv_nsec / 1000).unwrap_or_default()
+    u64::try_from(time.tv_sec * 1_000_000 + time.tv_nsec / 1000).unwrap_or(0)
 }
 
 /// Returns the resident memory of this process, in bytes; `None` if it is unknown.
@@ -26,7 +26,7 @@ pub(crate) fn written_bytes() -> u64 {
 
     // `/proc/self/io` has the same number, but once a process has disabled core dumps, only root can open that file.
     let blocks = getrusage(UsageWho::RUSAGE_SELF).map_or(0, |usage| usage.block_writes());
-    u64::try_from(blocks).unwrap_or_default() * BLOCK_BYTES
+    u64::try_from(blocks).unwrap_or(0) * BLOCK_BYTES
 }
 
 #[cfg(test)]

@@ -76,7 +76,7 @@ impl Recorder {
     fn close_intervals(&mut self) {
         for (finer, tier) in TIERS.into_iter().zip(TIERS.into_iter().skip(1)) {
             let slots = finer.of(&self.slots).iter();
-            let latest = slots.map(point_slot::unix_s).max().unwrap_or_default();
+            let latest = slots.map(point_slot::unix_s).max().unwrap_or(0);
             let end = latest.next_multiple_of(tier.step_s);
             if latest > 0 && !self.is_recorded(tier, end) {
                 self.merge_finer(finer, tier, end);
@@ -153,7 +153,7 @@ impl Recorder {
 
     /// Returns the recorded elections, oldest first.
     pub(crate) fn elections(&self) -> Vec<RecordedElection> {
-        let slots = self.slots.get(FIRST_ELECTION..).unwrap_or_default();
+        let slots = &self.slots[FIRST_ELECTION..];
         let mut elections: Vec<_> = slots.iter().filter_map(election_slot::decode).collect();
         elections.sort_by_key(|election| election.term);
         elections

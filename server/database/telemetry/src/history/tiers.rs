@@ -57,7 +57,7 @@ impl Tier {
 
     /// Returns this tier's part of all slots.
     pub(super) fn of(self, slots: &[SlotData]) -> &[SlotData] {
-        slots.get(self.first..self.end()).unwrap_or_default()
+        &slots[self.first..self.end()]
     }
 
     /// Returns the recorded intervals that end in `span`, oldest first.

@@ -207,7 +207,7 @@ impl Inspector {
 fn excerpt_start(value: &[u8], at: usize) -> usize {
     let is_inside_character = |byte: &u8| byte & 0b1100_0000 == 0b1000_0000;
     let start = at.saturating_sub(BYTES_BEFORE);
-    let rest = value.get(start..at).unwrap_or_default();
+    let rest = &value[start..at];
     start
         + rest
             .iter()

@@ -33,8 +33,9 @@ fn recovery_hint(name: &str) -> &'static str {
 }
 
 pub(crate) fn parse_member_key(text: &[u8]) -> Result<PrivateKey, PkiError> {
-    let keys = PrivateKey::parse_file(std::str::from_utf8(text).unwrap_or_default());
-    let key = keys.ok().and_then(|mut keys| keys.pop());
+    let text = std::str::from_utf8(text).ok();
+    let keys = text.and_then(|text| PrivateKey::parse_file(text).ok());
+    let key = keys.and_then(|mut keys| keys.pop());
     key.ok_or_else(|| PkiError::Key("not an age private key".to_owned()))
 }
 

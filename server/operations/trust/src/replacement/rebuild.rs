@@ -221,7 +221,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         add_identity(&mut marker, &dir, stored, has_own_tls, find)?;
     }
 
-    let (cluster_id, old) = marker.old.unwrap_or_default();
+    let (cluster_id, old) = marker.old.expect("the identity was just added");
     let certificate = has_own_tls
         .then(|| ReplacementCert::generate(&dir))
         .transpose()?;

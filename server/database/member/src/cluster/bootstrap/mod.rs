@@ -365,8 +365,8 @@ fn join_once(
     }
 
     for member in &response.members {
-        let urls = peer_urls(&member.peer_urls).unwrap_or_default();
-        if !initial.iter().any(|m| m.peer_urls == urls) {
+        let urls = peer_urls(&member.peer_urls);
+        if !urls.is_ok_and(|urls| initial.iter().any(|m| m.peer_urls == urls)) {
             return Err(validation_error(format!(
                 "PeerURLs: no match found for existing member ({:x}, {:?})",
                 member.id, member.peer_urls
