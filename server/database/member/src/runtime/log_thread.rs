@@ -45,6 +45,7 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
             }
             LogInput::ClearLoss => shared.log.clear_loss()?,
             LogInput::Stop => {
+                // The marker tells the next start that damage before it is corruption, and not an interrupted write.
                 write_all(shared, &mut batches)?;
                 shared.log.write_sync_marker()?;
                 return Ok(true);

@@ -102,6 +102,8 @@ impl ReplicaThread {
         while !self.stopping && !self.shared.is_stopping() {
             let now = Instant::now();
             if now >= next_tick {
+                // Missed ticks are not made up for. After a pause of this process, a burst of them would start an
+                // election before the leader's queued heartbeats have been read.
                 next_tick = now + tick;
                 let (time, now_ms) = (self.shared.wall_clock().time(), self.shared.clock.now_ms());
                 self.replica
@@ -127,6 +129,7 @@ impl ReplicaThread {
             }
 
             let pause = next_tick.saturating_duration_since(Instant::now());
+            // Nothing wakes this thread when a flush has freed part of the memory, so held-back proposals need polling.
             let pause = if self.replica.has_backpressure() {
                 pause.min(Duration::from_millis(5))
             } else {
@@ -142,6 +145,7 @@ impl ReplicaThread {
             let _ = tokio::time::timeout(pause, receiving).await;
         }
 
+        // The stop is queued behind the last batches, so the log thread still syncs them.
         self.shared.log.push(LogInput::Stop);
         self.shared.close_channels();
     }
@@ -295,6 +299,8 @@ impl ReplicaThread {
             self.shared.store_thread.push(StoreInput::Install(staged));
         }
 
+        // The log write starts before the messages are sent, so that the disk and the network work in parallel. The
+        // replica holds back each message that promises durability until its batch has been reported as persisted.
         self.write_log()?;
         for mut send in self.out.messages.drain(..) {
             peer_bridge::set_route(&mut send.message, MemberId(0), MemberId(0));
@@ -357,6 +363,8 @@ impl ReplicaThread {
             self.replica.set_quota_bytes(quota_bytes);
         }
 
+        // Responses come after everything that is published above. A client that has its response, and then asks for the
+        // status or the member list, must see its own change.
         self.dispatcher.deliver(&mut self.out);
         self.check_membership();
         self.check_files();
@@ -482,6 +490,7 @@ impl ReplicaThread {
 
     /// Restarts the log after the installed snapshot, before anything else is written to it.
     fn installed(&mut self, machine: StateMachine, index: Index) {
+        // The new log has no entries yet. A commit index beyond the snapshot would look like lost entries after a crash.
         let mut hard_state = self.replica.node().hard_state();
         hard_state.commit = hard_state.commit.min(index.0);
         let term = self.shared.store.read().applied().1;
@@ -510,6 +519,7 @@ impl ReplicaThread {
             self.timeline.submitted(batch, is_leader);
         }
 
+        // Batches must reach the disk in order, so none may be written here while the log thread still has one.
         if let [batch] = batches.as_slice()
             && self.replica.node().is_sole_voter()
             && !self.has_peers()
@@ -569,6 +579,8 @@ impl ReplicaThread {
         published
             .disk_waiting_ms
             .store(waiting_ms, Ordering::Relaxed);
+
+        // A sole voter cannot have been deposed, so its applied state is current without a round of heartbeats.
         let can_skip_read_index = replica.is_ready_leader() && replica.node().is_sole_voter();
         published
             .skips_read_index

@@ -36,6 +36,8 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     let spare_bytes = store.spare_cache_bytes();
     // Nothing from the replaced file stays in memory.
     shared.store.resize_cache(0);
+
+    // The users change under the store's lock, so that no read combines the new keys with the old permissions.
     {
         let mut guard = shared.store.write();
         *guard = store;

@@ -114,6 +114,7 @@ impl StoreThread {
         let mut inputs = Vec::new();
         let mut clock = ClockMonitor::new(&self.shared);
         loop {
+            // Read once, before the flush. If the member stops during this pass, another one flushes what was applied since.
             let stopping = self.shared.is_stopping();
             let flush_requested = match self.handle_inputs(&mut inputs) {
                 Ok(flush_requested) => flush_requested,
@@ -177,6 +178,7 @@ impl StoreThread {
             match input {
                 StoreInput::Wake => wake = true,
                 StoreInput::LogReset(index) => {
+                    // Until now, the state store had to tell a start after a crash that the old log no longer fits it.
                     self.shared.store.file().clear_base(index)?;
                 }
                 StoreInput::SaveMembers(members) => self.save_members(members)?,
@@ -189,6 +191,7 @@ impl StoreThread {
                 }
                 StoreInput::ReadLog(read) => catch_up::read_log(&self.shared, read),
                 StoreInput::Install(staged) => {
+                    // These compactions refer to the old state. The snapshot schedules its own, if it has one.
                     self.compacting = None;
                     self.unflushed_compaction = None;
                     self.ready_compaction = None;
@@ -228,6 +231,8 @@ impl StoreThread {
 
     fn tick(&mut self, flush: bool) -> Result<(), StorageError> {
         let mut space = self.check_space();
+
+        // The compaction is taken before the flush begins, so that the flush is certain to contain its entry.
         let new_compaction = self.shared.store.compactions().take_scheduled();
         self.unflushed_compaction = new_compaction.or(self.unflushed_compaction);
 
@@ -320,6 +325,7 @@ impl StoreThread {
             return Ok(false);
         }
 
+        // Cleared first: a segment that is started during this flush needs another one.
         self.shared.log.clear_rolled();
         let Some(plan) = self.shared.store.write().begin_flush(self.flushed) else {
             return Ok(true);
@@ -337,6 +343,8 @@ impl StoreThread {
             .telemetry
             .metrics()
             .flushed(start.elapsed(), &stats);
+
+        // Each step takes the lock again, so that the replica can apply in between.
         while self.shared.store.write().finish_flush(plan.to) {}
         let spare_bytes = self.shared.store.read().spare_cache_bytes();
         self.shared.store.resize_cache(spare_bytes);
@@ -347,6 +355,8 @@ impl StoreThread {
         );
         self.flushed = plan.metadata.applied;
         self.shared.store.set_flushed(self.flushed);
+
+        // Only now that the state store is durable may the log drop the entries that it contains.
         self.releasable = self.flushed;
         self.release_log(&space);
         self.shared
@@ -386,6 +396,7 @@ impl StoreThread {
             .compact_slice(cursor, COMPACT_KEYS, &mut removed);
         metrics.index_pause.observe(milliseconds(start));
 
+        // The index forgets the records before the file does, so no read looks for one that is gone.
         let start = Instant::now();
         let freed = self.remove(&removed)?;
         metrics.db_pause.observe(milliseconds(start));

@@ -42,7 +42,9 @@ pub(crate) async fn watch_for_rival(handle: MemberHandle) {
 async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReason> {
     let peers = handle.transport();
     let options = peers.formation()?;
-    // A thief could respond.
+
+    // Hosts prove themselves with the bootstrap secret. A lockout means that a thief has that secret, and with it the thief
+    // could fence this member by posing as a larger cluster.
     if handle.ca().has_disabled_secret() {
         return None;
     }
