@@ -9,7 +9,6 @@ use kvorum_admin_api::{
     BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
     StoreStatus, endpoints, format,
 };
-use kvorum_backup::format_time;
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_pki::{CertificateChain, claims_cluster_identity};
 use kvorum_proto::etcdserverpb::StatusRequest;
@@ -295,7 +294,7 @@ fn describe_backups(backups: &BackupReport) -> String {
 
     let verified = verified.map_or_else(
         || "not verified yet".to_owned(),
-        |time| format!("last verified {}", format_time(time)),
+        |time| format!("last verified {}", format::moment(time)),
     );
     let archived = format::signed(backups.archived_revision);
     let pending = match backups.pending_files {

@@ -12,7 +12,6 @@ use clap::Subcommand;
 use kvorum_admin_api::backups::{BackupState, BackupTestRequest};
 use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::{Empty, endpoints, format};
-use kvorum_backup::format_time;
 use kvorum_host::durable;
 use kvorum_pki::safe_path;
 use kvorum_settings::BACKUP_TARGET;
@@ -114,13 +113,13 @@ fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
         writeln!(
             text,
             "Listed:     {}; no running member can read the files",
-            format_time(inventory.listed_unix_ms)
+            format::moment(inventory.listed_unix_ms)
         )?;
     }
     for range in &inventory.ranges {
         let (from, to) = (
-            format_time(range.from_unix_ms),
-            format_time(range.to_unix_ms),
+            format::moment(range.from_unix_ms),
+            format::moment(range.to_unix_ms),
         );
         let (first, last) = (range.from_revision, range.to_revision);
         writeln!(
@@ -132,7 +131,7 @@ fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
 
     let rows = inventory.snapshots.iter().map(|snapshot| {
         [
-            format_time(snapshot.unix_ms),
+            format::moment(snapshot.unix_ms),
             snapshot.revision.to_string(),
             format::bytes(snapshot.bytes),
             snapshot.timeline.clone(),

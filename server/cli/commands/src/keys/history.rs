@@ -4,7 +4,6 @@ use anyhow::{Result, bail};
 use clap::Args;
 use kvorum_admin_api::queries::KeyQuery;
 use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion, endpoints, format};
-use kvorum_backup::format_time;
 
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
@@ -84,7 +83,7 @@ fn row(version: &KeyVersion) -> [String; 5] {
 
     let time = version
         .unix_ms
-        .map(|unix_ms| format_time(unix_ms.cast_signed()));
+        .map(|unix_ms| format::moment(unix_ms.cast_signed()));
     [
         version.revision.to_string(),
         time.unwrap_or_else(|| "unknown".to_owned()),
