@@ -18,10 +18,11 @@ use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
 use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
 use kvorum_storage::DataDir;
+use kvorum_types::Timestamp;
 
 use crate::backup::setup::read_recovery_key;
 use crate::output::escape::escape_for_terminal;
-use crate::output::time::parse_unix_ms;
+use crate::output::time::parse_time;
 use crate::setting_flags::SettingFlags;
 use crate::{confirm, init, print, read_settings, service};
 
@@ -48,8 +49,8 @@ pub(crate) struct RestoreArgs {
     #[arg(long, value_name = "TARGET")]
     from: Option<String>,
     /// Restore to this time, such as "2026-12-01 14:05"; append Z for UTC [default: latest]
-    #[arg(long, value_name = "TIME", value_parser = parse_unix_ms, conflicts_with = "revision")]
-    to: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
+    to: Option<Timestamp>,
     /// Restore to this revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     revision: Option<i64>,

@@ -33,7 +33,7 @@ pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
 pub use format::{
     BackupFile, ChangeLogError, DecryptionKeys, EncryptionError, Entry, PrivateKey, SnapshotFile,
-    TimelineId, format_time,
+    TimelineId,
 };
 pub use offline::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, OfflineError,

@@ -15,9 +15,7 @@ use kvorum_admin_api::backups::{
 };
 use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery};
 use kvorum_admin_api::{ByteString, ErrorCode, KeyMask, base64};
-use kvorum_backup::{
-    BackupFile, BackupView, DecryptionKeys, RestorePoint, ViewPlan, ViewSource, format_time,
-};
+use kvorum_backup::{BackupFile, BackupView, DecryptionKeys, RestorePoint, ViewPlan, ViewSource};
 use kvorum_proto::AuditOperation;
 use tokio::sync::mpsc;
 
@@ -83,7 +81,7 @@ fn describe(point: RestorePoint) -> String {
     match point {
         RestorePoint::Latest => "latest state".to_owned(),
         RestorePoint::Revision(revision) => format!("at revision {revision}"),
-        RestorePoint::Time(unix_ms) => format!("as of {}", format_time(unix_ms)),
+        RestorePoint::Time(time) => format!("as of {time}"),
     }
 }
 

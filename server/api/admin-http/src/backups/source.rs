@@ -10,6 +10,7 @@ use kvorum_admin_api::backups::{BackupState, OpenBackupRequest};
 use kvorum_admin_api::{ErrorCode, MemberResponse, base64};
 use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
 use kvorum_core::MemberId;
+use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
 
 use crate::error::ApiError;
@@ -128,7 +129,10 @@ impl BackupSource {
                 .collect::<Result<_, _>>()?,
             files: RestorePlan {
                 timeline: planned.timeline.parse().map_err(|_| invalid())?,
-                point: restore_point(unix_ms, planned.revision.or(revision)),
+                point: restore_point(
+                    unix_ms.map(Timestamp::from_unix_ms),
+                    planned.revision.or(revision),
+                ),
                 snapshot,
                 changes: entries.collect::<Result<_, _>>()?,
                 state: None,

@@ -9,6 +9,7 @@ use kvorum_backup::{
 };
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::PreparedUpdate;
+use kvorum_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -18,8 +19,8 @@ const PART_BYTES: u64 = 1 << 20;
 const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// Timeout for listing the target or reading a part of a file.
 const READ_TIMEOUT: Duration = Duration::from_secs(120);
-/// Tolerated difference between the clocks of a browser and the cluster, in milliseconds.
-const CLOCK_TOLERANCE_MS: i64 = 60_000;
+/// Tolerated difference between the clocks of a browser and the cluster.
+const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
 /// Sent between members as JSON, so variant and field names must stay stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -141,8 +142,8 @@ impl BackupRequest {
                     json!(plan(
                         &site,
                         timeline,
-                        restore_point(unix_ms, revision),
-                        handle.time().now.unix_ms()
+                        restore_point(unix_ms.map(Timestamp::from_unix_ms), revision),
+                        handle.time().now
                     )?)
                 }
                 Self::Read { file, offset } => json!(read(&folder()?, &file, offset).await?),
@@ -156,9 +157,9 @@ impl BackupRequest {
     }
 }
 
-pub fn restore_point(unix_ms: Option<i64>, revision: Option<i64>) -> RestorePoint {
+pub fn restore_point(time: Option<Timestamp>, revision: Option<i64>) -> RestorePoint {
     let revision = revision.map(RestorePoint::Revision);
-    let point = revision.or(unix_ms.map(RestorePoint::Time));
+    let point = revision.or(time.map(RestorePoint::Time));
     point.unwrap_or(RestorePoint::Latest)
 }
 
@@ -166,7 +167,7 @@ fn plan(
     site: &Site,
     timeline: Option<TimelineId>,
     point: RestorePoint,
-    now_ms: i64,
+    now: Timestamp,
 ) -> Result<PlannedFiles, BackupRequestError> {
     let catalog = &site.catalog;
     let (plan, revision) = match catalog.plan(timeline, point) {
@@ -176,7 +177,7 @@ fn plan(
             let last = error.fallback().ok_or(error)?;
             match point {
                 RestorePoint::Latest => {}
-                RestorePoint::Time(unix_ms) if unix_ms <= now_ms + CLOCK_TOLERANCE_MS => {}
+                RestorePoint::Time(time) if time <= now + CLOCK_TOLERANCE => {}
                 _ => return Err(BackupRequestError::NotCovered(last)),
             }
             (

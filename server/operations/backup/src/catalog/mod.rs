@@ -10,6 +10,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use kvorum_admin_api::backups::{BackupInventory, BackupSnapshot, RestorableRange};
+use kvorum_types::Timestamp;
 
 use crate::format::{BackupFile, Entry, EntryKind, SnapshotFile, TimelineId};
 pub use plan::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
@@ -59,12 +60,12 @@ impl Timeline {
         RestorablePoint {
             timeline: self.id,
             revision: self.head().end.revision,
-            unix_ms: self
+            time: self
                 .entries
                 .iter()
-                .map(|entry| entry.unix_ms)
+                .map(|entry| entry.time)
                 .max()
-                .unwrap_or(0),
+                .unwrap_or(Timestamp::EPOCH),
         }
     }
 
@@ -73,7 +74,7 @@ impl Timeline {
         self.snapshots.first().map(|first| RestorablePoint {
             timeline: self.id,
             revision: first.revision,
-            unix_ms: first.unix_ms,
+            time: first.time,
         })
     }
 }
@@ -202,16 +203,16 @@ impl Catalog {
 
     /// Summarizes what can be restored. `folder` is the location of the files.
     #[must_use]
-    pub fn inventory(&self, folder: String, now_ms: i64) -> BackupInventory {
+    pub fn inventory(&self, folder: String, now: Timestamp) -> BackupInventory {
         let timelines = self.timelines();
         let ranges = timelines.iter().filter_map(|timeline| {
             let (start, end) = (timeline.start()?, timeline.end());
             Some(RestorableRange {
                 timeline: timeline.id.to_string(),
                 from_revision: start.revision,
-                from_unix_ms: start.unix_ms,
+                from_unix_ms: start.time.unix_ms(),
                 to_revision: end.revision,
-                to_unix_ms: end.unix_ms,
+                to_unix_ms: end.time.unix_ms(),
             })
         });
 
@@ -223,13 +224,13 @@ impl Catalog {
             name: entry.content().to_string(),
             timeline: timeline.to_string(),
             revision: entry.revision,
-            unix_ms: entry.unix_ms,
+            unix_ms: entry.time.unix_ms(),
             bytes: self.snapshots[&entry.snapshot_file()],
         });
 
         BackupInventory {
             folder,
-            listed_unix_ms: now_ms,
+            listed_unix_ms: now.unix_ms(),
             is_last_known: false,
             ranges: ranges.take(LISTED_MAX).collect(),
             snapshot_count: all.len() as u64,
@@ -251,7 +252,7 @@ mod tests {
             timeline: TimelineId(1),
             kind: EntryKind::State,
             revision,
-            unix_ms: order,
+            time: Timestamp::from_unix_ms(order),
             end: HistoryPosition { revision, digest },
             parent: parent.map_or(0, |parent| parent.link()),
             digest: 0,

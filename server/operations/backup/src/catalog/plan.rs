@@ -2,8 +2,10 @@
 
 use std::fmt::{self, Display};
 
+use kvorum_types::Timestamp;
+
 use super::{Catalog, Timeline};
-use crate::format::{ChangeLog, Entry, EntryKind, TimelineId, format_time};
+use crate::format::{ChangeLog, Entry, EntryKind, TimelineId};
 
 /// Point in time to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -12,8 +14,8 @@ pub enum RestorePoint {
     Latest,
     /// The state at this revision.
     Revision(i64),
-    /// The state at this time, in Unix milliseconds.
-    Time(i64),
+    /// The state at this time.
+    Time(Timestamp),
 }
 
 impl RestorePoint {
@@ -21,7 +23,7 @@ impl RestorePoint {
     pub(crate) fn end_in(self, file: Entry, log: &ChangeLog) -> i64 {
         match self {
             Self::Revision(revision) => revision.min(file.end.revision),
-            Self::Time(unix_ms) if unix_ms < file.unix_ms => log.revision_at(unix_ms),
+            Self::Time(time) if time < file.time => log.revision_at(time),
             Self::Time(_) | Self::Latest => file.end.revision,
         }
     }
@@ -32,8 +34,8 @@ impl RestorePoint {
 pub struct RestorablePoint {
     pub timeline: TimelineId,
     pub revision: i64,
-    /// Time at which the cluster had that revision, in Unix milliseconds.
-    pub unix_ms: i64,
+    /// Time at which the cluster had that revision.
+    pub time: Timestamp,
 }
 
 impl RestorablePoint {
@@ -48,12 +50,7 @@ impl RestorablePoint {
 
 impl Display for RestorablePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "revision {} of {}",
-            self.revision,
-            format_time(self.unix_ms)
-        )
+        write!(f, "revision {} of {}", self.revision, self.time)
     }
 }
 
@@ -134,7 +131,7 @@ impl Catalog {
         let last = ends.find(|end| match point {
             RestorePoint::Latest => true,
             RestorePoint::Revision(revision) => end.revision < revision,
-            RestorePoint::Time(unix_ms) => end.unix_ms < unix_ms,
+            RestorePoint::Time(time) => end.time < time,
         });
         Err(
             match (last, restorable.filter_map(Timeline::start).next_back()) {
@@ -168,19 +165,19 @@ impl Catalog {
 
 impl Timeline {
     fn plan(&self, point: RestorePoint) -> Option<RestorePlan> {
-        let is_before = |revision, unix_ms| match point {
+        let is_before = |revision, time| match point {
             RestorePoint::Latest => true,
             RestorePoint::Revision(target) => revision <= target,
-            RestorePoint::Time(target) => unix_ms <= target,
+            RestorePoint::Time(target) => time <= target,
         };
-        let is_entry_before = |entry: &Entry| is_before(entry.revision, entry.unix_ms);
+        let is_entry_before = |entry: &Entry| is_before(entry.revision, entry.time);
         let snapshot = self.snapshots.iter().copied().rfind(is_entry_before)?;
 
         let end = self.end();
         let is_covered = match point {
             RestorePoint::Latest => true,
             RestorePoint::Revision(target) => target <= end.revision,
-            RestorePoint::Time(target) => target <= end.unix_ms,
+            RestorePoint::Time(target) => target <= end.time,
         };
 
         // The search starts at the end, because a clock that was ahead leaves later times in the middle. The point may
@@ -195,7 +192,7 @@ impl Timeline {
 
         let state = self.of_kind(EntryKind::State).rfind(is_entry_before);
         let state =
-            state.filter(|state| state.order > snapshot.order || state.unix_ms >= snapshot.unix_ms);
+            state.filter(|state| state.order > snapshot.order || state.time >= snapshot.time);
 
         is_covered.then_some(RestorePlan {
             timeline: self.id,

@@ -2,27 +2,29 @@
 
 use std::collections::BTreeSet;
 
+use kvorum_types::Timestamp;
+
 use super::{Catalog, Timeline};
 use crate::format::{BackupFile, Entry, EntryKind};
 
 impl Catalog {
-    /// Returns the files that are not needed to restore any point at or after `since_ms`, oldest first, so that an
+    /// Returns the files that are not needed to restore any point at or after `since`, oldest first, so that an
     /// interrupted deletion leaves no gap. The last snapshot of the newest timeline is always kept.
-    pub(crate) fn expired(&self, since_ms: i64, now_ms: i64) -> Vec<BackupFile> {
+    pub(crate) fn expired(&self, since: Timestamp, now: Timestamp) -> Vec<BackupFile> {
         let timelines = self.timelines();
         let mut kept: BTreeSet<&Entry> = BTreeSet::new();
         let mut is_superseded = false;
         for timeline in &timelines {
-            // The timelines come newest first. After a restore, the new one may not reach back to `since_ms`, and the
-            // state at that time is then in an earlier one. A timeline that ended before `since_ms` is therefore
+            // The timelines come newest first. After a restore, the new one may not reach back to `since`, and the
+            // state at that time is then in an earlier one. A timeline that ended before `since` is therefore
             // dropped only once a later one has a snapshot that old.
-            if is_superseded && timeline.end().unix_ms < since_ms {
+            if is_superseded && timeline.end().time < since {
                 continue;
             }
 
-            // A restore starts from a snapshot and replays the changes after it, so the last snapshot up to `since_ms`
+            // A restore starts from a snapshot and replays the changes after it, so the last snapshot up to `since`
             // is needed however old it is. A timeline without such a snapshot is kept whole.
-            let base = timeline.base(since_ms, now_ms);
+            let base = timeline.base(since, now);
             is_superseded |= base.is_some();
             kept.extend(&timeline.entries[base.map_or(0, |base| timeline.first_needed(base))..]);
         }
@@ -34,15 +36,15 @@ impl Catalog {
             .flat_map(|timeline| &timeline.entries)
             .collect();
         let is_expired = |entry: &&Entry| {
-            !kept.contains(entry) && (listed.contains(entry) || entry.unix_ms < since_ms)
+            !kept.contains(entry) && (listed.contains(entry) || entry.time < since)
         };
         let (expired, remaining): (Vec<&Entry>, Vec<&Entry>) =
             self.entries.iter().partition(is_expired);
 
         // A snapshot file is uploaded before its entry is written, so one without an entry may belong to a backup in
-        // progress. It is deleted only if no remaining entry names it and it is older than `since_ms`.
+        // progress. It is deleted only if no remaining entry names it and it is older than `since`.
         let needed: BTreeSet<BackupFile> = remaining.into_iter().map(Entry::content).collect();
-        let snapshots = self.snapshots.keys().filter(|file| file.unix_ms < since_ms);
+        let snapshots = self.snapshots.keys().filter(|file| file.time < since);
         let snapshots = snapshots
             .map(|file| BackupFile::Snapshot(*file))
             .filter(|file| !needed.contains(file));
@@ -56,17 +58,17 @@ impl Catalog {
 }
 
 impl Timeline {
-    /// Returns the last snapshot from which the state at `since_ms` can be restored.
+    /// Returns the last snapshot from which the state at `since` can be restored.
     ///
     /// A snapshot never counts as older than its predecessors, even if a slow clock dated it earlier. Snapshots dated
-    /// after `now_ms` come from a fast clock and are ignored.
-    fn base(&self, since_ms: i64, now_ms: i64) -> Option<Entry> {
+    /// after `now` come from a fast clock and are ignored.
+    fn base(&self, since: Timestamp, now: Timestamp) -> Option<Entry> {
         let dated = self
             .snapshots
             .iter()
             .copied()
-            .filter(|entry| entry.unix_ms <= now_ms);
-        dated.take_while(|entry| entry.unix_ms <= since_ms).last()
+            .filter(|entry| entry.time <= now);
+        dated.take_while(|entry| entry.time <= since).last()
     }
 
     /// Returns the index of the first entry that a restore from `base` needs.

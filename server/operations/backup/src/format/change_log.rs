@@ -5,6 +5,7 @@ use kvorum_core::Revision;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::stamp::STAMP_BYTES_MAX;
 use kvorum_proto::leasepb::Lease;
+use kvorum_types::Timestamp;
 use prost::Message;
 
 const MAGIC: &[u8; 8] = b"kvorumC1";
@@ -28,6 +29,19 @@ pub(crate) struct Mark {
     pub revision: i64,
     #[prost(int64, tag = "2")]
     pub unix_ms: i64,
+}
+
+impl Mark {
+    pub(crate) const fn new(revision: i64, time: Timestamp) -> Self {
+        Self {
+            revision,
+            unix_ms: time.unix_ms(),
+        }
+    }
+
+    pub(crate) const fn time(self) -> Timestamp {
+        Timestamp::from_unix_ms(self.unix_ms)
+    }
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -138,19 +152,19 @@ impl ChangeLog {
         })
     }
 
-    /// Returns the time by which the store had reached a revision of this file, in Unix milliseconds.
+    /// Returns the time by which the store had reached a revision of this file.
     #[must_use]
-    pub(crate) fn time_of(&self, revision: i64) -> Option<i64> {
+    pub(crate) fn time_of(&self, revision: i64) -> Option<Timestamp> {
         self.marks
             .iter()
             .find(|mark| mark.revision >= revision)
-            .map(|mark| mark.unix_ms)
+            .map(|mark| mark.time())
     }
 
     /// Returns the last revision known to exist at a given time, or 0 if that time precedes this file.
     #[must_use]
-    pub(crate) fn revision_at(&self, unix_ms: i64) -> i64 {
-        let past = self.marks.iter().take_while(|mark| mark.unix_ms <= unix_ms);
+    pub(crate) fn revision_at(&self, time: Timestamp) -> i64 {
+        let past = self.marks.iter().take_while(|mark| mark.time() <= time);
         past.last().map_or(0, |mark| mark.revision)
     }
 }
@@ -212,7 +226,8 @@ mod tests {
     #[test]
     fn maps_time_to_preceding_revision() {
         let (log, _) = log();
-        let found = [999, 1000, 1999, 2000, i64::MAX].map(|time| log.revision_at(time));
+        let found = [999, 1000, 1999, 2000, i64::MAX]
+            .map(|unix_ms| log.revision_at(Timestamp::from_unix_ms(unix_ms)));
         assert_eq!(found, [0, 5, 5, 6, 6]);
     }
 }

@@ -7,6 +7,7 @@ use std::str::FromStr;
 
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_types::Timestamp;
 use ring::digest::{Context, SHA256};
 
 use super::time::{format_timestamp, parse_timestamp};
@@ -65,8 +66,8 @@ pub struct Entry {
     pub(crate) kind: EntryKind,
     /// See [`EntryKind`]; otherwise the revision of `end`.
     pub(crate) revision: i64,
-    /// Time at which the cluster had the entry's content, in Unix milliseconds.
-    pub(crate) unix_ms: i64,
+    /// Time at which the cluster had the entry's content.
+    pub(crate) time: Timestamp,
     /// Position up to which the timeline has all changes, including this entry.
     pub(crate) end: HistoryPosition,
     /// [`link`](Self::link) of the preceding entry; 0 for the first.
@@ -135,7 +136,7 @@ impl Entry {
     pub(crate) const fn snapshot_file(&self) -> SnapshotFile {
         SnapshotFile {
             revision: self.revision,
-            unix_ms: self.unix_ms,
+            time: self.time,
         }
     }
 }
@@ -153,7 +154,7 @@ impl Display for Entry {
             tag,
             ..
         } = self;
-        let time = format_timestamp(self.unix_ms);
+        let time = format_timestamp(self.time);
         let extension = if *kind == EntryKind::Snapshot {
             "verified"
         } else {
@@ -174,8 +175,8 @@ impl Display for Entry {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct SnapshotFile {
     pub(crate) revision: i64,
-    /// Time at which the store had this revision, in Unix milliseconds.
-    pub(crate) unix_ms: i64,
+    /// Time at which the store had this revision.
+    pub(crate) time: Timestamp,
 }
 
 /// A file in the folder of a site.
@@ -195,7 +196,7 @@ impl BackupFile {
         let file = match stem.split('-').collect::<Vec<_>>()[..] {
             ["snapshot", revision, time] => Self::Snapshot(SnapshotFile {
                 revision: revision.parse().ok()?,
-                unix_ms: parse_timestamp(time)?,
+                time: parse_timestamp(time)?,
             }),
             [
                 order,
@@ -215,7 +216,7 @@ impl BackupFile {
                     .into_iter()
                     .find(|known| known.name() == kind)?,
                 revision: revision.parse().ok()?,
-                unix_ms: parse_timestamp(time)?,
+                time: parse_timestamp(time)?,
                 end: HistoryPosition {
                     revision: end.parse().ok()?,
                     digest: u64::from_str_radix(history, 16).ok()?,
@@ -241,7 +242,7 @@ impl Display for BackupFile {
                     f,
                     "snapshot-{}-{}.db.gz.age",
                     file.revision,
-                    format_timestamp(file.unix_ms)
+                    format_timestamp(file.time)
                 )
             }
         }

@@ -17,4 +17,3 @@ pub(crate) use encryption::{PublicKey, decrypt, encrypt};
 pub use file_name::{BackupFile, Entry, SnapshotFile, TimelineId};
 pub(crate) use file_name::{Digest, EntryKind};
 pub(crate) use rows::{decode_rows, encode_rows};
-pub use time::format_time;

@@ -10,7 +10,6 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::UNIX_EPOCH;
 
 use kvorum_core::alarm::META_PREFIX as META_ALARM;
 use kvorum_core::backend::MetadataWrite;
@@ -29,6 +28,7 @@ use kvorum_storage::{
     StateStoreOptions, StoredIdentity, catch_panic, salvage,
 };
 use kvorum_trust::has_certificate_for;
+use kvorum_types::Timestamp;
 
 use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
@@ -397,12 +397,11 @@ fn event_writes(
         value: voters.to_string().into_bytes().into(),
     };
 
-    let now = UNIX_EPOCH.elapsed().unwrap_or_default();
-    let now_unix_ms = i64::try_from(now.as_millis()).unwrap_or_default();
+    let now = Timestamp::now();
     let mut writes = Vec::new();
     for op in [Op::Audit(event), Op::Record(record)] {
         let change = ConsoleOp {
-            now_unix_ms,
+            now_unix_ms: now.unix_ms(),
             op: Some(op),
         };
         console

@@ -16,7 +16,7 @@ use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
-    DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decode_snapshot, format_time,
+    DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decode_snapshot,
 };
 use crate::offline::OfflineError;
 use crate::site::Site;
@@ -238,7 +238,7 @@ async fn latest_rows(
     if newest != timelines[0].id {
         warnings.push(format!(
             "later files are incomplete, so certificates, revocations and settings are as of {}",
-            format_time(newest_state.unix_ms)
+            newest_state.time
         ));
     }
 
@@ -299,7 +299,7 @@ pub(crate) async fn reached_point(
     site: &Site,
     plan: &RestorePlan,
 ) -> Result<RestorablePoint, RestoreError> {
-    let (mut revision, mut unix_ms) = (plan.snapshot.revision, plan.snapshot.unix_ms);
+    let (mut revision, mut time) = (plan.snapshot.revision, plan.snapshot.time);
     if let Some((last, earlier)) = plan.changes.split_last() {
         let log = site
             .changes(*last)
@@ -307,15 +307,15 @@ pub(crate) async fn reached_point(
             .map_err(|error| explain(site, *last, error))?;
         let end = plan.point.end_in(*last, &log);
         if end > revision {
-            (revision, unix_ms) = (end, log.time_of(end).unwrap_or(last.unix_ms));
+            (revision, time) = (end, log.time_of(end).unwrap_or(last.time));
         } else if let Some(previous) = earlier.last() {
-            (revision, unix_ms) = (previous.end.revision, previous.unix_ms);
+            (revision, time) = (previous.end.revision, previous.time);
         }
     }
     Ok(RestorablePoint {
         timeline: plan.timeline,
         revision,
-        unix_ms,
+        time,
     })
 }
 

@@ -15,6 +15,7 @@ use kvorum_member::{Error, MemberHandle};
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use kvorum_proto::leasepb::Lease;
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 use tracing::warn;
 
@@ -33,7 +34,7 @@ const FILE_BYTES: usize = 4 << 20;
 /// Records read per page.
 const PAGE_RECORDS: usize = 16;
 /// Age after which another member is assumed to have archived a change.
-const ARCHIVED_AFTER_MS: i64 = 60_000;
+const ARCHIVED_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of marks. One accumulates per second while changes cannot be saved.
 const MAX_MARKS: usize = 4096;
 
@@ -204,10 +205,7 @@ impl Archive {
 
     /// Records the store's current revision with the time.
     pub(super) fn record_revision(&self) {
-        let mark = Mark {
-            revision: self.handle.status().revision,
-            unix_ms: self.now_ms(),
-        };
+        let mark = Mark::new(self.handle.status().revision, self.now());
         let Local {
             archived_to,
             marks,
@@ -225,7 +223,7 @@ impl Archive {
         }
 
         if archived_to.is_none() {
-            marks.retain(|old| old.unix_ms + ARCHIVED_AFTER_MS >= mark.unix_ms);
+            marks.retain(|old| old.time() + ARCHIVED_AFTER >= mark.time());
         }
         // Dropping every other mark only reduces the precision of a point-in-time restore.
         if marks.len() >= MAX_MARKS {
@@ -302,10 +300,8 @@ impl History for Archive {
                 .iter()
                 .filter(|mark| (from..last).contains(&mark.revision)),
         );
-        log.marks.push(Mark {
-            revision: last,
-            unix_ms: reached.map_or_else(|| self.now_ms(), |mark| mark.unix_ms),
-        });
+        let time = reached.map_or_else(|| self.now(), |mark| mark.time());
+        log.marks.push(Mark::new(last, time));
         Ok(log)
     }
 
@@ -317,8 +313,8 @@ impl History for Archive {
         self.handle.identity().cluster_id.0
     }
 
-    fn now_ms(&self) -> i64 {
-        self.handle.time().now.unix_ms()
+    fn now(&self) -> Timestamp {
+        self.handle.time().now
     }
 }
 

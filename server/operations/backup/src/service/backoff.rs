@@ -5,10 +5,6 @@ use std::time::{Duration, Instant};
 const MIN_DELAY: Duration = Duration::from_secs(2);
 const MAX_DELAY: Duration = Duration::from_secs(300);
 
-pub(super) fn millis(duration: Duration) -> i64 {
-    i64::try_from(duration.as_millis()).unwrap_or(i64::MAX)
-}
-
 /// Delay after consecutive failures.
 pub(super) struct Backoff {
     until: Instant,

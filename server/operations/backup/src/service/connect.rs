@@ -237,7 +237,7 @@ impl BackupTask {
         let site = &timeline.writer.site;
         let mut inventory = site
             .catalog
-            .inventory(site.folder.to_string(), self.archive.now_ms());
+            .inventory(site.folder.to_string(), self.archive.now());
         timeline.snapshot_times = timeline.writer.snapshot_times();
         self.status
             .set_files(Some(site.folder.clone()), inventory.clone());

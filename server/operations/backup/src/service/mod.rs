@@ -34,12 +34,13 @@ use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Error, MemberHandle, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::format::{BackupFile, Entry, EntryKind, encode_rows};
 use archive::Archive;
-use backoff::{Backoff, millis};
+use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};
 pub use error::BackupError;
 pub use handle::{BackupService, CheckError};
@@ -64,8 +65,8 @@ struct OpenTimeline {
     next_listing: Instant,
     /// Rows of the last state that this writer has appended.
     saved_state: Option<StateRows>,
-    /// Times of the snapshots, in Unix milliseconds.
-    snapshot_times: Vec<i64>,
+    /// Times of the snapshots.
+    snapshot_times: Vec<Timestamp>,
 }
 
 /// State of the backup service on one member.
@@ -365,10 +366,7 @@ impl BackupTask {
 
         let time = self.handle.time();
         if let Err(error) = writer
-            .prune(
-                time.settled.unix_ms() - millis(self.config.retention),
-                time.now.unix_ms(),
-            )
+            .prune(time.settled - self.config.retention, time.now)
             .await
         {
             warn!(%error, "failed to delete expired backups; retrying after the next snapshot");
@@ -388,9 +386,8 @@ impl BackupTask {
         let Some(timeline) = self.timeline.as_ref().filter(|_| self.snapshot.is_none()) else {
             return;
         };
-        let now_ms = self.handle.time().now.unix_ms();
-        let is_recent =
-            |unix_ms: &i64| now_ms.saturating_sub(*unix_ms).abs() < millis(self.config.interval);
+        let now = self.handle.time().now;
+        let is_recent = |time: &Timestamp| now.distance(*time) < self.config.interval;
         let is_due =
             self.snapshot_backoff.has_elapsed() && !timeline.snapshot_times.iter().any(is_recent);
 

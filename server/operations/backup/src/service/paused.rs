@@ -55,7 +55,7 @@ impl BackupTask {
                     // A directory that is not shared has the files on the backup member's host only.
                     let listed = site
                         .catalog
-                        .inventory(site.folder.to_string(), self.archive.now_ms());
+                        .inventory(site.folder.to_string(), self.archive.now());
                     match last_known.filter(|_| listed.ranges.is_empty()) {
                         Some(inventory) => self.status.set_files(None, inventory),
                         None => self.status.set_files(Some(site.folder), listed),

@@ -21,7 +21,7 @@ pub(super) async fn save(
     temp_dir: PathBuf,
 ) -> Result<UploadedSnapshot, BackupError> {
     let mut stream = handle.maintenance().snapshot(&AuthInfo::internal()).await?;
-    let unix_ms = archive.now_ms();
+    let time = archive.now();
     let first = stream.next().await?.ok_or(BackupError::EmptySnapshot)?;
 
     // Hash the store immediately, before a compaction can remove this revision.
@@ -29,7 +29,7 @@ pub(super) async fn save(
     let store = store.map_err(BackupError::StoreHash)?;
     let file = SnapshotFile {
         revision: first.revision,
-        unix_ms,
+        time,
     };
     let bytes = first.remaining_bytes + first.blob.len() as u64;
     spool::check_free_space(&temp_dir, bytes).map_err(BackupError::NoSpace)?;

@@ -9,13 +9,13 @@ use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::MemberHandle;
 use kvorum_peer::WallClock;
 use kvorum_telemetry::metrics::families::gauge;
+use kvorum_types::Timestamp;
 use prometheus::{IntGauge, Registry};
 use tracing::error;
 
-use super::backoff::millis;
 use super::config::BackupConfig;
 use super::handle::{BackupService, Shared, SnapshotState};
-use crate::format::{Entry, format_time};
+use crate::format::Entry;
 use crate::target::BackupTarget;
 
 /// Backups count as stale after two snapshot intervals plus this grace period.
@@ -49,8 +49,8 @@ pub(super) struct BackupStatus {
     clock: WallClock,
     /// Last error of each step that is currently failing.
     problems: BTreeMap<BackupStep, String>,
-    /// When this member became responsible for backups, in Unix milliseconds.
-    since_ms: Option<i64>,
+    /// When this member became responsible for backups.
+    since: Option<Timestamp>,
     last_logged: Option<Instant>,
 }
 
@@ -98,7 +98,7 @@ impl BackupStatus {
             location: config.target.clone(),
             clock: handle.wall_clock().clone(),
             problems: BTreeMap::new(),
-            since_ms: None,
+            since: None,
             last_logged: None,
         }
     }
@@ -125,7 +125,7 @@ impl BackupStatus {
 
     /// Records that this member is not saving backups.
     pub(super) fn set_idle(&mut self) {
-        self.since_ms = None;
+        self.since = None;
         self.problems.clear();
         for gauge in [&self.verified, &self.archived, &self.spooled] {
             gauge.set(0);
@@ -193,7 +193,7 @@ impl BackupStatus {
                 .find(|range| range.timeline == timeline)
             {
                 range.to_revision = head.end.revision;
-                range.to_unix_ms = range.to_unix_ms.max(head.unix_ms);
+                range.to_unix_ms = range.to_unix_ms.max(head.time.unix_ms());
             }
             self.summarize(inventory);
         });
@@ -201,11 +201,11 @@ impl BackupStatus {
 
     fn summarize(&self, inventory: &BackupInventory) {
         // Later snapshots exist if the clock was set back.
-        let now_ms = self.clock.time().now.unix_ms();
+        let now = self.clock.time().now;
         let verified = inventory
             .snapshots
             .iter()
-            .find(|snapshot| snapshot.unix_ms <= now_ms);
+            .find(|snapshot| snapshot.unix_ms <= now.unix_ms());
         let latest = inventory.ranges.first();
 
         self.shared.report.send_modify(|report| {
@@ -232,22 +232,20 @@ impl BackupStatus {
             None => {}
         }
 
-        let now_ms = self.clock.time().now.unix_ms();
-        let since_ms = *self.since_ms.get_or_insert(now_ms);
+        let now = self.clock.time().now;
+        let since = *self.since.get_or_insert(now);
         let mut report = self
             .get_or_init(&mut self.shared.report.borrow().clone())
             .clone();
         report.pending_files = spooled as u64;
 
-        let verified_ms = report
-            .verified_unix_ms
-            .and_then(|unix_ms| i64::try_from(unix_ms).ok());
-        let age_ms = now_ms - verified_ms.unwrap_or(since_ms);
-        report.is_stale = age_ms > millis(interval * 2 + GRACE);
-        self.verified.set(verified_ms.unwrap_or(0) / 1000);
+        let verified = report.verified_unix_ms.map(Timestamp::from_unsigned_ms);
+        let age = now.since(verified.unwrap_or(since));
+        report.is_stale = age > interval * 2 + GRACE;
+        self.verified.set(verified.map_or(0, Timestamp::unix_s));
         self.archived.set(report.archived_revision);
         self.spooled.set(i64::try_from(spooled).unwrap_or(i64::MAX));
-        self.log_if_stale(&report, verified_ms);
+        self.log_if_stale(&report, verified);
 
         self.shared.report.send_if_modified(|old| {
             let is_new = old.as_ref() != Some(&report);
@@ -256,7 +254,7 @@ impl BackupStatus {
         });
     }
 
-    fn log_if_stale(&mut self, report: &BackupReport, verified_ms: Option<i64>) {
+    fn log_if_stale(&mut self, report: &BackupReport, verified: Option<Timestamp>) {
         let is_throttled = self
             .last_logged
             .is_some_and(|at| at.elapsed() < STALE_LOG_INTERVAL);
@@ -266,7 +264,8 @@ impl BackupStatus {
             self.last_logged = Some(Instant::now());
             error!(
                 location = report.target,
-                last_verified = verified_ms.map_or_else(|| "never".to_owned(), format_time),
+                last_verified =
+                    verified.map_or_else(|| "never".to_owned(), |time| time.to_string()),
                 problem = report.last_error.as_deref().unwrap_or("unknown"),
                 "last verified backup is stale"
             );

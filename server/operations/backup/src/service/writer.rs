@@ -10,6 +10,7 @@ use kvorum_core::ca::{CaState, merge_timelines};
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::{Error, SiteState};
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_types::Timestamp;
 
 use super::error::BackupError;
 use crate::catalog::Timeline;
@@ -37,7 +38,7 @@ pub(super) trait History {
     /// Restored clusters all start with the same digest, so the ID is part of each position in the target.
     fn cluster_id(&self) -> u64;
 
-    fn now_ms(&self) -> i64;
+    fn now(&self) -> Timestamp;
 
     /// Returns `true` if this history has passed through `earlier`, and still has all changes since.
     async fn continues(&self, mut earlier: HistoryPosition) -> Result<bool, Error> {
@@ -187,14 +188,14 @@ impl Writer {
         self.position.revision
     }
 
-    /// Returns the times of the timeline's snapshots, in Unix milliseconds.
-    pub(super) fn snapshot_times(&self) -> Vec<i64> {
+    /// Returns the times of the timeline's snapshots.
+    pub(super) fn snapshot_times(&self) -> Vec<Timestamp> {
         let timelines = self.site.catalog.timelines();
         let own = timelines
             .iter()
             .filter(|timeline| Some(timeline.head()) == self.head);
         own.flat_map(|timeline| &timeline.snapshots)
-            .map(|entry| entry.unix_ms)
+            .map(|entry| entry.time)
             .collect()
     }
 
@@ -214,9 +215,7 @@ impl Writer {
             .fold(self.position, HistoryPosition::after);
         let entry = Entry {
             revision: self.position.revision + 1,
-            unix_ms: log
-                .time_of(end.revision)
-                .unwrap_or_else(|| history.now_ms()),
+            time: log.time_of(end.revision).unwrap_or_else(|| history.now()),
             end: salted(end, history),
             ..self.next_entry(history, EntryKind::Changes)
         };
@@ -253,7 +252,7 @@ impl Writer {
 
         let entry = Entry {
             revision: snapshot.file.revision,
-            unix_ms: snapshot.file.unix_ms,
+            time: snapshot.file.time,
             digest: snapshot.digest,
             ..self.next_entry(history, EntryKind::Snapshot)
         };
@@ -264,9 +263,13 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes the files that no restore of a point since `since_ms` needs.
-    pub(super) async fn prune(&mut self, since_ms: i64, now_ms: i64) -> Result<(), BackupError> {
-        let expired = self.site.catalog.expired(since_ms, now_ms);
+    /// Deletes the files that no restore of a point since `since` needs.
+    pub(super) async fn prune(
+        &mut self,
+        since: Timestamp,
+        now: Timestamp,
+    ) -> Result<(), BackupError> {
+        let expired = self.site.catalog.expired(since, now);
         self.site.folder.delete(&expired).await?;
         expired
             .into_iter()
@@ -278,12 +281,13 @@ impl Writer {
         let latest = self.site.catalog.entries().next_back();
         Entry {
             order: history
-                .now_ms()
+                .now()
+                .unix_ms()
                 .max(latest.map_or(0, |entry| entry.order + 1)),
             timeline: self.timeline,
             kind,
             revision: self.position.revision,
-            unix_ms: history.now_ms(),
+            time: history.now(),
             end: salted(self.position, history),
             parent: self.head.map_or(0, |head| head.link()),
             digest: 0,

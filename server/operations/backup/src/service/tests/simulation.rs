@@ -4,6 +4,7 @@
 //! Each change names the change before it, so a restore that mixes two histories is evident from its result alone.
 
 use std::collections::{BTreeSet, HashMap};
+use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
@@ -14,6 +15,7 @@ use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::Error;
 use kvorum_pki::recovery_key::{BackupKey, RecoveryKey};
 use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_types::Timestamp;
 
 use crate::catalog::{RestorePlan, RestorePoint};
 use crate::format::{
@@ -25,7 +27,9 @@ use crate::service::writer::{History, UploadedSnapshot, Writer};
 use crate::site::Site;
 use crate::target::BackupTarget;
 
-const RETENTION_MS: i64 = 600_000;
+const RETENTION: Duration = Duration::from_secs(600);
+/// Maximum error of a clock in either direction, in milliseconds: three times the retention.
+const CLOCK_ERROR_MAX_MS: i64 = 1_800_000;
 /// The ID of the preceding change, and the ID of this one.
 type Change = [u8; 8];
 
@@ -37,7 +41,7 @@ struct Store {
     changes: Vec<Change>,
     compacted: i64,
     key: BackupKey,
-    now_ms: i64,
+    now: Timestamp,
 }
 
 impl Store {
@@ -87,8 +91,8 @@ impl History for Store {
         self.cluster_id
     }
 
-    fn now_ms(&self) -> i64 {
-        self.now_ms
+    fn now(&self) -> Timestamp {
+        self.now
     }
 }
 
@@ -120,8 +124,8 @@ impl History for ComparesRevisions<'_> {
         self.0.cluster_id
     }
 
-    fn now_ms(&self) -> i64 {
-        self.0.now_ms
+    fn now(&self) -> Timestamp {
+        self.0.now
     }
 }
 
@@ -149,7 +153,7 @@ impl Process {
 struct World {
     random: Rng,
     is_mutant: bool,
-    now_ms: i64,
+    now: Timestamp,
     folder: BackupTarget,
     recovery_key: RecoveryKey,
     /// The first process is the site's own. The others run on copies of its disk.
@@ -172,12 +176,12 @@ impl World {
             changes: Vec::new(),
             compacted: 0,
             key: recovery_key.backup_key(),
-            now_ms: 0,
+            now: Timestamp::EPOCH,
         };
         Self {
             random: Rng::with_seed(seed),
             is_mutant,
-            now_ms: 1_800_000_000_000,
+            now: Timestamp::from_unix_s(1_800_000_000),
             folder: BackupTarget::in_memory().folder("site-1"),
             recovery_key,
             images: vec![store.clone()],
@@ -189,10 +193,11 @@ impl World {
         }
     }
 
-    fn advance(&mut self, millis: i64) {
-        self.now_ms += millis;
+    fn advance(&mut self, elapsed: Duration) {
+        self.now = self.now + elapsed;
         for process in &mut self.processes {
-            process.store.now_ms = self.now_ms + process.clock_error_ms;
+            process.store.now =
+                Timestamp::from_unix_ms(self.now.unix_ms() + process.clock_error_ms);
         }
     }
 
@@ -217,7 +222,7 @@ impl World {
         let content = Bytes::from(process.store.changes.concat());
         let file = SnapshotFile {
             revision: process.store.position().revision,
-            unix_ms: process.store.now_ms,
+            time: process.store.now,
         };
         process.uploaded = Some(UploadedSnapshot {
             file,
@@ -280,9 +285,7 @@ impl World {
         if let Some(snapshot) = process.uploaded {
             writer.append_snapshot(store, snapshot, b"").await?;
             process.uploaded = None;
-            writer
-                .prune(store.now_ms - RETENTION_MS, store.now_ms)
-                .await?;
+            writer.prune(store.now - RETENTION, store.now).await?;
         }
         process.own_head = writer.head;
         process.writer = Some(writer);
@@ -319,7 +322,7 @@ impl World {
     }
 
     async fn step(&mut self) {
-        let pause = self.random.i64(1..40_000);
+        let pause = Duration::from_millis(self.random.u64(1..40_000));
         self.advance(pause);
         let index = self.random.usize(..self.processes.len());
         let mut store = self.processes[index].store.clone();
@@ -358,7 +361,7 @@ impl World {
             }
             96..98 => {
                 self.processes[index].clock_error_ms =
-                    self.random.i64(-3 * RETENTION_MS..3 * RETENTION_MS)
+                    self.random.i64(-CLOCK_ERROR_MAX_MS..CLOCK_ERROR_MAX_MS)
             }
             _ => self.replace_key().await,
         }
@@ -411,7 +414,11 @@ impl World {
             return Err(format!("{entry} was written with a replaced key"));
         }
 
-        for range in site.catalog.inventory(String::new(), 0).ranges {
+        for range in site
+            .catalog
+            .inventory(String::new(), Timestamp::EPOCH)
+            .ranges
+        {
             let timeline = range.timeline.parse().ok();
             for revision in range.from_revision..=range.to_revision {
                 let plan = site
@@ -436,7 +443,7 @@ impl World {
     async fn check_progress(&mut self) -> Result<(), String> {
         self.processes.truncate(1);
         for _ in 0..3 {
-            self.advance(61_000);
+            self.advance(Duration::from_secs(61));
             // The hourly listing.
             self.processes[0].writer = None;
             self.back_up(0).await;
@@ -507,7 +514,7 @@ fn late_file_of_a_former_leader_does_not_end_the_timeline() {
         }
         world.put(1);
         for index in [1, 0] {
-            world.advance(1000);
+            world.advance(Duration::from_secs(1));
             world.back_up(index).await;
         }
 
