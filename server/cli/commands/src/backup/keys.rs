@@ -15,13 +15,14 @@ use kvorum_admin_api::{
     BulkChange, BulkChangeState, ByteString, ErrorCode, PrefixDeletion, base64, endpoints, format,
 };
 use kvorum_settings::BACKUP_TARGET;
+use kvorum_types::Timestamp;
 use serde::Serialize;
 
 use super::POLL_INTERVAL;
 use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, columns};
-use crate::output::time::parse_unix_ms;
+use crate::output::time::parse_time;
 use crate::print;
 
 const RESTORE_HELP: &str = "\
@@ -36,8 +37,8 @@ then are kept, and keys that had a lease are skipped.";
 #[derive(Debug, Args)]
 struct PointArgs {
     /// Time, such as "2026-12-01 14:05"; append Z for UTC
-    #[arg(long, value_name = "TIME", value_parser = parse_unix_ms, conflicts_with = "revision")]
-    at: Option<i64>,
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "revision")]
+    at: Option<Timestamp>,
     /// Revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     revision: Option<i64>,
@@ -58,7 +59,7 @@ struct View<'a> {
 impl PointArgs {
     fn open<'a>(&self, client: &'a AdminClient) -> Result<View<'a>> {
         let request = OpenBackupRequest {
-            unix_ms: self.at,
+            unix_ms: self.at.map(Timestamp::unix_ms),
             revision: self.revision,
             timeline: self.timeline.clone(),
         };
@@ -204,7 +205,7 @@ impl RestoreKeysArgs {
         }
 
         let query = match point.at {
-            Some(unix_ms) => RevisionQuery::at_time(unix_ms),
+            Some(time) => RevisionQuery::at_time(time.unix_ms()),
             None => RevisionQuery {
                 revision: point.revision,
                 unix_s: None,

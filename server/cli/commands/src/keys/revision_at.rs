@@ -4,16 +4,17 @@ use anyhow::Result;
 use clap::Args;
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::queries::RevisionQuery;
+use kvorum_types::Timestamp;
 
 use crate::client::EndpointArgs;
 use crate::output::report::JsonFlag;
-use crate::output::time::parse_unix_ms;
+use crate::output::time::parse_time;
 
 #[derive(Debug, Args)]
 pub(crate) struct RevisionAtArgs {
     /// Time such as "2026-12-01 14:05", local unless it ends in Z or an offset
-    #[arg(value_name = "TIME", value_parser = parse_unix_ms)]
-    unix_ms: i64,
+    #[arg(value_name = "TIME", value_parser = parse_time)]
+    time: Timestamp,
     #[command(flatten)]
     json: JsonFlag,
     #[command(flatten)]
@@ -22,7 +23,7 @@ pub(crate) struct RevisionAtArgs {
 
 impl RevisionAtArgs {
     pub(super) fn run(self) -> Result<String> {
-        let query = RevisionQuery::at_time(self.unix_ms);
+        let query = RevisionQuery::at_time(self.time.unix_ms());
         let found = self
             .cluster
             .client()?

@@ -1,16 +1,17 @@
 //! `kvorum member remove --compromised`: shows all that has access, and locks out whatever is not confirmed.
 
 use std::fmt::Write as _;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutReview, REVIEW_DAYS};
 use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::{CertificateSummary, Empty, endpoints, format};
+use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, ca_status};
 use crate::output::escape::escape_for_terminal;
+use crate::output::time::parse_time;
 use crate::{confirm, print};
 
 pub(super) const HELP: &str = "\
@@ -27,7 +28,7 @@ pub(crate) struct LockoutArgs {
     pub(super) compromised: bool,
     /// Show the changes since this long ago (such as 12h), or since this time (RFC 3339) [default: 30d]
     #[arg(long, value_name = "TIME", requires = "compromised", value_parser = parse_since)]
-    since: Option<i64>,
+    since: Option<Timestamp>,
     /// Also lock out this item of the review, such as user/mallory; may be repeated
     #[arg(long, value_name = "ITEM", requires = "compromised")]
     reject: Vec<String>,
@@ -42,17 +43,13 @@ pub(crate) struct LockoutArgs {
     done: bool,
 }
 
-/// Returns a time in Unix milliseconds.
-fn parse_since(text: &str) -> Result<i64> {
+/// Parses a time, or a duration before now.
+fn parse_since(text: &str) -> Result<Timestamp> {
     let Ok(age) = kvorum_member::settings::values::days(text) else {
-        return crate::output::time::parse_unix_ms(text)
-            .context("expected a duration such as 12h, or a time");
+        return parse_time(text).context("expected a duration such as 12h, or a time");
     };
 
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)?
-        .saturating_sub(age);
-    Ok(i64::try_from(since.as_millis())?)
+    Ok((Timestamp::now() - age).max(Timestamp::EPOCH))
 }
 
 impl LockoutArgs {
@@ -67,7 +64,7 @@ impl LockoutArgs {
             .map_or_else(|| parse_since(&format!("{REVIEW_DAYS}d")), Ok)?;
         let query = ReviewQuery {
             member: member.to_owned(),
-            since_unix_ms: since,
+            since_unix_ms: since.unix_ms(),
         };
         let review = client.call(endpoints::ReviewLockout, &query)?;
         let rejected = self.rejected(&review, &ca_status(client)?.certificates)?;

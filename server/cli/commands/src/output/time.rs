@@ -55,11 +55,6 @@ pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ParseTimeError> {
     })
 }
 
-/// Like [`parse_time`], in Unix milliseconds.
-pub(crate) fn parse_unix_ms(text: &str) -> Result<i64, ParseTimeError> {
-    parse_time(text).map(Timestamp::unix_ms)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
