@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutReview, REVIEW_DAYS};
 use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::{CertificateSummary, Empty, endpoints, format};
-use kvorum_types::Timestamp;
+use kvorum_types::{ParseTimeError, Timestamp};
 
 use crate::client::{AdminClient, ca_status};
 use crate::output::escape::escape_for_terminal;
@@ -46,10 +46,18 @@ pub(crate) struct LockoutArgs {
 /// Parses a time, or a duration before now.
 fn parse_since(text: &str) -> Result<Timestamp> {
     let Ok(age) = kvorum_member::settings::values::days(text) else {
-        return parse_time(text).context("expected a duration such as 12h, or a time");
+        return parse_time(text).map_err(since_error);
     };
 
     Ok((Timestamp::now() - age).max(Timestamp::EPOCH))
+}
+
+/// Returns the error for a `--since` that is not a duration. It has no context, because clap does not print causes.
+fn since_error(error: ParseTimeError) -> anyhow::Error {
+    match error {
+        ParseTimeError::InvalidFormat => anyhow!("expected a duration such as 12h, or a time"),
+        ParseTimeError::Nonexistent | ParseTimeError::Ambiguous(..) => error.into(),
+    }
 }
 
 impl LockoutArgs {
@@ -183,4 +191,20 @@ fn describe_report(review: &LockoutReview, report: &LockoutReport) -> Result<Str
         "`kvorum status` warns until you run: kvorum member remove {id} --compromised --done"
     )?;
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn since_reports_why_a_time_is_rejected() {
+        let ambiguous = ParseTimeError::Ambiguous("+02:00".to_owned(), "+01:00".to_owned());
+        for error in [ambiguous, ParseTimeError::Nonexistent] {
+            assert_eq!(since_error(error.clone()).to_string(), error.to_string());
+        }
+
+        let error = parse_since("yesterday").expect_err("not a time");
+        assert!(error.to_string().contains("a duration such as 12h"));
+    }
 }
