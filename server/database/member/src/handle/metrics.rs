@@ -32,7 +32,7 @@ impl MemberHandle {
             required,
         };
         let denials = self.telemetry().denials();
-        denials.record(request, &self.auth().store(), self.time().now.unix_ms());
+        denials.record(request, &self.auth().store(), self.time().now);
     }
 
     /// Returns the registry for the metrics of other crates; `gather` returns them with the member's own.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use kvorum_storage::DataDir;
 use kvorum_telemetry::history::{Gauges, PeerTraffic, Sampler, resident_bytes};
+use kvorum_types::Timestamp;
 
 use crate::state::MemberState;
 
@@ -17,14 +18,13 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
     let mut sampler = Sampler::new(metrics, &peer_traffic(shared));
 
     while !shared.is_stopping() {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now = now.unwrap_or_default();
+        let now = Timestamp::now();
+        let start = now.whole_second();
 
         // Returns early when the member stops.
-        std::thread::park_timeout(Duration::from_secs(now.as_secs() + 1).saturating_sub(now));
-        let end = SystemTime::now().duration_since(UNIX_EPOCH);
-        let end = end.unwrap_or_default().as_secs();
-        if end == now.as_secs() {
+        std::thread::park_timeout((start + Duration::from_secs(1)).since(now));
+        let end = Timestamp::now().whole_second();
+        if end == start {
             continue;
         }
 
@@ -50,7 +50,7 @@ fn peer_traffic(shared: &MemberState) -> PeerTraffic {
 }
 
 /// Offers the latest point to the peers, and stores the points that they have sent.
-fn exchange_with_peers(shared: &MemberState, now_unix_s: u64) {
+fn exchange_with_peers(shared: &MemberState, now: Timestamp) {
     let feed = shared.peers.history_feed();
     let statuses = shared.peers.statuses();
     let view = shared.replicated.view();
@@ -63,7 +63,7 @@ fn exchange_with_peers(shared: &MemberState, now_unix_s: u64) {
 
     for status in statuses {
         if let Some(member) = view.members.iter().find(|member| member.id == status.id.0) {
-            history.set_peer_status(status.id, &member.name, status.is_connected, now_unix_s);
+            history.set_peer_status(status.id, &member.name, status.is_connected, now);
         }
     }
 }

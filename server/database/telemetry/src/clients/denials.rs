@@ -5,19 +5,21 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
+use std::time::Duration;
 
 use kvorum_admin_api::applications::Denial;
 use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange};
 use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use kvorum_core::mvcc::interval::Interval;
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
 const USERS_MAX: usize = 100;
 /// Different denials that are kept for a user. This also limits the log lines per user and interval.
 const PER_USER_MAX: usize = 10;
 const KEY_BYTES_MAX: usize = 256;
-const LOG_INTERVAL_MS: u64 = 60_000;
-const RETENTION_MS: u64 = 24 * 3600 * 1000;
+const LOG_INTERVAL: Duration = Duration::from_secs(60);
+const RETENTION: Duration = Duration::from_hours(24);
 
 /// Request that lacked a permission.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +38,7 @@ pub struct Denials(Mutex<DenialTable>);
 
 impl Denials {
     /// Records a denial, and logs it unless it repeats a recent one. `store` has the permissions that were checked.
-    pub fn record(&self, request: DeniedRequest<'_>, store: &AuthStore, now_unix_ms: i64) {
+    pub fn record(&self, request: DeniedRequest<'_>, store: &AuthStore, now: Timestamp) {
         let DeniedRequest {
             caller,
             address,
@@ -57,7 +59,7 @@ impl Denials {
             operation: operation.to_owned(),
             missing: first_missing(store, user, required),
             count: 1,
-            last_unix_ms: now_unix_ms / 1000 * 1000,
+            last_unix_ms: now.whole_second().unix_ms(),
             address: address
                 .map(|address| address.to_canonical().to_string())
                 .unwrap_or_default(),
@@ -76,11 +78,12 @@ impl Denials {
 
     /// Returns the denials of the last day that would happen again with the permissions in `store`.
     #[must_use]
-    pub fn current(&self, store: &AuthStore, now_unix_ms: i64) -> Vec<Denial> {
+    pub fn current(&self, store: &AuthStore, now: Timestamp) -> Vec<Denial> {
         let table = self.0.lock();
         let all = table.0.values().flat_map(|user| &user.recent);
         let current = all.filter(|denial| {
-            denial.last_unix_ms.abs_diff(now_unix_ms) < RETENTION_MS && !is_resolved(store, denial)
+            Timestamp::from_unix_ms(denial.last_unix_ms).distance(now) < RETENTION
+                && !is_resolved(store, denial)
         });
         current.cloned().collect()
     }
@@ -94,9 +97,9 @@ struct DenialTable(BTreeMap<String, UserDenials>);
 struct UserDenials {
     /// Newest first.
     recent: VecDeque<Denial>,
-    /// Those that were logged since `interval_start_ms`.
+    /// Those that were logged since `interval_start`.
     logged: Vec<Denial>,
-    interval_start_ms: i64,
+    interval_start: Timestamp,
 }
 
 impl DenialTable {
@@ -110,8 +113,9 @@ impl DenialTable {
         }
 
         let user = self.0.entry(denial.user.clone()).or_default();
-        if denial.last_unix_ms.abs_diff(user.interval_start_ms) >= LOG_INTERVAL_MS {
-            user.interval_start_ms = denial.last_unix_ms;
+        let denied = Timestamp::from_unix_ms(denial.last_unix_ms);
+        if denied.distance(user.interval_start) >= LOG_INTERVAL {
+            user.interval_start = denied;
             user.logged.clear();
         }
         let is_logged = user.logged.len() < PER_USER_MAX

@@ -1,10 +1,11 @@
 //! Log of recent slow requests.
 
 use std::collections::VecDeque;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_admin_api::{ByteString, SlowRequest};
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::clients::origin::ClientOrigin;
@@ -46,7 +47,7 @@ impl SlowRequests {
     /// Records a request that has just completed.
     pub(crate) fn record(&self, request: CompletedRequest, commits: &CommitMetrics) {
         let completed = Instant::now();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
+        let now = Timestamp::now();
         let (key, range_end) = &request.range;
 
         // A failed write may be in any batch, or in none.
@@ -54,7 +55,7 @@ impl SlowRequests {
             .then(|| commits.stages_of(request.arrived, completed));
 
         let slow = SlowRequest {
-            unix_ms: u64::try_from(now.unwrap_or_default().as_millis()).unwrap_or_default(),
+            unix_ms: now.unsigned_ms(),
             method: request.method.to_owned(),
             key: key_prefix(key),
             range_end: (!range_end.is_empty()).then(|| key_prefix(range_end)),

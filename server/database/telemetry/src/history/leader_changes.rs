@@ -1,12 +1,13 @@
 //! Leader changes with their causes.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
 use kvorum_core::MemberId;
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
+use kvorum_types::Timestamp;
 
 use crate::history::election_slot::RecordedElection;
 use crate::member_names;
@@ -14,17 +15,14 @@ use crate::member_names;
 /// Returns the record of an election that has just been reported, with the members' current names.
 pub(super) fn to_record(election: LeaderElection) -> RecordedElection {
     let report = election.report;
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    let elected = now
-        .unwrap_or_default()
-        .saturating_sub(Duration::from_millis(report.age_ms));
+    let elected = Timestamp::now() - Duration::from_millis(report.age_ms);
 
     // The member list lacks a removed leader, and is empty until a joining member has received a state.
     let named = |id: u64| (id, member_names::get(id).unwrap_or_default());
 
     RecordedElection {
         term: election.term.0,
-        unix_ms: u64::try_from(elected.as_millis()).unwrap_or_default(),
+        unix_ms: elected.unsigned_ms(),
         leader: named(election.leader.0),
         previous: named(report.previous),
         leaderless_ms: u32::try_from(report.leaderless_ms).unwrap_or(u32::MAX),

@@ -27,6 +27,7 @@ use kvorum_core::MemberId;
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_storage::{Disk, SlotData};
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
 use leader_changes::with_current_names;
@@ -86,10 +87,10 @@ impl History {
         elections.into_iter().map(named).collect()
     }
 
-    /// Returns the step in seconds, and the metrics of the `span_s` seconds before `end_unix_s`, oldest first.
+    /// Returns the step in seconds, and the metrics of the `span_s` seconds before `end`, oldest first.
     #[must_use]
-    pub fn points(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
-        self.recorder.lock().history(end_unix_s, span_s)
+    pub fn points(&self, end: Timestamp, span_s: u64) -> (u32, Vec<HistoryPoint>) {
+        self.recorder.lock().history(end.unsigned_s(), span_s)
     }
 
     /// Returns the metrics of the last full second.
@@ -110,27 +111,27 @@ impl History {
     }
 
     /// Updates the name and the connection state of a peer. The minutes around a lost connection are preserved.
-    pub fn set_peer_status(&self, peer: MemberId, name: &str, is_connected: bool, now_unix_s: u64) {
+    pub fn set_peer_status(&self, peer: MemberId, name: &str, is_connected: bool, now: Timestamp) {
         self.recorder
             .lock()
             .peers
-            .set_status(peer, name, is_connected, now_unix_s);
+            .set_status(peer, name, is_connected, now.unsigned_s());
     }
 
     /// Returns the copies of the peers' points in the same span as [`Self::points`], without those before
-    /// `since_unix_s`. Of the peers in `reachable`, returns only the minutes before their earlier failures.
+    /// `since`. Of the peers in `reachable`, returns only the minutes before their earlier failures.
     #[must_use]
     pub fn peer_histories(
         &self,
-        end_unix_s: u64,
+        end: Timestamp,
         span_s: u64,
-        since_unix_s: u64,
+        since: Timestamp,
         reachable: &[u64],
     ) -> Vec<PeerHistory> {
         let recorder = self.recorder.lock();
         recorder
             .peers
-            .histories(end_unix_s, span_s, since_unix_s, reachable)
+            .histories(end.unsigned_s(), span_s, since.unsigned_s(), reachable)
     }
 
     /// Returns the requests, errors and watchers of all members, from the points that the peers have sent.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::{CommitStages, RoundTrip};
 use kvorum_core::MemberId;
+use kvorum_types::Timestamp;
 
 use super::History;
 use super::interval::{Gauges, SecondTotals};
@@ -31,20 +32,23 @@ impl Sampler {
         Self(Counters::read(metrics, peers))
     }
 
-    /// Adds what has happened since the previous call to the history, as the second that ends at `unix_s`.
+    /// Adds what has happened since the previous call to the history, as the second that ends at `end`.
     pub fn sample(
         &mut self,
         history: &History,
         metrics: &MemberMetrics,
         peers: &PeerTraffic,
         gauges: &Gauges,
-        unix_s: u64,
+        end: Timestamp,
     ) {
         let now = Counters::read(metrics, peers);
         let before = std::mem::replace(&mut self.0, now);
 
         let second = take_totals(history, metrics, peers, before, now);
-        history.recorder.lock().push(unix_s, &second, gauges);
+        history
+            .recorder
+            .lock()
+            .push(end.unsigned_s(), &second, gauges);
     }
 }
 

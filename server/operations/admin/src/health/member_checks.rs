@@ -11,6 +11,7 @@ use kvorum_admin_api::{
 use kvorum_member::MemberHandle;
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_telemetry::NoticeKind;
+use kvorum_types::Timestamp;
 use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::error_rate::error_rate;
@@ -144,7 +145,7 @@ impl MemberChecks {
             .handle
             .telemetry()
             .history()
-            .points(now_ms / 1000, WINDOW_S);
+            .points(Timestamp::from_unsigned_ms(now_ms), WINDOW_S);
         let mut results = self.notices();
         results.extend(self.disk_space());
         results.extend(slow_disk(

@@ -1,10 +1,9 @@
 //! Disk usage, and a forecast of when the disk or the quota will be full.
 
-use std::time::{SystemTime, UNIX_EPOCH};
-
 use kvorum_admin_api::{DiskReport, HistoryPoint};
 use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::{LOG, STATE};
+use kvorum_types::Timestamp;
 
 use super::Inspector;
 
@@ -32,12 +31,11 @@ impl Inspector {
             .filter(|fs| fs.f_blocks > 0);
         let disk = fs.map(|fs| (fs.f_blocks * fs.f_frsize, fs.f_bavail * fs.f_frsize));
         let (disk_size_bytes, disk_free_bytes) = disk.unwrap_or_default();
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
         let (_, points) = self
             .handle
             .telemetry()
             .history()
-            .points(now.unwrap_or_default().as_secs(), WINDOW_S);
+            .points(Timestamp::now(), WINDOW_S);
         let db_size = bytes(status.db_size);
 
         let quota = bytes(status.quota);

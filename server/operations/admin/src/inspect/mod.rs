@@ -52,9 +52,6 @@ impl Inspector {
     #[must_use]
     pub fn denials(&self) -> Vec<Denial> {
         let denials = self.handle.telemetry().denials();
-        denials.current(
-            &self.handle.auth().store(),
-            self.handle.time().now.unix_ms(),
-        )
+        denials.current(&self.handle.auth().store(), self.handle.time().now)
     }
 }

@@ -13,6 +13,7 @@ use kvorum_core::MemberId;
 use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
 use kvorum_member::{AuthInfo, Error, MemberHandle};
 use kvorum_peer::PeerRequestError;
+use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -163,7 +164,8 @@ async fn serve_locally(
             span_s,
             since_unix_s,
         } => {
-            let (step_s, mut points) = handle.telemetry().history().points(end_unix_s, span_s);
+            let end = Timestamp::from_unsigned_s(end_unix_s);
+            let (step_s, mut points) = handle.telemetry().history().points(end, span_s);
             points.retain(|point| point.unix_s >= since_unix_s);
             json((step_s, points))
         }
@@ -173,9 +175,9 @@ async fn serve_locally(
             since_unix_s,
             reachable,
         } => json(handle.telemetry().history().peer_histories(
-            end_unix_s,
+            Timestamp::from_unsigned_s(end_unix_s),
             span_s,
-            since_unix_s,
+            Timestamp::from_unsigned_s(since_unix_s),
             &reachable,
         )),
         MemberQuery::Leaders => json(inspector.leader_changes()),
