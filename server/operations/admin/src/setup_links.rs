@@ -87,6 +87,6 @@ async fn new_link(
     );
     Ok(SetupLink {
         url: Secret(url),
-        expires_unix_ms: link.expires_unix_ms,
+        expires_unix_ms: link.expires.unix_ms(),
     })
 }

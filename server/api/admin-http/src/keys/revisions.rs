@@ -1,9 +1,12 @@
 //! Conversion between revisions and times.
 
+use std::time::Duration;
+
 use kvorum_admin::inspect::RevisionAtTime;
 use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ErrorCode, RevisionTime, format};
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
+use kvorum_types::Timestamp;
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -20,7 +23,9 @@ pub(crate) async fn revision(
             let message = format!("invalid revision {revision}: must be a positive number");
             return Err(ApiError::invalid(message));
         }
-        (None, Some(unix_s)) => revision_at(&console, i64::from(unix_s) * 1000).await?,
+        (None, Some(unix_s)) => {
+            revision_at(&console, Timestamp::from_unix_s(unix_s.into())).await?
+        }
         _ => return Err(ApiError::unprocessable("specify either revision or unix_s")),
     };
 
@@ -41,22 +46,25 @@ pub(crate) async fn revision(
         return unreadable(ErrorCode::FutureRevision, problem, status.revision);
     }
 
-    let unix_s = console.store.revision_time(revision).await?;
-    Ok(RevisionTime { revision, unix_s })
+    let time = console.store.revision_time(revision).await?;
+    Ok(RevisionTime {
+        revision,
+        unix_s: time.map(Timestamp::unsigned_s),
+    })
 }
 
 /// Returns the revision at the start of a second, so that a change at 14:05:00.3 is not part of the state at 14:05.
-async fn revision_at(console: &ConsoleState, unix_ms: i64) -> Result<i64, ApiError> {
+async fn revision_at(console: &ConsoleState, time: Timestamp) -> Result<i64, ApiError> {
     let unknown = |reason: &str| {
-        let time = format::moment(unix_ms);
         let message = format!("no revision is recorded for {time}: {reason}");
         Err(ApiError::new(ErrorCode::NotFound, message))
     };
-    if unix_ms > console.member.wall_clock().time().now.unix_ms() + CLOCK_TOLERANCE_MS {
+    let tolerance = Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs());
+    if time > console.member.wall_clock().time().now + tolerance {
         return unknown("that time is in the future");
     }
 
-    match console.store.revision_at_time(unix_ms).await? {
+    match console.store.revision_at_time(time).await? {
         RevisionAtTime::Found(revision) => Ok(revision),
         RevisionAtTime::Compacted => unknown(
             "the history of that time has been compacted; choose a later time, or browse the backups",

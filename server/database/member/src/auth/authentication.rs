@@ -200,12 +200,12 @@ impl<'a> AuthHandle<'a> {
                 user: user.to_owned(),
                 revision: auth.revision(),
             };
-            return jwt.sign(&claims, self.handle.time().now.unix_s()).map_err(
-                |error| match error {
+            return jwt
+                .sign(&claims, self.handle.time().now)
+                .map_err(|error| match error {
                     JwtSignError::VerifyOnly => AuthenticateError::VerifyOnly,
                     JwtSignError::Key => AuthenticateError::Key,
-                },
-            );
+                });
         }
 
         let token = SimpleToken::random().map_err(|_| PasswordError::System)?;
@@ -221,7 +221,7 @@ impl<'a> AuthHandle<'a> {
     pub async fn auth_info_from_token(self, token: &str) -> Result<AuthInfo, Error> {
         let caller = match &self.authentication().provider {
             TokenProvider::Simple => self.simple_token_auth_info(token).await?,
-            TokenProvider::Jwt(jwt) => match jwt.verify(token, self.handle.time().now.unix_s()) {
+            TokenProvider::Jwt(jwt) => match jwt.verify(token, self.handle.time().now) {
                 Ok(claims) => Some(AuthInfo::user(claims.user, claims.revision)),
                 Err(error) => {
                     tracing::debug!(%error, "rejected JWT");

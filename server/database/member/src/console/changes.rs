@@ -1,6 +1,7 @@
 //! The console's replicated tables: audit log, session key and setup links.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use data_encoding::HEXLOWER;
 use kvorum_core::Error;
@@ -10,6 +11,7 @@ use kvorum_core::console::{ConsoleError, ConsoleStore, SESSION_KEY_BYTES};
 use kvorum_proto::kvorumpb::command::Op as Command;
 use kvorum_proto::kvorumpb::console_op::Op;
 use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, SessionKey, SetupLinkCreate};
+use kvorum_types::Timestamp;
 use sha2::{Digest, Sha256};
 
 use crate::handle::MemberHandle;
@@ -38,14 +40,14 @@ pub enum ConsoleRequestError {
 pub struct SetupLink {
     /// Code, the part of the URL after `/setup#`.
     pub code: String,
-    /// Expiry, in Unix milliseconds.
-    pub expires_unix_ms: i64,
+    /// Expiry time.
+    pub expires: Timestamp,
 }
 
 impl std::fmt::Debug for SetupLink {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("SetupLink")
-            .field("expires_unix_ms", &self.expires_unix_ms)
+            .field("expires", &self.expires)
             .finish_non_exhaustive()
     }
 }
@@ -118,12 +120,9 @@ impl MemberHandle {
             by: by.to_owned(),
         };
 
-        let expires_unix_ms = self.time().now.unix_ms() + LINK_LIFETIME_MS;
+        let expires = self.time().now + Duration::from_millis(LINK_LIFETIME_MS.unsigned_abs());
         self.console_change(Op::LinkCreate(create)).await?;
-        Ok(SetupLink {
-            code,
-            expires_unix_ms,
-        })
+        Ok(SetupLink { code, expires })
     }
 
     /// Invalidates all console sessions by replacing the signing key.

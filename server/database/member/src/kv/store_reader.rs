@@ -9,6 +9,7 @@ use kvorum_core::backend::{BackendError, Record, RecordReader};
 use kvorum_core::mvcc::{MvccStore, ReadError};
 use kvorum_core::{Error, Revision};
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use crate::handle::MemberHandle;
@@ -45,8 +46,8 @@ impl<'a> StoreReader<'a> {
         record.map_err(|error| self.handle.storage_failed(error))
     }
 
-    /// Returns the time of a main revision in Unix milliseconds, or `None` if it has none or no change of it is left.
-    pub fn time_of(self, main: i64) -> Result<Option<i64>, Error> {
+    /// Returns the time of a main revision, or `None` if it has none or no change of it is left.
+    pub fn time_of(self, main: i64) -> Result<Option<Timestamp>, Error> {
         let time = StoreHistory(&self.handle.shared.store).time_of(main);
         time.map_err(|error| self.handle.storage_failed(error))
     }

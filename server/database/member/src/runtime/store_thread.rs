@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant};
 
 use kvorum_core::backend::{BackendError, Record};
 use kvorum_core::mvcc::{CompactionCursor, FlushPlan};
@@ -11,6 +11,7 @@ use kvorum_storage::{
     DataDir, DataDirError, SegmentRecycler, StorageError, StoredIdentity, StoredMember,
 };
 use kvorum_telemetry::history::HistoryWriter;
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
 use crate::runtime::catch_up::{self, SentSnapshots};
@@ -408,7 +409,7 @@ impl StoreThread {
             store.finish_compaction(done.at);
             drop(store);
             metrics.total.observe(milliseconds(start));
-            metrics.last.set(now_s());
+            metrics.last.set(Timestamp::now().unix_s());
             self.shared.store.compactions().finish(done.at);
             tracing::info!(compact_revision = done.at, "finished scheduled compaction");
         }
@@ -432,11 +433,6 @@ impl StoreThread {
 
 fn milliseconds(since: Instant) -> f64 {
     since.elapsed().as_secs_f64() * 1000.0
-}
-
-fn now_s() -> i64 {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH);
-    now.map_or(0, |now| i64::try_from(now.as_secs()).unwrap_or(i64::MAX))
 }
 
 /// Records of a flush, read one page at a time so that no writer waits for the whole flush.

@@ -1,14 +1,17 @@
 //! Previews of the compactions that an administrator can choose from.
 
+use std::time::Duration;
+
 use kvorum_admin_api::{CompactionPlan, HistoryRetention};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
+use kvorum_types::Timestamp;
 
 use super::Inspector;
 use super::prefix_usage::RECORD_BYTES;
 use super::revision_times::RevisionAtTime;
 
-const HOUR_MS: i64 = 3_600_000;
+const HOUR: Duration = Duration::from_hours(1);
 
 impl Inspector {
     /// Previews one compaction per entry of `retention`, skipping those that would remove nothing. Sizes are estimated
@@ -40,7 +43,7 @@ impl Inspector {
         let times = self.revision_times(&revisions)?;
         let mut plans = Vec::new();
         let removed = preview.finish().into_iter().zip(times);
-        for ((retention, revision), (removed, unix_s)) in planned.into_iter().zip(removed) {
+        for ((retention, revision), (removed, time)) in planned.into_iter().zip(removed) {
             if removed.count == 0 {
                 continue;
             }
@@ -49,7 +52,7 @@ impl Inspector {
             plans.push(CompactionPlan {
                 retention,
                 revision,
-                unix_s,
+                unix_s: time.map(Timestamp::unsigned_s),
                 versions: removed.count,
                 bytes: removed.count * (mean + RECORD_BYTES),
             });
@@ -60,8 +63,8 @@ impl Inspector {
 
     /// Returns the latest revision known to be an hour old.
     fn revision_an_hour_ago(&self) -> Result<Option<i64>, Error> {
-        let unix_ms = self.handle.wall_clock().time().now.unix_ms() - HOUR_MS;
-        Ok(match self.revision_at_time(unix_ms)? {
+        let time = self.handle.wall_clock().time().now - HOUR;
+        Ok(match self.revision_at_time(time)? {
             RevisionAtTime::Found(revision) => Some(revision),
             RevisionAtTime::Compacted | RevisionAtTime::NotRecorded => None,
         })

@@ -2,13 +2,13 @@
 //! concurrency package, its lock and election services, and `etcdctl lock`.
 
 use std::collections::BTreeMap;
-use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{ByteString, LockEntry, LockReport, LockSummary};
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
 use kvorum_core::{Error, LeaseId, Revision};
 use kvorum_member::StoreReader;
+use kvorum_types::Timestamp;
 
 use super::Inspector;
 use super::prefix_listing::truncate_pair;
@@ -122,8 +122,7 @@ impl Inspector {
     ) -> Result<LockSummary, Error> {
         let queue_length = entries.len() as u64;
         entries.truncate(QUEUE_ENTRIES_MAX);
-        let now = SystemTime::now().duration_since(UNIX_EPOCH);
-        let now_unix_s = now.unwrap_or_default().as_secs();
+        let now = Timestamp::now();
         let created: Vec<i64> = entries.iter().map(|entry| entry.create_revision).collect();
         let created = self.revision_times(&created)?;
         let revisions: Vec<Revision> = entries.iter().map(|entry| entry.revision).collect();
@@ -142,7 +141,7 @@ impl Inspector {
             key: ByteString::new(&entry.key),
             value: ByteString::new(&value),
             is_masked: false,
-            age_s: created.map(|unix_s| now_unix_s.saturating_sub(unix_s)),
+            age_s: created.map(|created| now.since(created.whole_second()).as_secs()),
             lease_id: LeaseId(entry.lease),
             lease: None,
         });

@@ -2,6 +2,7 @@
 
 use kvorum_core::Error;
 use kvorum_core::mvcc::stamp;
+use kvorum_types::Timestamp;
 
 use super::Inspector;
 
@@ -17,29 +18,28 @@ pub enum RevisionAtTime {
 }
 
 impl Inspector {
-    /// Returns the time of each revision in Unix seconds, or `None` if it was imported or compacted. May read the disk.
+    /// Returns the time of each revision, or `None` if it was imported or compacted. May read the disk.
     ///
     /// # Errors
     /// Returns an error if the state store has failed.
-    pub fn revision_times(&self, revisions: &[i64]) -> Result<Vec<Option<u64>>, Error> {
-        let time = |revision: &i64| {
-            let unix_ms = self.store().time_of(*revision)?;
-            Ok(unix_ms.map(|unix_ms| unix_ms.unsigned_abs() / 1000))
-        };
+    pub fn revision_times(&self, revisions: &[i64]) -> Result<Vec<Option<Timestamp>>, Error> {
+        let time = |revision: &i64| self.store().time_of(*revision);
         revisions.iter().map(time).collect()
     }
 
-    /// Returns the revision that the store had at a time, in Unix milliseconds. May read the disk.
+    /// Returns the revision that the store had at a time. May read the disk.
     ///
     /// # Errors
     /// Returns an error if the state store has failed.
-    pub fn revision_at_time(&self, unix_ms: i64) -> Result<RevisionAtTime, Error> {
+    pub fn revision_at_time(&self, time: Timestamp) -> Result<RevisionAtTime, Error> {
         let time_of = |revision| self.store().time_of(revision);
 
         // Revision 1 is the empty store, which has always existed.
         let compacted = self.store().index().compacted();
         let revisions = (compacted.max(2), self.store().index().current());
-        let found = stamp::revision_at_time(revisions, unix_ms, time_of)?;
+        let found = stamp::revision_at_time(revisions, time.unix_ms(), |revision| {
+            time_of(revision).map(|time| time.map(Timestamp::unix_ms))
+        })?;
 
         Ok(if found < compacted {
             RevisionAtTime::Compacted

@@ -19,6 +19,7 @@ use kvorum_proto::mvccpb::{Event, KeyValue};
 use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::clients::{TrafficRecorder, TrafficSample};
 use kvorum_telemetry::history::{RequestCounters, RequestType};
+use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use crate::audit::Actor;
@@ -281,17 +282,17 @@ impl KeyStore {
         blocking(move || Ok(inspector.latest_changes(limit)?)).await
     }
 
-    /// Returns the revision that the store had at a time, in Unix milliseconds.
+    /// Returns the revision that the store had at a time.
     pub async fn revision_at_time(
         &self,
-        unix_ms: i64,
+        time: Timestamp,
     ) -> Result<crate::inspect::RevisionAtTime, StoreError> {
         let inspector = Inspector::new(&self.member);
-        blocking(move || Ok(inspector.revision_at_time(unix_ms)?)).await
+        blocking(move || Ok(inspector.revision_at_time(time)?)).await
     }
 
-    /// Returns the time of a revision in Unix seconds, if it has one.
-    pub async fn revision_time(&self, revision: i64) -> Result<Option<u64>, StoreError> {
+    /// Returns the time of a revision, if it has one.
+    pub async fn revision_time(&self, revision: i64) -> Result<Option<Timestamp>, StoreError> {
         let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
     }

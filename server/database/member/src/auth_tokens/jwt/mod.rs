@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::{Algorithm, DecodingKey, EncodingKey, Header, Validation};
+use kvorum_types::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::keys::{self, KeyError};
@@ -95,12 +96,12 @@ impl Jwt {
         })
     }
 
-    pub(crate) fn sign(&self, claims: &Claims, now_unix: i64) -> Result<String, JwtSignError> {
+    pub(crate) fn sign(&self, claims: &Claims, now: Timestamp) -> Result<String, JwtSignError> {
         let key = self.encoding_key.as_ref().ok_or(JwtSignError::VerifyOnly)?;
         let payload = json!({
             "username": claims.user,
             "revision": claims.revision,
-            "exp": now_unix.saturating_add_unsigned(self.ttl.as_secs()),
+            "exp": now.unix_s().saturating_add_unsigned(self.ttl.as_secs()),
         });
 
         jsonwebtoken::encode(&Header::new(self.algorithm), &payload, key)
@@ -108,14 +109,14 @@ impl Jwt {
     }
 
     /// Verifies the signature and validity period of a token and returns its claims.
-    pub(crate) fn verify(&self, token: &str, now_unix: i64) -> Result<Claims, JwtError> {
+    pub(crate) fn verify(&self, token: &str, now: Timestamp) -> Result<Claims, JwtError> {
         let has_valid_header = || {
             jsonwebtoken::decode_header(token)
                 .is_ok_and(|header| header.alg == self.algorithm && header.crit.is_none())
         };
 
         match jsonwebtoken::decode(token, &self.decoding_key, &self.validation) {
-            Ok(decoded) => validate_claims(&decoded.claims, now_unix),
+            Ok(decoded) => validate_claims(&decoded.claims, now),
             Err(error) if matches!(error.kind(), ErrorKind::InvalidSignature) => {
                 Err(JwtError::Signature)
             }
@@ -125,21 +126,21 @@ impl Jwt {
     }
 }
 
-fn validate_claims(claims: &Map<String, Value>, now_unix: i64) -> Result<Claims, JwtError> {
-    // Timestamps may have a fractional part.
-    let seconds = |value: &Value| {
+fn validate_claims(claims: &Map<String, Value>, now: Timestamp) -> Result<Claims, JwtError> {
+    // The fractional part of a time is ignored.
+    let time = |value: &Value| {
         value
             .as_f64()
-            .map(|seconds| seconds as i64)
+            .map(|seconds| Timestamp::from_unix_s(seconds as i64))
             .ok_or(JwtError::Malformed)
     };
     if let Some(expiry) = claims.get("exp")
-        && seconds(expiry)? <= now_unix
+        && time(expiry)? <= now
     {
         return Err(JwtError::Expired);
     }
     if let Some(not_before) = claims.get("nbf")
-        && seconds(not_before)? > now_unix
+        && time(not_before)? > now
     {
         return Err(JwtError::NotYetValid);
     }

@@ -9,7 +9,7 @@ use ring::signature::{
 
 use super::*;
 
-const NOW: i64 = 1_800_000_000;
+const NOW: Timestamp = Timestamp::from_unix_s(1_800_000_000);
 const TTL: Duration = Duration::from_secs(300);
 /// 2048-bit RSA test key.
 const RSA_PRIVATE: &[u8] = include_bytes!("rsa_test_key.pem");
@@ -73,9 +73,13 @@ fn round_trips_with_every_algorithm() {
         let jwt = provider(algorithm);
         let token = jwt.sign(&alice(), NOW).expect("signs");
         assert_eq!(jwt.verify(&token, NOW), Ok(alice()), "{name}");
-        assert_eq!(jwt.verify(&token, NOW + 299), Ok(alice()), "{name}");
         assert_eq!(
-            jwt.verify(&token, NOW + 300),
+            jwt.verify(&token, NOW + Duration::from_secs(299)),
+            Ok(alice()),
+            "{name}"
+        );
+        assert_eq!(
+            jwt.verify(&token, NOW + TTL),
             Err(JwtError::Expired),
             "{name}"
         );
@@ -199,11 +203,11 @@ fn rejects_invalid_claims() {
             JwtError::Malformed,
         ),
         (
-            json!({"username": "a", "revision": 7, "exp": NOW}),
+            json!({"username": "a", "revision": 7, "exp": NOW.unix_s()}),
             JwtError::Expired,
         ),
         (
-            json!({"username": "a", "revision": 7, "nbf": NOW + 1}),
+            json!({"username": "a", "revision": 7, "nbf": NOW.unix_s() + 1}),
             JwtError::NotYetValid,
         ),
         (json!(["username"]), JwtError::Malformed),

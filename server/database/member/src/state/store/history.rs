@@ -6,6 +6,7 @@ use kvorum_core::backend::{BackendError, Record};
 use kvorum_core::mvcc::stamp::{self, ChangeStamp};
 use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_types::Timestamp;
 use prost::Message;
 
 use super::SharedStore;
@@ -69,11 +70,12 @@ impl StoreHistory<'_> {
         self.any_record(Revision::first_of(main), Revision::last_of(main))
     }
 
-    /// Returns the time of a main revision in Unix milliseconds, or `None` if it has none or no change of it is left.
-    pub(crate) fn time_of(&self, main: i64) -> Result<Option<i64>, BackendError> {
+    /// Returns the time of a main revision, or `None` if it has none or no change of it is left.
+    pub(crate) fn time_of(&self, main: i64) -> Result<Option<Timestamp>, BackendError> {
         let record = self.any_change(main)?;
         let stamp = record.and_then(|record| stamp::decode(&record.stamp));
-        Ok(stamp.map(|stamp| stamp.unix_ms).filter(|time| *time > 0))
+        let time = stamp.map(|stamp| Timestamp::from_unix_ms(stamp.unix_ms));
+        Ok(time.filter(|time| *time > Timestamp::EPOCH))
     }
 
     /// Returns the latest `limit` retained changes of a key, oldest first.
