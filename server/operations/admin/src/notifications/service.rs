@@ -8,6 +8,7 @@ use kvorum_admin_api::health::HealthCheck;
 use kvorum_member::settings::SettingsError;
 use kvorum_notify::{Attempt, Channels, Ledger, Observation, Outcome, Role, deliver};
 use kvorum_settings::{NOTIFICATION_CHANNELS, SettingTopic};
+use kvorum_types::Timestamp;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
@@ -17,7 +18,6 @@ use super::{context, local_file};
 use crate::context::Admin;
 use crate::process::notifications::{OutageReport, Standing};
 use crate::queries::MemberQuery;
-use crate::time::unix_ms;
 
 /// Name of the replicated record.
 const RECORD: &str = "notifications";
@@ -271,7 +271,7 @@ impl Service {
 
         let seen = Observation {
             now_ms: self.now_ms(),
-            unix_ms: unix_ms(),
+            time: Timestamp::now(),
             member: &member.identity().name,
             role,
             election_timeout_ms: u64::try_from(election_timeout.as_millis()).unwrap_or(u64::MAX),
@@ -340,7 +340,7 @@ impl Service {
 
     fn finish(&mut self, attempt: &Attempt, outcome: Outcome) {
         let mut notifier = self.admin.process.notifications.notifier();
-        if !notifier.finish(attempt, outcome.clone(), self.now_ms(), unix_ms()) {
+        if !notifier.finish(attempt, outcome.clone(), self.now_ms(), Timestamp::now()) {
             return;
         }
 

@@ -13,8 +13,10 @@ mod tests;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kvorum_admin_api::notifications::{Delivery, DeliveryState, Notification};
+use kvorum_types::Timestamp;
 
 use holds::Holds;
 use ledger::ENTRIES_MAX;
@@ -25,7 +27,7 @@ pub use observation::{Observation, Role};
 const BACKOFF_MS_MIN: u64 = 2_000;
 const BACKOFF_MS_MAX: u64 = 60_000;
 /// Minimum interval between updates of a delivery's error, so that retries cause no periodic writes.
-const ERROR_UPDATE_MS: u64 = 60 * 60_000;
+const ERROR_UPDATE_INTERVAL: Duration = Duration::from_hours(1);
 const ERROR_BYTES_MAX: usize = 240;
 
 /// Instruction to send a notification to a channel, and to pass the result to [`Notifier::finish`].
@@ -171,7 +173,7 @@ impl Notifier {
         let pending = |channel: &String| Delivery {
             channel: channel.clone(),
             state: DeliveryState::Pending,
-            unix_ms: seen.unix_ms,
+            unix_ms: seen.time.unsigned_ms(),
             error: String::new(),
         };
         let id = new_id();
@@ -180,7 +182,7 @@ impl Notifier {
             is_without_quorum: !seen.role.has_quorum(),
             notification: Notification {
                 id: id.clone(),
-                unix_ms: seen.unix_ms,
+                unix_ms: seen.time.unsigned_ms(),
                 member: seen.member.to_owned(),
                 changes,
                 deliveries: seen.channels.iter().map(pending).collect(),
@@ -237,7 +239,7 @@ impl Notifier {
         attempt: &Attempt,
         outcome: Outcome,
         now_ms: u64,
-        unix_ms: u64,
+        time: Timestamp,
     ) -> bool {
         let (state, error) = match outcome {
             Outcome::Delivered => (DeliveryState::Delivered, String::new()),
@@ -267,14 +269,15 @@ impl Notifier {
             return true;
         };
 
-        let is_recent = unix_ms.abs_diff(delivery.unix_ms) < ERROR_UPDATE_MS;
+        let updated = Timestamp::from_unsigned_ms(delivery.unix_ms);
+        let is_recent = time.distance(updated) < ERROR_UPDATE_INTERVAL;
         if delivery.state == state && failures > 0 && (delivery.error == error || is_recent) {
             return false;
         }
 
         delivery.state = state;
         delivery.error = error;
-        delivery.unix_ms = unix_ms.max(delivery.unix_ms + 1);
+        delivery.unix_ms = time.unsigned_ms().max(delivery.unix_ms + 1);
         self.add_unsaved(entry);
         true
     }

@@ -1,6 +1,7 @@
 //! Input of the decisions: what a member sees at one moment.
 
 use kvorum_admin_api::health::HealthCheck;
+use kvorum_types::Timestamp;
 
 /// Responsibility of a member for notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,8 +30,8 @@ impl Role {
 pub struct Observation<'a> {
     /// Monotonic time, in milliseconds. All hold times and retries use it.
     pub now_ms: u64,
-    /// Wall clock time, in Unix milliseconds.
-    pub unix_ms: u64,
+    /// Wall-clock time.
+    pub time: Timestamp,
     /// Name of the member.
     pub member: &'a str,
     /// Responsibility of the member.

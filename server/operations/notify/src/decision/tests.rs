@@ -3,6 +3,7 @@
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_admin_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
 use kvorum_admin_api::notifications::{AlertEvent, Notification};
+use kvorum_types::Timestamp;
 
 use super::{Ledger, Notifier, Observation, Outcome, Role};
 use CheckSeverity::{Advice, Critical, Unknown, Warning};
@@ -68,7 +69,7 @@ impl Cluster {
         let now_ms = self.now_ms;
         let seen = Observation {
             now_ms,
-            unix_ms: now_ms,
+            time: Timestamp::from_unsigned_ms(now_ms),
             member: "m",
             role,
             election_timeout_ms: 1000,
@@ -86,7 +87,7 @@ impl Cluster {
                 self.received.push(attempt.notification.clone());
                 Outcome::Delivered
             };
-            self.members[index].finish(&attempt, outcome, now_ms, now_ms);
+            self.members[index].finish(&attempt, outcome, now_ms, seen.time);
         }
         self.save(index, role);
     }

@@ -1,8 +1,9 @@
 //! Text and JSON of a notification.
 
+use kvorum_admin_api::ClusterId;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
-use kvorum_admin_api::{ClusterId, format};
+use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
 /// The cluster that a notification is about.
@@ -20,10 +21,6 @@ pub struct Origin {
 pub(super) struct Message<'a> {
     pub(super) origin: &'a Origin,
     pub(super) notification: &'a Notification,
-}
-
-fn moment(unix_ms: u64) -> String {
-    format::moment(unix_ms.cast_signed())
 }
 
 impl Message<'_> {
@@ -56,7 +53,7 @@ impl Message<'_> {
         let describe = |change: &AlertChange| match change.event {
             AlertEvent::Resolved => format!(
                 "The check passes again. It started failing at {}.",
-                moment(change.since_unix_ms)
+                Timestamp::from_unsigned_ms(change.since_unix_ms)
             ),
             AlertEvent::Firing | AlertEvent::Escalated => change.detail.clone(),
         };
@@ -88,7 +85,7 @@ impl Message<'_> {
         let link = link.map(|url| format!("\n{url}{page}")).unwrap_or_default();
         paragraphs.push(format!(
             "Reported by member {member} at {}.{link}",
-            moment(*unix_ms)
+            Timestamp::from_unsigned_ms(*unix_ms)
         ));
         paragraphs.join("\n\n")
     }
@@ -103,13 +100,13 @@ impl Message<'_> {
                 "subject": change.subject,
                 "title": change.title,
                 "detail": change.detail,
-                "since": moment(change.since_unix_ms),
+                "since": Timestamp::from_unsigned_ms(change.since_unix_ms).to_string(),
             })
         };
 
         json!({
             "id": self.notification.id,
-            "time": moment(self.notification.unix_ms),
+            "time": Timestamp::from_unsigned_ms(self.notification.unix_ms).to_string(),
             "status": self.status(),
             "cluster": self.origin.cluster_name,
             "cluster_id": self.origin.cluster_id,
