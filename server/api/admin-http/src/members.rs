@@ -8,6 +8,7 @@ use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, UpgradePlan};
 use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberProcess, MemberReport};
+use kvorum_types::Timestamp;
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -55,7 +56,8 @@ pub(crate) async fn lockout_review(
     Call { console, .. }: Call,
     query: ReviewQuery,
 ) -> Result<LockoutReview, ApiError> {
-    Ok(lockout::review(&console.admin, &query.member, query.since_unix_ms).await?)
+    let since = Timestamp::from_unix_ms(query.since_unix_ms);
+    Ok(lockout::review(&console.admin, &query.member, since).await?)
 }
 
 pub(crate) async fn dismiss_lockout(admin: Admin, actor: Actor, _: Empty) -> Result<(), ApiError> {

@@ -12,6 +12,7 @@ use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::Admission;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, PrefixChange};
+use kvorum_types::Timestamp;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
@@ -21,7 +22,6 @@ use crate::keys::error::StoreError;
 use crate::keys::input::decode_bytes;
 use crate::keys::store::{KeyChange, KeyStore, ListedKey, listed_keys};
 use crate::text::quote;
-use crate::time::unix_ms;
 
 /// Longest prefix that is recorded for undo, in bytes. Limited because every member keeps the audit log in memory.
 const RECORDED_PREFIX_BYTES: usize = 1024;
@@ -77,7 +77,7 @@ impl BulkPermit {
         let number = previous.map_or(1, |previous| previous.number + 1);
         let change = BulkChange {
             number,
-            started_unix_ms: unix_ms(),
+            started_unix_ms: Timestamp::now().unsigned_ms(),
             kind,
             prefix: ByteString::new(prefix),
             revision,

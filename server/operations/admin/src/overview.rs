@@ -12,15 +12,14 @@ use kvorum_member::{MemberHandle, Offline};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_settings::CLUSTER_NAME;
 use kvorum_trust::MemberCa as _;
+use kvorum_types::Timestamp;
 use tokio::sync::watch;
-
-use crate::time::unix_ms;
 
 pub(crate) struct OverviewReader {
     handle: MemberHandle,
     cluster_name: Option<String>,
-    started_unix_ms: u64,
-    started: Instant,
+    started: Timestamp,
+    started_instant: Instant,
     checks: watch::Receiver<Vec<HealthCheck>>,
 }
 
@@ -33,8 +32,8 @@ impl OverviewReader {
         Self {
             handle,
             cluster_name,
-            started_unix_ms: unix_ms(),
-            started: Instant::now(),
+            started: Timestamp::now(),
+            started_instant: Instant::now(),
             checks,
         }
     }
@@ -53,16 +52,16 @@ impl OverviewReader {
             member_id: identity.member_id,
             member_name: identity.name.clone(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            started_unix_ms: self.started_unix_ms,
+            started_unix_ms: self.started.unsigned_ms(),
         }
     }
 
     /// Converts an instant to wall-clock time. The result is stable across calls, so subscribers see no spurious
     /// changes.
-    fn unix_ms_at(&self, at: Instant) -> u64 {
-        let after = millis(at.saturating_duration_since(self.started));
-        let before = millis(self.started.saturating_duration_since(at));
-        (self.started_unix_ms + after).saturating_sub(before)
+    fn time_at(&self, at: Instant) -> Timestamp {
+        let after = at.saturating_duration_since(self.started_instant);
+        let before = self.started_instant.saturating_duration_since(at);
+        self.started + after - before
     }
 
     fn feature_level(&self) -> kvorum_admin_api::FeatureLevelStatus {
@@ -104,7 +103,8 @@ impl OverviewReader {
                 },
                 is_arbiter: self.handle.is_arbiter(MemberId(member.id)),
                 is_self: member.id == local_id,
-                unreachable_since_unix_ms: offline.map(|offline| self.unix_ms_at(offline.since())),
+                unreachable_since_unix_ms: offline
+                    .map(|offline| self.time_at(offline.since()).unsigned_ms()),
                 is_disk_stalled: matches!(offline, Some(Offline::DiskStalled(_))),
                 is_awaiting_replacement: peer.is_some_and(|peer| peer.is_awaiting_replacement),
                 entries_behind: if member.id == local_id {
@@ -153,7 +153,7 @@ impl OverviewReader {
             checks: self.checks.borrow().clone(),
             now: MetricsSample {
                 is_starting,
-                unix_ms: unix_ms(),
+                unix_ms: Timestamp::now().unsigned_ms(),
                 store: StoreStatus {
                     revision: status.revision,
                     compact_revision: status.compact_revision,

@@ -1,11 +1,13 @@
 //! Checks of the membership: quorum, leader, reachability, lag and versions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, Overview, format};
+use kvorum_types::Timestamp;
 
 use super::cluster_input::ClusterInput;
 use super::tracker::{Tracker, link};
@@ -17,7 +19,7 @@ const LAG_CLEAR: u64 = 1000;
 /// Time for which mixed versions are only advice, so that scripts can wait for a healthy cluster during an upgrade.
 const UPGRADE_MS: u64 = 24 * 3600 * 1000;
 /// Time for which a connected voter may send no report, as during its start.
-const SILENCE_MAX_MS: u64 = 20_000;
+const SILENCE_MAX: Duration = Duration::from_secs(20);
 
 /// Describes why this member is not part of a quorum.
 pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
@@ -30,7 +32,7 @@ pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
     let voters: Vec<_> = unreachable(overview).filter(is_voter).collect();
     let detail = format!(
         "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked.",
-        describe_unreachable(&voters, overview.now.unix_ms),
+        describe_unreachable(&voters, overview),
         quorum.online,
         quorum.voters,
         quorum.needed()
@@ -68,7 +70,7 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
         };
         let mut detail = format!(
             "{}; {consequence}.",
-            describe_unreachable(&[member], overview.now.unix_ms)
+            describe_unreachable(&[member], overview)
         );
         if member.name.is_empty() {
             detail += &format!(
@@ -119,12 +121,12 @@ pub(super) fn links_down(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
 /// Reports the connected voters that send no report, which could hide any of their problems. One that was cut off before
 /// this member joined, for example, accepts its connection but not its queries.
 ///
-/// `silent_since` keeps the start of each silence between evaluations, in Unix milliseconds by member ID.
+/// `silent_since` keeps the start of each silence between evaluations, by member ID.
 pub(super) fn silent_voters(
     input: &ClusterInput<'_>,
-    silent_since: &mut BTreeMap<MemberId, u64>,
+    silent_since: &mut BTreeMap<MemberId, Timestamp>,
 ) -> Vec<HealthCheck> {
-    let now_ms = input.overview.now.unix_ms;
+    let now = Timestamp::from_unsigned_ms(input.overview.now.unix_ms);
     let previous = std::mem::take(silent_since);
 
     let mut checks = Vec::new();
@@ -136,9 +138,9 @@ pub(super) fn silent_voters(
             continue;
         }
 
-        let since_ms = previous.get(&member.id).copied().unwrap_or(now_ms);
-        silent_since.insert(member.id, since_ms);
-        if now_ms.saturating_sub(since_ms) >= SILENCE_MAX_MS {
+        let since = previous.get(&member.id).copied().unwrap_or(now);
+        silent_since.insert(member.id, since);
+        if now.since(since) >= SILENCE_MAX {
             let subject = member_label(member);
             let detail = format!(
                 "{subject} accepts connections, but does not report its health, so fewer failures may be tolerated. Run \
@@ -218,7 +220,7 @@ fn unreachable(overview: &Overview) -> impl Iterator<Item = &MemberStatus> {
 }
 
 /// Returns "b has been unreachable for 12 s", or that its disk has stalled. Members with one cause share a clause.
-fn describe_unreachable(members: &[&MemberStatus], now_unix_ms: u64) -> String {
+fn describe_unreachable(members: &[&MemberStatus], overview: &Overview) -> String {
     let describe = |is_disk_stalled| {
         let members = members
             .iter()
@@ -232,7 +234,7 @@ fn describe_unreachable(members: &[&MemberStatus], now_unix_ms: u64) -> String {
         let since = members
             .filter_map(|member| member.unreachable_since_unix_ms)
             .max()?;
-        let duration = format::duration(now_unix_ms.saturating_sub(since));
+        let duration = format::duration(overview.now.unix_ms.saturating_sub(since));
         Some(if is_disk_stalled {
             format!("{subject} not completed a disk write for {duration}")
         } else {

@@ -1,20 +1,23 @@
 //! Checks of the backups.
 
+use std::time::Duration;
+
 use kvorum_admin_api::format;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_types::Timestamp;
 
 use super::cluster_input::ClusterInput;
 use super::tracker::link;
 
-/// Time for which backups may fail without a warning, in milliseconds. Covers a leader change or a brief outage.
-const GRACE_MS: u64 = 5 * 60 * 1000;
+/// Time for which backups may fail without a warning. Covers a leader change or a brief outage.
+const GRACE: Duration = Duration::from_mins(5);
 
 /// Evaluator of `stale-backups`, `no-backups`, `backup-disk` and `restore-drill`.
 #[derive(Debug, Default)]
 pub(super) struct BackupChecks {
-    /// Start of the current failure, in Unix milliseconds.
-    failing_since_ms: Option<u64>,
+    /// Start of the current failure.
+    failing_since: Option<Timestamp>,
 }
 
 fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
@@ -59,7 +62,7 @@ impl BackupChecks {
         }
 
         // A member that has not reported may have a target in its own configuration.
-        self.failing_since_ms = None;
+        self.failing_since = None;
         if !input.is_complete() {
             let names = [CheckName::StaleBackups, CheckName::NoBackups];
             return names.map(HealthCheck::unknown).to_vec();
@@ -73,7 +76,7 @@ impl BackupChecks {
 
     fn stale_backups(&mut self, input: &ClusterInput<'_>) -> Option<HealthCheck> {
         let name = CheckName::StaleBackups;
-        let now_ms = input.overview.now.unix_ms;
+        let now = Timestamp::from_unsigned_ms(input.overview.now.unix_ms);
         let warning = |title, detail| {
             let check = HealthCheck::new(name, Warning, title, detail);
             Some(check.with_remedy(link("View backups", "/backups")))
@@ -89,7 +92,7 @@ impl BackupChecks {
         if report.is_none_or(|report| report.is_paused)
             && input.reporting().count() < reachable.count()
         {
-            self.failing_since_ms = None;
+            self.failing_since = None;
             return Some(HealthCheck::unknown(name));
         }
 
@@ -97,7 +100,7 @@ impl BackupChecks {
             Some("no running member is taking backups; check backup-target and backup-member"),
             |report| report.last_error.as_deref(),
         );
-        self.failing_since_ms = problem.map(|_| self.failing_since_ms.unwrap_or(now_ms));
+        self.failing_since = problem.map(|_| self.failing_since.unwrap_or(now));
 
         if let Some(report) = report.filter(|report| report.is_stale) {
             let cause = problem.unwrap_or("see the log");
@@ -105,10 +108,10 @@ impl BackupChecks {
             return warning("Stale backups", detail);
         }
 
-        let failing_ms = now_ms.saturating_sub(self.failing_since_ms.unwrap_or(now_ms));
+        let failing = now.since(self.failing_since.unwrap_or(now));
         match problem {
-            Some(problem) if failing_ms >= GRACE_MS => {
-                let duration = format::duration(failing_ms);
+            Some(problem) if failing >= GRACE => {
+                let duration = format::duration(failing.as_secs() * 1000);
                 let detail = format!("Backups have been failing for {duration}: {problem}.");
                 warning("Backups failing", detail)
             }

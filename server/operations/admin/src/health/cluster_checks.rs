@@ -6,10 +6,11 @@ use kvorum_admin_api::MemberId;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
+use kvorum_types::Timestamp;
 
 use super::backups::BackupChecks;
 use super::cluster_input::ClusterInput;
-use super::member_checks::FAILOVER_WINDOW_MS;
+use super::member_checks::FAILOVER_WINDOW;
 use super::tracker::{Tracker, link};
 use super::{availability, space};
 use crate::process::member_health::MEMBER_CHECKS;
@@ -40,7 +41,7 @@ pub(super) struct ClusterChecks {
     /// Names of the members at the previous evaluation.
     members: Vec<String>,
     /// See [`availability::silent_voters`].
-    silent_since: BTreeMap<MemberId, u64>,
+    silent_since: BTreeMap<MemberId, Timestamp>,
 }
 
 impl ClusterChecks {
@@ -76,7 +77,9 @@ impl ClusterChecks {
             results.extend(NEED_QUORUM.map(HealthCheck::unknown));
         }
 
-        let mut checks = self.tracker.update(results, overview.now.unix_ms);
+        let mut checks = self
+            .tracker
+            .update(results, Timestamp::from_unsigned_ms(overview.now.unix_ms));
         for check in &mut checks {
             let mut dismissed = input.dismissed.iter();
             check.is_dismissed = check.known_severity() == Some(Advice)
@@ -145,7 +148,7 @@ fn frequent_elections(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<Hea
     let detail = format!(
         "The leader failed {failovers} times in the last {} minutes, and writes paused each time. The usual cause is \
          a slow disk or network.",
-        FAILOVER_WINDOW_MS / 60_000
+        FAILOVER_WINDOW.as_secs() / 60
     );
     let check = HealthCheck::new(name, Warning, "Frequent elections", detail);
     Some(check.with_remedy(link("View latency", "/metrics/latency")))

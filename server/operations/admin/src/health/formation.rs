@@ -1,6 +1,7 @@
 //! Checks of the hosts that join with a bootstrap secret.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
@@ -10,9 +11,10 @@ use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_trust::MemberCa as _;
+use kvorum_types::Timestamp;
 
 /// How long a replacement is shown.
-const REPLACED_WINDOW_MS: u64 = 3600 * 1000;
+const REPLACED_WINDOW: Duration = Duration::from_hours(1);
 
 /// Returns this member's `formation` check.
 pub(super) fn formation(handle: &MemberHandle) -> Option<HealthCheck> {
@@ -45,9 +47,9 @@ pub(super) fn formation(handle: &MemberHandle) -> Option<HealthCheck> {
 
 /// Returns a check for each recent replacement. They follow from the audit log, so that all members agree on them.
 pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
-    let now_ms = handle.time().now.unix_s() * 1000;
+    let now = handle.time().now.whole_second();
     let is_recent = |event: &&AuditEvent| {
-        event.unix_ms.abs_diff(now_ms) < REPLACED_WINDOW_MS
+        Timestamp::from_unix_ms(event.unix_ms).distance(now) < REPLACED_WINDOW
             && event.actor == ADMISSION_ACTOR
             && event.operation == AuditOperation::MemberReplaced.as_str()
     };
@@ -65,22 +67,22 @@ pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
         .events(u64::MAX)
         .filter(is_recent)
         .map(check)
-        .chain(repeated_replacements(handle, now_ms))
+        .chain(repeated_replacements(handle, now))
         .collect()
 }
 
 /// Returns a warning for each host that keeps replacing its member.
-fn repeated_replacements(handle: &MemberHandle, now_ms: i64) -> Vec<HealthCheck> {
+fn repeated_replacements(handle: &MemberHandle, now: Timestamp) -> Vec<HealthCheck> {
     let ca_state = handle.ca_state();
-    let mut hosts: BTreeMap<&str, (usize, i64)> = BTreeMap::new();
-    for replacement in ca_state.recent_replacements(now_ms) {
-        let (count, last_ms) = hosts.entry(&replacement.name).or_default();
-        (*count, *last_ms) = (*count + 1, replacement.unix_ms);
+    let mut hosts: BTreeMap<&str, (usize, Timestamp)> = BTreeMap::new();
+    for replacement in ca_state.recent_replacements(now.unix_ms()) {
+        let (count, last) = hosts.entry(&replacement.name).or_default();
+        (*count, *last) = (*count + 1, Timestamp::from_unix_ms(replacement.unix_ms));
     }
 
     // Longer than the longest delay, so that the warning lasts from one replacement to the next.
-    hosts.retain(|_, (count, last_ms)| {
-        *count > REPLACEMENTS_FREE && last_ms.abs_diff(now_ms) < 2 * REPLACED_WINDOW_MS
+    hosts.retain(|_, (count, last)| {
+        *count > REPLACEMENTS_FREE && last.distance(now) < 2 * REPLACED_WINDOW
     });
     let check = |(name, (count, _))| {
         let detail = format!(

@@ -22,14 +22,13 @@ use crate::inspect::Inspector;
 use crate::process::ProcessInfo;
 use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
 use crate::text::quote;
-use crate::time::unix_ms;
 
 /// Time without a connection after which a member reports a peer as unreachable.
 const LINK_DOWN_AFTER: Duration = Duration::from_secs(5);
 /// Window of the latency and error checks, in seconds.
 const WINDOW_S: u64 = 60;
-/// Window in which failovers are counted, in milliseconds.
-pub(super) const FAILOVER_WINDOW_MS: u64 = 15 * 60 * 1000;
+/// Window in which failovers are counted.
+pub(super) const FAILOVER_WINDOW: Duration = Duration::from_mins(15);
 /// Time after the start by which the member has set its notices and applied the settings, in seconds.
 const STARTUP_S: u64 = 5;
 
@@ -40,8 +39,8 @@ const SYNC_CLEAR_MS: f64 = 250.0;
 /// Number of seconds with an fsync that the window must have, so that one slow write causes no warning.
 const SYNC_SECONDS_MIN: usize = 3;
 
-/// Time after an outage during which requests still fail because of it, in seconds.
-const OUTAGE_TAIL_S: u64 = 10;
+/// Time after an outage during which requests still fail because of it.
+const OUTAGE_TAIL: Duration = Duration::from_secs(10);
 
 /// Time until the disk is full below which the check fails, and below which it keeps failing, in seconds.
 const FORECAST_FAIL_S: u64 = 6 * 3600;
@@ -97,8 +96,8 @@ pub(super) struct MemberChecks {
     process: ProcessInfo,
     tracker: Tracker,
     watchers: StuckWatchers,
-    /// When the member last had no leader, in Unix seconds.
-    leaderless_unix_s: u64,
+    /// When the member last had no leader.
+    last_leaderless: Timestamp,
     forecast: Option<Forecast>,
     forecast_job: BlockingJob<Option<u64>>,
     plans: Option<Plans>,
@@ -113,7 +112,7 @@ impl MemberChecks {
             process,
             tracker: Tracker::default(),
             watchers: StuckWatchers::default(),
-            leaderless_unix_s: 0,
+            last_leaderless: Timestamp::EPOCH,
             forecast: None,
             forecast_job: BlockingJob::default(),
             plans: None,
@@ -140,12 +139,8 @@ impl MemberChecks {
             .plan_compaction(db_size, quota, status.compact_revision)
             .await;
 
-        let now_ms = unix_ms();
-        let (_, points) = self
-            .handle
-            .telemetry()
-            .history()
-            .points(Timestamp::from_unsigned_ms(now_ms), WINDOW_S);
+        let now = Timestamp::now();
+        let (_, points) = self.handle.telemetry().history().points(now, WINDOW_S);
         let mut results = self.notices();
         results.extend(self.disk_space());
         results.extend(slow_disk(
@@ -153,7 +148,7 @@ impl MemberChecks {
             &points,
             &self.tracker,
         ));
-        results.extend(self.error_rate(&points, now_ms / 1000));
+        results.extend(self.error_rate(&points, now));
         results.extend(self.watchers.evaluate(&self.handle, Instant::now()));
         results.extend(self.access_control());
         results.extend(self.settings_not_applied());
@@ -165,14 +160,14 @@ impl MemberChecks {
 
         let settings = self.handle.settings().view();
         MemberHealth {
-            checks: self.tracker.update(results, now_ms),
+            checks: self.tracker.update(results, now),
             db_size,
             quota,
             is_quota_locked: settings.is_local(QUOTA_BACKEND_BYTES),
             disk_free_bytes,
             compact_revision,
             unreachable: self.unreachable(),
-            failovers: count_failovers(&inspector.leader_changes(), now_ms),
+            failovers: count_failovers(&inspector.leader_changes(), now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),
             backups: self.process.backups.borrow().clone(),
@@ -203,14 +198,14 @@ impl MemberChecks {
     }
 
     /// Evaluates the errors since the last outage, which other checks report.
-    fn error_rate(&mut self, points: &[HistoryPoint], now_s: u64) -> Option<HealthCheck> {
+    fn error_rate(&mut self, points: &[HistoryPoint], now: Timestamp) -> Option<HealthCheck> {
         if self.handle.leader() == 0 {
-            self.leaderless_unix_s = now_s;
+            self.last_leaderless = now;
         }
 
-        let start_s = self.leaderless_unix_s.min(now_s) + OUTAGE_TAIL_S;
-        let points = &points[points.partition_point(|point| point.unix_s <= start_s)..];
-        let is_window_short = now_s < start_s + WINDOW_S;
+        let start = self.last_leaderless.min(now).whole_second() + OUTAGE_TAIL;
+        let points = &points[points.partition_point(|point| point.unix_s <= start.unsigned_s())..];
+        let is_window_short = now < start + Duration::from_secs(WINDOW_S);
         error_rate(&self.handle.identity().name, points, &self.tracker)
             .or_else(|| is_window_short.then(|| HealthCheck::unknown(CheckName::ErrorRate)))
     }
@@ -472,9 +467,9 @@ pub(super) fn slow_disk(
 }
 
 /// Counts the recent leader changes that no one requested.
-pub(super) fn count_failovers(changes: &[LeaderChange], now_ms: u64) -> usize {
+pub(super) fn count_failovers(changes: &[LeaderChange], now: Timestamp) -> usize {
     let is_failover = |change: &&LeaderChange| {
-        now_ms.abs_diff(change.unix_ms) < FAILOVER_WINDOW_MS
+        now.distance(Timestamp::from_unsigned_ms(change.unix_ms)) < FAILOVER_WINDOW
             && matches!(
                 change.cause,
                 LeaderChangeCause::Unresponsive { .. }

@@ -10,6 +10,7 @@ use kvorum_admin_api::{
     LeaderChangeCause, MemberId, MemberReport, MemberResponse, MemberStatus, Overview,
     RequestRates,
 };
+use kvorum_types::Timestamp;
 
 use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
@@ -339,7 +340,10 @@ fn counts_only_recent_unplanned_leader_changes() {
         change(19, LeaderChangeCause::Stopped),
         change(19, LeaderChangeCause::Unresponsive { duration_ms: 1000 }),
     ];
-    assert_eq!(count_failovers(&changes, 20 * MINUTE_MS), 1);
+    assert_eq!(
+        count_failovers(&changes, Timestamp::from_unsigned_ms(20 * MINUTE_MS)),
+        1
+    );
 }
 
 #[test]

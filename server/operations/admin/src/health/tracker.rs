@@ -3,13 +3,14 @@
 use std::cmp::Reverse;
 
 use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
+use kvorum_types::Timestamp;
 
 /// Results of the previous evaluation.
 #[derive(Debug, Default)]
 pub(super) struct Tracker {
     checks: Vec<HealthCheck>,
-    /// Time of the evaluation, in Unix milliseconds; `None` before the first.
-    evaluated_unix_ms: Option<u64>,
+    /// Time of the evaluation; `None` before the first.
+    evaluated: Option<Timestamp>,
 }
 
 impl Tracker {
@@ -36,13 +37,15 @@ impl Tracker {
 
     /// Completes the results of an evaluation, and returns them most urgent first. `results` has the failing and the
     /// unknown checks; all others have passed.
-    pub(super) fn update(&mut self, results: Vec<HealthCheck>, now_ms: u64) -> Vec<HealthCheck> {
+    pub(super) fn update(&mut self, results: Vec<HealthCheck>, now: Timestamp) -> Vec<HealthCheck> {
+        let evaluated_unix_ms = self.evaluated.map(Timestamp::unsigned_ms);
         let (mut checks, unknown): (Vec<_>, Vec<_>) = results
             .into_iter()
             .partition(|check| check.severity != CheckSeverity::Unknown);
         for check in checks.iter_mut().filter(|check| check.since_unix_ms == 0) {
             let previous = self.failing(check.name, &check.subject);
-            check.since_unix_ms = previous.map_or(now_ms, |previous| previous.since_unix_ms);
+            check.since_unix_ms =
+                previous.map_or(now.unsigned_ms(), |previous| previous.since_unix_ms);
         }
 
         for previous in &self.checks {
@@ -51,7 +54,7 @@ impl Tracker {
                 let last_known = HealthCheck {
                     severity: CheckSeverity::Unknown,
                     last_severity: previous.known_severity(),
-                    evaluated_unix_ms: previous.evaluated_unix_ms.or(self.evaluated_unix_ms),
+                    evaluated_unix_ms: previous.evaluated_unix_ms.or(evaluated_unix_ms),
                     remedy: None,
                     ..previous.clone()
                 };
@@ -62,13 +65,13 @@ impl Tracker {
         for mut check in unknown {
             let previous = self.checks.iter().find(|previous| covers(previous, &check));
             check.evaluated_unix_ms =
-                previous.map_or(self.evaluated_unix_ms, |check| check.evaluated_unix_ms);
+                previous.map_or(evaluated_unix_ms, |check| check.evaluated_unix_ms);
             push_new(&mut checks, check);
         }
 
         checks.sort_by(|a, b| rank(a).cmp(&rank(b)));
         self.checks.clone_from(&checks);
-        self.evaluated_unix_ms = Some(now_ms);
+        self.evaluated = Some(now);
         checks
     }
 }

@@ -17,6 +17,7 @@ use kvorum_pki::shell_quote;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::BACKUP_KEY;
 use kvorum_trust::{CaRequestError, MemberCa as _};
+use kvorum_types::Timestamp;
 use tokio::time::{sleep, timeout};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
@@ -79,7 +80,7 @@ async fn begin(
     actor: &Actor,
     request: &LockoutRequest,
 ) -> Result<String, AdminError> {
-    let current = review(admin, &request.member, i64::MAX).await?;
+    let current = review(admin, &request.member, Timestamp::MAX).await?;
     let requested: BTreeSet<&String> = request.confirmed.iter().collect();
     let items = current
         .items

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use data_encoding::HEXLOWER;
+use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::lockout::{AccessGroup, AccessItem, LockoutReview};
-use kvorum_admin_api::{ErrorCode, format};
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was_on_host};
@@ -16,6 +16,7 @@ use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{AuditEvent, CertificateKind, ClientKey, ClusterSetting, KeyRenewal};
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 use kvorum_trust::MemberCa as _;
+use kvorum_types::Timestamp;
 
 use crate::audit::api_event;
 use crate::ca::{issuer, origin};
@@ -31,14 +32,14 @@ struct StolenHost {
     id: u64,
 }
 
-/// Returns the review for the member with this name or ID. Changes from `since_unix_ms` on are marked.
+/// Returns the review for the member with this name or ID. Changes from `since` on are marked.
 ///
 /// # Errors
 /// Fails if the cluster has no CA of its own or no quorum, or if the member is unknown or this one.
 pub async fn review(
     admin: &Admin,
     member: &str,
-    since_unix_ms: i64,
+    since: Timestamp,
 ) -> Result<LockoutReview, AdminError> {
     let handle = &admin.member;
     let ca = handle.ca().latest_state().await?;
@@ -59,25 +60,25 @@ pub async fn review(
     let console = handle.console();
     let events = console
         .events(u64::MAX)
-        .filter(|event| event.unix_ms >= since_unix_ms && event.has_succeeded());
+        .filter(|event| Timestamp::from_unix_ms(event.unix_ms) >= since && event.has_succeeded());
     let events: Vec<_> = events.collect();
 
     let mut items: Vec<_> = members
         .iter()
-        .map(|member| member_item(&ca, member, &stolen, since_unix_ms))
+        .map(|member| member_item(&ca, member, &stolen, since))
         .collect();
 
     // The keys of a revoked user are listed, because 0.1.0 revokes only the name.
     let auth = handle.auth().store();
     let keys = ca.client_keys.values();
     let keys = keys.filter(|key| !ca.is_serial_revoked(&key.series));
-    items.extend(keys.map(|key| key_item(key, &auth, &members, &stolen, since_unix_ms)));
+    items.extend(keys.map(|key| key_item(key, &auth, &members, &stolen, since)));
     items.extend(account_items(&auth, &events));
     items.extend(
         console
             .settings()
             .values()
-            .map(|setting| setting_item(setting, since_unix_ms)),
+            .map(|setting| setting_item(setting, since)),
     );
 
     // An administrator compares it with the comment in the key file.
@@ -101,7 +102,7 @@ pub async fn review(
         is_member: members.iter().any(|member| stolen.id == member.id),
         member_id: MemberId(stolen.id),
         member_name: stolen.name,
-        since_unix_ms,
+        since_unix_ms: since.unix_ms(),
         code: HEXLOWER.encode(&digest(reviewed.as_bytes())[..8]),
         items,
         events: events.into_iter().map(api_event).collect(),
@@ -177,22 +178,17 @@ fn item(
     }
 }
 
-fn member_item(
-    ca: &CaState,
-    member: &Member,
-    stolen: &StolenHost,
-    since_unix_ms: i64,
-) -> AccessItem {
+fn member_item(ca: &CaState, member: &Member, stolen: &StolenHost, since: Timestamp) -> AccessItem {
     let status = ca.member_statuses.get(&MemberId(member.id));
     let is_holder = |key: &String| status.is_none_or(|status| status.public_key == *key);
     let mut holders = ca.key_holders().iter();
     let holder =
         holders.find(|holder| holder.member_id == member.id && is_holder(&holder.public_key));
-    let since_ms = holder.map(|holder| holder.since_unix_s.saturating_mul(1000));
+    let held_since = holder.map(|holder| Timestamp::from_unix_s(holder.since_unix_s));
 
-    let key = since_ms.map_or_else(
+    let key = held_since.map_or_else(
         || "has no key yet".to_owned(),
-        |ms| format!("has had its key since {}", format::moment(ms)),
+        |time| format!("has had its key since {time}"),
     );
     let group = if stolen.id == member.id {
         AccessGroup::Stolen
@@ -204,7 +200,7 @@ fn member_item(
         &ca.member_fingerprint(MemberId(member.id)),
         format!("{} at {}, {key}", member.name, member.peer_urls.join(",")),
         group,
-        since_ms.is_none_or(|ms| ms >= since_unix_ms),
+        held_since.is_none_or(|time| time >= since),
     )
 }
 
@@ -213,7 +209,7 @@ fn key_item(
     auth: &AuthStore,
     members: &[Member],
     stolen: &StolenHost,
-    since_unix_ms: i64,
+    since: Timestamp,
 ) -> AccessItem {
     let is_administrator =
         key.kind() == CertificateKind::Admin || key.user == ROOT_USER || auth.is_root(&key.user);
@@ -238,26 +234,22 @@ fn key_item(
         ""
     };
 
-    let created_ms = key.created_unix_s.saturating_mul(1000);
+    let created = Timestamp::from_unix_s(key.created_unix_s);
     let origin = origin(key);
     let detail = if key.id == key.series {
         format!(
-            "key generated on {origin}, issued {} by {}",
-            format::moment(created_ms),
+            "key generated on {origin}, issued {created} by {}",
             issuer(key)
         )
     } else {
-        format!(
-            "new key of {}, chosen by the holder of a key from {origin}",
-            format::moment(created_ms)
-        )
+        format!("new key of {created}, chosen by the holder of a key from {origin}")
     };
     item(
         format!("certificate/{:x}", key.id),
         &key_fingerprint(key),
         format!("for {}, {detail}{doubt}", shell_quote(&key.user)),
         group,
-        created_ms >= since_unix_ms,
+        created >= since,
     )
 }
 
@@ -308,7 +300,8 @@ fn account_items(auth: &AuthStore, events: &[&AuditEvent]) -> Vec<AccessItem> {
     users.chain(roles).collect()
 }
 
-fn setting_item(setting: &ClusterSetting, since_unix_ms: i64) -> AccessItem {
+fn setting_item(setting: &ClusterSetting, since: Timestamp) -> AccessItem {
+    let changed = Timestamp::from_unix_ms(setting.changed_unix_ms);
     let value = match &setting.value {
         Some(Value::Text(text)) => text.chars().take(VALUE_CHARS_MAX).collect(),
         Some(Value::Sealed(_)) | None => "(secret)".to_owned(),
@@ -319,16 +312,12 @@ fn setting_item(setting: &ClusterSetting, since_unix_ms: i64) -> AccessItem {
     item(
         format!("setting/{}", setting.name),
         &setting_fingerprint(setting),
-        format!(
-            "{value}, set {} by {}",
-            format::moment(setting.changed_unix_ms),
-            setting.changed_by
-        ),
+        format!("{value}, set {changed} by {}", setting.changed_by),
         if is_backup {
             AccessGroup::Backup
         } else {
             AccessGroup::Other
         },
-        setting.changed_unix_ms >= since_unix_ms,
+        changed >= since,
     )
 }

@@ -9,12 +9,12 @@ use kvorum_admin_api::settings::SettingChanges;
 use kvorum_notify::{ChannelError, Channels, deliver};
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
+use kvorum_types::Timestamp;
 
 use super::context;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::time::unix_ms;
 
 const NO_CLUSTER_KEY: &str = "Slack and ntfy URLs, URL queries, tokens and passwords are credentials, which only clusters \
     with kvorum's own CA can store; use a webhook without a token or query, or email without a login";
@@ -172,7 +172,7 @@ async fn send_test(
     let target = channels.target(name)?;
     let mut notification = Notification {
         id: context::new_id(),
-        unix_ms: unix_ms(),
+        unix_ms: Timestamp::now().unsigned_ms(),
         member: admin.member.identity().name.clone(),
         changes: Vec::new(),
         deliveries: Vec::new(),
@@ -187,7 +187,7 @@ async fn send_test(
         } else {
             DeliveryState::Failed
         },
-        unix_ms: unix_ms(),
+        unix_ms: Timestamp::now().unsigned_ms(),
         error: error.unwrap_or_default(),
     });
 

@@ -3,9 +3,9 @@
 use kvorum_member::settings::SettingsView;
 use kvorum_notify::{ChannelError, Channels, Origin};
 use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
+use kvorum_types::Timestamp;
 
 use crate::context::Admin;
-use crate::time::unix_ms;
 
 pub(super) fn channels(settings: &SettingsView) -> Result<Channels, ChannelError> {
     Channels::parse(
@@ -25,5 +25,8 @@ pub(super) fn origin(admin: &Admin) -> Origin {
 
 /// Returns a new notification ID.
 pub(super) fn new_id() -> String {
-    format!("{:016x}", getrandom::u64().unwrap_or_else(|_| unix_ms()))
+    format!(
+        "{:016x}",
+        getrandom::u64().unwrap_or_else(|_| Timestamp::now().unsigned_ms())
+    )
 }

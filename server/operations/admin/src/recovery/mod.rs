@@ -12,6 +12,7 @@ mod tests;
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_settings::BACKUP_TARGET;
 use kvorum_trust::MemberCa as _;
+use kvorum_types::Timestamp;
 use situation::{Participant, Situation};
 
 use crate::context::Admin;
@@ -35,7 +36,7 @@ pub async fn plan(admin: &Admin) -> RecoveryPlan {
     });
     plan::plan(&Situation {
         cluster_id: overview.identity.cluster_id,
-        now_ms: overview.now.unix_ms,
+        now: Timestamp::from_unsigned_ms(overview.now.unix_ms),
         has_ca: admin.member.ca_state().is_initialized(),
         is_in_fleet: admin.member.ca().is_in_fleet(),
         backup_target: admin.member.settings().get(BACKUP_TARGET),

@@ -2,8 +2,11 @@
 //!
 //! The texts contain no elapsed times, so that the page does not change while a user copies a command.
 
+use std::time::Duration;
+
 use kvorum_admin_api::recovery::{RecoveryAction, RecoveryMember, RecoveryOption, RecoveryPlan};
 use kvorum_admin_api::{BackupReport, format};
+use kvorum_types::Timestamp;
 
 use super::situation::{Participant, Situation, Survivor, names};
 use super::steps;
@@ -40,7 +43,7 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
         return plan;
     }
 
-    let Some(lost_ms) = situation.quorum_lost_unix_ms() else {
+    let Some(lost) = situation.quorum_lost_at() else {
         plan.title = format!("No leader: {}", quorum.describe());
         plan.advice = "Wait: a majority is online and should elect a leader within seconds. If it does not, check the \
                        members' logs for stalled disks and network errors. Do not recover or restore."
@@ -55,7 +58,7 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
     plan.options.extend(recover(situation));
     plan.options.extend(restore(situation));
 
-    let is_recent = situation.now_ms.saturating_sub(lost_ms) < RESTART_MINUTES * 60_000;
+    let is_recent = situation.now.since(lost) < Duration::from_mins(RESTART_MINUTES);
     let (action, advice) = recommend(situation, is_recent);
     plan.advice = advice;
     plan.options.sort_by_key(|option| option.action != action);
@@ -117,7 +120,7 @@ fn describe_backup(situation: &Situation) -> String {
 
 fn restore_point(backup: &BackupReport) -> String {
     let saved = backup.latest_unix_ms.map_or_else(String::new, |unix_ms| {
-        format!(", saved {}", format::moment(unix_ms.cast_signed()))
+        format!(", saved {}", Timestamp::from_unsigned_ms(unix_ms))
     });
     format!(
         "Revision {}{saved}",

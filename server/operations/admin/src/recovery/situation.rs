@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{BackupReport, ClusterId, MemberRole, MemberStatus};
+use kvorum_types::Timestamp;
 
 use crate::queries::recovery::RecoveryReport;
 
@@ -9,7 +10,7 @@ use crate::queries::recovery::RecoveryReport;
 #[derive(Clone, Debug, Default)]
 pub(super) struct Situation {
     pub(super) cluster_id: ClusterId,
-    pub(super) now_ms: u64,
+    pub(super) now: Timestamp,
     /// Members join with tokens of the cluster CA.
     pub(super) has_ca: bool,
     /// Empty hosts join by themselves, with the bootstrap secret.
@@ -123,10 +124,11 @@ impl Situation {
     }
 
     /// Returns when the voter whose failure ended the quorum was last seen, or `None` if enough are reachable.
-    pub(super) fn quorum_lost_unix_ms(&self) -> Option<u64> {
+    pub(super) fn quorum_lost_at(&self) -> Option<Timestamp> {
         let voters = self.members.iter().filter(|member| member.is_voter());
-        let mut failures: Vec<u64> = voters
+        let mut failures: Vec<_> = voters
             .filter_map(|member| member.status.unreachable_since_unix_ms)
+            .map(Timestamp::from_unsigned_ms)
             .collect();
         failures.sort_unstable();
 

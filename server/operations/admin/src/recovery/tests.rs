@@ -1,6 +1,7 @@
 use kvorum_admin_api::recovery::RecoveryAction::{self, Recover, Restore, Wait};
 use kvorum_admin_api::recovery::{LogStatus, RecoveryPlan};
 use kvorum_admin_api::{BackupReport, ClusterId, MemberId, MemberStatus};
+use kvorum_types::Timestamp;
 
 use super::plan::plan;
 use super::situation::{Participant, Situation};
@@ -66,7 +67,7 @@ fn with_backup(member: Participant, archived_revision: i64) -> Participant {
 fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
     plan(&Situation {
         cluster_id: ClusterId(0xc1),
-        now_ms: HOUR_MS,
+        now: Timestamp::from_unsigned_ms(HOUR_MS),
         has_ca: true,
         is_in_fleet: false,
         backup_target: None,
