@@ -1,11 +1,13 @@
 //! Routes that list and export the audit log.
 
+use std::time::Duration;
+
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use kvorum_admin::time;
 use kvorum_admin_api::queries::{AuditQuery, ResultFilter};
 use kvorum_admin_api::{AuditEvent, AuditPage, format};
 use kvorum_core::console::ConsoleStore;
+use kvorum_types::Timestamp;
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -19,15 +21,15 @@ fn select<'a>(
     store: &'a ConsoleStore,
 ) -> impl Iterator<Item = AuditEvent> + use<'a> {
     let before = query.before.unwrap_or(i64::MAX).max(0).unsigned_abs();
-    let since_unix_ms = query
+    let since = query
         .max_age_s
-        .map(|age_s| (time::unix_s() - i64::from(age_s)) * 1000);
+        .map(|age_s| Timestamp::now().whole_second() - Duration::from_secs(age_s.into()));
     let is_ok = query.result.map(|result| result == ResultFilter::Ok);
     let words = query.text.as_deref().unwrap_or_default().to_lowercase();
 
     let events = store.events(before).map(kvorum_admin::audit::api_event);
     events.filter(move |event| {
-        since_unix_ms.is_none_or(|since| event.unix_ms >= since)
+        since.is_none_or(|since| Timestamp::from_unix_ms(event.unix_ms) >= since)
             && is_ok.is_none_or(|is_ok| is_ok == (event.result == "ok"))
             && contains_all(event, &words)
     })

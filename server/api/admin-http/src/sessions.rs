@@ -61,7 +61,7 @@ fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionS
                 } else {
                     writable_ranges(&users, known)
                 },
-                expires_unix_ms: user.session.expires_unix_ms(),
+                expires_unix_ms: user.session.expires().unix_ms(),
             }
         }
     }

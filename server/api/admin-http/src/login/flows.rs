@@ -10,22 +10,24 @@ use kvorum_admin_api::{
     ChangePasswordRequest, ErrorCode, Secret, SetupLinkCheckResponse, SetupRequest,
 };
 use kvorum_core::console::{ConsoleError, SESSION_KEY_BYTES};
-use kvorum_member::console_changes::{ConsoleRequestError, digest};
+use kvorum_member::console_changes::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
 use kvorum_member::{AuthenticateError, ConnectionInfo, Error, PasswordError};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, LoginFailed, PasswordChange, SessionEnd, SessionKey, SetupLinkRedeem,
     console_op::Op,
 };
+use kvorum_types::Timestamp;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::session::{IDLE_MS, LoginMethod, Session, SessionSigner};
+use super::session::{IDLE_TIMEOUT, LoginMethod, Session, SessionSigner};
 use super::{Gate, Login};
 use crate::error::ApiError;
 
 /// Maximum remaining lifetime of a valid setup link: its full lifetime plus an hour of clock skew.
-const LINK_REMAINING_MAX_MS: i64 = kvorum_member::console_changes::LINK_LIFETIME_MS + 3_600_000;
+const LINK_REMAINING_MAX: Duration =
+    Duration::from_millis(LINK_LIFETIME_MS.unsigned_abs() + 3_600_000);
 
 /// How long a login waits for its audit event. After that it proceeds, so that logins work without a quorum.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -150,7 +152,7 @@ impl Gate {
             LoginMethod::Certificate(_) => "by certificate",
         };
         let signer = self.get_or_create_signer().await?;
-        let session = signer.open(user.to_owned(), password_hash, via, self.now_ms())?;
+        let session = signer.open(user.to_owned(), password_hash, via, self.now())?;
         self.sign_out(headers, peer).await;
         self.replicate(Op::Audit(AuditEvent {
             actor: user.to_owned(),
@@ -248,15 +250,17 @@ impl Gate {
         self.require_login()?;
         let console = self.member.console();
         let users = self.member.auth().store();
-        let link = console.link(&digest(code.0.as_bytes()), &users, self.now_ms());
+        let link = console.link(&digest(code.0.as_bytes()), &users, self.now().unix_ms());
 
         // A link that is valid for longer was created while the clock was ahead.
-        let link = link.and_then(
-            |link| match link.expires_unix_ms.saturating_sub(self.now_ms()) {
-                ..=LINK_REMAINING_MAX_MS => Ok(link),
-                _ => Err(kvorum_core::console::ConsoleError::LinkExpired),
-            },
-        );
+        let link = link.and_then(|link| {
+            let remaining = Timestamp::from_unix_ms(link.expires_unix_ms).since(self.now());
+            if remaining <= LINK_REMAINING_MAX {
+                Ok(link)
+            } else {
+                Err(ConsoleError::LinkExpired)
+            }
+        });
         let link = link.map_err(|error| api_error(error.into()))?;
         self.require_accepted(&link.user)?;
 
@@ -328,7 +332,7 @@ impl Gate {
         self.remember_ended(&session.id);
         let end = SessionEnd {
             // The cookie can no longer be renewed, so every copy expires within the idle timeout.
-            expires_unix_ms: self.now_ms().saturating_add(IDLE_MS),
+            expires_unix_ms: (self.now() + IDLE_TIMEOUT).unix_ms(),
             id: session.id.into(),
             user: session.user,
             source: peer.rate_limit_key(),

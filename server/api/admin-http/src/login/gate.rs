@@ -11,6 +11,7 @@ use kvorum_core::auth::AuthInfo;
 use kvorum_member::{
     Administrator, CallerIdentity, ConnectionInfo, Credential, Error, MemberHandle,
 };
+use kvorum_types::Timestamp;
 
 use super::cookie::Cookie;
 use super::session::{LoginMethod, Session, SessionSigner};
@@ -127,12 +128,13 @@ impl Gate {
         }
     }
 
-    /// Returns the cluster time, in Unix milliseconds.
-    pub(crate) fn now_ms(&self) -> i64 {
-        let now_ms = self.member.time().now.unix_ms();
+    /// Returns the cluster time.
+    pub(crate) fn now(&self) -> Timestamp {
+        let now = self.member.time().now;
         #[cfg(test)]
-        let now_ms = now_ms + self.clock_offset_ms.load(Ordering::Relaxed);
-        now_ms
+        let now =
+            Timestamp::from_unix_ms(now.unix_ms() + self.clock_offset_ms.load(Ordering::Relaxed));
+        now
     }
 
     pub(crate) fn remember_ended(&self, session: &str) {
@@ -212,7 +214,7 @@ impl Gate {
 
     /// Returns `true` if a session may be used on this connection now.
     fn is_live(&self, session: &Session, peer: &ConnectionInfo) -> bool {
-        session.is_active(self.now_ms()) && self.is_valid(session, peer)
+        session.is_active(self.now()) && self.is_valid(session, peer)
     }
 
     /// Returns `true` if a session is valid, ignoring the idle timeout.
@@ -230,7 +232,7 @@ impl Gate {
             LoginMethod::Password | LoginMethod::SetupLink => true,
         };
         matches_connection
-            && session.is_within_lifetime(self.now_ms())
+            && session.is_within_lifetime(self.now())
             && signer.has_password(session, &user.password)
             && !self.has_ended(&session.id)
             && self.identify(&session.user).is_ok()
@@ -265,7 +267,7 @@ impl Gate {
         let ConsoleCaller::SignedIn(user) = caller else {
             return None;
         };
-        let renewed = user.session.renew(self.now_ms())?;
+        let renewed = user.session.renew(self.now())?;
         self.cookie().set(&self.signer()?.sign(&renewed).ok()?)
     }
 }

@@ -1,19 +1,22 @@
 //! Stateless sessions. The cookie holds the whole session, signed with a replicated key, so every member accepts it and
 //! none has to store it.
 
+use std::time::Duration;
+
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::{ErrorCode, base64};
+use kvorum_types::Timestamp;
 use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;
 
-/// Idle timeout of a session, in milliseconds.
-pub(crate) const IDLE_MS: i64 = 30 * 60 * 1000;
-/// Maximum lifetime of a session, in milliseconds.
-const LIFETIME_MS: i64 = 12 * 60 * 60 * 1000;
-/// Minimum interval between cookie renewals, in milliseconds.
-const RENEWAL_MS: i64 = 60 * 1000;
+/// Idle timeout of a session.
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
+/// Maximum lifetime of a session.
+const LIFETIME: Duration = Duration::from_hours(12);
+/// Minimum interval between cookie renewals.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 const ID_BYTES: usize = 16;
 
 /// How a session was opened.
@@ -40,27 +43,27 @@ pub(crate) struct Session {
 }
 
 impl Session {
-    /// Returns the session's absolute expiry time, in Unix milliseconds.
-    pub(crate) fn expires_unix_ms(&self) -> i64 {
-        self.opened_unix_ms.saturating_add(LIFETIME_MS)
+    /// Returns the session's absolute expiry time.
+    pub(crate) fn expires(&self) -> Timestamp {
+        Timestamp::from_unix_ms(self.opened_unix_ms) + LIFETIME
     }
 
     /// Returns `true` if the session is within its maximum lifetime. The check is symmetric, so a session opened while
     /// the clock was a year ahead does not last a year.
-    pub(crate) fn is_within_lifetime(&self, now_ms: i64) -> bool {
-        now_ms.abs_diff(self.opened_unix_ms) < LIFETIME_MS.unsigned_abs()
+    pub(crate) fn is_within_lifetime(&self, now: Timestamp) -> bool {
+        now.distance(Timestamp::from_unix_ms(self.opened_unix_ms)) < LIFETIME
     }
 
     /// Returns `true` if the idle timeout has not elapsed.
-    pub(crate) fn is_active(&self, now_ms: i64) -> bool {
-        now_ms.saturating_sub(self.used_unix_ms) < IDLE_MS
+    pub(crate) fn is_active(&self, now: Timestamp) -> bool {
+        now.since(Timestamp::from_unix_ms(self.used_unix_ms)) < IDLE_TIMEOUT
     }
 
     /// Returns the session with its last use set to now, if a renewal is due.
-    pub(crate) fn renew(&self, now_ms: i64) -> Option<Self> {
-        let is_due = now_ms.saturating_sub(self.used_unix_ms) >= RENEWAL_MS;
+    pub(crate) fn renew(&self, now: Timestamp) -> Option<Self> {
+        let is_due = now.since(Timestamp::from_unix_ms(self.used_unix_ms)) >= RENEWAL_INTERVAL;
         is_due.then(|| Self {
-            used_unix_ms: now_ms,
+            used_unix_ms: now.unix_ms(),
             ..self.clone()
         })
     }
@@ -80,7 +83,7 @@ impl SessionSigner {
         user: String,
         password_hash: &[u8],
         via: LoginMethod,
-        now_ms: i64,
+        now: Timestamp,
     ) -> Result<Session, ApiError> {
         let mut id = [0; ID_BYTES];
         getrandom::fill(&mut id).map_err(|error| {
@@ -93,8 +96,8 @@ impl SessionSigner {
             user,
             id: HEXLOWER.encode(&id),
             via,
-            opened_unix_ms: now_ms,
-            used_unix_ms: now_ms,
+            opened_unix_ms: now.unix_ms(),
+            used_unix_ms: now.unix_ms(),
         })
     }
 
@@ -147,7 +150,12 @@ mod tests {
     #[test]
     fn rejects_tampered_or_foreign_cookie() {
         let signer = SessionSigner::new(&[1; 32]);
-        let session = signer.open("ada".into(), b"$2a$", LoginMethod::Password, 1000);
+        let session = signer.open(
+            "ada".into(),
+            b"$2a$",
+            LoginMethod::Password,
+            Timestamp::from_unix_s(1),
+        );
         let session = session.expect("random numbers");
         let cookie = signer.sign(&session).expect("it is JSON");
         assert_eq!(signer.verify(&cookie), Some(session.clone()));

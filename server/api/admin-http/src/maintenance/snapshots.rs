@@ -8,12 +8,12 @@ use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
 use kvorum_admin::audit::AuditRecord;
 use kvorum_admin::keys::error::StoreError;
-use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::{Empty, ErrorCode, MemberIdentity, SnapshotSummary, format};
 use kvorum_member::{
     ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
 };
 use kvorum_proto::AuditOperation;
+use kvorum_types::Timestamp;
 
 use crate::call::{Call, record};
 use crate::error::ApiError;
@@ -47,7 +47,7 @@ pub(crate) async fn download(
     let (snapshot, first) = started?;
     let bytes = first.blob.len() as u64 + first.remaining_bytes + DIGEST_BYTES;
     let identity = console.admin.overview().identity;
-    let name = file_name(&identity, first.revision, unix_ms());
+    let name = file_name(&identity, first.revision, Timestamp::now());
     let gate = Arc::clone(&console.gate);
     let rest = stream::try_unfold(snapshot, move |mut snapshot| {
         let should_continue = gate.should_continue(&caller, &peer);
@@ -99,7 +99,7 @@ async fn start(
 }
 
 /// Returns a file name made of the cluster name, the revision and the time.
-fn file_name(identity: &MemberIdentity, revision: i64, unix_ms: u64) -> String {
+fn file_name(identity: &MemberIdentity, revision: i64, now: Timestamp) -> String {
     let cluster = match identity.cluster_name.as_str() {
         "" => identity.cluster_id.to_string(),
         name => name.to_owned(),
@@ -109,7 +109,7 @@ fn file_name(identity: &MemberIdentity, revision: i64, unix_ms: u64) -> String {
         .chars()
         .map(|c| if is_plain(c) { c } else { '_' })
         .collect();
-    let mut time = format::moment(i64::try_from(unix_ms).unwrap_or(i64::MAX));
+    let mut time = now.to_string();
     time.retain(|c| c.is_ascii_alphanumeric());
     format!("{cluster}-revision-{revision}-{time}.db")
 }
@@ -192,7 +192,7 @@ mod tests {
             ..MemberIdentity::default()
         };
         assert_eq!(
-            file_name(&identity, 1234, 951_782_400_000),
+            file_name(&identity, 1234, Timestamp::from_unix_ms(951_782_400_000)),
             "my__cluster___-revision-1234-20000229T000000Z.db"
         );
     }

@@ -1,12 +1,12 @@
 //! Routes for the metrics history, slow requests and disk usage of all members.
 
 use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
 use kvorum_admin_api::{
     DiskReport, Empty, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, MemberResponse,
     Series, SlowRequest, StorageUsage, base64,
 };
+use kvorum_types::Timestamp;
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -33,7 +33,7 @@ pub(crate) async fn history(
         )));
     }
 
-    let now_unix_s = unix_ms() / 1000;
+    let now_unix_s = Timestamp::now().unsigned_s();
     let requested_end = end_unix_s.unwrap_or(now_unix_s);
     let end_unix_s = requested_end.min(now_unix_s);
     // The part of the span that lies in the future has no points.

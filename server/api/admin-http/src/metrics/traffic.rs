@@ -1,9 +1,9 @@
 //! Route for the busiest clients and prefixes of the cluster.
 
 use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::time::unix_ms;
 use kvorum_admin_api::queries::TrafficQuery;
 use kvorum_admin_api::{MemberResponse, TrafficReport};
+use kvorum_types::Timestamp;
 
 use crate::call::Call;
 use crate::error::ApiError;
@@ -19,7 +19,11 @@ pub(crate) async fn traffic(
 ) -> Result<TrafficReport, ApiError> {
     console.store.check_read_all(caller.auth_info())?;
     let TrafficQuery { span_s, to } = query;
-    let age_s = to.map(|to| (unix_ms() / 1000).saturating_sub(u64::from(to) + 1));
+    let age_s = to.map(|to| {
+        Timestamp::now()
+            .unsigned_s()
+            .saturating_sub(u64::from(to) + 1)
+    });
     if !(SPAN_MIN_S..=TrafficReport::SPAN_MAX_S).contains(&span_s) {
         return Err(ApiError::invalid(format!(
             "invalid span of {span_s} seconds: must be from {SPAN_MIN_S} to {}",

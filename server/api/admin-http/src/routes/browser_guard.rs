@@ -11,11 +11,11 @@ use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
-use kvorum_admin::time::unix_s;
 use kvorum_admin_api::ErrorCode;
 use kvorum_member::ConnectionInfo;
 use kvorum_net::ConnectionSlot;
 use kvorum_pki::acme::AcmeStatus;
+use kvorum_types::Timestamp;
 use tokio::sync::watch;
 
 use super::access::{authorize, method_not_allowed};
@@ -211,7 +211,7 @@ impl RequestGuard {
         names.any(|name| name.eq_ignore_ascii_case(host))
             && public
                 .not_after_unix_s
-                .is_some_and(|expires| expires > unix_s())
+                .is_some_and(|expires| Timestamp::from_unix_s(expires) > Timestamp::now())
     }
 
     fn scheme(&self) -> &'static str {
