@@ -27,7 +27,6 @@ pub mod settings;
 pub mod setup_links;
 pub mod status;
 pub mod text;
-pub mod time;
 pub mod upgrade;
 pub mod users;
 

@@ -6,6 +6,7 @@ use clap::builder::PossibleValuesParser;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::queries::EventsQuery;
 use kvorum_admin_api::{endpoints, format};
+use kvorum_types::Timestamp;
 
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
@@ -35,7 +36,7 @@ impl EventsArgs {
     pub(crate) fn run(self) -> Result<String> {
         let from = self
             .since
-            .map(|since_s| kvorum_admin::time::unix_s() - since_s);
+            .map(|since_s| Timestamp::now().unix_s() - since_s);
         let query = EventsQuery {
             kind: EventKind::ALL
                 .into_iter()

@@ -15,10 +15,10 @@ use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{self, ClientKey, JoinToken, KeyRenewal, RootCaRecord, TokenRole};
 use kvorum_trust::MemberCa as _;
+use kvorum_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 
 use crate::context::Admin;
-use crate::time::unix_s;
 
 /// Join token roles in the API and their equivalents in the Raft log.
 const ROLES: [(JoinTokenRole, TokenRole); 6] = [
@@ -213,7 +213,7 @@ fn hex(serial: &Bytes) -> String {
 fn token(token: &JoinToken) -> JoinTokenSummary {
     let state = if !token.key_sha256.is_empty() {
         TokenState::Used
-    } else if token.expires_unix_s <= unix_s() {
+    } else if token.expires_unix_s <= Timestamp::now().unix_s() {
         TokenState::Expired
     } else {
         TokenState::Active
