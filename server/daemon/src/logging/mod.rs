@@ -8,9 +8,10 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_admin_api::{LogLevel, LogLine, format};
+use kvorum_admin_api::{LogLevel, LogLine};
 use kvorum_member::AUDIT_LOG_TARGET;
 use kvorum_telemetry::member_names;
+use kvorum_types::Timestamp;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
 use tracing::{Event, Level, Subscriber};
@@ -299,7 +300,7 @@ fn log_level(level: Level) -> LogLevel {
 /// Formats a time in UTC with microseconds, like etcd.
 pub fn timestamp(now: SystemTime) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
-    let seconds = format::moment(i64::try_from(since.as_millis()).unwrap_or(i64::MAX));
+    let seconds = (Timestamp::EPOCH + since).to_string();
     format!(
         "{}.{:06}Z",
         seconds.trim_end_matches('Z'),

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use kvorum_admin_api::{LogLine, LogPage, LogRequest, format};
+use kvorum_admin_api::{LogLine, LogPage, LogRequest};
+use kvorum_types::Timestamp;
 
 const LINES_MAX: usize = 4096;
 /// Maximum total size of the buffered text.
@@ -80,7 +81,7 @@ impl RecentLines {
 
         let text = request.text.to_lowercase();
         // Times sort as text, and a fraction sorts before the `Z` of its whole second.
-        let end_of = |unix_s: i64| format::moment(unix_s * 1000);
+        let end_of = |unix_s: i64| Timestamp::from_unix_s(unix_s).to_string();
         let after = request.from.map(|from| end_of(i64::from(from) - 1));
         let until = request.to.map(|to| end_of(to.into()));
         let matches_filter = |line: &&Arc<LogLine>| {
