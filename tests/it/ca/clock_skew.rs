@@ -9,12 +9,13 @@ use kvorum_tests::cli::succeeded;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
+use kvorum_types::Timestamp;
 use rustls::{ServerConnection, StreamOwned};
 
-use super::known_ca::{DAY_S, KnownCa, now};
+use super::known_ca::{DAY, KnownCa};
 
-/// Creates a member whose certificate was issued at `unix_s`.
-pub(super) fn with_known_authority(member: &mut Member, unix_s: i64) -> KnownCa {
+/// Creates a member whose certificate was issued at `issued`.
+pub(super) fn with_known_authority(member: &mut Member, issued: Timestamp) -> KnownCa {
     let peer = member.peer_address();
     member.spawn_with([
         format!("--listen-client-urls=http://{}", member.address()),
@@ -27,7 +28,7 @@ pub(super) fn with_known_authority(member: &mut Member, unix_s: i64) -> KnownCa 
     member.stop();
 
     let known = KnownCa::generate();
-    let bundle = known.node(&member.data_dir, Validity::from_now(unix_s, 30 * DAY_S));
+    let bundle = known.node(&member.data_dir, Validity::from_now(issued, 30 * DAY));
     known.install(&member.data_dir, &bundle);
     known
 }
@@ -36,7 +37,7 @@ pub(super) fn with_known_authority(member: &mut Member, unix_s: i64) -> KnownCa 
 fn renews_certificates_after_long_downtime() {
     let dir = TestDir::new("long-off");
     let mut member = Member::with_ca(&dir, "a");
-    with_known_authority(&mut member, now() - 400 * DAY_S);
+    with_known_authority(&mut member, Timestamp::now() - 400 * DAY);
 
     member.start();
 
@@ -46,10 +47,11 @@ fn renews_certificates_after_long_downtime() {
 
 #[test]
 fn join_tolerates_clock_skew() {
-    for ahead_s in [-400 * DAY_S, 400 * DAY_S] {
+    let now = Timestamp::now();
+    for issued in [now - 400 * DAY, now + 400 * DAY] {
         let dir = TestDir::new("join-clock");
         let known = KnownCa::generate();
-        let validity = Validity::from_now(now() + ahead_s, DAY_S);
+        let validity = Validity::from_now(issued, DAY);
         let config = known.join_server(&known.sign(&CertificateSubject::JoinServer, validity));
         let listener = TcpListener::bind("127.0.0.1:0").expect("loopback exists");
         let address = listener.local_addr().expect("bound").to_string();

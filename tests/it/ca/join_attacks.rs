@@ -17,11 +17,12 @@ use kvorum_tests::cli::text;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::until::until;
+use kvorum_types::Timestamp;
 use rustls::pki_types::ServerName;
 use rustls::{ServerConnection, StreamOwned};
 use tokio_rustls::TlsConnector;
 
-use super::known_ca::{DAY_S, KnownCa, now};
+use super::known_ca::{DAY, KnownCa};
 
 /// Behavior of the proxy between the joining host and the member.
 #[derive(Clone)]
@@ -225,7 +226,7 @@ fn impostor_mode() -> ProxyMode {
     let known = KnownCa::generate();
     let bundle = known.sign(
         &CertificateSubject::JoinServer,
-        Validity::from_now(now(), DAY_S),
+        Validity::from_now(Timestamp::now(), DAY),
     );
     ProxyMode::Impostor(Arc::new(bundle), Arc::new(known))
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use kvorum_core::ca::{ISSUING_KEY_AAD, ROOT_KEY_AAD};
 use kvorum_pki::age_keys::PrivateKey;
@@ -20,11 +20,7 @@ use serde_json::Value;
 
 pub(crate) const HOUR_S: i64 = 3600;
 pub(crate) const DAY_S: i64 = 24 * HOUR_S;
-
-pub(crate) fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    i64::try_from(since.expect("after 1970").as_secs()).expect("fits")
-}
+pub(crate) const DAY: Duration = Duration::from_secs(DAY_S.unsigned_abs());
 
 pub(crate) struct KnownCa {
     pub(crate) domain: TrustDomain,

@@ -11,10 +11,11 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port, write_private};
 use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use kvorum_types::Timestamp;
 use rustls::{ClientConnection, StreamOwned};
 
 use super::clock_skew::with_known_authority;
-use super::known_ca::{DAY_S, KnownCa, now};
+use super::known_ca::{DAY, KnownCa};
 
 fn is_served(at: SocketAddr, files: &Files, path: &str) -> bool {
     let host = format!("Host: {at}");
@@ -39,14 +40,14 @@ fn rotation_rejects_forgeries_and_keeps_recorded_keys() {
     let dir = TestDir::new("retired-root");
     let console = SocketAddr::from(([127, 0, 0, 1], free_port()));
     let mut member = Member::with_ca(&dir, "a");
-    let ca = with_known_authority(&mut member, now());
+    let ca = with_known_authority(&mut member, Timestamp::now());
     member.set_flags([format!("--listen-console-url=https://{console}")]);
     member.start();
     let app_dir = dir.path().join("app");
     let app = member.issue(&app_dir, "app", &[]);
 
     // The thief signs an administrator certificate and a new key for the member.
-    let validity = Validity::from_now(now(), DAY_S);
+    let validity = Validity::from_now(Timestamp::now(), DAY);
     let user = "root".to_owned();
     let forged = ca.sign(&CertificateSubject::Admin { user }, validity);
     let admin = Files::in_dir(&app_dir, "root");

@@ -24,11 +24,12 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_port, kvorum_bin, write_private};
 use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
+use kvorum_types::Timestamp;
 use ring::hmac;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 
-use super::known_ca::{DAY_S, now};
+use super::known_ca::DAY;
 use crate::client_libraries;
 use crate::support::background_client::BackgroundClient;
 
@@ -87,7 +88,11 @@ impl Thief {
 
     fn forge(&self, subject: &CertificateSubject) -> KeyPairChain {
         self.issuer
-            .issue(subject, &self.domain, Validity::from_now(now(), DAY_S))
+            .issue(
+                subject,
+                &self.domain,
+                Validity::from_now(Timestamp::now(), DAY),
+            )
             .expect("signs")
     }
 
@@ -130,7 +135,7 @@ impl Thief {
         let password = hmac::sign(&key, &[b"password\0root\0", &hash[..]].concat());
         let session = json!({
             "user": "root", "id": "00", "via": "password", "password": HEXLOWER.encode(&password.as_ref()[..16]),
-            "opened_unix_ms": now() * 1000, "used_unix_ms": now() * 1000,
+            "opened_unix_ms": Timestamp::now().unix_ms(), "used_unix_ms": Timestamp::now().unix_ms(),
         });
 
         let content = BASE64URL_NOPAD.encode(session.to_string().as_bytes());

@@ -8,9 +8,10 @@ use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::network::address;
 use kvorum_tests::process::write_private;
 use kvorum_tests::until::until;
+use kvorum_types::Timestamp;
 
 use super::site::{CLIENT, Site};
-use crate::ca::known_ca::{DAY_S, KnownCa, now};
+use crate::ca::known_ca::{DAY, DAY_S, KnownCa};
 
 #[test]
 fn renews_expired_certificates_unless_revoked() {
@@ -180,7 +181,7 @@ fn expired_server_certificate_fails_only_readiness() {
     let subject = CertificateSubject::Console {
         names: vec!["127.0.0.1".into()],
     };
-    let server = ca.sign(&subject, Validity::from_now(now(), DAY_S));
+    let server = ca.sign(&subject, Validity::from_now(Timestamp::now(), DAY));
     fs::write(site.path("server.crt"), server.chain.to_pem()).expect("writes");
     write_private(&site.path("server.key"), server.key.to_pem().as_bytes());
     site.cluster.flags = [("cert", "crt"), ("key", "key")]

@@ -7,15 +7,16 @@ use std::path::{Path, PathBuf};
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::network::address;
 use kvorum_tests::until::until;
+use kvorum_types::Timestamp;
 
 use super::site::{APP, CLIENT, MEMBERS, Site};
-use crate::ca::known_ca::{DAY_S, now};
+use crate::ca::known_ca::DAY_S;
 
 const ALL: [usize; 4] = [1, 2, 3, CLIENT];
 
 /// Returns the offset of a clock that shows the second day of 1970.
 fn in_1970() -> i64 {
-    DAY_S - now()
+    DAY_S - Timestamp::now().unix_s()
 }
 
 fn wait_status(site: &Site, host: usize, part: &str) {

@@ -4,7 +4,7 @@ use kvorum_admin::{Actor, Admin, ca};
 use kvorum_admin_api::queries::CrlQuery;
 use kvorum_admin_api::{
     BrowserCertificate, CaResponse, Empty, ErrorCode, IssueCertificateRequest, IssuedCertificate,
-    PublicCertificateStatus, RevocationList, RevokeJoinTokenRequest,
+    PublicCertificateStatus, RevocationList, RevokeJoinTokenRequest, Timestamp,
 };
 use kvorum_member::Administrator;
 use kvorum_pki::acme::AcmeStatus;
@@ -27,8 +27,8 @@ fn public_certificate(status: AcmeStatus) -> PublicCertificateStatus {
         names: status.names,
         directory_url: status.directory_url,
         ordering: status.ordering,
-        not_after_unix_s: status.not_after_unix_s,
-        next_attempt_unix_s: status.next_attempt_unix_s,
+        not_after_unix_s: status.not_after.map(Timestamp::unix_s),
+        next_attempt_unix_s: status.next_attempt.unix_s(),
         failures: status.failures,
         last_error: status.last_error,
     }

@@ -3,11 +3,11 @@
 use anyhow::Result;
 use clap::Subcommand;
 use kvorum_admin_api::{CreateSetupLinkRequest, JoinTokenRole, SetupLink, endpoints};
+use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs, rename_user_flag};
 use crate::credentials::{Holder, IssueArgs, RENEW_HELP, RenewArgs};
 use crate::output::report::JsonFlag;
-use crate::output::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AdminCommand {
@@ -53,7 +53,7 @@ impl AdminCommand {
             &CreateSetupLinkRequest { user, end_sessions },
         )?;
 
-        let expiry = time::format_utc(link.expires_unix_ms / 1000);
+        let expiry = Timestamp::from_unix_ms(link.expires_unix_ms);
         json.render(&link, |link| {
             format!("{}\nsingle use, expires {expiry}\n", link.url.0)
         })

@@ -6,6 +6,7 @@ use kvorum_admin_api::{
     CreateJoinTokenRequest, Empty, JoinTokenRole, JoinTokenSummary, RevokeJoinTokenRequest,
     TokenState, endpoints,
 };
+use kvorum_types::Timestamp;
 
 use crate::client::{EndpointArgs, ca_status};
 use crate::join_token;
@@ -131,7 +132,7 @@ fn row(token: &JoinTokenSummary) -> [String; 7] {
     let state = match token.state {
         TokenState::Used => format!(
             "used {}",
-            time::format_utc(token.used_unix_s.unwrap_or_default())
+            Timestamp::from_unix_s(token.used_unix_s.unwrap_or_default())
         ),
         TokenState::Expired => "expired".to_owned(),
         TokenState::Active => "open".to_owned(),
@@ -142,7 +143,7 @@ fn row(token: &JoinTokenSummary) -> [String; 7] {
         role.to_owned(),
         token.name.clone(),
         state,
-        time::format_utc(token.expires_unix_s),
+        Timestamp::from_unix_s(token.expires_unix_s).to_string(),
         token.created_by.clone(),
         token.member_id.map(|id| id.to_string()).unwrap_or_default(),
     ]

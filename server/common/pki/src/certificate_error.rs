@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use kvorum_types::Timestamp;
 use rustls::CertificateError as RustlsError;
 use rustls_pki_types::UnixTime;
 
-use crate::{Serial, TrustDomain, validity};
+use crate::{Serial, TrustDomain};
 
 /// Reasons why a certificate is rejected.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -133,8 +134,8 @@ impl CertificateError {
     }
 }
 
-fn date(time: &UnixTime) -> String {
-    validity::date(i64::try_from(time.as_secs()).unwrap_or(i64::MAX))
+fn date(time: &UnixTime) -> Timestamp {
+    Timestamp::from_unsigned_s(time.as_secs())
 }
 
 /// Describes a certificate error from [`CertificateError::into_tls`] or from rustls.

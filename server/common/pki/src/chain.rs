@@ -126,7 +126,7 @@ pub fn certificates_from_pem(text: &[u8]) -> Result<Vec<CertificateDer<'static>>
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ca::tests::{NOW, cluster};
+    use crate::ca::tests::{NOW, SECOND, cluster};
     use crate::{CertificateSubject, Validity};
 
     #[test]
@@ -136,7 +136,7 @@ mod tests {
             let subject = CertificateSubject::Client {
                 user: user.to_owned(),
             };
-            let validity = Validity::from_now(NOW, 60);
+            let validity = Validity::from_now(NOW, 60 * SECOND);
             let issued = cluster.issuer.issue(&subject, &cluster.domain, validity);
             let KeyPairChain { key, chain } = issued.expect("signed");
             (key, chain)

@@ -1,5 +1,6 @@
 //! Certificate identities and their `kvorum://` URIs.
 
+use kvorum_types::Timestamp;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use rustls_pki_types::CertificateDer;
 use x509_parser::extensions::GeneralName;
@@ -85,8 +86,8 @@ pub struct CertificateIdentity {
     pub kind: IdentityKind,
     /// Serial number by which it is revoked: that of the certificate or, for a client's key on record, of its series.
     pub serial: Serial,
-    /// Expiry time of the certificate or, for a client's key on record, the end of its access. A Unix timestamp.
-    pub not_after_unix: i64,
+    /// Expiry time of the certificate or, for a client's key on record, the end of its access.
+    pub not_after: Timestamp,
     /// SHA-256 of the public key.
     pub key_sha256: [u8; 32],
 }
@@ -122,7 +123,7 @@ impl CertificateIdentity {
         Ok(Self {
             kind: kind.map_err(CertificateError::NoIdentity)?,
             serial: Serial::from_bytes(leaf.raw_serial()),
-            not_after_unix: leaf.validity().not_after.timestamp(),
+            not_after: Timestamp::from_unix_s(leaf.validity().not_after.timestamp()),
             key_sha256: sha256(leaf.public_key().raw),
         })
     }

@@ -56,4 +56,4 @@ pub use subject::CertificateSubject;
 pub use tls::ReloadableTls;
 pub use trust_domain::TrustDomain;
 pub use trust_store::{CertificatePurpose, KeyRecord, RetiredRoots, TrustStore};
-pub use validity::{MEMBER_CERT_LIFETIME_S, Validity};
+pub use validity::{MEMBER_CERT_LIFETIME, Validity};

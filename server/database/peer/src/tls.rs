@@ -81,7 +81,7 @@ pub(crate) struct PresentedCertificate {
     /// Member that it names; `None` with the operator's CA.
     pub(crate) member: Option<MemberId>,
     chain: Arc<[CertificateDer<'static>]>,
-    presented_unix_s: i64,
+    presented_at: Timestamp,
     changes: Changes,
 }
 
@@ -333,7 +333,7 @@ impl PeerTlsConfig {
     fn reverify(&self, presented: &PresentedCertificate) -> Result<(), TransportError> {
         match &self.trusted {
             TrustedPeers::Names(check)
-                if !check.still_trusts(&presented.chain, presented.presented_unix_s) =>
+                if !check.still_trusts(&presented.chain, presented.presented_at) =>
             {
                 Err(TransportError::UntrustedCa)
             }
@@ -350,7 +350,7 @@ impl PeerTlsConfig {
         Ok(PresentedCertificate {
             member: self.identify(chain)?,
             chain: chain.into(),
-            presented_unix_s: Timestamp::now().unix_s(),
+            presented_at: Timestamp::now(),
             changes,
         })
     }

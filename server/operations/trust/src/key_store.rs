@@ -18,6 +18,7 @@ use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CertificateKind, ClientKey, ClusterKeyUpdate, IssuingCaRecord, JoinErrorCode, KeyRenewal,
 };
+use kvorum_types::Timestamp;
 use rustls_pki_types::CertificateDer;
 
 /// Error in a member's certificates or keys. The message includes recovery steps.
@@ -111,7 +112,7 @@ fn key_record(key: &ClientKey) -> KeyRecord {
             _ => IdentityKind::Client(key.user.clone()),
         },
         series: Serial::from_bytes(&key.series),
-        end_unix: access_end(key),
+        end: Timestamp::from_unix_s(access_end(key)),
         is_renewed: key.renewal() != KeyRenewal::None && key.replaced_unix_s == 0,
     }
 }

@@ -210,8 +210,8 @@ impl RequestGuard {
         let mut names = public.names.iter();
         names.any(|name| name.eq_ignore_ascii_case(host))
             && public
-                .not_after_unix_s
-                .is_some_and(|expires| Timestamp::from_unix_s(expires) > Timestamp::now())
+                .not_after
+                .is_some_and(|expires| expires > Timestamp::now())
     }
 
     fn scheme(&self) -> &'static str {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
-use kvorum_admin_api::{ErrorBody, ErrorCode};
+use kvorum_admin_api::{ErrorBody, ErrorCode, Timestamp};
 use kvorum_member::ConnectionInfo;
 use kvorum_pki::acme::AcmeStatus;
 use serde_json::json;
@@ -418,10 +418,10 @@ async fn rejects_invalid_body_without_echoing_it() {
 
 #[tokio::test]
 async fn sends_hsts_only_with_public_certificate() {
-    let certificate = |not_after_unix_s| AcmeStatus {
+    let certificate = |not_after| AcmeStatus {
         names: vec!["console.example".into()],
         directory_url: "https://ca.example/dir".into(),
-        not_after_unix_s,
+        not_after,
         ..AcmeStatus::default()
     };
     let (status, seen) = watch::channel(certificate(None));
@@ -441,11 +441,11 @@ async fn sends_hsts_only_with_public_certificate() {
     };
     assert_eq!(hsts("console.example").await, "");
 
-    status.send_replace(certificate(Some(i64::MAX)));
+    status.send_replace(certificate(Some(Timestamp::MAX)));
     assert_eq!(hsts("Console.Example:2382").await, "max-age=2592000");
     assert_eq!(hsts("node1.example").await, "");
     assert_eq!(hsts("localhost").await, "");
 
-    status.send_replace(certificate(Some(1)));
+    status.send_replace(certificate(Some(Timestamp::EPOCH)));
     assert_eq!(hsts("console.example").await, "");
 }

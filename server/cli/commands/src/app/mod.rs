@@ -11,12 +11,12 @@ use anyhow::Result;
 use clap::{Args, Subcommand};
 use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteApplicationRequest};
 use kvorum_admin_api::{Empty, GrantedAccess, endpoints};
+use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, table};
-use crate::output::time;
 
 const ADD_HELP: &str = "\
 Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
@@ -156,7 +156,7 @@ fn denials_table(response: &ApplicationsResponse) -> String {
             denial.operation.clone(),
             denial.describe_missing(),
             denial.count.to_string(),
-            time::format_utc(denial.last_unix_ms / 1000),
+            Timestamp::from_unix_ms(denial.last_unix_ms).to_string(),
             denial.address.clone(),
         ]
     });
@@ -186,13 +186,13 @@ fn row(application: &Application) -> [String; 4] {
         access.truncate(1);
     }
 
-    let credentials = match application.expires_unix_s {
+    let credentials = match application.expires_unix_s.map(Timestamp::from_unix_s) {
         _ if !application.has_user => "incomplete".to_owned(),
         _ if application.has_password => "password".to_owned(),
-        Some(unix_s) if unix_s < time::now() => {
-            format!("certificate expired {}", time::format_utc(unix_s))
+        Some(end) if end < Timestamp::now().whole_second() => {
+            format!("certificate expired {end}")
         }
-        Some(unix_s) => format!("certificate, access until {}", time::format_utc(unix_s)),
+        Some(end) => format!("certificate, access until {end}"),
         None => "no certificate".to_owned(),
     };
     [

@@ -16,6 +16,7 @@ use kvorum_daemon::startup::certificates;
 use kvorum_pki::safe_path;
 use kvorum_pki::secret_files::CA_PEM;
 use kvorum_storage::data_dir::PKI;
+use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, EndpointArgs, ca_status};
 use crate::credentials::write_public;
@@ -142,7 +143,7 @@ fn export_for_browsers(client: &AdminClient) -> Result<String> {
     let certificate = client.get(endpoints::GetBrowserCertificate)?;
     eprintln!(
         "valid until {}, and only for: {}",
-        time::format_utc(certificate.not_after_unix_s),
+        Timestamp::from_unix_s(certificate.not_after_unix_s),
         escape_for_terminal(&certificate.names.join(", "))
     );
     Ok(certificate.pem)
@@ -183,7 +184,7 @@ fn format_status(status: &ClusterCaStatus) -> String {
     for root in &status.roots {
         let state = match root.state {
             RootState::New => "new, issues no certificates yet".to_owned(),
-            RootState::Active => time::format_expiry(root.not_after_unix_s),
+            RootState::Active => time::format_expiry(Timestamp::from_unix_s(root.not_after_unix_s)),
             RootState::Retired => {
                 "retired, trusted only for the members' keys until the rotation ends".to_owned()
             }
@@ -209,7 +210,7 @@ fn format_status(status: &ClusterCaStatus) -> String {
             ),
             (true, Some(_)) => ", does not trust all roots yet".to_owned(),
         };
-        let expiry = time::format_utc(member.not_after_unix_s);
+        let expiry = Timestamp::from_unix_s(member.not_after_unix_s);
         let name = escape_for_terminal(&member.subject);
         lines += &format!("member {name} ({id}), expires {expiry}{problem}\n");
     }

@@ -9,12 +9,12 @@ use kvorum_admin_api::{
     RevocationTarget, RevokeRequest, endpoints,
 };
 use kvorum_pki::Serial;
+use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::client::{AdminClient, EndpointArgs, ca_status, rename_user_flag};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, table};
-use crate::output::time;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum CertCommand {
@@ -75,7 +75,7 @@ fn list(client: &AdminClient, is_json: bool) -> Result<String> {
         .filter_map(|entry| match &entry.target {
             RevocationTarget::User(user) => Some((
                 user,
-                time::format_utc(entry.since_unix_s),
+                Timestamp::from_unix_s(entry.since_unix_s).to_string(),
                 entry.revoked_by.as_deref().unwrap_or_default(),
             )),
             RevocationTarget::Serial(_) => None,
@@ -133,8 +133,8 @@ fn entry_row(certificate: &CertificateSummary) -> [String; 8] {
         kind_name(certificate).to_owned(),
         certificate.subject.clone(),
         state_name(certificate).to_owned(),
-        time::format_utc(certificate.not_after_unix_s),
-        time::format_utc(certificate.access_ends_unix_s),
+        Timestamp::from_unix_s(certificate.not_after_unix_s).to_string(),
+        Timestamp::from_unix_s(certificate.access_ends_unix_s).to_string(),
         certificate.key_origin.clone(),
         certificate.issued_by.to_string(),
     ]
@@ -147,8 +147,8 @@ fn entry_json(certificate: &CertificateSummary) -> Value {
         "subject": certificate.subject,
         "member_id": certificate.member_id,
         "status": state_name(certificate),
-        "expires": time::format_utc(certificate.not_after_unix_s),
-        "access_ends": time::format_utc(certificate.access_ends_unix_s),
+        "expires": Timestamp::from_unix_s(certificate.not_after_unix_s).to_string(),
+        "access_ends": Timestamp::from_unix_s(certificate.access_ends_unix_s).to_string(),
         "key_origin": certificate.key_origin,
         "issued_by": certificate.issued_by,
     })

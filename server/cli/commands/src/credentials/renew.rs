@@ -14,7 +14,6 @@ use rustix::process::geteuid;
 
 use super::output_files::{self, OutputFiles};
 use super::{RenewArgs, certificates, usage_hint};
-use crate::output::time;
 use crate::service;
 
 /// Maximum number of saved endpoints that no member advertises.
@@ -147,7 +146,7 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
         output.write_roots(&roots)?;
         return Ok(format!(
             "{cert} is not due for renewal; valid until {}",
-            time::format_utc(old.chain.validity.not_after_unix)
+            old.chain.validity.not_after
         ));
     }
 
@@ -161,7 +160,7 @@ fn describe_renewal(output: &OutputFiles, renewed: &KeyPairChain) -> String {
     format!(
         "renewed {}; valid until {}",
         output.cert.display(),
-        time::format_utc(renewed.chain.validity.not_after_unix)
+        renewed.chain.validity.not_after
     )
 }
 

@@ -7,7 +7,6 @@ use kvorum_pki::{KeyPairChain, shell_quote};
 
 use super::OutputFiles;
 use crate::output::escape::escape_for_terminal;
-use crate::output::time;
 
 /// Returns the flags for etcdctl, and optionally for kube-apiserver.
 pub(super) fn usage_hint(
@@ -20,7 +19,7 @@ pub(super) fn usage_hint(
     let urls: Vec<String> = addresses.iter().map(|address| url(address)).collect();
     let urls = shell_quote(&urls.join(","));
     let user = escape_for_terminal(&output.user);
-    let expiry = time::format_utc(bundle.chain.validity.not_after_unix);
+    let expiry = bundle.chain.validity.not_after;
 
     let mut text = format!(
         "Wrote certificate {cert} and key {key} for user {user}, valid until {expiry}. Trusted roots: {ca}\n\n\

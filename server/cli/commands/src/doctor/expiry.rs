@@ -3,12 +3,14 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Result, bail};
 use kvorum_daemon::config::HostSettings;
 use kvorum_pki::acme::AcmeOptions;
 use kvorum_pki::{Validity, certificates_from_pem, safe_path};
 use kvorum_storage::data_dir::PKI;
+use kvorum_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 
 use super::finding::{Finding, Verdict};
@@ -23,9 +25,9 @@ const ACME_ADVICE: &str = "a running member renews it via ACME; see its log for 
 const OPERATOR_ADVICE: &str = "replace it";
 
 /// Checks all certificates that the member uses with these settings.
-pub(super) fn check(settings: &HostSettings, now_unix_s: i64) -> Vec<Finding> {
+pub(super) fn check(settings: &HostSettings, now: Timestamp) -> Vec<Finding> {
     let pki = settings.data_dir.join(PKI);
-    let node_lifetime_s = settings.trust.lifetimes.node.as_secs().cast_signed();
+    let node_lifetime = settings.trust.lifetimes.node;
     let managed = MANAGED_FILES.map(|name| pki.join(name));
     let managed = managed.into_iter().filter(|path| path.exists());
     let configured = [&settings.tls_files, &settings.peers.tls_files];
@@ -38,9 +40,9 @@ pub(super) fn check(settings: &HostSettings, now_unix_s: i64) -> Vec<Finding> {
     let all: BTreeSet<PathBuf> = managed.chain(configured).collect();
     let findings = all.iter().flat_map(|path| {
         if path.starts_with(&pki) {
-            check_file(path, CLUSTER_CA_ADVICE, now_unix_s, node_lifetime_s)
+            check_file(path, CLUSTER_CA_ADVICE, now, node_lifetime)
         } else {
-            check_file(path, OPERATOR_ADVICE, now_unix_s, node_lifetime_s)
+            check_file(path, OPERATOR_ADVICE, now, node_lifetime)
         }
     });
 
@@ -49,14 +51,14 @@ pub(super) fn check(settings: &HostSettings, now_unix_s: i64) -> Vec<Finding> {
 
     // Check only the leaf; the rest of the chain is the public CA's responsibility.
     let public = public.filter(|path| path.exists()).filter_map(|path| {
-        check_file(&path, ACME_ADVICE, now_unix_s, node_lifetime_s)
+        check_file(&path, ACME_ADVICE, now, node_lifetime)
             .into_iter()
             .next()
     });
     findings.chain(public).collect()
 }
 
-fn check_file(path: &Path, advice: &str, now_unix_s: i64, node_lifetime_s: i64) -> Vec<Finding> {
+fn check_file(path: &Path, advice: &str, now: Timestamp, node_lifetime: Duration) -> Vec<Finding> {
     let subject = path.display().to_string();
     let read = || -> Result<_> { Ok(certificates_from_pem(&safe_path::read(path)?)?) };
     let certificates = match read() {
@@ -74,7 +76,7 @@ fn check_file(path: &Path, advice: &str, now_unix_s: i64, node_lifetime_s: i64) 
                 0 => subject.clone(),
                 index => format!("{subject}, certificate {}", index + 1),
             },
-            verdict: check_validity(certificate, advice, now_unix_s, node_lifetime_s),
+            verdict: check_validity(certificate, advice, now, node_lifetime),
         });
     findings.collect()
 }
@@ -82,28 +84,28 @@ fn check_file(path: &Path, advice: &str, now_unix_s: i64, node_lifetime_s: i64) 
 fn check_validity(
     certificate: &CertificateDer<'_>,
     advice: &str,
-    now_unix_s: i64,
-    node_lifetime_s: i64,
+    now: Timestamp,
+    node_lifetime: Duration,
 ) -> Verdict {
     let validity = Validity::from_certificate(certificate)?;
-    let until = time::format_utc(validity.not_after_unix);
-    if now_unix_s < validity.not_before_unix {
-        let from = time::format_utc(validity.not_before_unix);
+    let until = validity.not_after;
+    if now < validity.not_before {
+        let from = validity.not_before;
         bail!("not valid before {from}; check this host's clock");
     }
-    if now_unix_s > validity.not_after_unix {
+    if now.whole_second() > validity.not_after {
         bail!("expired {until}: {advice}");
     }
 
     // Member certificates are backdated, so their start time does not reflect their lifetime.
     let validity = if validity == validity.backdated() {
-        validity.last(node_lifetime_s)
+        validity.last(node_lifetime)
     } else {
         validity
     };
-    if validity.is_renewal_overdue(now_unix_s) {
+    if validity.is_renewal_overdue(now) {
         bail!("expires {until}, less than a sixth of its lifetime is left: {advice}")
     } else {
-        Ok(time::format_expiry(validity.not_after_unix))
+        Ok(time::format_expiry(validity.not_after))
     }
 }

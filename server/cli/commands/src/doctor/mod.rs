@@ -20,10 +20,10 @@ use finding::{Finding, Outcome};
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_settings::CONFIG;
 use kvorum_storage::data_dir::{IDENTITY, Marker};
+use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::output::report::JsonFlag;
-use crate::output::time;
 use crate::setting_flags::SettingFlags;
 use crate::{print, read_settings, service};
 
@@ -104,7 +104,7 @@ impl DoctorArgs {
         // Checks of local files, whose details are only paths, modes and dates.
         let mut files = Vec::new();
         if all && has_member || self.certificates {
-            for finding in expiry::check(&settings, time::now()) {
+            for finding in expiry::check(&settings, Timestamp::now()) {
                 files.push((finding.to_string(), Outcome::of(&finding.verdict)));
             }
         }

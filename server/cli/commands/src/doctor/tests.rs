@@ -3,10 +3,12 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use kvorum_daemon::config;
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_tests::skip::{NOT_PERMITTED, skip};
+use kvorum_types::Timestamp;
 
 use super::cis::{CheckInput, check};
 use super::encryption::{self, Encryption};
@@ -246,7 +248,7 @@ fn shared_kubernetes_ca_fails() {
 #[test]
 fn expiring_certificate_fails() {
     use kvorum_pki::{RootCa, TrustDomain, certificates_to_pem};
-    const DAY_S: i64 = 24 * 3600;
+    const DAY: Duration = Duration::from_secs(24 * 3600);
 
     let dir = TempDir::new("ends");
     let flags = dir.secure();
@@ -254,16 +256,16 @@ fn expiring_certificate_fails() {
     fs::create_dir(dir.0.join("data/pki")).expect("create dir");
 
     let domain = TrustDomain::generate().expect("random");
-    let start = crate::output::time::now();
-    let lifetime_s = 3653 * DAY_S;
-    let root = RootCa::generate(&domain, kvorum_pki::Validity::from_now(start, lifetime_s))
-        .expect("a root");
+    let start = Timestamp::now();
+    let lifetime = 3653 * DAY;
+    let root =
+        RootCa::generate(&domain, kvorum_pki::Validity::from_now(start, lifetime)).expect("a root");
     let ca = dir.write(
         "data/pki/ca.pem",
         &certificates_to_pem(std::slice::from_ref(&root.certificate)),
     );
 
-    let failed_at = |now: i64| {
+    let failed_at = |now: Timestamp| {
         let lines = expiry::check(&settings, now);
         assert_eq!(lines.len(), 3, "{lines:?}");
         let failed = lines.into_iter().filter_map(|line| {
@@ -275,9 +277,9 @@ fn expiring_certificate_fails() {
     assert_eq!(failed_at(start), []);
 
     for (now, expected) in [
-        (start + lifetime_s * 5 / 6 + DAY_S, "a sixth of its life"),
-        (start + lifetime_s + DAY_S, "expired "),
-        (start - DAY_S, "not valid before "),
+        (start + lifetime * 5 / 6 + DAY, "a sixth of its life"),
+        (start + lifetime + DAY, "expired "),
+        (start - DAY, "not valid before "),
     ] {
         let failed = failed_at(now);
         // Only the root fails; the operator's certificates have much longer lifetimes.

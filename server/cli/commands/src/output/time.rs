@@ -1,37 +1,16 @@
 //! Formatting and parsing of times and durations.
 
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
-
 use anyhow::{Context as _, Result, ensure};
 use chrono::{DateTime, Local};
 use kvorum_daemon::config::days;
-use kvorum_daemon::logging::timestamp;
 use kvorum_types::{ParseTimeError, Timestamp};
 
-/// Returns the current Unix time in seconds.
-pub(crate) fn now() -> i64 {
-    let since = SystemTime::now().duration_since(UNIX_EPOCH);
-    since.map_or(0, |since| {
-        i64::try_from(since.as_secs()).unwrap_or(i64::MAX)
-    })
-}
-
 /// Describes when a certificate expires.
-pub(crate) fn format_expiry(not_after_unix_s: i64) -> String {
-    if not_after_unix_s >= kvorum_pki::Validity::UNLIMITED.not_after_unix {
+pub(crate) fn format_expiry(not_after: Timestamp) -> String {
+    if not_after >= kvorum_pki::Validity::UNLIMITED.not_after {
         "does not expire".to_owned()
     } else {
-        format!("expires {}", format_utc(not_after_unix_s))
-    }
-}
-
-/// Formats a time in UTC, to the second.
-pub(crate) fn format_utc(unix_s: i64) -> String {
-    let since = Duration::from_secs(u64::try_from(unix_s).unwrap_or_default());
-    let text = timestamp(UNIX_EPOCH + since);
-    match text.split_once('.') {
-        Some((seconds, _)) => format!("{seconds}Z"),
-        None => text,
+        format!("expires {not_after}")
     }
 }
 
@@ -60,8 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn formats_time_and_parses_lifetime() {
-        assert_eq!(format_utc(0), "1970-01-01T00:00:00Z");
+    fn parses_lifetime() {
         assert_eq!(parse_lifetime("90d").ok(), Some(7_776_000));
         assert_eq!(parse_lifetime("30m").ok(), Some(1800));
         assert!(parse_lifetime("30").is_err());

@@ -15,6 +15,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kvorum_types::Timestamp;
 use rustls_pki_types::DnsName;
 use tokio::sync::watch;
 
@@ -26,9 +27,9 @@ use crate::ReloadableTls;
 use error::{AcmeError, NAMES_MAX};
 use store::AcmeStore;
 
-/// Default of [`AcmeOptions::retry_delay_s`]. CAs limit failures per hour.
-pub const RETRY_DELAY_S: i64 = 300;
-const RETRY_DELAY_MAX_S: i64 = 6 * 3600;
+/// Default of [`AcmeOptions::retry_delay`]. CAs limit failures per hour.
+pub const RETRY_DELAY: Duration = Duration::from_secs(300);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(6 * 3600);
 /// Timeout of an order, whose names are validated sequentially.
 const ORDER_TIMEOUT: Duration = Duration::from_secs(600);
 /// Maximum sleep between checks, because the wall clock may be adjusted in the meantime.
@@ -48,8 +49,8 @@ pub struct AcmeOptions {
     pub cache_dir: PathBuf,
     /// Root certificates that verify the directory's endpoint, as PEM. `None` selects the system roots.
     pub directory_ca_pem: Option<Vec<u8>>,
-    /// Delay after the first failed order, in seconds. Doubles with each failure, up to six hours.
-    pub retry_delay_s: i64,
+    /// Delay after the first failed order. Doubles with each failure, up to six hours.
+    pub retry_delay: Duration,
 }
 
 impl AcmeOptions {
@@ -80,9 +81,9 @@ pub struct AcmeStatus {
     /// True while an order is in progress.
     pub ordering: bool,
     /// Expiry time of the current certificate; `None` before the first one.
-    pub not_after_unix_s: Option<i64>,
+    pub not_after: Option<Timestamp>,
     /// Earliest time of the next order.
-    pub next_attempt_unix_s: i64,
+    pub next_attempt: Timestamp,
     /// Number of failed orders since the last success.
     pub failures: u32,
     /// Error of the last order, or of loading the stored certificate.
@@ -109,10 +110,10 @@ impl AcmeManager {
         };
         let options = options.normalized();
         let store = AcmeStore::new(&options);
-        let (next_unix, failures) = store.read_next_order().unwrap_or_default();
+        let (next, failures) = store.read_next_order().unwrap_or_default();
 
         // The clock may have been wrong when the file was written.
-        status.next_attempt_unix_s = next_unix.min(now_unix().saturating_add(RETRY_DELAY_MAX_S));
+        status.next_attempt = next.min(Timestamp::now().whole_second() + RETRY_DELAY_MAX);
         status.failures = failures;
         let manager = Self {
             options,
@@ -144,39 +145,37 @@ impl AcmeManager {
 
     /// Orders certificates as they become due. Never returns.
     pub async fn run(self) {
-        let mut previous_unix = now_unix();
+        let mut previous = Timestamp::now().whole_second();
         loop {
-            let now = now_unix();
-            if previous_unix > now + RETRY_DELAY_MAX_S {
-                self.reschedule();
+            let now = Timestamp::now().whole_second();
+            if previous > now + RETRY_DELAY_MAX {
+                self.reschedule(now);
             }
-            previous_unix = now;
+            previous = now;
 
-            let due_unix = self.status.borrow().next_attempt_unix_s;
-            match u64::try_from(due_unix.saturating_sub(now_unix())) {
-                Ok(remaining_s) if remaining_s > 0 => {
-                    self.warn_without_certificate(remaining_s);
-                    tokio::time::sleep(Duration::from_secs(remaining_s).min(SLEEP_MAX)).await;
-                }
-                _ => self.attempt().await,
+            let remaining = self.status.borrow().next_attempt.since(now);
+            if remaining.is_zero() {
+                self.attempt().await;
+            } else {
+                self.warn_without_certificate(now, remaining);
+                tokio::time::sleep(remaining.min(SLEEP_MAX)).await;
             }
         }
     }
 
     /// Recomputes the time of the next attempt after the clock has jumped backward.
-    fn reschedule(&self) {
-        self.status
-            .send_modify(|status| status.next_attempt_unix_s = now_unix());
+    fn reschedule(&self, now: Timestamp) {
+        self.status.send_modify(|status| status.next_attempt = now);
         if let Err(error) = self.load_certificate() {
             tracing::warn!(%error, "failed to load public console certificate");
         }
     }
 
-    fn warn_without_certificate(&self, next_order_in_s: u64) {
-        let not_after_unix = self.status.borrow().not_after_unix_s;
-        if not_after_unix.is_none_or(|not_after_unix| not_after_unix < now_unix()) {
+    fn warn_without_certificate(&self, now: Timestamp, remaining: Duration) {
+        let not_after = self.status.borrow().not_after;
+        if not_after.is_none_or(|not_after| not_after < now) {
             tracing::warn!(
-                next_order_in_s,
+                next_order_in_s = remaining.as_secs(),
                 "no valid public console certificate; serving the cluster's own certificate"
             );
         }
@@ -184,23 +183,23 @@ impl AcmeManager {
 
     async fn attempt(&self) {
         let failures = self.status.borrow().failures;
-        let delay_s = retry_delay_s(self.options.retry_delay_s, failures);
-        let next_unix = now_unix().saturating_add(delay_s);
+        let delay = retry_delay(self.options.retry_delay, failures);
+        let next = Timestamp::now().whole_second() + delay;
         self.status.send_modify(|status| status.ordering = true);
 
-        let result = self.order(next_unix, failures.saturating_add(1)).await;
+        let result = self.order(next, failures.saturating_add(1)).await;
         match &result {
             Ok(()) => tracing::info!("obtained public console certificate"),
             Err(error) => tracing::warn!(
                 %error,
-                next_attempt_unix = next_unix,
+                next_attempt = %next,
                 "failed to order public console certificate; keeping the current certificate"
             ),
         }
 
         self.status.send_modify(|status| {
             status.ordering = false;
-            status.next_attempt_unix_s = status.next_attempt_unix_s.max(next_unix);
+            status.next_attempt = status.next_attempt.max(next);
             if result.is_err() {
                 status.failures = failures.saturating_add(1);
             }
@@ -209,9 +208,9 @@ impl AcmeManager {
     }
 
     /// Orders a certificate and installs it.
-    async fn order(&self, next_unix: i64, failures: u32) -> Result<(), AcmeError> {
+    async fn order(&self, next: Timestamp, failures: u32) -> Result<(), AcmeError> {
         self.store
-            .write_next_order(next_unix, failures)
+            .write_next_order(next, failures)
             .await
             .map_err(AcmeError::StoreNextOrder)?;
 
@@ -222,7 +221,7 @@ impl AcmeManager {
         self.load_certificate()?;
 
         // Without this check, a wrong clock would cause an endless series of orders.
-        if self.status.borrow().next_attempt_unix_s <= now_unix() {
+        if self.status.borrow().next_attempt <= Timestamp::now() {
             return Err(AcmeError::AlreadyDue);
         }
         Ok(())
@@ -238,9 +237,9 @@ impl AcmeManager {
             .resolver
             .install(&self.options.names, &key_pair_chain)?;
         self.status.send_modify(|status| {
-            status.not_after_unix_s = Some(installed.not_after_unix);
-            status.next_attempt_unix_s = status.next_attempt_unix_s.max(installed.renew_at_unix(0));
-            if !installed.needs_renewal(now_unix(), 0) {
+            status.not_after = Some(installed.not_after);
+            status.next_attempt = status.next_attempt.max(installed.renew_at(0));
+            if !installed.needs_renewal(Timestamp::now(), 0) {
                 status.failures = 0;
             }
         });
@@ -267,14 +266,10 @@ pub fn check_names(names: &[String]) -> Result<(), AcmeNamesError> {
 }
 
 /// Returns the exponential backoff for an attempt that follows `failures` failed ones.
-fn retry_delay_s(first_s: i64, failures: u32) -> i64 {
-    first_s
+fn retry_delay(first: Duration, failures: u32) -> Duration {
+    first
         .saturating_mul(1 << failures.min(30))
-        .min(RETRY_DELAY_MAX_S)
-}
-
-fn now_unix() -> i64 {
-    time::OffsetDateTime::now_utc().unix_timestamp()
+        .min(RETRY_DELAY_MAX)
 }
 
 #[cfg(test)]

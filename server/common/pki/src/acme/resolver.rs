@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
+use kvorum_types::Timestamp;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 use rustls_acme::{ResolvesServerCertAcme, is_tls_alpn_challenge};
 use tokio::sync::watch;
 
-use super::now_unix;
 use crate::{KeyPairChain, PkiError, ReloadableTls, Validity};
 
 /// Selects a certificate by the SNI name and ALPN protocol of a connection.
@@ -23,7 +23,7 @@ pub struct AcmeResolver {
 #[derive(Debug)]
 struct PublicCertificate {
     names: Vec<String>,
-    not_after_unix: i64,
+    not_after: Timestamp,
     certified_key: Arc<CertifiedKey>,
 }
 
@@ -45,7 +45,7 @@ impl AcmeResolver {
         let validity = key_pair_chain.chain.validity;
         self.public.send_replace(Some(PublicCertificate {
             names: names.to_vec(),
-            not_after_unix: validity.not_after_unix,
+            not_after: validity.not_after,
             certified_key: Arc::new(key_pair_chain.to_certified_key()?),
         }));
         Ok(validity)
@@ -68,7 +68,8 @@ impl ResolvesServerCert for AcmeResolver {
         match &*self.public.borrow() {
             // Prefer the cluster's certificate, which a browser may trust, to an expired public one.
             Some(public)
-                if now_unix() <= public.not_after_unix && public.names.iter().any(matches_name) =>
+                if Timestamp::now().whole_second() <= public.not_after
+                    && public.names.iter().any(matches_name) =>
             {
                 Some(Arc::clone(&public.certified_key))
             }

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use async_trait::async_trait;
 use data_encoding::HEXLOWER;
+use kvorum_types::Timestamp;
 use rustls_acme::{AccountCache, CertCache};
 use zeroize::Zeroizing;
 
@@ -57,18 +58,21 @@ impl AcmeStore {
     }
 
     /// Returns the earliest time of the next order, and the number of failed orders.
-    pub(super) fn read_next_order(&self) -> Option<(i64, u32)> {
+    pub(super) fn read_next_order(&self) -> Option<(Timestamp, u32)> {
         let text = secret_files::read_secret(&self.dir, &self.next_order).ok()??;
-        let (next_unix, failures) = std::str::from_utf8(&text).ok()?.trim().split_once(' ')?;
-        Some((next_unix.parse().ok()?, failures.parse().ok()?))
+        let (next, failures) = std::str::from_utf8(&text).ok()?.trim().split_once(' ')?;
+        Some((
+            Timestamp::from_unix_s(next.parse().ok()?),
+            failures.parse().ok()?,
+        ))
     }
 
     pub(super) async fn write_next_order(
         &self,
-        next_unix: i64,
+        next: Timestamp,
         failures: u32,
     ) -> Result<(), SecretFileError> {
-        let text = format!("{next_unix} {failures}\n");
+        let text = format!("{} {failures}\n", next.unix_s());
         self.write(&self.next_order, text.as_bytes()).await
     }
 

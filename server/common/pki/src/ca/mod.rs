@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use data_encoding::HEXLOWER;
+use kvorum_types::Timestamp;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateRevocationListParams, CidrSubnet,
     DistinguishedName, DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyIdMethod,
@@ -196,23 +197,23 @@ impl IssuingCa {
     /// list.
     pub fn crl_pem(
         &self,
-        revoked: &[(Serial, i64)],
+        revoked: &[(Serial, Timestamp)],
         number: u64,
-        now_unix: i64,
-        next_unix: i64,
+        now: Timestamp,
+        next: Timestamp,
     ) -> Result<String, PkiError> {
-        let revoked = revoked.iter().map(|(serial, revoked_at_unix)| {
+        let revoked = revoked.iter().map(|(serial, revoked_at)| {
             Ok(RevokedCertParams {
                 serial_number: SerialNumber::from_slice(serial.as_bytes()),
-                revocation_time: to_datetime(*revoked_at_unix)?,
+                revocation_time: to_datetime(*revoked_at)?,
                 reason_code: None,
                 invalidity_date: None,
             })
         });
 
         let params = CertificateRevocationListParams {
-            this_update: to_datetime(now_unix)?,
-            next_update: to_datetime(next_unix)?,
+            this_update: to_datetime(now)?,
+            next_update: to_datetime(next)?,
             crl_number: SerialNumber::from(number),
             issuing_distribution_point: None,
             revoked_certs: revoked.collect::<Result<_, PkiError>>()?,

@@ -1,8 +1,8 @@
 //! Tests with complete handshakes in memory.
 
 use std::sync::Arc;
-use std::time::{SystemTime, UNIX_EPOCH};
 
+use kvorum_types::Timestamp;
 use rustls::{ClientConfig, HandshakeKind, RootCertStore, ServerConfig};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
@@ -16,15 +16,8 @@ use crate::{
     Serial, TrustStore, Validity,
 };
 
-fn now() -> i64 {
-    let since = SystemTime::now()
-        .duration_since(UNIX_EPOCH)
-        .expect("after 1970");
-    i64::try_from(since.as_secs()).expect("fits in i64")
-}
-
 fn issue(cluster: &Cluster, subject: &CertificateSubject) -> KeyPairChain {
-    cluster.issue(subject, Validity::from_now(now(), DAY))
+    cluster.issue(subject, Validity::from_now(Timestamp::now(), DAY))
 }
 
 /// Returns the configuration of a client like etcdctl, which trusts the roots and verifies the server name.
@@ -235,7 +228,10 @@ async fn rejected_clients_cause_messages_on_both_sides() {
 
     let (server, _) = rejected(ours.trust_store(), &issue(&theirs, &user("alice"))).await;
     assert!(server.contains("another cluster"), "{server}");
-    let expired = ours.issue(&user("alice"), Validity::from_now(now() - DAY, DAY / 2));
+    let expired = ours.issue(
+        &user("alice"),
+        Validity::from_now(Timestamp::now() - DAY, DAY / 2),
+    );
     let (server, client) = rejected(ours.trust_store(), &expired).await;
     assert!(
         server.contains("expired at") && server.contains("kvorum app renew"),

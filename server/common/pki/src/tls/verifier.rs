@@ -3,6 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use kvorum_types::Timestamp;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::verify_server_name;
 use rustls::crypto::{
@@ -18,9 +19,9 @@ use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::{CertificateError, CertificatePurpose, TrustStore};
 
-type Check = dyn Fn(&[CertificateDer<'_>], i64) -> Result<(), Error> + Send + Sync;
+type Check = dyn Fn(&[CertificateDer<'_>], Timestamp) -> Result<(), Error> + Send + Sync;
 
-/// Certificate verifier that delegates to a function of the chain and the current Unix time.
+/// Certificate verifier that delegates to a function of the chain and the current time.
 pub(super) struct ChainVerifier {
     check: Box<Check>,
     /// Clients must present a certificate.
@@ -33,7 +34,7 @@ pub(super) struct ChainVerifier {
 
 impl ChainVerifier {
     pub(super) fn new(
-        check: impl Fn(&[CertificateDer<'_>], i64) -> Result<(), Error> + Send + Sync + 'static,
+        check: impl Fn(&[CertificateDer<'_>], Timestamp) -> Result<(), Error> + Send + Sync + 'static,
     ) -> Self {
         Self {
             check: Box::new(check),
@@ -66,8 +67,7 @@ impl ChainVerifier {
         now: UnixTime,
     ) -> Result<(), Error> {
         let chain = [std::slice::from_ref(leaf), rest].concat();
-        let now_unix = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
-        (self.check)(&chain, now_unix)
+        (self.check)(&chain, Timestamp::from_unsigned_s(now.as_secs()))
     }
 }
 

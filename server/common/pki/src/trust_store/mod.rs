@@ -5,6 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use kvorum_types::Timestamp;
 use rustls_pki_types::{CertificateDer, UnixTime};
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::prelude::X509Certificate;
@@ -89,8 +90,8 @@ pub struct KeyRecord {
     pub kind: IdentityKind,
     /// Serial number by which the key is revoked.
     pub series: Serial,
-    /// Last second in which the key is accepted, as a Unix timestamp.
-    pub end_unix: i64,
+    /// Last second in which the key is accepted.
+    pub end: Timestamp,
     /// False if no certificate of the key is meant to be accepted after that time.
     pub is_renewed: bool,
 }
@@ -144,13 +145,13 @@ impl TrustStore {
     pub fn verify_client(
         &self,
         chain: &[CertificateDer<'_>],
-        now_unix: i64,
+        now: Timestamp,
     ) -> Result<CertificateIdentity, CertificateError> {
         let identity = self.verify_chain(chain, CertificatePurpose::Client)?;
-        if now_unix > identity.not_after_unix {
+        if now.whole_second() > identity.not_after {
             Err(CertificateError::Expired {
-                time: unix_time(now_unix),
-                not_after: unix_time(identity.not_after_unix),
+                time: unix_time(now),
+                not_after: unix_time(identity.not_after),
             })
         } else {
             Ok(identity)
@@ -181,8 +182,8 @@ impl TrustStore {
         }
 
         // webpki needs a time. The chain was valid when its leaf was signed.
-        let signed_unix = Validity::of(&leaf).not_before_unix;
-        let verify = |roots| self.verify_path(roots, first, rest, purpose, signed_unix);
+        let signed_at = Validity::of(&leaf).not_before;
+        let verify = |roots| self.verify_path(roots, first, rest, purpose, signed_at);
         let claimed = identity.as_ref().ok();
         let client = claimed
             .filter(|claimed| purpose == CertificatePurpose::Client && claimed.user().is_some());
@@ -225,15 +226,14 @@ impl TrustStore {
         let mut identity = CertificateIdentity {
             kind: record.kind.clone(),
             serial: record.series.clone(),
-            not_after_unix: record.end_unix,
+            not_after: record.end,
             key_sha256: claimed.key_sha256,
         };
         self.check_not_revoked(&identity)?;
         self.check_not_revoked(claimed)?;
 
-        if record.is_renewed && claimed.not_after_unix > record.end_unix && has_trusted_signature()
-        {
-            identity.not_after_unix = claimed.not_after_unix;
+        if record.is_renewed && claimed.not_after > record.end && has_trusted_signature() {
+            identity.not_after = claimed.not_after;
         }
         Ok(identity)
     }
@@ -268,7 +268,7 @@ impl TrustStore {
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
         purpose: CertificatePurpose,
-        now_unix: i64,
+        now: Timestamp,
     ) -> Result<(), CertificateError> {
         let convert = |error| convert_webpki_error(&error, purpose);
         let anchors = roots.iter().map(|root| anchor_from_trusted_cert(root));
@@ -296,7 +296,7 @@ impl TrustStore {
             provider().signature_verification_algorithms.all,
             &anchors,
             &intermediates,
-            unix_time(now_unix),
+            unix_time(now),
             usage,
             None,
             Some(&is_revoked),
@@ -373,8 +373,8 @@ fn check_purpose(
     }
 }
 
-pub(crate) fn unix_time(unix: i64) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(unix).unwrap_or_default()))
+pub(crate) fn unix_time(time: Timestamp) -> UnixTime {
+    UnixTime::since_unix_epoch(Duration::from_secs(time.unsigned_s()))
 }
 
 fn used_as(purpose: CertificatePurpose) -> &'static str {

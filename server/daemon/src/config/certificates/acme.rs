@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kvorum_pki::acme::{self, AcmeOptions, RETRY_DELAY_S};
+use kvorum_pki::acme::{self, AcmeOptions, RETRY_DELAY};
 use kvorum_settings as catalog;
 use kvorum_storage::data_dir::ACME;
 
@@ -73,7 +73,7 @@ pub(crate) fn read(
         contacts: contacts?,
         cache_dir: data_dir?.join(ACME),
         directory_ca_pem: directory_ca_pem?,
-        retry_delay_s: RETRY_DELAY_S,
+        retry_delay: RETRY_DELAY,
     }))
 }
 

@@ -2,7 +2,6 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kvorum_admin_api::format;
 use kvorum_host::rw_lock::RwLock;
 use kvorum_peer::ClusterTime;
 use kvorum_pki::Validity;
@@ -45,8 +44,8 @@ impl MemberKeys {
     /// Returns the reason why clients with a correct clock would reject the client listener's certificate, if any.
     pub(crate) fn server_certificate_error(&self, time: ClusterTime) -> Option<String> {
         let validity = (*self.server_certificate.lock())?;
-        (time.is_known && !validity.contains(time.now.unix_s())).then(|| {
-            let [from, until] = [validity.not_before_unix, validity.not_after_unix].map(|unix_s| format::moment(unix_s * 1000));
+        (time.is_known && !validity.contains(time.now)).then(|| {
+            let (from, until) = (validity.not_before, validity.not_after);
             format!("The server certificate is only valid from {from} to {until}. Renew it, or set the clock.")
         })
     }

@@ -163,7 +163,7 @@ impl ClusterCa {
             member_name: format!("node-{member_id}"),
             names: vec!["127.0.0.1".into()],
         };
-        let validity = Validity::from_now(Timestamp::now().unix_s(), 3600);
+        let validity = Validity::from_now(Timestamp::now(), Duration::from_secs(3600));
         let issued = self.issuer.issue(&subject, &self.domain, validity);
         let roots = vec![self.root.certificate.clone()];
         let trust = Arc::new(TrustStore::new(self.domain, roots));

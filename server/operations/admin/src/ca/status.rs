@@ -102,7 +102,7 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
             pem: to_pem(std::slice::from_ref(&root.der)),
             added_unix_s: root.added_unix_s,
             not_after_unix_s: Validity::from_certificate(&der)
-                .map_or(0, |validity| validity.not_after_unix),
+                .map_or(0, |validity| validity.not_after.unix_s()),
             state: if ca_state.is_compromised(root.id) {
                 RootState::Compromised
             } else if ca_state.is_retired(root.id) {

@@ -21,6 +21,7 @@ use kvorum_proto::kvorumpb::{
 };
 use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use kvorum_storage::data_dir::PKI;
+use kvorum_types::Timestamp;
 use sha2::{Digest as _, Sha256};
 use tokio::time::timeout;
 
@@ -44,7 +45,7 @@ const ADDRESSES_MAX: usize = 3;
 const CRL_LIFETIME_S: i64 = 7 * DAY_S;
 const CRL_LIFETIME_MAX_S: i64 = 366 * DAY_S;
 /// Lifetime of the certificate for browsers, which stays in their trust stores after the cluster is gone.
-const BROWSER_CERT_LIFETIME_S: i64 = 730 * DAY_S;
+const BROWSER_CERT_LIFETIME: Duration = Duration::from_secs(730 * 24 * 3600);
 
 /// Administrative change to the cluster CA.
 #[derive(Clone, Debug, PartialEq)]
@@ -205,8 +206,8 @@ impl CaHandle<'_> {
         }
 
         let token = JoinToken::generate(RootPin::from_certificate(&der(&root.der))?, &addresses)?;
-        let now_s = self.handle.time().now.unix_s();
-        let expires_unix_s = now_s + lifetime_s;
+        let now = self.handle.time().now;
+        let expires_unix_s = now.unix_s() + lifetime_s;
         let stored = StoredToken {
             id: token.id.clone(),
             secret_sha256: Sha256::digest(*token.secret).to_vec().into(),
@@ -217,7 +218,7 @@ impl CaHandle<'_> {
             member_id: request.member_id,
             ..StoredToken::default()
         };
-        self.propose_ca_op(rotation::at(now_s, Op::TokenCreate(stored)))
+        self.propose_ca_op(rotation::at(now, Op::TokenCreate(stored)))
             .await?;
 
         Ok(TokenCreateResponse {
@@ -336,7 +337,7 @@ impl CaHandle<'_> {
             chain_der: to_bytes(&chain.certificates),
             bundle_der: ca_state.root_bundle().cloned().collect(),
             serial: chain.serial.as_bytes().to_vec().into(),
-            not_after_unix_s: chain.validity.not_after_unix,
+            not_after_unix_s: chain.validity.not_after.unix_s(),
         })
     }
 
@@ -391,13 +392,13 @@ impl CaHandle<'_> {
         }
 
         let issuer = ca_state.issuer().ok_or(CaError::NotInitialized)?;
-        let validity = Validity::from_now(self.handle.time().now.unix_s(), BROWSER_CERT_LIFETIME_S);
+        let validity = Validity::from_now(self.handle.time().now, BROWSER_CERT_LIFETIME);
         let root = keys.root(&ca_state, issuer.root)?;
         let certificate = root.constrained_to(&keys.domain, &names, validity)?;
         Ok(BrowserCertificate {
             pem: certificates_to_pem(&[certificate]),
             names: names.into_iter().collect(),
-            not_after_unix_s: validity.not_after_unix,
+            not_after_unix_s: validity.not_after.unix_s(),
         })
     }
 
@@ -422,16 +423,17 @@ impl CaHandle<'_> {
         }
 
         let (issuer, _) = keys.issuer(&ca_state)?;
-        let now = self.handle.time().now.unix_s();
+        let now = self.handle.time().now;
+        let next = now + Duration::from_secs(lifetime_s.unsigned_abs());
 
         // CRL numbers must increase; deriving them from the time avoids a stored counter.
         let number = self.handle.time().settled.unix_ms().unsigned_abs() * 1000;
-        Ok(issuer.crl_pem(&revoked(&ca_state), number, now, now + lifetime_s)?)
+        Ok(issuer.crl_pem(&revoked(&ca_state), number, now, next)?)
     }
 }
 
 /// Returns the serial and revocation time of each revoked certificate, including those of revoked users.
-fn revoked(ca_state: &CaState) -> Vec<(Serial, i64)> {
+fn revoked(ca_state: &CaState) -> Vec<(Serial, Timestamp)> {
     let mut all = BTreeMap::new();
     for revocation in ca_state
         .revoked_users
@@ -450,7 +452,10 @@ fn revoked(ca_state: &CaState) -> Vec<(Serial, i64)> {
         };
 
         for serial in keys.flat_map(serials).chain(named) {
-            all.insert(Serial::from_bytes(serial), revocation.since_unix_s);
+            all.insert(
+                Serial::from_bytes(serial),
+                Timestamp::from_unix_s(revocation.since_unix_s),
+            );
         }
     }
 

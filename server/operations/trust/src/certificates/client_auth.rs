@@ -9,6 +9,7 @@ use kvorum_member::AdminIdentity;
 use kvorum_peer::WallClock;
 use kvorum_pki::{CertificateError, CertificateIdentity, Serial, TrustStore, Validity};
 use kvorum_proto::kvorumpb::PresentedKey;
+use kvorum_types::Timestamp;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::watch;
 
@@ -20,8 +21,8 @@ pub struct VerifiedClient {
     identity: CertificateIdentity,
     key: Arc<PresentedKey>,
     chain: Vec<CertificateDer<'static>>,
-    /// End of its access as of the last verification, in Unix seconds. A renewal moves it.
-    end_unix: Cell<i64>,
+    /// End of its access as of the last verification. A renewal moves it.
+    end: Cell<Timestamp>,
     _connection: OpenConnection,
 }
 
@@ -102,7 +103,7 @@ impl ClientCertAuthenticator {
         // First, so that a lockout in between is not taken as known to the verification.
         let first_safe_root = self.trust.borrow().first_safe_root;
         let identity = self.verify(chain)?;
-        let now_s = self.clock.time().now.unix_s();
+        let now = self.clock.time().now;
         let address = address.to_canonical();
 
         let validity = Validity::from_certificate(&chain[0]).expect("the leaf was verified");
@@ -110,7 +111,7 @@ impl ClientCertAuthenticator {
             sha256: identity.key_sha256.to_vec().into(),
             serial: identity.serial.as_bytes().to_vec().into(),
             user: identity.user().unwrap_or_default().to_owned(),
-            issued_unix_s: validity.issued_unix(),
+            issued_unix_s: validity.issued().unix_s(),
             first_safe_root,
         };
 
@@ -120,9 +121,9 @@ impl ClientCertAuthenticator {
                 identity.key_sha256,
                 identity.user().unwrap_or_default(),
                 address,
-                now_s,
+                now,
             ),
-            end_unix: Cell::new(identity.not_after_unix),
+            end: Cell::new(identity.not_after),
             chain: chain.to_vec(),
             identity,
         })
@@ -133,7 +134,7 @@ impl ClientCertAuthenticator {
         chain: &[CertificateDer<'static>],
     ) -> Result<CertificateIdentity, ClientCertError> {
         let trust = self.trust.borrow().clone();
-        let identity = trust.verify_client(chain, self.clock.time().now.unix_s())?;
+        let identity = trust.verify_client(chain, self.clock.time().now)?;
         if identity.member_id().is_some() {
             // A peer certificate must not identify a client, because it stays valid long after its member is removed.
             return Err(ClientCertError::MemberCertificate(identity.describe()));
@@ -145,14 +146,14 @@ impl ClientCertAuthenticator {
     /// Verifies the client of an open connection again.
     pub fn check(&self, client: &VerifiedClient) -> Result<(), ClientCertError> {
         let identity = self.verify(&client.chain)?;
-        client.end_unix.set(identity.not_after_unix);
+        client.end.set(identity.not_after);
         Ok(())
     }
 
     /// Returns `true` if the client's access has ended since it was last verified, unless it was extended meanwhile.
     #[must_use]
     pub fn is_past_its_end(&self, client: &VerifiedClient) -> bool {
-        client.end_unix.get() < self.clock.time().now.unix_s()
+        client.end.get() < self.clock.time().now.whole_second()
     }
 
     /// Waits for the trust store to change. Returns `false` if the certificate manager has stopped.

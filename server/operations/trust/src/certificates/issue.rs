@@ -2,6 +2,7 @@
 //! that it can be revoked.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaError, CaState, RenewalError};
@@ -13,6 +14,7 @@ use kvorum_proto::kvorumpb::ca_op::Op;
 use kvorum_proto::kvorumpb::{
     AuditEvent, CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal,
 };
+use kvorum_types::Timestamp;
 
 use super::options::seconds;
 use crate::handle::CaHandle;
@@ -45,7 +47,7 @@ impl ClientCertificateOrder {
         self,
         keys: &CaKeyStore,
         ca_state: &CaState,
-        now_s: i64,
+        now: Timestamp,
     ) -> Result<(CertificateChain, Op), CaRequestError> {
         let user = self.key.user.clone();
         let subject = match self.key.kind() {
@@ -54,7 +56,8 @@ impl ClientCertificateOrder {
             _ => return Err(CaError::Malformed.into()),
         };
 
-        let validity = Validity::from_now(now_s, self.lifetime_s);
+        let lifetime = Duration::from_secs(self.lifetime_s.max(0).unsigned_abs());
+        let validity = Validity::from_now(now, lifetime);
         let (chain, root) = keys.sign(ca_state, &self.csr_der, &subject, validity)?;
         let op = record_op(&chain, ClientKey { root, ..self.key }, self.renews);
         Ok((chain, op))
@@ -75,7 +78,7 @@ pub(crate) fn record_op(chain: &CertificateChain, key: ClientKey, renews: Bytes)
     let key = ClientKey {
         sha256: key_digest(chain),
         serial: chain.serial.as_bytes().to_vec().into(),
-        not_after_unix_s: chain.validity.not_after_unix,
+        not_after_unix_s: chain.validity.not_after.unix_s(),
         ..key
     };
     Op::CertificateIssued(CertificateIssued {
@@ -145,9 +148,9 @@ impl CaHandle<'_> {
         order: ClientCertificateOrder,
     ) -> Result<CertificateChain, CaRequestError> {
         // Use the same timestamp for both, so that the recorded lifetime is exact and does not drift across renewals.
-        let now_s = self.handle.time().now.unix_s();
-        let (chain, op) = order.sign(keys, ca_state, now_s)?;
-        self.propose_ca_op(super::rotation::at(now_s, op)).await?;
+        let now = self.handle.time().now;
+        let (chain, op) = order.sign(keys, ca_state, now)?;
+        self.propose_ca_op(super::rotation::at(now, op)).await?;
         Ok(chain)
     }
 }

@@ -3,24 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
-use kvorum_admin_api::format;
 use kvorum_core::ca::{CaState, access_end, self_issuer};
 use kvorum_proto::kvorumpb::{ClientKey, KeyRenewal};
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 use prometheus::GaugeVec;
 
 use crate::handle::CaHandle;
 
-const DAY_S: i64 = 24 * 3600;
+const DAY: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of tracked keys; equal to the capacity of the CA's table.
 const TRACKED_MAX: usize = 1 << 16;
 /// Remaining time below which the status warns about a key.
-const WARNING_S: i64 = 14 * DAY_S;
+const WARNING: Duration = DAY.saturating_mul(14);
 /// Maximum number of keys in the warning.
 const NAMED_MAX: usize = 5;
 /// Time after which a missing record is not just this member lagging behind.
-const RECORD_DELAY_S: i64 = 5;
+const RECORD_DELAY: Duration = Duration::from_secs(5);
 const REMEDY: &str = "Issue new files and restart the client. Unless the certificate was issued with --no-renewal, `kvorum app \
                       renew` or `kvorum admin renew` in its directory is enough. Revoke one that is no longer needed.";
 
@@ -28,17 +29,17 @@ const REMEDY: &str = "Issue new files and restart the client. Unless the certifi
 #[derive(Clone, Debug, Default)]
 pub(crate) struct OpenConnection(Arc<()>);
 
-/// Use of one key. Times are in Unix seconds.
+/// Use of one key. Times are whole seconds.
 #[derive(Debug)]
 struct KeyUse {
     /// User in the certificate of the first handshake.
     user: String,
     /// True once this member has seen the key's record.
     was_recorded: bool,
-    first_handshake_s: i64,
-    last_handshake_s: i64,
+    first_handshake: Timestamp,
+    last_handshake: Timestamp,
     /// Last time at which a connection was open.
-    last_open_s: i64,
+    last_open: Timestamp,
     /// Source of the last handshake.
     address: IpAddr,
     connections: OpenConnection,
@@ -61,8 +62,9 @@ impl KeysInUse {
         key: [u8; 32],
         user: &str,
         address: IpAddr,
-        now_s: i64,
+        now: Timestamp,
     ) -> OpenConnection {
+        let now = now.whole_second();
         let mut uses = self.0.lock();
         if uses.len() >= TRACKED_MAX && !uses.contains_key(&key) {
             return OpenConnection::default();
@@ -71,14 +73,14 @@ impl KeysInUse {
         let used = uses.entry(key).or_insert_with(|| KeyUse {
             user: user.to_owned(),
             was_recorded: false,
-            first_handshake_s: now_s,
-            last_handshake_s: now_s,
-            last_open_s: now_s,
+            first_handshake: now,
+            last_handshake: now,
+            last_open: now,
             address,
             connections: OpenConnection::default(),
         });
-        used.last_handshake_s = now_s;
-        used.last_open_s = now_s;
+        used.last_handshake = now;
+        used.last_open = now;
         used.address = address;
         used.connections.clone()
     }
@@ -87,10 +89,11 @@ impl KeysInUse {
     pub(crate) fn report_expiry(
         &self,
         ca_state: &CaState,
-        now_s: i64,
+        now: Timestamp,
         metric: &GaugeVec,
     ) -> Option<String> {
-        let mut in_use = self.in_use(ca_state, now_s);
+        let now = now.whole_second();
+        let mut in_use = self.in_use(ca_state, now);
         in_use.sort_by_key(|(key, _)| access_end(key));
 
         // Each user's earliest end is set last.
@@ -100,9 +103,9 @@ impl KeysInUse {
             gauge.set(access_end(key) as f64);
         }
 
-        let ending = in_use.iter().filter(|(key, _)| ends_soon(key, now_s));
+        let ending = in_use.iter().filter(|(key, _)| ends_soon(key, now));
         let ending = list(ending.map(|(key, address)| {
-            format!("{} at {address} ({})", key.user, describe_end(key, now_s))
+            format!("{} at {address} ({})", key.user, describe_end(key, now))
         }));
         let ending = ending.map(|names| {
             format!("The access of these clients ends soon, or has ended: {names}. {REMEDY}")
@@ -111,14 +114,14 @@ impl KeysInUse {
         let warnings = Vec::from_iter(
             ending
                 .into_iter()
-                .chain(self.describe_unrecorded(ca_state, now_s)),
+                .chain(self.describe_unrecorded(ca_state, now)),
         );
         (!warnings.is_empty()).then(|| warnings.join(" "))
     }
 
     /// Describes the keys that are accepted only for the signature on their certificate. To record them would also
     /// record a forgery, which a rotation could then no longer end.
-    fn describe_unrecorded(&self, ca_state: &CaState, now_s: i64) -> Option<String> {
+    fn describe_unrecorded(&self, ca_state: &CaState, now: Timestamp) -> Option<String> {
         let mut uses = self.0.lock();
         for (digest, used) in uses.iter_mut() {
             // A lockout has dealt with all keys, and has its own list of tasks.
@@ -130,10 +133,10 @@ impl KeysInUse {
             let has_new_files = |other: &KeyUse| {
                 other.was_recorded
                     && other.user == used.user
-                    && other.first_handshake_s >= used.last_handshake_s
+                    && other.first_handshake >= used.last_handshake
             };
             !used.was_recorded
-                && now_s - used.first_handshake_s >= RECORD_DELAY_S
+                && now.since(used.first_handshake) >= RECORD_DELAY
                 && (used.is_open() || !uses.values().any(has_new_files))
         });
         let names = list(unrecorded.map(|used| format!("{} at {}", used.user, used.address)))?;
@@ -148,12 +151,12 @@ impl KeysInUse {
     ///
     /// A client that connects only now and then, such as a nightly job, counts for a day after each connection. That ends
     /// early when its user first connects with another key, which is how a restart with new files looks.
-    fn in_use<'a>(&self, ca_state: &'a CaState, now_s: i64) -> Vec<(&'a ClientKey, IpAddr)> {
+    fn in_use<'a>(&self, ca_state: &'a CaState, now: Timestamp) -> Vec<(&'a ClientKey, IpAddr)> {
         let mut uses = self.0.lock();
         for used in uses.values_mut().filter(|used| used.is_open()) {
-            used.last_open_s = now_s;
+            used.last_open = now;
         }
-        uses.retain(|_, used| used.last_open_s.abs_diff(now_s) < DAY_S.unsigned_abs());
+        uses.retain(|_, used| used.last_open.distance(now) < DAY);
 
         let recorded = uses.iter().filter_map(|(digest, used)| {
             let key = ca_state.client_keys.get(&digest[..])?;
@@ -162,13 +165,13 @@ impl KeysInUse {
 
         let mut newest = BTreeMap::new();
         for (key, used) in recorded.clone() {
-            let arrival = (used.first_handshake_s, access_end(key));
+            let arrival = (used.first_handshake, access_end(key));
             let latest = newest.entry(&key.user).or_insert(arrival);
             *latest = arrival.max(*latest);
         }
 
         let current = recorded.filter(|(key, used)| {
-            used.is_open() || (used.last_handshake_s, access_end(key)) >= newest[&key.user]
+            used.is_open() || (used.last_handshake, access_end(key)) >= newest[&key.user]
         });
         current.map(|(key, used)| (key, used.address)).collect()
     }
@@ -178,31 +181,36 @@ impl CaHandle<'_> {
     /// Describes the users whose last key loses its access within a day, whether or not it is in use.
     #[must_use]
     pub fn describe_last_certificates(self) -> Option<String> {
-        describe_last(&self.state(), self.handle.time().now.unix_s())
+        describe_last(&self.state(), self.handle.time().now.whole_second())
     }
 }
 
-fn describe_last(ca_state: &CaState, now_s: i64) -> Option<String> {
+fn describe_last(ca_state: &CaState, now: Timestamp) -> Option<String> {
     let accepted = ca_state.client_keys.values().filter(|key| {
-        access_end(key) > now_s && self_issuer(key).is_none() && !ca_state.is_key_revoked(key)
+        end(key) > now && self_issuer(key).is_none() && !ca_state.is_key_revoked(key)
     });
     let (due, lasting): (Vec<_>, Vec<_>) =
-        accepted.partition(|key| access_end(key) - now_s < DAY_S && ends_soon(key, now_s));
+        accepted.partition(|key| end(key) < now + DAY && ends_soon(key, now));
 
     let lasting: BTreeSet<_> = lasting.iter().map(|key| &key.user).collect();
     let last = due.iter().filter(|key| !lasting.contains(&key.user));
-    let names = list(last.map(|key| format!("{} ({})", key.user, describe_end(key, now_s))))?;
+    let names = list(last.map(|key| format!("{} ({})", key.user, describe_end(key, now))))?;
     Some(format!(
         "Client certificates that no running member has seen recently expire within a day: {names}. {REMEDY}"
     ))
 }
 
-fn describe_end(key: &ClientKey, now_s: i64) -> String {
-    let moment = format::moment(access_end(key).saturating_mul(1000));
-    if access_end(key) < now_s {
-        format!("expired {moment}")
+/// Returns the last second of a key's access.
+fn end(key: &ClientKey) -> Timestamp {
+    Timestamp::from_unix_s(access_end(key))
+}
+
+fn describe_end(key: &ClientKey, now: Timestamp) -> String {
+    let end = end(key);
+    if end < now {
+        format!("expired {end}")
     } else {
-        moment
+        end.to_string()
     }
 }
 
@@ -217,26 +225,32 @@ fn list(mut all: impl Iterator<Item = String>) -> Option<String> {
 }
 
 /// Returns `true` if a key warrants a warning. One that is renewed regularly does only once its renewal is overdue.
-fn ends_soon(key: &ClientKey, now_s: i64) -> bool {
+fn ends_soon(key: &ClientKey, now: Timestamp) -> bool {
     let is_renewed = match key.renewal() {
         _ if key.replaced_unix_s != 0 => false,
         KeyRenewal::Managed | KeyRenewal::Timer => true,
         KeyRenewal::Holder => key.serial != key.series,
         KeyRenewal::None => false,
     };
-    let warning_s = if is_renewed {
-        WARNING_S.min((key.not_after_unix_s - key.issued_unix_s) / 6)
+    let warning = if is_renewed {
+        let lifetime_s = (key.not_after_unix_s - key.issued_unix_s).max(0);
+        WARNING.min(Duration::from_secs(lifetime_s.unsigned_abs() / 6))
     } else {
-        WARNING_S
+        WARNING
     };
-    access_end(key) - now_s < warning_s
+    end(key) < now + warning
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    const NOW_S: i64 = 100 * DAY_S;
+    const DAY_S: i64 = 24 * 3600;
+    const NOW: Timestamp = Timestamp::from_unix_s(100 * DAY_S);
+
+    fn after(seconds: i64) -> Timestamp {
+        Timestamp::from_unix_s(NOW.unix_s() + seconds)
+    }
 
     /// Returns a state with a key for each user and remaining time. The digest of the n-th key is all n.
     fn state(keys: &[(&str, i64)]) -> CaState {
@@ -245,7 +259,7 @@ mod tests {
             let key = ClientKey {
                 sha256: vec![byte; 32].into(),
                 user: (*user).to_owned(),
-                certified_until_unix_s: NOW_S + remaining_s,
+                certified_until_unix_s: after(*remaining_s).unix_s(),
                 ..ClientKey::default()
             };
             ca_state.client_keys.insert(key.sha256.clone(), key);
@@ -263,8 +277,8 @@ mod tests {
             ("later", 2 * DAY_S),
         ]);
 
-        let text = describe_last(&ca_state, NOW_S).expect("one is due");
-        let expected = format!(": nightly ({}). ", format::moment((NOW_S + 7200) * 1000));
+        let text = describe_last(&ca_state, NOW).expect("one is due");
+        let expected = format!(": nightly ({}). ", after(7200));
         assert!(text.contains(&expected), "{text}");
     }
 
@@ -272,13 +286,13 @@ mod tests {
     fn names_a_key_without_a_record_until_it_is_replaced() {
         let ca_state = state(&[("shop", 90 * DAY_S)]);
         let keys = KeysInUse::default();
-        let warning = |after_s| keys.describe_unrecorded(&ca_state, NOW_S + after_s);
+        let warning = |after_s| keys.describe_unrecorded(&ca_state, after(after_s));
 
-        drop(keys.connect([9; 32], "shop", [10, 0, 0, 7].into(), NOW_S));
+        drop(keys.connect([9; 32], "shop", [10, 0, 0, 7].into(), NOW));
         assert_eq!(warning(0), None, "the record may be on its way");
         assert!(warning(60).is_some_and(|text| text.contains("shop at 10.0.0.7")));
 
-        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S + 60));
+        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), after(60)));
         assert_eq!(warning(120), None);
     }
 
@@ -288,19 +302,19 @@ mod tests {
         let metric = GaugeVec::new(prometheus::Opts::new("end", "End."), &["user"]);
         let metric = metric.expect("valid");
         let keys = KeysInUse::default();
-        let warning = |after_s| keys.report_expiry(&ca_state, NOW_S + after_s, &metric);
+        let warning = |after_s| keys.report_expiry(&ca_state, after(after_s), &metric);
         assert_eq!(warning(0), None, "no client uses the key");
 
-        let old = keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S);
+        let old = keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW);
         let text = warning(2 * DAY_S).expect("the connection is open");
         assert!(text.contains("shop at 10.0.0.7 ("), "{text}");
 
-        let _new = keys.connect([1; 32], "shop", [10, 0, 0, 8].into(), NOW_S + 2 * DAY_S);
+        let _new = keys.connect([1; 32], "shop", [10, 0, 0, 8].into(), after(2 * DAY_S));
         assert!(warning(2 * DAY_S).is_some(), "one host has the old key");
         drop(old);
         assert_eq!(warning(2 * DAY_S), None);
 
-        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), NOW_S + 3 * DAY_S));
+        drop(keys.connect([0; 32], "shop", [10, 0, 0, 7].into(), after(3 * DAY_S)));
         assert!(warning(3 * DAY_S + 3600).is_some(), "a nightly job has it");
         assert_eq!(warning(4 * DAY_S), None);
     }

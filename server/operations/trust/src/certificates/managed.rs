@@ -23,6 +23,7 @@ use kvorum_proto::kvorumpb::{
     AuditEvent, ClientKey, KeyHost, KeyRenewal, LastRecord, ManagedCertificate,
 };
 use kvorum_telemetry::NoticeKind;
+use kvorum_types::Timestamp;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
@@ -143,7 +144,7 @@ impl Managed {
     }
 
     /// Updates the roots, and returns what is due.
-    pub(crate) fn check(&self, ca_state: &CaState, now_s: i64) -> Result<Due, MemberCertError> {
+    pub(crate) fn check(&self, ca_state: &CaState, now: Timestamp) -> Result<Due, MemberCertError> {
         let dir = Path::new(&self.0.dir);
         let user = &self.0.user;
         let key = dir.join(format!("{user}.key")).symlink_metadata();
@@ -162,7 +163,7 @@ impl Managed {
         // due.
         let pem = secret_files::read_public(dir, &format!("{user}.crt")).unwrap_or_default();
         let is_current = CertificateChain::from_pem(&pem).is_ok_and(|chain| {
-            !ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now_s)
+            !ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now.unix_s())
         });
         Ok(if is_current {
             Due::Nothing
@@ -344,7 +345,7 @@ async fn renew(
 ) -> Result<(), CaRequestError> {
     let ca = handle.ca();
     let ca_state = ca.state();
-    let now_s = handle.time().now.unix_s();
+    let now = handle.time().now;
 
     let level = handle.feature_level().level;
     let record = managed.record(&ca_state)?;
@@ -355,7 +356,7 @@ async fn renew(
 
     let ManagedCertificate { user, dir, .. } = managed.0.clone();
     let (checked, state) = (managed.clone(), ca_state.clone());
-    match blocking(move || checked.check(&state, now_s)).await? {
+    match blocking(move || checked.check(&state, now)).await? {
         Due::Nothing => {}
         Due::Certificate => {
             let order = managed.order(vec![ca.own_host()]);

@@ -7,7 +7,7 @@ use kvorum_core::ca::CaState;
 use kvorum_peer::WallClock;
 use kvorum_pki::seal::ClusterKey;
 use kvorum_pki::secret_files::{self as on_disk, PENDING_CA};
-use kvorum_pki::{MEMBER_CERT_LIFETIME_S, RootCa, TrustDomain, Validity};
+use kvorum_pki::{MEMBER_CERT_LIFETIME, RootCa, TrustDomain, Validity};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{CaInit, KeyHolder};
 use prost::Message as _;
@@ -97,11 +97,8 @@ pub fn migrate_ca(
     };
 
     let node = member_subject(member, &member.name, &LOOPBACK);
-    let validity = Validity::from_now(
-        WallClock::default().time().now.unix_s(),
-        MEMBER_CERT_LIFETIME_S,
-    )
-    .backdated();
+    let validity =
+        Validity::from_now(WallClock::default().time().now, MEMBER_CERT_LIFETIME).backdated();
 
     let (issuer, _) = keys.issuer(ca_state)?;
     let node = issuer.issue(&node, &keys.domain, validity)?;

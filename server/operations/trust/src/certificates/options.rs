@@ -95,13 +95,14 @@ impl CertUse {
         }
     }
 
-    pub(crate) fn lifetime_s(self, lifetimes: CertificateLifetimes) -> i64 {
-        seconds(match self {
+    pub(crate) fn lifetime(self, lifetimes: CertificateLifetimes) -> Duration {
+        let lifetime = match self {
             Self::Node => lifetimes.node,
             Self::Console => lifetimes.console,
             Self::Admin => lifetimes.client,
             Self::Join => lifetimes.node.min(JOIN_CERT_LIFETIME_MAX),
-        })
+        };
+        lifetime.max(Duration::from_secs(1))
     }
 
     /// Returns the validity of a new certificate.
@@ -109,7 +110,7 @@ impl CertUse {
     /// The node certificate is backdated, so that clients with slow clocks accept it, and never expires if the time is
     /// unknown. The console certificate is not backdated, because browsers limit the validity period.
     pub(crate) fn validity(self, lifetimes: CertificateLifetimes, time: ClusterTime) -> Validity {
-        let validity = Validity::from_now(time.now.unix_s(), self.lifetime_s(lifetimes));
+        let validity = Validity::from_now(time.now, self.lifetime(lifetimes));
         match self {
             Self::Node if !time.is_known => Validity::UNLIMITED,
             Self::Node | Self::Join => validity.backdated(),

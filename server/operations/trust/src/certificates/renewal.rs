@@ -1,6 +1,7 @@
 //! Renewal of this member's own certificates.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kvorum_core::ca::CaState;
 use kvorum_core::membership::ClusterMembership;
@@ -8,6 +9,7 @@ use kvorum_peer::ClusterTime;
 use kvorum_pki::secret_files::ADMIN_PEM;
 use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, PkiError, Validity, spki_sha256};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_types::Timestamp;
 
 use super::options::{CaOptions, CertUse};
 use super::pki_dir::PkiDir;
@@ -15,7 +17,7 @@ use crate::key_store::{CaKeyStore, MemberCertError, der};
 
 /// A node certificate is replaced if it expires more than this long after a new one would. Below that margin the
 /// current clock may be the wrong one, and clients would reject the replacement.
-const EXCESS_MAX_S: i64 = 3653 * 24 * 3600;
+const EXCESS_MAX: Duration = Duration::from_secs(3653 * 24 * 3600);
 
 /// Certificates of this member.
 pub(crate) struct MemberCerts {
@@ -25,7 +27,7 @@ pub(crate) struct MemberCerts {
     /// Whether this member's revocation has been logged.
     is_revoked: bool,
     /// Last logged certificate that is overdue for renewal.
-    overdue: Option<(&'static str, i64)>,
+    overdue: Option<(&'static str, Timestamp)>,
 }
 
 /// Point-in-time view of the cluster.
@@ -71,11 +73,11 @@ impl RenewalContext<'_> {
 
         let can_extend = kind == CertUse::Admin || !validity.never_expires();
         let is_expiring = validity
-            .last(kind.lifetime_s(lifetimes))
-            .needs_renewal(time.now.unix_s(), self.options.jitter())
+            .last(kind.lifetime(lifetimes))
+            .needs_renewal(time.now, self.options.jitter())
             || new.never_expires();
-        let is_misdated = validity.not_before_unix > time.now.unix_s().max(0)
-            || validity.not_after_unix > new.not_after_unix.saturating_add(EXCESS_MAX_S);
+        let is_misdated = validity.not_before > time.now.max(Timestamp::EPOCH)
+            || validity.not_after > new.not_after + EXCESS_MAX;
 
         can_extend && is_expiring || time.is_known && is_misdated
     }
@@ -135,28 +137,25 @@ impl MemberCerts {
 
     /// Updates the expiry metric, and logs an error for a certificate whose renewal is overdue.
     pub(crate) fn report_expiry(&mut self, expiry: &prometheus::GaugeVec, options: &CaOptions) {
-        let now_s = options.clock.time().now.unix_s();
+        let now = options.clock.time().now;
         let mut overdue = None;
 
         // The join certificate's validity period is never checked.
         for (kind, bundle) in self.all.iter().filter(|(kind, _)| **kind != CertUse::Join) {
-            let validity = bundle
-                .chain
-                .validity
-                .last(kind.lifetime_s(options.lifetimes));
+            let validity = bundle.chain.validity.last(kind.lifetime(options.lifetimes));
             let gauge = expiry.with_label_values(&[kind.label()]);
-            gauge.set(validity.not_after_unix as f64);
-            if validity.is_renewal_overdue(now_s) {
-                overdue = Some((kind.label(), validity.not_after_unix));
+            gauge.set(validity.not_after.unix_s() as f64);
+            if validity.is_renewal_overdue(now) {
+                overdue = Some((kind.label(), validity.not_after));
             }
         }
 
-        if let Some((certificate, expires_unix_s)) =
+        if let Some((certificate, expires)) =
             overdue.filter(|overdue| self.overdue != Some(*overdue))
         {
             tracing::error!(
                 certificate,
-                expires_unix_s,
+                %expires,
                 "member certificate expires soon and could not be renewed"
             );
         }

@@ -13,6 +13,7 @@ use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CaOp, IssuerChange, Revocation, RotationBegin, RotationFinish, RotationForce, command,
 };
+use kvorum_types::Timestamp;
 
 use super::renewal::ClusterView;
 use crate::handle::CaHandle;
@@ -21,8 +22,7 @@ use crate::key_store::{CaKeyStore, MemberCertError, sealed_issuer, sealed_root};
 impl CaHandle<'_> {
     /// Proposes a change of the CA state, with the current time.
     pub(crate) async fn propose_ca_change(self, op: Op) -> Result<CommandResult, Error> {
-        self.propose_ca_op(at(self.handle.time().now.unix_s(), op))
-            .await
+        self.propose_ca_op(at(self.handle.time().now, op)).await
     }
 
     /// Proposes changes one after the other, until one fails.
@@ -40,9 +40,9 @@ impl CaHandle<'_> {
 }
 
 /// Timestamps a CA operation.
-pub(crate) fn at(now_unix_s: i64, op: Op) -> CaOp {
+pub(crate) fn at(now: Timestamp, op: Op) -> CaOp {
     CaOp {
-        now_unix_s,
+        now_unix_s: now.unix_s(),
         op: Some(op),
     }
 }
@@ -100,7 +100,7 @@ impl Leader<'_> {
     }
 
     fn step_now(&self, op: Op, description: &'static str) -> Option<Step> {
-        Some((at(self.view.time.now.unix_s(), op), description))
+        Some((at(self.view.time.now, op), description))
     }
 
     fn cleanup(&self) -> Option<Step> {
@@ -108,13 +108,13 @@ impl Leader<'_> {
         // Purge first, because it frees space in a full revocation table.
         if let Some((purge, unix_s)) = ca_state.due_purge(self.view.time.settled.unix_s()) {
             return Some((
-                at(unix_s, Op::PurgeExpired(purge)),
+                at(Timestamp::from_unix_s(unix_s), Op::PurgeExpired(purge)),
                 "deleted expired entries",
             ));
         }
 
         if let Some(purge) = ca_state.due_purge_of_rejected(self.level) {
-            let purge = at(self.view.time.settled.unix_s(), purge);
+            let purge = at(self.view.time.settled, purge);
             return Some((purge, "deleted the records of revoked keys"));
         }
 

@@ -143,7 +143,7 @@ async fn add(
         name: host.name.clone(),
         secret_id: incoming.options.secret.id.to_vec().into(),
         from: incoming.from.ip().to_string(),
-        unix_ms: handle.time().now.unix_s() * 1000,
+        unix_ms: handle.time().now.whole_second().unix_ms(),
     };
     // The state machine checks again. This covers a retry, and keeps a barred host from filling the log.
     let ca_state = handle.ca().latest_state().await.map_err(explain)?;

@@ -563,7 +563,7 @@ async fn sign(
             bundle_version: ca_state.bundle_version(),
             root: ca_state.issuer().map_or(0, |issuer| issuer.root),
             serial: chain.serial.as_bytes().to_vec().into(),
-            not_after_unix_s: chain.validity.not_after_unix,
+            not_after_unix_s: chain.validity.not_after.unix_s(),
             key_sha256: key_digest(&chain),
             ..MemberCaStatus::default()
         };

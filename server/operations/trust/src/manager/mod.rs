@@ -154,11 +154,8 @@ impl CertificateManager {
 
             self.certs.report_expiry(&expiry, &self.options);
             let in_use = &self.listeners.authenticator.in_use;
-            let expiring = in_use.report_expiry(
-                &handle.ca().state(),
-                handle.time().now.unix_s(),
-                &client_expiry,
-            );
+            let expiring =
+                in_use.report_expiry(&handle.ca().state(), handle.time().now, &client_expiry);
             handle
                 .notices()
                 .set(NoticeKind::ClientCertificates, expiring);
@@ -359,7 +356,7 @@ impl CertificateManager {
             bundle_version: ca_state.bundle_version(),
             root: root_of(ca_state, chain),
             serial: chain.serial.as_bytes().to_vec().into(),
-            not_after_unix_s: chain.validity.not_after_unix,
+            not_after_unix_s: chain.validity.not_after.unix_s(),
             names: self.options.names.clone(),
             key_sha256: key_digest(chain),
             public_key: self.keys.public_key(),
@@ -380,7 +377,7 @@ impl CertificateManager {
         let ca_state = view.ca_state;
         let chain = &self.certs.get(CertUse::Admin)?.chain;
         let is_listed = ca_state.client_keys.contains_key(&key_digest(chain));
-        if is_listed || chain.validity.not_after_unix <= view.time.now.unix_s() {
+        if is_listed || chain.validity.not_after <= view.time.now {
             return None;
         }
 

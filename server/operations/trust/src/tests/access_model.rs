@@ -7,6 +7,7 @@ use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::MemberId;
@@ -27,6 +28,7 @@ use kvorum_proto::kvorumpb::{
 };
 use kvorum_tests::rng::Rng;
 use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_types::Timestamp;
 use prost::Message as _;
 use tokio::sync::watch;
 
@@ -80,7 +82,7 @@ struct HostBox {
 struct History {
     rng: Rng,
     dir: PathBuf,
-    now_s: i64,
+    now: Timestamp,
     level: FeatureLevel,
     signer: CaKeyStore,
     ca: CaState,
@@ -128,7 +130,7 @@ impl History {
 
         let mut history = Self {
             rng: Rng::new(seed),
-            now_s: options.clock.time().now.unix_s(),
+            now: options.clock.time().now,
             level: [FeatureLevel::BASE, FeatureLevel::V0_2][usize::from(seed.is_multiple_of(2))],
             signer: files.keys(options.lifetimes).expect("exist"),
             ca: CaState::default(),
@@ -166,9 +168,7 @@ impl History {
     fn apply(&mut self, op: Op) {
         assert!(ca_level(&op) <= self.level, "{op:?}");
         let members = self.membership();
-        let applied = self
-            .ca
-            .apply(&at(self.now_s, op), &members, &mut Vec::new());
+        let applied = self.ca.apply(&at(self.now, op), &members, &mut Vec::new());
         applied.expect("a valid change");
     }
 
@@ -221,9 +221,7 @@ impl History {
     fn issue(&mut self, order: ClientCertificateOrder, series: Option<usize>) -> usize {
         let user = USERS.into_iter().find(|user| *user == order.key.user);
         let csr_der = order.csr_der.clone();
-        let (chain, op) = order
-            .sign(&self.signer, &self.ca, self.now_s)
-            .expect("signs");
+        let (chain, op) = order.sign(&self.signer, &self.ca, self.now).expect("signs");
         self.apply(op);
 
         let is_same = |key: &Key| key_digest(&key.chain) == key_digest(&chain);
@@ -325,7 +323,7 @@ impl History {
                 let add = record.and_then(|record| due_host_add(record, host.clone(), self.level));
                 self.apply_all(Vec::from_iter(add));
 
-                let due = managed.check(&self.ca, self.now_s).expect("checks");
+                let due = managed.check(&self.ca, self.now).expect("checks");
                 (managed, key, due)
             }
             None if self.is_barred(DECLARED) => return,
@@ -404,7 +402,7 @@ impl History {
     fn renew(&mut self) -> Option<String> {
         let (old, record) = self.pick_recorded()?;
         self.ca
-            .renewable(&record.sha256, self.now_s, self.now_s)
+            .renewable(&record.sha256, self.now.unix_s(), self.now.unix_s())
             .ok()?;
         assert_eq!(
             self.keys[old].expected,
@@ -640,7 +638,7 @@ impl History {
     }
 
     fn step(&mut self) {
-        self.now_s += 1;
+        self.now = self.now + Duration::from_secs(1);
         let user = USERS[self.pick(USERS.len())];
         let step = match self.pick(32) {
             0..4 => self.add(user),
@@ -660,7 +658,7 @@ impl History {
         self.check();
 
         // A member can be offline for several steps.
-        self.now_s += 1;
+        self.now = self.now + Duration::from_secs(1);
         for index in 0..self.boxes.len() {
             if self.boxes[index].member.is_some() && self.pick(2) == 0 {
                 self.steps.push(format!("  run box {index}"));

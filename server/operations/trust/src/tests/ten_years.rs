@@ -144,7 +144,7 @@ impl Simulation {
             subject: Some(Subject::Serial(revoked.serial.as_bytes().to_vec().into())),
             ..Revocation::default()
         };
-        sim.apply(&at(sim.now_s, Op::Revoke(revocation)));
+        sim.apply(&at(sim.now(), Op::Revoke(revocation)));
         sim.rejected.push(revoked);
 
         let (managed, chain) = sim.issue("app", 90 * DAY_S, KeyRenewal::Managed);
@@ -194,7 +194,7 @@ impl Simulation {
             create_ca(&options, &member.name).expect("creates");
             let init = fs::read(options.pki_dir.join(PENDING_CA)).expect("exists");
             self.apply(&at(
-                self.now_s,
+                self.now(),
                 Op::Init(CaInit::decode(&init[..]).expect("valid")),
             ));
         }
@@ -234,7 +234,7 @@ impl Simulation {
                 key,
                 renews: bytes::Bytes::new(),
             },
-            self.now_s,
+            self.now(),
         );
 
         let managed = ManagedCertificate {
@@ -249,11 +249,16 @@ impl Simulation {
         (Managed(managed), chain)
     }
 
-    fn sign(&mut self, order: ClientCertificateOrder, now_s: i64) -> CertificateChain {
+    /// Returns the true time of the simulation.
+    fn now(&self) -> Timestamp {
+        Timestamp::from_unix_s(self.now_s)
+    }
+
+    fn sign(&mut self, order: ClientCertificateOrder, now: Timestamp) -> CertificateChain {
         let (chain, op) = order
-            .sign(&self.hosts[0].manager().keys, &self.ca_state, now_s)
+            .sign(&self.hosts[0].manager().keys, &self.ca_state, now)
             .expect("signs");
-        self.apply(&at(now_s, op));
+        self.apply(&at(now, op));
         chain
     }
 
@@ -373,25 +378,20 @@ impl Simulation {
             let reports = manager
                 .reports(&view)
                 .into_iter()
-                .map(|op| at(time.now.unix_s(), op));
+                .map(|op| at(time.now, op));
             let members = ClusterMembership::initial(self.members.clone());
             let key_update =
                 cluster_key_update(&manager.keys, &host.ca_state, &members).expect("encrypts");
-            let key_update = key_update
-                .filter(|_| is_current)
-                .map(|op| at(time.now.unix_s(), op));
+            let key_update = key_update.filter(|_| is_current).map(|op| at(time.now, op));
             for change in key_update.or(step.flatten()).into_iter().chain(reports) {
                 self.apply(&change);
             }
 
             if let Some(managed) = self.managed.clone().filter(|_| index == 0 && is_current)
-                && managed
-                    .check(&self.ca_state, time.now.unix_s())
-                    .expect("checks")
-                    == Due::Certificate
+                && managed.check(&self.ca_state, time.now).expect("checks") == Due::Certificate
             {
                 managed
-                    .install(&self.sign(managed.order(Vec::new()), time.now.unix_s()))
+                    .install(&self.sign(managed.order(Vec::new()), time.now))
                     .expect("writes");
             }
         }
@@ -504,17 +504,17 @@ impl Simulation {
                 .get(CertUse::Admin)
                 .ok_or("no administrator")?
                 .chain;
-            trusted.verify_client(&app.certificates, self.now_s)?;
-            trusted.verify_client(&admin.certificates, self.now_s)?;
+            trusted.verify_client(&app.certificates, self.now())?;
+            trusted.verify_client(&admin.certificates, self.now())?;
 
             let [managed, copied] = &self.loaded_once[..] else {
                 unreachable!("set at the start");
             };
-            trusted.verify_client(&managed.certificates, self.now_s)?;
+            trusted.verify_client(&managed.certificates, self.now())?;
             let is_accepted = trusted
-                .verify_client(&copied.certificates, self.now_s)
+                .verify_client(&copied.certificates, self.now())
                 .is_ok();
-            if is_accepted != (self.now_s <= copied.validity.not_after_unix) {
+            if is_accepted != (self.now() <= copied.validity.not_after) {
                 return Err(
                     format!("host {index} ignores the end of the copied certificate").into(),
                 );
@@ -549,7 +549,7 @@ fn simulate(seed: u64) {
         if is_idle && rotations_s.pop_if(|at_s| *at_s <= sim.now_s).is_some() {
             let keys = &sim.hosts[0].manager().keys;
             let op = start_op(keys, &sim.ca_state, "test").expect("generates");
-            sim.apply(&at(sim.now_s, op));
+            sim.apply(&at(sim.now(), op));
             steps.push("root rotation".to_owned());
         }
 

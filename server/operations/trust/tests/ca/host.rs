@@ -22,12 +22,6 @@ use sha1::{Digest as _, Sha1};
 /// Timeout for any single step.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Returns the system time in Unix seconds.
-pub(crate) fn now() -> i64 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    i64::try_from(since.expect("after 1970").as_secs()).expect("in range")
-}
-
 /// Waits until a condition is met.
 pub(crate) async fn until(what: &str, mut condition: impl FnMut() -> bool) {
     let start = Instant::now();

@@ -13,6 +13,7 @@ use kvorum_proto::kvorumpb::{
     AuditEvent, JoinErrorCode, JoinRequest, TokenCreateRequest, TokenRole,
 };
 use kvorum_trust::{CaChange, JoinError, MemberCa as _};
+use kvorum_types::Timestamp;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -123,7 +124,10 @@ async fn invalid_tokens_get_distinct_errors() {
     let ca_state = seed.handle().ca().state();
     let id = short.id.clone();
     let expires = ca_state.tokens.get(&id).expect("kept").expires_unix_s;
-    until("the token has expired", || crate::host::now() >= expires).await;
+    until("the token has expired", || {
+        Timestamp::now() >= Timestamp::from_unix_s(expires)
+    })
+    .await;
 
     let error = joining("c").join(&short).await.expect_err("late");
     assert!(

@@ -18,6 +18,7 @@ use kvorum_proto::kvorumpb::{
     TokenRole,
 };
 use kvorum_trust::{CaChange, CaOptions, CertificateLifetimes, CertificateManager, MemberCa as _};
+use kvorum_types::Timestamp;
 
 use crate::host::{TIMEOUT, TestHost, eventually, three_member_cluster, until};
 
@@ -156,8 +157,7 @@ async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: 
             .await
     };
     let victim = eventually("a learner", add).await.member;
-    let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    let now = now.expect("after 1970").as_secs();
+    let now = Timestamp::now().unsigned_s();
     let key = kvorum_pki::KeyPair::generate().expect("a key");
     let csr_der: bytes::Bytes = kvorum_pki::csr::create(&key).expect("a request").into();
 

@@ -8,6 +8,7 @@ use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
 use kvorum_tests::scale::scaled;
 use kvorum_trust::{CaChange, MemberCa as _};
+use kvorum_types::Timestamp;
 
 use crate::host::{TestHost, three_member_cluster, until};
 
@@ -134,7 +135,7 @@ async fn member_with_expired_certificate_recovers_automatically() {
         .expect("reported")
         .not_after_unix_s;
     until("its certificate has expired", || {
-        crate::host::now() > expiry + 1
+        Timestamp::now().unix_s() > expiry + 1
     })
     .await;
     hosts[2].start().await;

@@ -18,10 +18,10 @@ use kvorum_daemon::config::HostSettings;
 use kvorum_host::durable;
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use kvorum_pki::safe_path;
+use kvorum_types::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::client::AdminClient;
-use crate::output::time;
 
 pub(super) use allowlist::filter_finding;
 
@@ -82,7 +82,7 @@ fn archive(file: File, files: &[(&str, Option<String>)]) -> io::Result<File> {
         header.set_mode(MODE);
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(time::now().unsigned_abs());
+        header.set_mtime(Timestamp::now().unsigned_s());
         archive.append_data(
             &mut header,
             format!("kvorum-support/{name}"),
@@ -103,7 +103,7 @@ fn host(data_dir: &Path) -> Value {
     };
 
     json!({
-        "time": time::format_utc(time::now()),
+        "time": Timestamp::now().to_string(),
         "os": line("/etc/os-release", "PRETTY_NAME="),
         "kernel": uname.release().to_string_lossy(),
         "architecture": uname.machine().to_string_lossy(),

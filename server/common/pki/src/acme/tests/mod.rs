@@ -8,7 +8,7 @@ use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
-use crate::ca::tests::cluster;
+use crate::ca::tests::{SECOND, cluster};
 use crate::crypto_provider::provider;
 use crate::tls::{console_server_config, static_resolver};
 use crate::{CertificateSubject, KeyPairChain, Validity, secret_files};
@@ -42,18 +42,22 @@ pub(super) fn options(dir: &Path, directory_url: &str, ca_pem: &str) -> AcmeOpti
         contacts: vec!["mailto:admin@kvorum.test".to_owned()],
         cache_dir: dir.join("acme"),
         directory_ca_pem: Some(ca_pem.as_bytes().to_vec()),
-        retry_delay_s: 1,
+        retry_delay: SECOND,
     }
 }
 
 /// Returns a certificate for `names` and the PEM of its newly generated root CA.
-pub(super) fn server(names: &[&str], lifetime_s: i64) -> (KeyPairChain, String) {
+pub(super) fn server(names: &[&str], lifetime_s: u32) -> (KeyPairChain, String) {
+    server_valid(
+        names,
+        Validity::from_now(Timestamp::now(), lifetime_s * SECOND),
+    )
+}
+
+fn server_valid(names: &[&str], validity: Validity) -> (KeyPairChain, String) {
     let cluster = cluster();
     let names = names.iter().map(|name| (*name).to_owned()).collect();
-    let key_pair_chain = cluster.issue(
-        &CertificateSubject::Console { names },
-        Validity::from_now(now_unix(), lifetime_s),
-    );
+    let key_pair_chain = cluster.issue(&CertificateSubject::Console { names }, validity);
     let root = std::slice::from_ref(&cluster.root.certificate);
     (key_pair_chain, crate::certificates_to_pem(root))
 }
@@ -162,10 +166,10 @@ pub(super) async fn wait_for(
 /// Runs a manager for one order, which fails, and returns the error.
 pub(super) async fn order_error(options: &AcmeOptions) -> String {
     let mut options = options.clone();
-    options.retry_delay_s = RETRY_DELAY_S;
+    options.retry_delay = RETRY_DELAY;
     let manager = AcmeManager::new(options, fallback().0);
     let mut status = manager.status();
-    let is_finished = |status: &AcmeStatus| status.next_attempt_unix_s > now_unix();
+    let is_finished = |status: &AcmeStatus| status.next_attempt > Timestamp::now().whole_second();
     assert!(!is_finished(&status.borrow()), "an order is due");
 
     let failed = tokio::select! {
@@ -234,7 +238,8 @@ async fn selects_certificate_by_server_name() {
         public_leaf
     );
 
-    let (expired, _) = server(&["a.kvorum.test"], -60);
+    let past = Validity::from_now(Timestamp::now() - 120 * SECOND, 60 * SECOND);
+    let (expired, _) = server_valid(&["a.kvorum.test"], past);
     resolver.install(names, &expired).expect("a pair");
     assert_eq!(
         selected(&resolver, "a.kvorum.test", h2).await,
@@ -258,14 +263,14 @@ async fn restart_restores_certificate_and_failure_count() {
 
     let store = &first.store;
     // A timestamp from a wrong clock must not delay the next order for years.
-    let soon = now_unix() + 3000;
-    for next_unix in [soon, i64::MAX] {
-        store.write_next_order(next_unix, 4).await.expect("stored");
-        let earliest = next_unix.min(now_unix() + RETRY_DELAY_MAX_S);
+    let soon = Timestamp::now().whole_second() + 3000 * SECOND;
+    for next in [soon, Timestamp::MAX] {
+        store.write_next_order(next, 4).await.expect("stored");
+        let earliest = next.min(Timestamp::now().whole_second() + RETRY_DELAY_MAX);
         let status = status(&start());
-        let latest = next_unix.min(now_unix() + RETRY_DELAY_MAX_S);
+        let latest = next.min(Timestamp::now().whole_second() + RETRY_DELAY_MAX);
         assert_eq!(status.failures, 4);
-        assert!((earliest..=latest).contains(&status.next_attempt_unix_s));
+        assert!((earliest..=latest).contains(&status.next_attempt));
     }
 
     let (public, _) = server(&["a.kvorum.test", "b.kvorum.test"], 90 * 24 * 3600);
@@ -276,8 +281,8 @@ async fn restart_restores_certificate_and_failure_count() {
 
     let second = start();
     let expected = AcmeStatus {
-        not_after_unix_s: Some(validity.not_after_unix),
-        next_attempt_unix_s: validity.renew_at_unix(0),
+        not_after: Some(validity.not_after),
+        next_attempt: validity.renew_at(0),
         ..due_now(&options)
     };
     assert_eq!(status(&second), expected);
@@ -315,7 +320,7 @@ async fn retries_unreachable_ca_and_rejects_untrusted_ca() {
         error.contains("failed to connect to the CA at https://127.0.0.1:1/dir"),
         "{error}"
     );
-    assert!(failed.next_attempt_unix_s >= now_unix());
+    assert!(failed.next_attempt >= Timestamp::now().whole_second());
 
     let leaf = selected(&resolver, "a.kvorum.test", &[b"h2"]).await;
     assert_eq!(leaf, Some(fallback_leaf));
@@ -364,6 +369,7 @@ async fn skips_order_if_schedule_cannot_be_stored() {
 
 #[test]
 fn delays_double_up_to_six_hours() {
-    let delays = [0, 1, 2, 6, 7, u32::MAX].map(|failures| retry_delay_s(RETRY_DELAY_S, failures));
+    let delays =
+        [0, 1, 2, 6, 7, u32::MAX].map(|failures| retry_delay(RETRY_DELAY, failures).as_secs());
     assert_eq!(delays, [300, 600, 1200, 19200, 21600, 21600]);
 }

@@ -185,7 +185,7 @@ async fn renewal_keeps_connections_open() {
     assert_eq!(leaf(port, "a.kvorum.test").await, fallback_leaf);
 
     let task = tokio::spawn(manager.run());
-    let first = wait_for(&mut status, |status| status.not_after_unix_s.is_some()).await;
+    let first = wait_for(&mut status, |status| status.not_after.is_some()).await;
     let first_leaf = leaf(port, "a.kvorum.test").await;
     let issuer = crate::der::parsed(&first_leaf)
         .expect("a certificate")
@@ -196,7 +196,7 @@ async fn renewal_keeps_connections_open() {
     assert_eq!(leaf(port, "own.kvorum.test").await, fallback_leaf);
 
     let mut browser = connect(port, "a.kvorum.test").await;
-    let renewed = |status: &AcmeStatus| status.not_after_unix_s > first.not_after_unix_s;
+    let renewed = |status: &AcmeStatus| status.not_after > first.not_after;
     wait_for(&mut status, renewed).await;
     assert_ne!(leaf(port, "a.kvorum.test").await, first_leaf);
 
@@ -273,7 +273,7 @@ async fn crash_loop_orders_only_once() {
     };
 
     let mut options = pebble.options(&dir);
-    options.retry_delay_s = RETRY_DELAY_S;
+    options.retry_delay = RETRY_DELAY;
     let start = || AcmeManager::new(options.clone(), fallback().0);
 
     // The process is killed during its first order, and soon after each later start.

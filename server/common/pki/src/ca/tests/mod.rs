@@ -1,12 +1,15 @@
 //! Tests of the CAs and their certificates, and the cluster CA that other tests use.
 
+use std::time::Duration;
+
 use super::*;
 use crate::TrustStore;
 
 mod openssl;
 
-pub(crate) const NOW: i64 = 1_800_000_000;
-pub(crate) const DAY: i64 = 86_400;
+pub(crate) const NOW: Timestamp = Timestamp::from_unix_s(1_800_000_000);
+pub(crate) const DAY: Duration = Duration::from_secs(86_400);
+pub(crate) const SECOND: Duration = Duration::from_secs(1);
 
 /// CA of a test cluster.
 pub(crate) struct Cluster {
@@ -131,20 +134,20 @@ fn rejects_mismatched_ca_parts() {
 
 #[test]
 fn server_certificates_never_outlive_the_issuing_ca() {
-    const ISSUING_CA_LIFETIME_S: i64 = 90 * DAY;
+    const ISSUING_CA_LIFETIME: Duration = DAY.saturating_mul(90);
 
-    let cluster = cluster_valid(Validity::from_now(NOW, ISSUING_CA_LIFETIME_S));
+    let cluster = cluster_valid(Validity::from_now(NOW, ISSUING_CA_LIFETIME));
     let long = Validity::from_now(NOW, 400 * DAY);
     let not_after =
-        |subject: &CertificateSubject| cluster.issue(subject, long).chain.validity.not_after_unix;
-    assert_eq!(not_after(&member_subject(1)), NOW + ISSUING_CA_LIFETIME_S);
+        |subject: &CertificateSubject| cluster.issue(subject, long).chain.validity.not_after;
+    assert_eq!(not_after(&member_subject(1)), NOW + ISSUING_CA_LIFETIME);
     assert_eq!(
         not_after(&CertificateSubject::Console { names: Vec::new() }),
-        NOW + ISSUING_CA_LIFETIME_S
+        NOW + ISSUING_CA_LIFETIME
     );
     assert_eq!(not_after(&client("alice")), NOW + 400 * DAY);
 
-    let late = Validity::from_now(NOW + ISSUING_CA_LIFETIME_S + DAY, DAY);
+    let late = Validity::from_now(NOW + ISSUING_CA_LIFETIME + DAY, DAY);
     let error = cluster
         .issuer
         .issue(&member_subject(1), &cluster.domain, late)
@@ -184,7 +187,7 @@ fn console_certificate_meets_browser_requirements() {
     assert_eq!(names.general_names.len(), 3);
 
     let validity = Validity::from_certificate(&chain[0]).expect("dates");
-    assert!(validity.not_after_unix - validity.not_before_unix <= 397 * DAY);
+    assert!(validity.not_after.since(validity.not_before) <= 397 * DAY);
     assert_eq!(leaf.raw_serial().len(), 16);
 }
 

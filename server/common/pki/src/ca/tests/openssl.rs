@@ -61,7 +61,7 @@ fn accepts(
     let root = dir.file("root", &certificates_to_pem(roots));
     let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
     let intermediates = dir.file("intermediates", &certificates_to_pem(&chain[1..]));
-    let at = NOW.to_string();
+    let at = NOW.unix_s().to_string();
 
     openssl(&[
         "verify",
@@ -297,7 +297,7 @@ fn openssl_honors_crl() {
 
     for (chain, expected) in [(&bad, false), (&good, true)] {
         let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
-        let at = (NOW + 1).to_string();
+        let at = (NOW.unix_s() + 1).to_string();
         let (accepted, text) = openssl(&[
             "verify",
             "-attime",

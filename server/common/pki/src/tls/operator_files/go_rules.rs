@@ -4,6 +4,7 @@
 //! operator can therefore list a client's own certificate in `trusted-ca-file` without making that client a CA.
 //! Source: `Certificate.Verify`, `isValid` and `CheckSignatureFrom` in Go's `crypto/x509`.
 
+use kvorum_types::Timestamp;
 use rustls_pki_types::CertificateDer;
 use webpki::{EndEntityCert, KeyUsage, VerifiedPath, anchor_from_trusted_cert};
 use x509_parser::prelude::{X509Certificate, X509Version};
@@ -27,7 +28,7 @@ pub(super) enum Side {
 pub(super) struct Verification<'a> {
     pub(super) roots: &'a [CertificateDer<'static>],
     pub(super) side: Side,
-    pub(super) now_unix: i64,
+    pub(super) now: Timestamp,
 }
 
 impl Verification<'_> {
@@ -62,7 +63,7 @@ impl Verification<'_> {
             Side::Server => KeyUsage::server_auth(),
         };
         let algorithms = provider().signature_verification_algorithms.all;
-        let now = unix_time(self.now_unix);
+        let now = unix_time(self.now);
         EndEntityCert::try_from(leaf).is_ok_and(|leaf| {
             let path = leaf.verify_for_usage(
                 algorithms,
@@ -130,7 +131,7 @@ impl Verification<'_> {
         let is_understood = critical.all(|extension| {
             matches!(extension.oid.as_bytes(), [0x55, 0x1d, last] if KNOWN_EXTENSIONS.contains(last))
         });
-        has_purpose && is_understood && Validity::of(certificate).contains(self.now_unix)
+        has_purpose && is_understood && Validity::of(certificate).contains(self.now)
     }
 }
 

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::error::Error;
 use std::sync::Arc;
 
+use kvorum_types::Timestamp;
 use rustls::client::danger::ServerCertVerifier;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::server::danger::ClientCertVerifier;
@@ -97,8 +98,8 @@ impl CertificateFiles {
 
         let verifier: Arc<dyn ClientCertVerifier> = if self.requires_client_certificate() {
             let hints = check.store.subjects();
-            let mut verifier = ChainVerifier::new(move |chain, now_unix| {
-                check.verify_client(chain, now_unix)?;
+            let mut verifier = ChainVerifier::new(move |chain, now| {
+                check.verify_client(chain, now)?;
                 check.verify_leaf(chain)
             });
 
@@ -131,9 +132,9 @@ impl CertificateFiles {
         // Members always present a certificate, even one that is not verified.
         let client_check = check.clone();
         let is_verified = self.requires_client_certificate();
-        let verifier = ChainVerifier::new(move |chain, now_unix| {
+        let verifier = ChainVerifier::new(move |chain, now| {
             if is_verified {
-                client_check.verify_client(chain, now_unix)
+                client_check.verify_client(chain, now)
             } else {
                 Ok(())
             }
@@ -209,18 +210,17 @@ pub struct PeerCheck {
 }
 
 impl PeerCheck {
-    /// Returns `true` if the operator's CA, if there is one, still verifies a chain that was presented at `at_unix`.
+    /// Returns `true` if the operator's CA, if there is one, still verifies a chain that was presented at `presented_at`.
     #[must_use]
-    pub fn still_trusts(&self, chain: &[CertificateDer<'_>], at_unix: i64) -> bool {
+    pub fn still_trusts(&self, chain: &[CertificateDer<'_>], presented_at: Timestamp) -> bool {
         // A member may have a certificate for servers only, and another for clients.
         !self.has_ca_file
-            || self.verify_client(chain, at_unix).is_ok()
-            || self.verify_server(chain, at_unix).is_ok()
+            || self.verify_client(chain, presented_at).is_ok()
+            || self.verify_server(chain, presented_at).is_ok()
     }
 
     fn server_verifier(self: Arc<Self>) -> Arc<dyn ServerCertVerifier> {
-        let mut verifier =
-            ChainVerifier::new(move |chain, now_unix| self.verify_server(chain, now_unix));
+        let mut verifier = ChainVerifier::new(move |chain, now| self.verify_server(chain, now));
         verifier.checks_name = true;
         Arc::new(verifier)
     }
@@ -264,37 +264,37 @@ impl PeerCheck {
     fn verify_client(
         &self,
         chain: &[CertificateDer<'_>],
-        now_unix: i64,
+        now: Timestamp,
     ) -> Result<(), rustls::Error> {
         check_size(chain).map_err(CertificateError::into_tls)?;
         let (leaf, rest) = chain
             .split_first()
             .ok_or(rustls::Error::NoCertificatesPresented)?;
-        if self.accepts(Side::Client, leaf, rest, now_unix) {
+        if self.accepts(Side::Client, leaf, rest, now) {
             return Ok(());
         }
 
         // rustls tells the reason, unless only Go's rules reject the chain.
         let verifier = self.clients.as_ref().ok_or_else(unknown_issuer)?;
-        verifier.verify_client_cert(leaf, rest, unix_time(now_unix))?;
+        verifier.verify_client_cert(leaf, rest, unix_time(now))?;
         Err(unfit_issuer())
     }
 
     fn verify_server(
         &self,
         chain: &[CertificateDer<'_>],
-        now_unix: i64,
+        now: Timestamp,
     ) -> Result<(), rustls::Error> {
         let (leaf, rest) = chain
             .split_first()
             .ok_or(rustls::Error::NoCertificatesPresented)?;
-        if self.accepts(Side::Server, leaf, rest, now_unix) {
+        if self.accepts(Side::Server, leaf, rest, now) {
             return Ok(());
         }
 
         let parsed = ParsedCertificate::try_from(leaf)?;
         let algorithms = provider().signature_verification_algorithms.all;
-        let now = unix_time(now_unix);
+        let now = unix_time(now);
         verify_server_cert_signed_by_trust_anchor(&parsed, &self.store, rest, now, algorithms)?;
         Err(unfit_issuer())
     }
@@ -304,12 +304,12 @@ impl PeerCheck {
         side: Side,
         leaf: &CertificateDer<'_>,
         rest: &[CertificateDer<'_>],
-        now_unix: i64,
+        now: Timestamp,
     ) -> bool {
         let verification = Verification {
             roots: &self.roots,
             side,
-            now_unix,
+            now,
         };
         verification.accepts(leaf, rest)
     }

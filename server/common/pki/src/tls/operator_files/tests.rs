@@ -43,7 +43,7 @@ fn ca_certificate_is_verified_like_leaf() {
         let key = KeyPair::generate().expect("a key");
         let client = params.signed_by(&key, signer).expect("a certificate");
         check
-            .verify_client(&[client.into()], year * 31_556_952)
+            .verify_client(&[client.into()], Timestamp::from_unix_s(year * 31_556_952))
             .is_ok()
     };
 
@@ -85,7 +85,7 @@ fn self_signed_server_needs_trust_name_purpose_and_dates() {
     let verifier = server_verifier(&trusted).expect("valid roots");
     let accepts = |leaf: &CertificateDer<'_>, name: &str, year: i64| {
         let name = ServerName::try_from(name).expect("a name");
-        let now = unix_time(year * 31_556_952);
+        let now = unix_time(Timestamp::from_unix_s(year * 31_556_952));
         verifier
             .verify_server_cert(leaf, &[], &name, &[], now)
             .is_ok()

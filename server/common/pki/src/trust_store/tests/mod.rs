@@ -5,7 +5,9 @@ use std::collections::BTreeSet;
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SanType};
 
 use super::*;
-use crate::ca::tests::{Cluster, DAY, NOW, admin, client, cluster, cluster_valid, member_subject};
+use crate::ca::tests::{
+    Cluster, DAY, NOW, SECOND, admin, client, cluster, cluster_valid, member_subject,
+};
 use crate::{CertificateSubject, KeyPair, RootCa, parse_identity};
 
 mod recorded_keys;
@@ -47,7 +49,7 @@ fn uri_determines_identity() {
 
     let root = identify(&admin("root"), CertificatePurpose::Client);
     assert_eq!((root.user(), root.is_admin()), (Some("root"), true));
-    assert_eq!(root.not_after_unix, NOW + DAY);
+    assert_eq!(root.not_after, NOW + DAY);
 
     let console = identify(
         &CertificateSubject::Console {
@@ -210,17 +212,22 @@ fn only_client_expiry_depends_on_time() {
         .chain
         .certificates;
 
-    for now in [i64::MIN, 0, NOW - DAY, NOW + 400 * DAY] {
+    for now in [
+        Timestamp::MIN,
+        Timestamp::EPOCH,
+        NOW - DAY,
+        NOW + 400 * DAY + SECOND / 2,
+    ] {
         trust_store.verify_client(&chain, now).expect("accepted");
     }
 
     let expired = CertificateError::Expired {
-        time: unix_time(NOW + 400 * DAY + 1),
+        time: unix_time(NOW + 400 * DAY + SECOND),
         not_after: unix_time(NOW + 400 * DAY),
     };
 
     assert_eq!(
-        trust_store.verify_client(&chain, NOW + 400 * DAY + 1),
+        trust_store.verify_client(&chain, NOW + 400 * DAY + SECOND),
         Err(expired)
     );
 }
@@ -347,8 +354,8 @@ fn rejects_malformed_identities_from_own_ca() {
     let domain = cluster.domain;
     let signed = |uris: &[String], usages: &[ExtendedKeyUsagePurpose]| {
         let mut params = CertificateParams::default();
-        let at = |unix| crate::validity::to_datetime(unix).expect("a date");
-        (params.not_before, params.not_after) = (at(NOW - 3600), at(NOW + DAY));
+        let at = |time| crate::validity::to_datetime(time).expect("a date");
+        (params.not_before, params.not_after) = (at(NOW - 3600 * SECOND), at(NOW + DAY));
         let uri = |uri: &String| SanType::URI(uri.as_str().try_into().expect("ascii"));
         params.subject_alt_names = uris.iter().map(uri).collect();
         params.extended_key_usages = usages.to_vec();

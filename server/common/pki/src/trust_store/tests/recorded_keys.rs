@@ -3,13 +3,13 @@
 use super::*;
 use crate::spki_sha256;
 
-const END: i64 = NOW + 100 * DAY;
+const END: Timestamp = Timestamp::from_unix_s(NOW.unix_s() + 100 * 86_400);
 
 fn record(is_renewed: bool) -> KeyRecord {
     KeyRecord {
         kind: IdentityKind::Client("shop".into()),
         series: Serial::from_bytes(&[7]),
-        end_unix: END,
+        end: END,
         is_renewed,
     }
 }
@@ -78,7 +78,7 @@ fn certificate_adds_no_right_to_a_recorded_key() {
             assert_eq!(granted, expected, "{situation}, chain {index}");
 
             store
-                .verify_client(chain, END + 1)
+                .verify_client(chain, END + SECOND)
                 .expect_err("its access has ended");
             store
                 .verify_chain(chain, CertificatePurpose::Peer)
@@ -96,7 +96,7 @@ fn renewal_that_the_record_lacks_counts_only_if_the_key_is_renewed() {
     for is_renewed in [true, false] {
         let mut store = cluster.trust_store();
         store.client_keys.insert(digest.clone(), record(is_renewed));
-        let verified = store.verify_client(&shop.chain.certificates, END + 1);
+        let verified = store.verify_client(&shop.chain.certificates, END + SECOND);
         assert_eq!(verified.is_ok(), is_renewed, "{verified:?}");
     }
 }
