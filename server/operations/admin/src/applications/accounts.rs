@@ -301,12 +301,12 @@ impl Accounts<'_> {
     /// Rejects a name whose existing credentials would gain the new application's permissions.
     pub(super) fn check_no_credentials(&self, name: &str) -> Result<(), AdminError> {
         let ca_state = self.member.ca_state();
-        let now_s = self.member.time().now.unix_s();
+        let now = self.member.time().now;
         let has_open_token = ca_state.tokens.values().any(|token| {
             matches!(token.role(), TokenRole::Client | TokenRole::Admin)
                 && token.name == name
                 && token.key_sha256.is_empty()
-                && token.expires_unix_s > now_s
+                && token.expires_unix_s > now.unix_s()
         });
         if !has_open_token && keys(&ca_state, name).next().is_none() {
             return Ok(());

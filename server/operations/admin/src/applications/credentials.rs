@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
-use kvorum_admin_api::{ErrorCode, Secret, base64, format};
+use kvorum_admin_api::{ErrorCode, Secret, Timestamp, base64};
 use kvorum_member::MemberHandle;
 use kvorum_pki::secret_files::{PUBLIC_MODE, SECRET_MODE};
 use kvorum_pki::{KeyPair, certificates_to_pem, csr};
@@ -72,7 +72,7 @@ pub(super) async fn issue_certificate(
         renewal: format!(
             "The certificate is valid until {}, also through rotations of the root CA. `kvorum app renew` in the directory of \
              the files extends that, and the application needs no restart.",
-            format::moment(issued.not_after_unix_s.saturating_mul(1000))
+            Timestamp::from_unix_s(issued.not_after_unix_s)
         ),
     })
 }
@@ -122,8 +122,7 @@ impl Issued {
             false,
         ));
 
-        let archive =
-            archive(connection.name, &files, member.time().now.unix_s()).map_err(internal)?;
+        let archive = archive(connection.name, &files, member.time().now).map_err(internal)?;
         Ok(ApplicationCredentials {
             name: connection.name.to_owned(),
             archive: Secret(base64::encode(&archive)),
@@ -147,7 +146,7 @@ fn readme(name: &str, renewal: &str, snippets: &[Snippet]) -> String {
     text
 }
 
-fn archive(dir: &str, files: &[CredentialFile], now_s: i64) -> std::io::Result<Vec<u8>> {
+fn archive(dir: &str, files: &[CredentialFile], now: Timestamp) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(Vec::new());
     for file in files {
         let content = file.content.0.as_bytes();
@@ -160,7 +159,7 @@ fn archive(dir: &str, files: &[CredentialFile], now_s: i64) -> std::io::Result<V
         });
         header.set_uid(0);
         header.set_gid(0);
-        header.set_mtime(now_s.unsigned_abs());
+        header.set_mtime(now.unsigned_s());
         archive.append_data(&mut header, format!("{dir}/{}", file.name), content)?;
     }
     archive.into_inner()

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use kvorum_admin_api::{
     CertificateIssuer, CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus,
     JoinTokenRole, JoinTokenSummary, Revocation, RevocationTarget, RootCertificate, RootState,
-    RotationStage, RotationStatus, TokenState,
+    RotationStage, RotationStatus, Timestamp, TokenState,
 };
 use kvorum_core::ca::CaState;
 use kvorum_core::{MemberId, ca};
@@ -15,7 +15,6 @@ use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{self, ClientKey, JoinToken, KeyRenewal, RootCaRecord, TokenRole};
 use kvorum_trust::MemberCa as _;
-use kvorum_types::Timestamp;
 use rustls::pki_types::CertificateDer;
 
 use crate::context::Admin;
@@ -67,7 +66,7 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
     let statuses = ca_state.member_statuses.values();
     let missing_roots =
         statuses.filter(|status| status.bundle_version != ca_state.bundle_version());
-    let certificates = certificates(ca_state, &members, handle.time().now.unix_s());
+    let certificates = certificates(ca_state, &members, handle.time().now);
     let cross_signed_roots = ca_state.issuer().map_or(0, |issuer| issuer.cross_der.len());
 
     ClusterCaStatus {
@@ -117,11 +116,11 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
     ca_state.roots.values().map(row).collect()
 }
 
-fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<CertificateSummary> {
+fn certificates(ca_state: &CaState, members: &[Member], now: Timestamp) -> Vec<CertificateSummary> {
     let member_certificates = ca_state.member_statuses.values().map(|status| {
         let state = if ca_state.is_serial_revoked(&status.serial) {
             CertificateState::Revoked
-        } else if status.not_after_unix_s <= now_s {
+        } else if status.not_after_unix_s <= now.unix_s() {
             CertificateState::Expired
         } else if status.root != 0 && !ca_state.roots.contains_key(&status.root) {
             // The root is 0 for a member that has not reported its certificate.
@@ -145,18 +144,16 @@ fn certificates(ca_state: &CaState, members: &[Member], now_s: i64) -> Vec<Certi
 
     let mut keys: Vec<_> = ca_state.client_keys.values().collect();
     keys.sort_by_key(|key| (&key.user, key.not_after_unix_s));
-    let user_certificates = keys
-        .into_iter()
-        .map(|key| key_summary(ca_state, key, now_s));
+    let user_certificates = keys.into_iter().map(|key| key_summary(ca_state, key, now));
     member_certificates.chain(user_certificates).collect()
 }
 
-fn key_summary(ca_state: &CaState, key: &ClientKey, now_s: i64) -> CertificateSummary {
+fn key_summary(ca_state: &CaState, key: &ClientKey, now: Timestamp) -> CertificateSummary {
     let state = if ca_state.is_issued_by_removed_member(&key.series) {
         CertificateState::MemberRemoved
     } else if ca_state.is_key_revoked(key) {
         CertificateState::Revoked
-    } else if ca::access_end(key) < now_s {
+    } else if ca::access_end(key) < now.unix_s() {
         CertificateState::Expired
     } else if key.replaced_unix_s != 0 {
         CertificateState::Replaced
