@@ -298,7 +298,7 @@ fn log_level(level: Level) -> LogLevel {
 }
 
 /// Formats a time in UTC with microseconds, like etcd.
-pub fn timestamp(now: SystemTime) -> String {
+fn timestamp(now: SystemTime) -> String {
     let since = now.duration_since(UNIX_EPOCH).unwrap_or_default();
     let seconds = (Timestamp::EPOCH + since).to_string();
     format!(

@@ -4,12 +4,13 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kvorum_admin_api::Timestamp;
 use kvorum_peer::PeerTls;
 use kvorum_pki::tls::{CertificateFileError, CertificateFiles, TlsPolicy, TrustedCa};
 use kvorum_settings as catalog;
 use rustls::ServerConfig;
 use x509_parser::pem::Pem;
-use x509_parser::prelude::{ASN1Time, GeneralName, X509Certificate};
+use x509_parser::prelude::{GeneralName, X509Certificate};
 use x509_parser::public_key::PublicKey;
 
 use crate::config::error::{ConfigError, InvalidValue};
@@ -343,12 +344,13 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
 
 fn check_validity(leaf: &X509Certificate<'_>) -> Result<(), InvalidValue> {
     let validity = leaf.validity();
-    let now = ASN1Time::now();
-    if now > validity.not_after {
-        return Err(format!("expired on {}; renew it", validity.not_after).into());
+    let [from, until] = [validity.not_before, validity.not_after]
+        .map(|time| Timestamp::from_unix_s(time.timestamp()));
+    let now = Timestamp::now();
+    if now > until {
+        return Err(format!("expired on {until}; renew it").into());
     }
-    if now < validity.not_before {
-        let from = validity.not_before;
+    if now < from {
         return Err(format!("not valid before {from}; check this host's clock").into());
     }
 
