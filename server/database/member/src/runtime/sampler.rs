@@ -80,9 +80,9 @@ fn gauges(shared: &MemberState, leader: u64) -> Gauges {
         is_leader: leader == shared.identity.member_id.0,
         watchers: u32::try_from(watchers).unwrap_or(u32::MAX),
         keys: u32::try_from(keys).unwrap_or(u32::MAX),
-        db_size: u64::try_from(size.total()).unwrap_or_default(),
-        db_size_in_use: u64::try_from(size.in_use()).unwrap_or_default(),
-        disk_free_bytes: DataDir::free_bytes(&shared.options.data_dir).unwrap_or_default(),
-        memory_bytes: resident_bytes().unwrap_or_default(),
+        db_size: size.total().max(0).unsigned_abs(),
+        db_size_in_use: size.in_use().max(0).unsigned_abs(),
+        disk_free_bytes: DataDir::free_bytes(&shared.options.data_dir),
+        memory_bytes: resident_bytes(),
     }
 }

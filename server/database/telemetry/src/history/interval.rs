@@ -38,8 +38,9 @@ pub struct Gauges {
     pub keys: u32,
     pub db_size: u64,
     pub db_size_in_use: u64,
-    pub disk_free_bytes: u64,
-    pub memory_bytes: u64,
+    /// `None` if the operating system did not report it, as for the memory.
+    pub disk_free_bytes: Option<u64>,
+    pub memory_bytes: Option<u64>,
 }
 
 /// Sum of the per-second samples in an interval.
@@ -110,8 +111,9 @@ impl IntervalTotals {
             written_bytes_per_s: per_second(sum.written_bytes),
             db_size: gauges.db_size,
             db_size_in_use: gauges.db_size_in_use,
-            disk_free_bytes: gauges.disk_free_bytes,
-            memory_bytes: gauges.memory_bytes,
+            // The API and the file have 0 for a value that was not measured.
+            disk_free_bytes: gauges.disk_free_bytes.unwrap_or(0),
+            memory_bytes: gauges.memory_bytes.unwrap_or(0),
             requests: RequestRates::from_array(sum.requests.map(per_second)),
             errors_per_s: per_second(sum.errors.iter().sum()),
             errors: most_frequent(sum.errors.map(per_second)),

@@ -131,10 +131,14 @@ impl MemberChecks {
             quota => quota.unsigned_abs(),
         };
         let latest = self.handle.telemetry().history().latest();
-        let disk_free_bytes = (latest.unix_s > 0).then_some(latest.disk_free_bytes);
 
-        self.update_forecast(disk_free_bytes.unwrap_or_default())
-            .await;
+        // The history has 0 for a disk that was not measured, which must not pass for a full one.
+        let is_measured = latest.disk_free_bytes > 0 || self.handle.space_status().is_disk_full;
+        let disk_free_bytes = is_measured.then_some(latest.disk_free_bytes);
+
+        if let Some(disk_free_bytes) = disk_free_bytes {
+            self.update_forecast(disk_free_bytes).await;
+        }
         let compact_revision = self
             .plan_compaction(db_size, quota, status.compact_revision)
             .await;
@@ -227,7 +231,7 @@ impl MemberChecks {
 
         let full_in_s = if is_needed {
             let inspector = Inspector::new(&self.handle);
-            let work = move || inspector.disk_report().disk_full_in_s;
+            let work = move || inspector.disk_report().ok()?.disk_full_in_s;
             self.forecast_job.run(work).await
         } else {
             Some(None)

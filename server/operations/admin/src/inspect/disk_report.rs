@@ -1,5 +1,7 @@
 //! Disk usage, and a forecast of when the disk or the quota will be full.
 
+use std::io;
+
 use kvorum_admin_api::{DiskReport, HistoryPoint};
 use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::{LOG, STATE};
@@ -20,17 +22,20 @@ const LOW_SHARE_OF_MAX: f64 = 0.01;
 
 impl Inspector {
     /// Returns the disk usage. Accesses the file system, so it may block.
-    #[must_use]
-    pub fn disk_report(&self) -> DiskReport {
+    ///
+    /// # Errors
+    /// Fails if the file system cannot be queried.
+    pub fn disk_report(&self) -> io::Result<DiskReport> {
         let dir = &self.handle.options().data_dir;
         let status = self.handle.status();
         let space = self.handle.space_status();
-        let bytes = |size: i64| u64::try_from(size).unwrap_or_default();
-        let fs = rustix::fs::statvfs(dir.as_path())
-            .ok()
-            .filter(|fs| fs.f_blocks > 0);
-        let disk = fs.map(|fs| (fs.f_blocks * fs.f_frsize, fs.f_bavail * fs.f_frsize));
-        let (disk_size_bytes, disk_free_bytes) = disk.unwrap_or_default();
+        let bytes = |size: i64| size.max(0).unsigned_abs();
+
+        // Some virtual file systems report no blocks. The API has a size of 0 for those.
+        let fs = rustix::fs::statvfs(dir.as_path())?;
+        let disk_size_bytes = fs.f_blocks * fs.f_frsize;
+        let disk_free_bytes = fs.f_bavail.min(fs.f_blocks) * fs.f_frsize;
+
         let (_, points) = self
             .handle
             .telemetry()
@@ -44,7 +49,7 @@ impl Inspector {
             |point: &HistoryPoint| disk_size_bytes.saturating_sub(point.disk_free_bytes) as f64;
         let shrinkage = fastest_growth_per_s(&points, used);
 
-        DiskReport {
+        Ok(DiskReport {
             data_dir: dir.display().to_string(),
             disk_size_bytes,
             disk_free_bytes,
@@ -60,7 +65,7 @@ impl Inspector {
             is_compacting: space.is_compacting,
             has_alarm: space.has_alarm,
             is_growth_unknown: growth.is_none() || shrinkage.is_none(),
-        }
+        })
     }
 }
 

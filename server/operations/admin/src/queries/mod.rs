@@ -189,7 +189,8 @@ async fn serve_locally(
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
             let report = tokio::task::spawn_blocking(move || inspector.disk_report()).await;
-            json(report.map_err(|error| error.to_string())?)
+            let report = report.map_err(|error| error.to_string())?;
+            json(report.map_err(|error| format!("failed to measure the disk: {error}"))?)
         }
         MemberQuery::PrefixUsage { prefix64 } => {
             let prefix = base64::decode(&prefix64).ok_or("the prefix is not base64")?;
