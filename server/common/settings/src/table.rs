@@ -2,7 +2,7 @@
 //! the host unless the row says otherwise.
 //!
 //! The flags, the console's forms, `packaging/kvorum.toml` and the tables in `assets/manual/settings.md` come from this
-//! table. After changing it, run `KVORUM_TEST_UPDATE=1 cargo test -p kvorum --bin kvorum generated`.
+//! table. After changing it, run `KVORUM_TEST_UPDATE=1 cargo test -p kvorum-daemon generated`.
 
 use std::time::Duration;
 
