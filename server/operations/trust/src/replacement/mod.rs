@@ -24,8 +24,9 @@ pub use server::serve;
 pub fn start_member(options: MemberOptions, peers: Peers) -> Result<Member, RebuildError> {
     // An administrator may have repaired the files since the start that found them corrupt, so those are opened again
     // first. A fenced member keeps its files untouched, and opening them reports the fence.
-    let is_reexamined = rebuild::may_be_obsolete(&options.data_dir);
-    if !is_reexamined && !Marker::Fenced.is_set(&options.data_dir) {
+    let is_fenced = Marker::Fenced.is_set(&options.data_dir);
+    let is_reexamined = !is_fenced && rebuild::may_be_obsolete(&options.data_dir);
+    if !is_fenced && !is_reexamined {
         rebuild::resume_rebuild(&options, &peers)?;
     }
 
