@@ -12,7 +12,7 @@
 //! | CSRF | `login_requires_same_origin`; in a real browser: `tests/browser/login.mjs` |
 //! | DNS rebinding | `malformed_requests.rs`, `request_guard.rs`; over TLS: `tests/it/console/certificate_files.rs` |
 //! | headers | `tests.rs`, `sends_hsts_only_with_public_certificate`; in a real browser: `tests/browser` |
-//! | rate limit | `member/src/auth/login_rate_limit.rs` |
+//! | rate limit | `member/src/state/auth/login_rate_limit.rs` |
 //! | mTLS login | `login.rs`; revocation during a connection: `tests/it/console/certificate.rs` |
 //! | audit | `login.rs`: `audit_log_contains_no_secrets`; `ca.rs` |
 
