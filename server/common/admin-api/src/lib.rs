@@ -11,6 +11,7 @@
 #![warn(missing_docs)]
 
 mod assessment;
+pub mod availability;
 pub mod backups;
 pub mod base64;
 mod bulk;
