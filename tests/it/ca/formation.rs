@@ -107,9 +107,16 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
         .iter()
         .for_each(|host| wait_status(host, &["its list differs"]));
     configure(&hosts[0], &hosts, "/shop/", more);
-    hosts[..2]
-        .iter()
-        .for_each(|host| wait_status(host, &["waits for c ("]));
+    hosts[..2].iter().for_each(|host| {
+        wait_status(
+            host,
+            &[
+                "waits for c\n",
+                "): waits without data",
+                "Start kvorum on c",
+            ],
+        )
+    });
 
     hosts[2].spawn();
     // The warning about the channel `lost` takes the place of the line that counts the voters.

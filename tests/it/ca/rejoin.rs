@@ -4,12 +4,12 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 
-use super::formation::{as_shop, configure, new_host, path, wait_status};
+use super::formation::{as_shop, configure, new_host, path, set_secret, wait_status};
 use crate::support::files::tree;
 
 type Damage = fn(&Path);
@@ -60,7 +60,15 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
     fs::write(&state, "corrupt").expect("writes");
     wait_status(&b, &["No quorum"]);
     c.spawn();
-    wait_status(&c, &["must rejoin", "none does", "state.redb"]);
+    wait_status(
+        &c,
+        &[
+            "must rejoin",
+            "Start kvorum on a",
+            "`kvorum recover plan` on b",
+            "state.redb",
+        ],
+    );
     assert_eq!(fs::read(&state).expect("is in place"), b"corrupt");
 
     // The member writes a missing certificate again if it still manages it.
@@ -74,6 +82,29 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
     until(|| fs::metadata(managed.join("till.crt")));
     assert!(keys() == before, "an application's key was replaced");
     assert!(b.run_ok(&["events"]).contains("member replaced"));
+}
+
+#[test]
+fn rejoining_box_reports_its_wrong_secret() {
+    let [_a, _b, mut c] = fleet("rejoin-secret");
+    c.kill();
+    fs::write(c.data_dir.join("state.redb"), "corrupt").expect("writes");
+    set_secret(&c, 2);
+    c.spawn();
+
+    wait_status(
+        &c,
+        &[
+            "must rejoin",
+            "its bootstrap secret differs",
+            "probably this one",
+        ],
+    );
+    let status = text(&c.run_cli(&["status"]));
+    assert!(!status.contains("kvorum restore"), "{status}");
+
+    set_secret(&c, 1);
+    wait_voter(&c);
 }
 
 #[test]

@@ -126,10 +126,11 @@ async fn form(
                     FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
                     FormationProgress::Create => return create(settings),
                     FormationProgress::Waiting(reason) => {
-                        describe(&status_text::waiting(settings, &reason))
+                        let own_list = status_text::own_list(settings);
+                        describe(&status_text::waiting(&reason, host.responses(), &own_list))
                     }
                     FormationProgress::Rejected(member, reason) => {
-                        describe(&format!("{member} has not admitted it: {reason}"))
+                        describe(&status_text::rejected(&member, &reason, host.responses()))
                     }
                 }
             }
@@ -195,7 +196,7 @@ fn create(settings: &HostSettings) -> Result<(), ProcessExit> {
 
 async fn report_to_systemd(status: watch::Receiver<String>) {
     loop {
-        let text = status.borrow().replace('\n', " ");
+        let text = status_text::on_one_line(&status.borrow());
         systemd::notify(&[NotifyState::Status(&text), NotifyState::Watchdog]);
         tokio::time::sleep(PAUSE_MAX).await;
     }

@@ -34,8 +34,8 @@ pub enum Step {
 /// Why a host neither joins nor creates a cluster. Hosts are given by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum WaitReason {
-    /// These hosts have not responded, each for its reason.
-    Unknown(Vec<(String, String)>),
+    /// These hosts have not responded, or have another bootstrap secret.
+    Unknown(Vec<String>),
     /// These hosts are members of different clusters.
     TwoClusters(String, String),
     /// The first host's address leads to the second host.
@@ -46,8 +46,8 @@ pub enum WaitReason {
     EarlierCluster(String, String),
     /// The named host has the files of a member that cannot run.
     OldFiles(String),
-    /// The local host has unusable files, and too few hosts serve one cluster for it to rejoin. Lists those that serve.
-    NoMajority(Vec<String>),
+    /// The local host has unusable files, and too few hosts serve one cluster for it to rejoin.
+    NoMajority,
     /// These hosts are empty, but have not seen all others yet.
     NoConsent(Vec<String>),
     /// All hosts agree, and the named one is about to create the cluster.
@@ -136,12 +136,11 @@ impl Applicant {
     pub fn decide(&mut self, states: &[HostState]) -> Step {
         assert_eq!(states.len(), self.others().count());
         if let Some(old) = &self.old {
-            return old
-                .choose_cluster(&self.others().zip(states).collect::<Vec<_>>())
-                .map_or_else(
-                    |serving| Step::Wait(WaitReason::NoMajority(serving)),
-                    Step::Join,
-                );
+            let others: Vec<_> = self.others().zip(states).collect();
+            return match old.choose_cluster(&others) {
+                Some(hosts) => Step::Join(hosts),
+                None => Step::Wait(self.two_clusters(states).unwrap_or(WaitReason::NoMajority)),
+            };
         }
         let previous = self.previous.take();
 
@@ -183,30 +182,22 @@ impl Applicant {
 
     /// Returns the other hosts if all are empty and configured like this one; otherwise what to do instead.
     fn all_empty<'a>(&self, states: &'a [HostState]) -> Result<Vec<&'a EmptyHost>, Step> {
+        if let Some(reason) = self.two_clusters(states) {
+            return Err(Step::Wait(reason));
+        }
+
         let mut members = Vec::new();
         let mut empty = Vec::new();
         let mut unknown = Vec::new();
         for (host, state) in self.others().zip(states) {
             match state {
-                HostState::Member(cluster) => members.push((host, cluster)),
+                HostState::Member(_) => members.push(host.clone()),
                 HostState::Empty(state) => empty.push((host, state)),
-                HostState::Unknown(reason) => unknown.push((host.name.clone(), reason.clone())),
+                HostState::Unknown(_) | HostState::OtherSecret => unknown.push(host.name.clone()),
             }
         }
-
-        if let Some((first, cluster)) = members.first() {
-            return Err(
-                match members
-                    .iter()
-                    .find(|(_, other)| !is_same_cluster(other, cluster))
-                {
-                    Some((other, _)) => Step::Wait(WaitReason::TwoClusters(
-                        first.name.clone(),
-                        other.name.clone(),
-                    )),
-                    None => Step::Join(members.iter().map(|(host, _)| (*host).clone()).collect()),
-                },
-            );
+        if !members.is_empty() {
+            return Err(Step::Join(members));
         }
 
         for (host, state) in &empty {
@@ -229,6 +220,22 @@ impl Applicant {
             return Err(Step::Wait(WaitReason::Unknown(unknown)));
         }
         Ok(empty.into_iter().map(|(_, state)| state).collect())
+    }
+
+    /// Names two hosts that are members of different clusters, if there are such.
+    fn two_clusters(&self, states: &[HostState]) -> Option<WaitReason> {
+        let hosts = self.others().zip(states);
+        let mut members = hosts.filter_map(|(host, state)| match state {
+            HostState::Member(cluster) => Some((host, cluster)),
+            _ => None,
+        });
+
+        let (first, cluster) = members.next()?;
+        let (second, _) = members.find(|(_, other)| !is_same_cluster(other, cluster))?;
+        Some(WaitReason::TwoClusters(
+            first.name.clone(),
+            second.name.clone(),
+        ))
     }
 }
 
@@ -306,9 +313,20 @@ mod tests {
                 [member(1), member(2)],
                 WaitReason::TwoClusters("b".into(), "c".into()),
             ),
+            (
+                [empty("b", list, 1), HostState::OtherSecret],
+                WaitReason::Unknown(vec!["c".into()]),
+            ),
         ] {
             assert_eq!(creator.clone().decide(&states), Step::Wait(reason));
         }
+
+        let mut rejoining = creator.clone().with_old_files(Some(OldMember::default()));
+        assert_eq!(
+            rejoining.decide(&[member(1), member(2)]),
+            Step::Wait(WaitReason::TwoClusters("b".into(), "c".into()))
+        );
+
         assert_eq!(creator.decide(&round(1)), Step::Create);
 
         creator.start_empty();

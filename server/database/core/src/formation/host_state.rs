@@ -7,6 +7,8 @@ use kvorum_proto::kvorumpb::{EmptyHost, MemberHost};
 pub enum HostState {
     /// It has not responded, for this reason. It may have data.
     Unknown(String),
+    /// It has another bootstrap secret, so it tells nothing. It may have data.
+    OtherSecret,
     /// It runs no member.
     Empty(EmptyHost),
     /// It runs a member.

@@ -40,14 +40,12 @@ pub enum Disposal {
 }
 
 impl OldMember {
-    /// Returns the hosts of the cluster to join. `others` has every fleet host but this one.
-    ///
-    /// # Errors
-    /// Returns the names of the hosts that serve clients, if they are too few.
+    /// Returns the hosts of the cluster to join, or `None` if no cluster is authoritative. `others` has every fleet host but
+    /// this one.
     pub(super) fn choose_cluster(
         &self,
         others: &[(&FleetHost, &HostState)],
-    ) -> Result<Vec<FleetHost>, Vec<String>> {
+    ) -> Option<Vec<FleetHost>> {
         let serving = others
             .iter()
             .filter_map(|(host, state)| Some((*host, state.serving()?)));
@@ -70,9 +68,8 @@ impl OldMember {
         let own =
             || clusters.find(|cluster| self.was_follower_of(cluster.cluster_id, &cluster.domain));
 
-        let names = || serving.clone().map(|(host, _)| host.name.clone()).collect();
         let chosen = majority.or_else(own).map(hosts_of);
-        chosen.or_else(|| self.successor(others)).ok_or_else(names)
+        chosen.or_else(|| self.successor(others))
     }
 
     /// Returns the hosts of the cluster that a restore or a recovery has created with this site's CA, if all other hosts
@@ -83,7 +80,7 @@ impl OldMember {
             match state {
                 HostState::Member(member) => members.push((*host, member)),
                 HostState::Empty(_) => {}
-                HostState::Unknown(_) => return None,
+                HostState::Unknown(_) | HostState::OtherSecret => return None,
             }
         }
 
@@ -202,7 +199,7 @@ mod tests {
                 let expected = majority
                     .or((is_own && size(1) > 0).then_some(1))
                     .or(successor);
-                let chosen = chosen.ok().map(|hosts| hosts[0].name.clone());
+                let chosen = chosen.map(|hosts| hosts[0].name.clone());
                 assert_eq!(
                     chosen,
                     expected.map(|kind| kind.to_string()),

@@ -187,14 +187,14 @@ async fn check_address(
     let address = host.address();
     let text = match query(handle.transport(), request, host).await {
         HostState::Empty(found) if found.instance == instance => return Ok(()),
-        HostState::Empty(_) | HostState::Member(_) => {
+        HostState::Empty(_) | HostState::Member(_) | HostState::OtherSecret => {
             format!(
                 "another host responds at {address}, the address of {}; stop one of the two",
                 host.name
             )
         }
         HostState::Unknown(reason) => format!(
-            "it cannot connect back to {reason}; check that this host has that address, and that its firewall allows that port"
+            "it cannot connect back to {address}: {reason}; check that this host has that address, and that its firewall allows that port"
         ),
     };
     Err(rejected(JoinErrorCode::Unavailable, text))

@@ -47,6 +47,7 @@ pub struct WaitingHost {
     /// Key of a request whose outcome is unknown. A retry with it does not replace the member that it may have added.
     key: Option<KeyPair>,
     old_files: Option<OldFiles>,
+    responses: Vec<(FleetHost, HostState)>,
 }
 
 impl WaitingHost {
@@ -81,7 +82,14 @@ impl WaitingHost {
             applicant,
             key: None,
             old_files,
+            responses: Vec::new(),
         })
+    }
+
+    /// Returns every other listed host, with its response in the last round.
+    #[must_use]
+    pub fn responses(&self) -> &[(FleetHost, HostState)] {
+        &self.responses
     }
 
     /// See [`Applicant::start_empty`].
@@ -112,6 +120,8 @@ impl WaitingHost {
                     .map(|host| query(&self.peers, self.request(), host)),
             )
             .await;
+            self.responses = others.iter().cloned().zip(states.clone()).collect();
+
             let step = self.applicant.lock().decide(&states);
             match step {
                 Step::Join(members) => {
@@ -224,6 +234,7 @@ pub(super) async fn query(peers: &Peers, request: FormationRequest, host: &Fleet
         Ok(FormationResult::Empty(state)) => HostState::Empty(state),
         Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),
         Ok(FormationResult::Join(_)) => HostState::Unknown("invalid response".to_owned()),
-        Err(error) => HostState::Unknown(format!("{}: {error}", host.address())),
+        Err(TransportError::DifferentSecret) => HostState::OtherSecret,
+        Err(error) => HostState::Unknown(error.to_string()),
     }
 }
