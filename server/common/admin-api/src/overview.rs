@@ -92,6 +92,12 @@ pub struct MemberStatus {
     /// True if the member has corrupt files, and waits until a quorum of the others replaces it.
     #[serde(default)]
     pub is_awaiting_replacement: bool,
+    /// True if a server responds at the member's address, but one side rejects the other's certificate.
+    #[serde(default)]
+    pub is_untrusted: bool,
+    /// True if the member is not connected, and the fleet host with its name has another bootstrap secret.
+    #[serde(default)]
+    pub has_other_secret: bool,
     /// Committed log entries that it has yet to apply; `None` if unknown.
     pub entries_behind: Option<u64>,
     /// Client URLs.

@@ -76,6 +76,7 @@ impl TransportState {
                 apart_since: None,
                 stalled_since: None,
                 is_untrusted: false,
+                has_other_secret: false,
                 round_trip: None,
                 build: None,
             }),

@@ -302,6 +302,15 @@ impl Peers {
         response.result.ok_or(TransportError::EmptyResponse)
     }
 
+    /// Records whether the fleet host of the peer `id` has another bootstrap secret. A connection clears that.
+    pub fn record_other_secret(&self, id: MemberId, has_other_secret: bool) {
+        let peer = self.state.peers.read().get(&id).cloned();
+        if let Some(peer) = peer {
+            let mut status = peer.status.lock();
+            status.has_other_secret = has_other_secret && !status.is_connected;
+        }
+    }
+
     /// Takes over a client port connection if it negotiates the join protocol; otherwise returns it.
     pub fn take_enrollment(
         &self,

@@ -105,6 +105,8 @@ pub struct PeerStatus {
     pub(crate) apart_since: Option<Instant>,
     /// True if the last attempt to connect failed because one side rejected the other's certificate.
     pub is_untrusted: bool,
+    /// True if the peer is not connected, and its fleet host had another bootstrap secret when it was last queried.
+    pub has_other_secret: bool,
     /// Start of the peer's pending log write, if its disk has stalled.
     pub stalled_since: Option<Instant>,
 }
@@ -338,6 +340,7 @@ impl TransportState {
             status.is_connected = is_connected;
             status.since = Instant::now();
             status.apart_since = None;
+            status.has_other_secret = false;
             let own = self
                 .identity()
                 .expect("peers are added only after the local member");

@@ -23,6 +23,7 @@ pub mod password;
 mod process;
 pub mod queries;
 pub mod recovery;
+mod rejection;
 pub mod settings;
 pub mod setup_links;
 pub mod status;

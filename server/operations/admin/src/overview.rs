@@ -107,6 +107,8 @@ impl OverviewReader {
                     .map(|offline| self.time_at(offline.since()).unsigned_ms()),
                 is_disk_stalled: matches!(offline, Some(Offline::DiskStalled(_))),
                 is_awaiting_replacement: peer.is_some_and(|peer| peer.is_awaiting_replacement),
+                is_untrusted: peer.is_some_and(|peer| peer.is_untrusted && !peer.is_connected),
+                has_other_secret: peer.is_some_and(|peer| peer.has_other_secret),
                 entries_behind: if member.id == local_id {
                     Some(0)
                 } else {

@@ -12,6 +12,7 @@ use kvorum_types::Timestamp;
 use super::cluster_input::ClusterInput;
 use super::tracker::{Tracker, link};
 use crate::process::member_health::MemberHealth;
+use crate::rejection::Rejection;
 
 /// Lag in log entries above which the check fails (etcd: SnapshotCatchUpEntries), and above which it keeps failing.
 const LAG_FAIL: u64 = 5000;
@@ -31,11 +32,12 @@ pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
     let quorum = Quorum::of(&overview.members);
     let voters: Vec<_> = unreachable(overview).filter(is_voter).collect();
     let detail = format!(
-        "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked.",
+        "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked.{}",
         describe_unreachable(&voters, overview),
         quorum.online,
         quorum.voters,
-        quorum.needed()
+        quorum.needed(),
+        describe_rejection(&voters)
     );
 
     HealthCheck::new(CheckName::Quorum, Critical, "No quorum", detail)
@@ -69,8 +71,9 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
             spare => format!("{spare} more failures are tolerated"),
         };
         let mut detail = format!(
-            "{}; {consequence}.",
-            describe_unreachable(&[member], overview)
+            "{}; {consequence}.{}",
+            describe_unreachable(&[member], overview),
+            describe_rejection(&[member])
         );
         if member.name.is_empty() {
             detail += &format!(
@@ -217,6 +220,13 @@ fn is_voter(member: &&MemberStatus) -> bool {
 fn unreachable(overview: &Overview) -> impl Iterator<Item = &MemberStatus> {
     let members = overview.members.iter();
     members.filter(|member| member.unreachable_since_unix_ms.is_some())
+}
+
+/// Returns the sentences to append if authentication fails with some of these members, each after a space.
+fn describe_rejection(members: &[&MemberStatus]) -> String {
+    Rejection::among(members).map_or_else(String::new, |Rejection { cause, advice }| {
+        format!(" {cause} {advice}")
+    })
 }
 
 /// Returns "b has been unreachable for 12 s", or that its disk has stalled. Members with one cause share a clause.

@@ -101,6 +101,24 @@ impl Cluster {
 }
 
 #[test]
+fn failed_authentication_is_named_as_the_cause() {
+    let mut cluster = Cluster::new();
+    cluster.set_reachable(1, false);
+    cluster.overview.members[1].has_other_secret = true;
+    cluster.evaluate();
+    cluster.evaluate();
+    let detail = &cluster.check(CheckName::MemberDown).detail;
+    assert!(detail.contains("secret of b differs"), "{detail}");
+
+    cluster.set_reachable(2, false);
+    cluster.overview.members[2].is_untrusted = true;
+    cluster.evaluate();
+    cluster.evaluate();
+    let detail = &cluster.check(CheckName::Quorum).detail;
+    assert!(detail.contains("Connections to c fail"), "{detail}");
+}
+
+#[test]
 fn unreachable_member_keeps_last_known_value() {
     let mut cluster = Cluster::new();
     let slow = HealthCheck::new(CheckName::SlowDisk, Critical, "Slow disk", String::new());

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_core::MemberId;
-use kvorum_core::formation::{HostState, MajorityRejection, rejection_by_majority, superior_rival};
+use kvorum_core::formation::{
+    HostList, HostState, MajorityRejection, rejection_by_majority, superior_rival,
+};
 use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_proto::kvorumpb::FormationRequest;
 
@@ -73,6 +75,7 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
         });
     }
     let states = join_all(queries).await;
+    record_other_secrets(handle, &options.hosts, &states);
 
     let member = handle.identity().member_id.to_string();
     let fenced = |reason: &str| {
@@ -108,4 +111,17 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
          returned after a restore or a recovery",
         names.join(", ")
     ))
+}
+
+/// Tells the transport which hosts have another bootstrap secret, so that the status of their members names that cause.
+fn record_other_secrets(handle: &MemberHandle, hosts: &HostList, states: &[HostState]) {
+    let members = handle.members();
+    for (host, state) in hosts.iter().zip(states) {
+        if let Some(member) = members.iter().find(|member| member.name == host.name) {
+            let has_other_secret = matches!(state, HostState::OtherSecret);
+            handle
+                .transport()
+                .record_other_secret(MemberId(member.id), has_other_secret);
+        }
+    }
 }
