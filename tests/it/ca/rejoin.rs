@@ -108,6 +108,44 @@ fn rejoining_box_reports_its_wrong_secret() {
 }
 
 #[test]
+fn spare_of_another_site_is_no_source_for_a_recovery() {
+    // The spare has the addresses of this site in its member list, and another CA and secret.
+    let mut hosts = fleet("rejoin-spare");
+    let image = path(&hosts[2], "image");
+    hosts.iter_mut().for_each(Member::kill);
+    copy(&hosts[2].data_dir, &image);
+    for host in &hosts {
+        fs::remove_dir_all(&host.data_dir).expect("exists");
+        fs::remove_dir_all(path(host, "shop")).expect("exists");
+        set_secret(host, 2);
+    }
+    hosts.iter_mut().for_each(Member::spawn);
+    hosts.iter().for_each(wait_voter);
+
+    let [a, _b, mut c] = hosts;
+    c.kill();
+    replace(&c.data_dir, &image);
+    set_secret(&c, 1);
+    c.spawn();
+
+    wait_status(
+        &c,
+        &["Connections to a and b fail", "secret of a and b differs"],
+    );
+    wait_status(&a, &["secret of c differs"]);
+    let plan = c.run_ok(&["recover", "plan"]);
+    assert!(plan.contains("Do not recover or restore"), "{plan}");
+    assert!(!plan.contains("force-single"), "{plan}");
+
+    // The advice ends the condition.
+    c.kill();
+    fs::rename(&c.data_dir, path(&c, "aside")).expect("exists");
+    set_secret(&c, 2);
+    c.spawn();
+    wait_voter(&c);
+}
+
+#[test]
 fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
     let [a, _b, mut c] = fleet("rejoin-stale");
     let image = path(&c, "image");

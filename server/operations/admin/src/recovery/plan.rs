@@ -10,6 +10,7 @@ use kvorum_types::Timestamp;
 
 use super::situation::{Participant, Situation, Survivor, names};
 use super::steps;
+use crate::rejection::Rejection;
 
 /// For this long after quorum loss, the unreachable members are assumed to be restarting.
 const RESTART_MINUTES: u64 = 10;
@@ -52,6 +53,18 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
     };
 
     plan.title = format!("Quorum lost: {}", quorum.describe());
+
+    // The hosts that reject this member are running. They may be serving the site, and this one may be a spare with the
+    // data of another site.
+    if let Some(rejection) = situation.rejection() {
+        plan.advice = format!(
+            "Do not recover or restore: other hosts are running, and may be serving this site. {}",
+            rejection.cause
+        );
+        plan.options.push(authenticate(rejection));
+        return plan;
+    }
+
     plan.warnings = warnings(situation);
     plan.options
         .extend(situation.can_resume().then(|| wait(situation)));
@@ -72,13 +85,16 @@ fn has_leader(situation: &Situation) -> bool {
 
 fn row(situation: &Situation, member: &Participant) -> RecoveryMember {
     let is_best = situation.best().is_some_and(|best| best.member.is(member));
+    let is_compared = !has_leader(situation) && situation.rejection().is_none();
     let state = match &member.report {
         None if member.status.is_awaiting_replacement => "corrupt, waiting for replacement",
         None if member.is_reachable() => "no report",
+        None if member.status.is_untrusted => "certificate rejected",
+        None if member.status.has_other_secret => "other bootstrap secret",
         None => "unreachable",
         Some(report) if report.is_corrupt => "corrupt",
         Some(report) if report.has_damaged_log && !is_best => "damaged log",
-        Some(_) if is_best && !has_leader(situation) => "most recent log",
+        Some(_) if is_best && is_compared => "most recent log",
         Some(_) => "online",
     };
     let role = match (member.status.is_arbiter, member.is_voter()) {
@@ -185,6 +201,11 @@ fn warnings(situation: &Situation) -> Vec<String> {
              the missing hosts says that they have no data, waiting does not help."
                 .to_owned(),
         );
+        warnings.push(
+            "A spare that came from another site still has that site's data, and cannot notice that while no other \
+             member responds. Never recover from such a host."
+                .to_owned(),
+        );
     }
 
     let unreported = names(situation.missing().filter(|member| member.is_reachable()));
@@ -215,6 +236,15 @@ fn wait(situation: &Situation) -> RecoveryOption {
         title: format!("Wait for {}", names(situation.missing())),
         loss: "Nothing. Writes and linearizable reads fail until the quorum is back.".to_owned(),
         steps: steps::wait(situation),
+    }
+}
+
+fn authenticate(rejection: Rejection) -> RecoveryOption {
+    RecoveryOption {
+        action: RecoveryAction::Wait,
+        title: "Fix the authentication".to_owned(),
+        loss: "Nothing.".to_owned(),
+        steps: steps::authenticate(rejection.advice),
     }
 }
 

@@ -5,6 +5,7 @@ use kvorum_admin_api::{BackupReport, ClusterId, MemberRole, MemberStatus};
 use kvorum_types::Timestamp;
 
 use crate::queries::recovery::RecoveryReport;
+use crate::rejection::Rejection;
 
 /// State of the cluster as seen by the responding member.
 #[derive(Clone, Debug, Default)]
@@ -86,6 +87,12 @@ impl Situation {
     /// Returns the members that did not respond.
     pub(super) fn missing(&self) -> impl Iterator<Item = &Participant> {
         self.members.iter().filter(|member| member.report.is_none())
+    }
+
+    /// Describes the missing members whose hosts respond, but fail to authenticate, if there are such.
+    pub(super) fn rejection(&self) -> Option<Rejection> {
+        let missing: Vec<_> = self.missing().map(|member| &member.status).collect();
+        Rejection::among(&missing)
     }
 
     /// Returns the voters that may hold acknowledged writes that no intact survivor has.

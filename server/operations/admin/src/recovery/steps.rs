@@ -51,6 +51,23 @@ pub(super) fn wait(situation: &Situation) -> Vec<RecoveryStep> {
     vec![manual_step(names(situation.missing()), text)]
 }
 
+/// Returns the steps that end a failure to authenticate, for which there is this `advice`.
+pub(super) fn authenticate(advice: String) -> Vec<RecoveryStep> {
+    vec![
+        manual_step(
+            "each host",
+            "Run `kvorum status` to see which hosts form a cluster, and find out whether any of them came from another \
+             site. A quorum is no proof: two spares from one site have one too.",
+        ),
+        manual_step("the hosts that do not belong", advice),
+        manual_step(
+            "a host with this site's data",
+            "If there is still no quorum, run `kvorum recover plan` again. It offers a recovery once the rejected hosts \
+             are corrected or stopped.",
+        ),
+    ]
+}
+
 pub(super) fn recover(situation: &Situation, best: Survivor<'_>) -> Vec<RecoveryStep> {
     let others = situation
         .intact()

@@ -136,6 +136,32 @@ fn recovers_from_highest_term_and_avoids_arbiter() {
 }
 
 #[test]
+fn offers_no_recovery_while_a_running_host_rejects_this_one() {
+    for (is_untrusted, has_other_secret) in [(true, true), (true, false), (false, true)] {
+        let mut rejecting = lost("b", 0);
+        rejecting.status.is_untrusted = is_untrusted;
+        rejecting.status.has_other_secret = has_other_secret;
+        let spare = with_backup(alive("a", 2, 50), 40);
+
+        let plan = plan_for(vec![spare, rejecting, lost("c", 0)]);
+        let actions: Vec<_> = plan.options.iter().map(|option| option.action).collect();
+        let text = plan.to_text();
+        assert_eq!(actions, [Wait], "{text}");
+        assert!(!text.contains("recover from a"), "{text}");
+        assert_eq!(
+            text.contains("certificate is rejected"),
+            is_untrusted,
+            "{text}"
+        );
+        assert_eq!(
+            text.contains("secret of b differs"),
+            has_other_secret,
+            "{text}"
+        );
+    }
+}
+
+#[test]
 fn fleet_hosts_rejoin_without_tokens() {
     let situation = Situation {
         has_ca: true,
