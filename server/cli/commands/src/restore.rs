@@ -16,7 +16,7 @@ use kvorum_daemon::address_monitor;
 use kvorum_daemon::backup::first_member;
 use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
-use kvorum_settings::{BACKUP_TARGET, CLUSTER_NAME};
+use kvorum_settings::BACKUP_TARGET;
 use kvorum_storage::DataDir;
 use kvorum_types::Timestamp;
 
@@ -268,7 +268,7 @@ fn describe_plan(prepared: &PreparedRestore) -> String {
         ..
     } = prepared;
     let name = prepared
-        .setting(CLUSTER_NAME)
+        .cluster_name()
         .map(|name| format!(" ({name})"))
         .unwrap_or_default();
     let lost = match later {

@@ -30,7 +30,7 @@ pub struct Overview {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct MemberIdentity {
-    /// Configured name of the cluster, or one that is derived from its ID.
+    /// Configured name of the cluster, or one that is derived from its CA or, without one, from its ID.
     pub cluster_name: String,
     /// True if the configuration lists the hosts of a fleet, so that an empty host replaces its member by itself.
     pub is_in_fleet: bool,

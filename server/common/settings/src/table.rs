@@ -86,7 +86,7 @@ settings! {
             "`new` to bootstrap a cluster, or `existing` to join a running one"
             .default("new").per_member();
         CLUSTER_NAME "cluster-name" text("NAME") "Name of the cluster in the console and in notifications"
-            .defaults_to("the cluster token if it is set, else from the cluster ID").example("production").reload(Reload::Always)
+            .defaults_to("the cluster token if it is set, else from the cluster CA").example("production").reload(Reload::Always)
             .scope(Both, "Cluster name").validator(validators::cluster_name);
         INITIAL_CLUSTER_TOKEN "initial-cluster-token" text("TOKEN")
             "Token from which unique cluster and member IDs are derived at bootstrap"

@@ -33,7 +33,7 @@ pub struct Admin {
 
 impl Admin {
     /// Creates the control plane. `cluster_name` is displayed unless a cluster setting overrides it. Without
-    /// either, the name is derived from the cluster ID.
+    /// either, the name is derived from the cluster CA, or else from the cluster ID.
     ///
     /// The caller spawns the background tasks: [`crate::queries::serve`], [`crate::health::monitor`] and
     /// [`crate::notifications::run`].

@@ -46,6 +46,7 @@ impl OverviewReader {
                 .settings()
                 .get(CLUSTER_NAME)
                 .or_else(|| self.cluster_name.clone())
+                .or_else(|| self.handle.ca().default_cluster_name())
                 .unwrap_or_else(|| format!("cluster-{:.4}", identity.cluster_id)),
             is_in_fleet: self.handle.ca().is_in_fleet(),
             cluster_id: identity.cluster_id,

@@ -3,6 +3,7 @@
 use std::any::Any;
 use std::sync::Arc;
 
+use kvorum_core::ca::default_cluster_name;
 use kvorum_member::MemberHandle;
 
 use crate::key_store::CaKeyStore;
@@ -26,6 +27,14 @@ impl MemberCa for MemberHandle {
 }
 
 impl CaHandle<'_> {
+    /// Returns the name of the cluster for when none is configured; `None` without a cluster CA.
+    #[must_use]
+    pub fn default_cluster_name(self) -> Option<String> {
+        // A new member has the trust domain in its files before it has received the replicated state.
+        default_cluster_name(self.handle.ca_state().trust_domain())
+            .or_else(|| default_cluster_name(&self.key_store()?.domain.0))
+    }
+
     /// Returns the keys that the certificate manager has given to the member; `None` without a cluster CA.
     pub(crate) fn key_store(self) -> Option<Arc<CaKeyStore>> {
         let source: Arc<dyn Any + Send + Sync> = self.handle.key_source()?;

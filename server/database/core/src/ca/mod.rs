@@ -52,6 +52,16 @@ pub const ROOT_KEY_AAD: &[u8] = b"kvorum root key";
 /// Additional authenticated data of a sealed issuing key.
 pub const ISSUING_KEY_AAD: &[u8] = b"kvorum issuing key";
 
+/// Returns the name of a cluster with this trust domain, unless one is configured; `None` for an empty domain.
+///
+/// The cluster ID would not do: identically configured sites have the same one, and a restore changes it. The trust
+/// domain is random, and lasts as long as the CA. With 32 bits of it, 1,000 sites share a name with a chance of 0.01 %.
+#[must_use]
+pub fn default_cluster_name(trust_domain: &[u8]) -> Option<String> {
+    let start = trust_domain.first_chunk::<4>()?;
+    Some(format!("cluster-{:08x}", u32::from_be_bytes(*start)))
+}
+
 /// Replicated state of the cluster CA.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct CaState {

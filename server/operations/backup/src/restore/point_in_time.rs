@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
-use kvorum_core::ca::merge_timelines;
+use kvorum_core::ca::{default_cluster_name, merge_timelines};
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
@@ -163,6 +163,12 @@ impl PreparedRestore {
             Value::Text(text) => Some(text),
             Value::Sealed(_) => None,
         }
+    }
+
+    /// Returns the name that the restored cluster has, unless its configuration file sets another.
+    #[must_use]
+    pub fn cluster_name(&self) -> Option<String> {
+        cluster_name(&self.latest_state())
     }
 
     /// Returns the state whose CA and settings will be restored.
@@ -368,20 +374,22 @@ async fn find_site(target: &BackupTarget, key: &RecoveryKey) -> Result<Site, Res
     }
 }
 
+/// Returns the stored name of a cluster, or else the default that follows from its CA.
+fn cluster_name(state: &SiteState) -> Option<String> {
+    let stored = state.console.settings().get(kvorum_settings::CLUSTER_NAME);
+    match stored.and_then(|row| row.value.clone()) {
+        Some(Value::Text(name)) => Some(name),
+        _ => default_cluster_name(state.ca.trust_domain()),
+    }
+}
+
 async fn describe_choice(site: &Site) -> String {
     let rows = match site.catalog.latest_state() {
         Some(entry) => site.rows(entry).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let name = match SiteState::decode(&rows)
-        .console
-        .settings()
-        .get(kvorum_settings::CLUSTER_NAME)
-        .and_then(|row| row.value.clone())
-    {
-        Some(Value::Text(name)) => format!("{name:?}, "),
-        _ => String::new(),
-    };
+    let name = cluster_name(&SiteState::decode(&rows));
+    let name = name.map_or_else(String::new, |name| format!("{name:?}, "));
 
     let last = site
         .catalog
