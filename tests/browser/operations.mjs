@@ -115,6 +115,7 @@ await step("sets the quota", "settings", async () => {
   await dialog.getByLabel(/quota/i).fill(`${QUOTA_MIB}MiB`);
   await submit("Save");
   await page.getByRole("banner").getByText("harbor").waitFor();
+  await page.waitForFunction(() => document.title.includes("harbor"));
 });
 
 await step("adds two members", "members", async () => {

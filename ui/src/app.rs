@@ -161,15 +161,6 @@ fn page(path: &str) -> AnyView {
     }
 }
 
-/// Returns the window title for a path. The alert comes first, because browser tabs truncate long titles.
-fn title(path: &str, alert: Option<&str>) -> String {
-    let page = page_list::find(path).map_or("Page not found", |page| page.name);
-    match alert {
-        Some(alert) => format!("{alert} · {page} · kvorum"),
-        None => format!("{page} · kvorum"),
-    }
-}
-
 /// Keeps the window title up to date.
 fn update_title() {
     let path = use_location().pathname;
@@ -180,7 +171,12 @@ fn update_title() {
             .filter(|summary| summary.severity != Severity::Good);
         summary.map(|summary| summary.title)
     });
-    Effect::new(move || document().set_title(&title(&path.get(), alert.get().as_deref())));
+    let cluster = use_live().select(|overview| overview.identity.cluster_name.clone());
+
+    Effect::new(move || {
+        let title = page_list::window_title(&path.get(), &cluster.get(), alert.get().as_deref());
+        document().set_title(&title);
+    });
 }
 
 /// Moves the focus to the heading after navigation, for screen readers. Does nothing on the initial page load.

@@ -80,6 +80,17 @@ pub(super) fn as_shop(host: &Member, args: &[&str]) -> Result<String, String> {
     ))
 }
 
+/// Returns the name of a host's cluster, once `status` shows it.
+fn cluster_name(host: &Member) -> String {
+    until(|| {
+        let status = text(&host.run_cli(&["status"]));
+        let name = status
+            .lines()
+            .find_map(|line| line.strip_prefix("Cluster name "));
+        name.map(str::to_owned).ok_or_else(|| status.clone())
+    })
+}
+
 #[test]
 fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
     let dir = TestDir::new("formation");
@@ -250,6 +261,8 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
         until(|| as_shop(host, &["put", "/order", "kept"]));
     }
     until(|| succeeded(&hosts[0].run_cli(&["backup", "now"])));
+    let name = cluster_name(&hosts[0]);
+    assert_eq!(cluster_name(&hosts[1]), name);
 
     for host in &mut hosts {
         wipe(host);
@@ -267,6 +280,7 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     hosts[0].spawn();
     for host in &hosts {
         assert!(until(|| as_shop(host, &["get", "/order"])).contains("kept"));
+        assert_eq!(cluster_name(host), name, "a restore keeps the name");
     }
 
     // Now the only evidence is on the host that does not create clusters.
@@ -285,6 +299,11 @@ fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     );
     hosts[1].run_ok(&["init", "--start-empty"]);
     assert_eq!(until(|| as_shop(&hosts[1], &["get", "/order"])), "");
+    assert_ne!(
+        cluster_name(&hosts[1]),
+        name,
+        "another site from the same file"
+    );
 
     fs::rename(unmounted, target).expect("no member has created the target");
     wait_status(&hosts[0], &["has backups of an earlier one"]);

@@ -118,7 +118,7 @@ fn heartbeat_reports_health_and_hides_its_url() {
     for _ in 0..2 {
         let request = next_request();
         assert!(
-            request.starts_with("GET /api/push/t0ken?status=up&msg="),
+            request.starts_with("GET /api/push/t0ken?status=up&msg=%5B"),
             "{request}"
         );
     }

@@ -117,6 +117,16 @@ pub fn find(path: &str) -> Option<&'static PageInfo> {
     PAGES.iter().find(|page| page.path == path)
 }
 
+/// Returns the window title for a path. `cluster` is empty until the name is known.
+///
+/// Browser tabs truncate long titles, so the alert comes first, and then the name that tells the tabs of several sites apart.
+pub fn window_title(path: &str, cluster: &str, alert: Option<&str>) -> String {
+    let page = find(path).map_or("Page not found", |page| page.name);
+    let mut parts = vec![alert.unwrap_or_default(), cluster, page, "kvorum"];
+    parts.retain(|part| !part.is_empty());
+    parts.join(" · ")
+}
+
 /// Returns the pages that share a menu entry with `path`, that entry first.
 pub fn group(path: &str) -> &'static [PageInfo] {
     let mut groups = PAGES.chunk_by(|_, next| next.place == Tab);
@@ -136,6 +146,15 @@ pub fn menu() -> impl Iterator<Item = (&'static PageInfo, &'static str, IconName
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn window_title_names_alert_cluster_and_page() {
+        assert_eq!(window_title("/watches", "", None), "Watches · kvorum");
+        assert_eq!(
+            window_title("/watches", "store-17", Some("Member down")),
+            "Member down · store-17 · Watches · kvorum"
+        );
+    }
 
     #[test]
     fn shortcut_keys_are_unique() {

@@ -172,9 +172,10 @@ fn describe(report: &StatusReport) -> String {
     );
 
     format!(
-        "{}\n{}\n{}\n{}{}\n{}",
+        "{}\n{}\nCluster name {}\n{}\n{}{}\n{}",
         describe_health(report),
         columns(&rows),
+        escape_for_terminal(&report.overview.identity.cluster_name),
         describe_size(&report.overview.now.store),
         describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),

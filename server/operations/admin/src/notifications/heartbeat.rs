@@ -30,7 +30,8 @@ pub async fn send_heartbeats(admin: Admin, heartbeat: Heartbeat) {
             continue;
         }
 
-        let sent = heartbeat.send(&health).await;
+        let cluster = admin.overview().identity.cluster_name;
+        let sent = heartbeat.send(&cluster, &health).await;
         let error = sent.err().map(|error| error.to_string());
         match &error {
             _ if error == last_error => {}

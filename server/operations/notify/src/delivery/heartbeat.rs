@@ -30,17 +30,23 @@ impl Heartbeat {
         Ok(Self { url, interval })
     }
 
-    /// Sends one heartbeat, within 15 seconds.
-    pub async fn send(&self, health: &HealthSummary) -> Result<(), DeliveryError> {
-        let request = self.request(health).map_err(DeliveryError::prepare)?;
+    /// Sends one heartbeat for the named cluster, within 15 seconds.
+    pub async fn send(&self, cluster: &str, health: &HealthSummary) -> Result<(), DeliveryError> {
+        let request = self
+            .request(cluster, health)
+            .map_err(DeliveryError::prepare)?;
         let sent = tokio::time::timeout(TIMEOUT, webhook::exchange(request)).await;
         sent.unwrap_or(Err(DeliveryError::Timeout))
     }
 
-    fn request(&self, health: &HealthSummary) -> hyper::http::Result<Request<String>> {
+    fn request(
+        &self,
+        cluster: &str,
+        health: &HealthSummary,
+    ) -> hyper::http::Result<Request<String>> {
         // A warning can last for weeks. If it counted as down, the receiver would not report the loss of the site.
         let is_up = health.severity != Severity::Critical;
-        let mut message = format!("{}: {}", health.title, health.reason);
+        let mut message = format!("[{cluster}] {}: {}", health.title, health.reason);
         message.truncate(message.floor_char_boundary(MESSAGE_BYTES_MAX));
 
         let url = &self.url.0;
@@ -75,22 +81,22 @@ mod tests {
     fn only_critical_health_is_reported_as_down() {
         let kuma = "/api/push/t?status=up&msg=OK&ping=";
         for (path, severity, expected) in [
-            ("/id", Severity::Good, "POST /id A: b&c"),
-            ("/id", Severity::Warning, "POST /id A: b&c"),
+            ("/id", Severity::Good, "POST /id [s] A: b&c"),
+            ("/id", Severity::Warning, "POST /id [s] A: b&c"),
             (
                 "/id/?create=1",
                 Severity::Critical,
-                "POST /id/fail?create=1 A: b&c",
+                "POST /id/fail?create=1 [s] A: b&c",
             ),
             (
                 kuma,
                 Severity::Good,
-                "GET /api/push/t?ping=&status=up&msg=A%3A+b%26c ",
+                "GET /api/push/t?ping=&status=up&msg=%5Bs%5D+A%3A+b%26c ",
             ),
             (
                 kuma,
                 Severity::Critical,
-                "GET /api/push/t?ping=&status=down&msg=A%3A+b%26c ",
+                "GET /api/push/t?ping=&status=down&msg=%5Bs%5D+A%3A+b%26c ",
             ),
         ] {
             let heartbeat = Heartbeat::new(&format!("https://example.com{path}"), Duration::ZERO)
@@ -101,7 +107,7 @@ mod tests {
                 reason: "b&c".into(),
             };
 
-            let request = heartbeat.request(&health).expect("a valid request");
+            let request = heartbeat.request("s", &health).expect("a valid request");
             let target = request.uri().path_and_query().expect("a path");
             assert_eq!(
                 format!("{} {target} {}", request.method(), request.body()),
