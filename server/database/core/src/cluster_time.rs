@@ -9,8 +9,11 @@ use std::time::Duration;
 
 use kvorum_types::Timestamp;
 
-/// Maximum offset from the median at which a clock is considered correct, in milliseconds.
+/// Maximum offset from the median at which a clock is not reported as wrong, in milliseconds.
 pub const CLOCK_TOLERANCE_MS: i64 = 60_000;
+/// Maximum offset from the median at which a member uses its own clock. The readings of peers arrive with the network's
+/// delay, so a median that is this close is no more accurate, and would make the time jitter.
+const OWN_CLOCK_OFFSET_MAX: Duration = Duration::from_secs(1);
 /// Maximum speed of the settled time relative to the monotonic clock.
 const CATCH_UP_FACTOR: u32 = 10;
 
@@ -85,9 +88,8 @@ impl TimeEstimator {
             .iter()
             .min_by_key(|reading| reading.distance(reference))?;
 
-        let is_within_tolerance =
-            own.distance(median) <= Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs());
-        Some(if is_within_tolerance { own } else { median })
+        let is_close = own.distance(median) <= OWN_CLOCK_OFFSET_MAX;
+        Some(if is_close { own } else { median })
     }
 }
 
@@ -110,6 +112,10 @@ mod tests {
             (NOW, &[NOW + 900, NOW + 900][..]),
             (ahead, &[NOW, NOW]),
             (NOW - DAY, &[NOW, NOW]),
+            (NOW - 50_000, &[NOW, NOW]),
+            (NOW + 1001, &[NOW, NOW]),
+            (NOW, &[NOW - 50_000, NOW + 20]),
+            (NOW, &[NOW - 50_000]),
             (0, &[0, NOW]),
             (ahead, &[NOW]),
             (NOW, &[ahead]),
@@ -123,6 +129,21 @@ mod tests {
                 "{own} {peers:?}"
             );
         }
+    }
+
+    #[test]
+    fn correction_outlasts_the_loss_of_a_peer() {
+        let mut estimator = TimeEstimator::new(at(BUILT), None);
+        let mut now = |peers: usize, elapsed: i64| {
+            let (own, right) = (at(NOW + elapsed - 50_000), at(NOW + elapsed));
+            estimator
+                .estimate(own, &[right; 2][..peers], elapsed.unsigned_abs())
+                .now
+        };
+
+        assert_eq!(now(0, 0), at(NOW - 50_000));
+        assert_eq!(now(2, 10_000), at(NOW + 10_000));
+        assert_eq!(now(1, 11_000), at(NOW + 11_000));
     }
 
     #[test]

@@ -31,7 +31,7 @@ impl ClockMonitor {
             offset: gauge(
                 &shared.telemetry.metrics().registry,
                 "kvorum_clock_offset_seconds",
-                "Offset of this member's clock from the cluster time; 0 if within one minute.",
+                "Offset of this member's clock from the cluster time; 0 if within one second.",
             ),
             next_check: Instant::now(),
             next_save: Instant::now(),
