@@ -134,8 +134,11 @@ const quick = reports.watch("shop/");
 await step("identifies the client with a lagging watch", "5-watches", async () => {
   await open("Watches", "/watches?by=client");
   await page.locator(".tile", { hasText: /^Watchers2\s*from 2 clients/ }).waitFor();
-  await page.getByText("all up to date").waitFor();
   slow.kill("SIGSTOP");
+  // Until the connection's buffers are full, the member cannot know that the client is frozen.
+  await page.getByText("no backlog on the members").waitFor();
+  await page.getByText("no backlog", { exact: true }).first().waitFor();
+  expect((await page.getByRole("main").getByText("up to date").count()) === 0, "a frozen client is called up to date");
   // Write more than the buffers between the member and the client can hold.
   for (let written = 0; written < 8; written++) await reports.put("shop/stock", "x".repeat(MIB));
   await page.locator(".tile", { hasText: /^Watchers behind1\s/ }).waitFor();

@@ -6,12 +6,16 @@ use serde::{Deserialize, Serialize};
 use crate::{ByteString, ClientOrigin};
 
 /// Watches of one member.
+///
+/// Clients do not acknowledge events, so a member knows only which ones it has passed to a connection. The buffers of that
+/// connection can hold megabytes for a client that has stopped reading. Every lag here is therefore a lower bound, and a
+/// watch that is not lagging may still have a frozen client.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct WatchReport {
     /// Number of watches of all clients.
     pub total: u64,
-    /// Number of watches whose client is lagging.
+    /// Number of lagging watches: those with events that have waited on the member for more than half a second.
     pub lagging: u64,
     /// Up to 100 clients that have watches or have opened some within the last minute, those furthest behind first.
     pub clients: Vec<WatchClient>,
@@ -29,11 +33,11 @@ pub struct WatchClient {
     pub streams: u64,
     /// Number of watches.
     pub watches: u64,
-    /// Number of lagging watches, whose client has unread events older than half a second.
+    /// Number of watches with events that have waited on the member for more than half a second.
     pub lagging: u64,
-    /// Largest lag among the watches, in revisions.
+    /// Largest number of revisions that the member has yet to send to one of the watches.
     pub behind_revisions: u64,
-    /// Size of the responses queued for the client, in bytes.
+    /// Size of the responses queued for the client, in bytes, without those in the connection's buffers.
     pub buffered_bytes: u64,
     /// Number of watches opened within the last minute, including closed ones.
     pub opened_last_minute: u64,
@@ -63,13 +67,13 @@ pub struct WatchSummary {
     pub single_keys: u64,
     /// Number of watches.
     pub watches: u64,
-    /// Number of watches whose client has unread events older than half a second.
+    /// Number of watches with events that have waited on the member for more than half a second.
     pub lagging: u64,
     /// First revision that the watch receives.
     pub start_revision: i64,
-    /// Largest lag in revisions, including those without an event for the watch.
+    /// Largest number of revisions that the member has yet to send, including those without an event for the watch.
     pub behind_revisions: u64,
-    /// Size of the responses queued for the client, in bytes.
+    /// Size of the responses queued for the client, in bytes, without those in the connection's buffers.
     pub buffered_bytes: u64,
     /// Number of changes to the watched keys so far. A change that several watches receive counts once.
     pub changes: u64,

@@ -72,7 +72,7 @@ pub(super) fn WatchList() -> impl IntoView {
     };
 
     view! {
-        <PageHeader help="What clients are watching, and whether they keep up."><SpanTabs/></PageHeader>
+        <PageHeader help="What clients are watching, and whether events are waiting to be sent to them."><SpanTabs/></PageHeader>
         <PolledView status refresh lines=6>
             <MissingMembers missing/>
             <Tiles cluster/>
@@ -120,11 +120,7 @@ fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
     });
     let behind = Signal::derive(move || {
         let lagging = cluster.with(|cluster| cluster.lagging.last().copied().unwrap_or(0.0));
-        let note = if lagging > 0.0 {
-            "not reading their events"
-        } else {
-            "all up to date"
-        };
+        let note = cluster.with(ClusterWatches::describe_backlog);
         Stat::measured(Some(lagging), Unit::Count, "", note.to_owned()).warn_if(lagging > 0.0)
     });
 

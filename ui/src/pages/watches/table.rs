@@ -15,6 +15,8 @@ use crate::components::{ConfirmContext, Menu, scaled_sparkline};
 
 /// Number of rows, and of parts of a row, that are shown. The filter finds the others.
 const ROWS_MAX: usize = 100;
+const NO_BACKLOG_HELP: &str =
+    "The member has sent all events. It cannot tell whether the client has read them.";
 
 /// `total` is the number of watches in the cluster, which the rows may not all include.
 #[component]
@@ -132,7 +134,7 @@ fn cells(row: Memo<Row>, peak: Memo<f64>) -> AnyView {
         Some(problem) => {
             view! { <span class="badge" data-level="warning">{problem}</span> }.into_any()
         }
-        None => view! { <span class="muted">"up to date"</span> }.into_any(),
+        None => view! { <span class="muted" title=NO_BACKLOG_HELP>"no backlog"</span> }.into_any(),
     };
     let rate = move || {
         row.with(|row| {

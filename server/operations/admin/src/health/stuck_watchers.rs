@@ -81,7 +81,7 @@ fn report(handle: &MemberHandle, watch: &ClientWatch, has_others: bool) -> Healt
         ""
     };
     let detail = format!(
-        "The watch on {}, is {} behind and not catching up, so its client works with outdated data.{others}",
+        "The watch on {}, is at least {} behind and not catching up, so its client works with outdated data.{others}",
         describe(watch),
         format::plural(watch.status.lag.revisions, "revision", "revisions"),
     );

@@ -90,6 +90,17 @@ impl ClusterWatches {
         push(&mut all.lagging, lagging as f64);
         all
     }
+
+    /// Explains the number of lagging watches. Members know what they have yet to send, but not what a client has read.
+    pub fn describe_backlog(&self) -> &'static str {
+        if self.lagging.last().is_some_and(|lagging| *lagging > 0.0) {
+            "with events waiting to be sent"
+        } else if self.missing.is_empty() {
+            "no backlog on the members"
+        } else {
+            "unknown for some members"
+        }
+    }
 }
 
 impl WatchLine {
@@ -208,6 +219,23 @@ pub(super) mod tests {
                 vec![10.0; TREND_LEN.min(poll as usize)]
             );
         }
+    }
+
+    #[test]
+    fn describes_only_the_backlog_that_members_have_reported() {
+        let describe = |lagging: f64, missing: &[(String, String)]| {
+            let cluster = ClusterWatches {
+                lagging: vec![5.0, lagging],
+                missing: missing.to_vec(),
+                ..ClusterWatches::default()
+            };
+            cluster.describe_backlog()
+        };
+        let missing = [("b".to_owned(), "no response".to_owned())];
+
+        assert_eq!(describe(0.0, &[]), "no backlog on the members");
+        assert_eq!(describe(0.0, &missing), "unknown for some members");
+        assert_eq!(describe(1.0, &missing), "with events waiting to be sent");
     }
 
     #[test]

@@ -33,7 +33,7 @@ pub struct Row {
     pub watches: u64,
     /// Changes per second at each poll, oldest first.
     pub rates: Vec<f64>,
-    /// What is wrong; `None` if it is up to date.
+    /// What is known to be wrong. `None` does not mean that the clients have read their events.
     pub problem: Option<String>,
     /// Rows that appear when this one is expanded.
     pub parts: Vec<Self>,
