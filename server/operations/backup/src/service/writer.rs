@@ -270,10 +270,14 @@ impl Writer {
         now: Timestamp,
     ) -> Result<(), BackupError> {
         let expired = self.site.catalog.expired(since, now);
-        self.site.folder.delete(&expired).await?;
-        expired
-            .into_iter()
-            .for_each(|file| self.site.catalog.remove(file));
+
+        // A file that outlasts a later one would be cut off from its chain, so each deletion waits for the previous one.
+        for files in expired.chunks(self.site.folder.files_per_deletion()) {
+            self.site.folder.delete(files).await?;
+            for file in files {
+                self.site.catalog.remove(*file);
+            }
+        }
         Ok(())
     }
 

@@ -39,6 +39,8 @@ pub(crate) const SITE_PREFIX: &str = "site-";
 pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 /// Age after which a partial upload is considered abandoned.
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
+/// Maximum number of files that S3 deletes in one request.
+const S3_DELETIONS_MAX: usize = 1000;
 
 /// Maximum length of an error message from an S3 server, in characters.
 const MESSAGE_CHARS_MAX: usize = 400;
@@ -340,7 +342,16 @@ impl BackupTarget {
             .map_err(|cause| self.file_error(file, cause))
     }
 
-    /// Deletes files, ignoring those that do not exist.
+    /// Returns how many files the target deletes in one operation, which an interruption of this process cannot split.
+    pub(crate) fn files_per_deletion(&self) -> usize {
+        if self.directory.is_some() {
+            1
+        } else {
+            S3_DELETIONS_MAX
+        }
+    }
+
+    /// Deletes files concurrently, ignoring those that do not exist. After an error, any of them may remain.
     pub(crate) async fn delete(&self, files: &[BackupFile]) -> Result<(), TargetError> {
         let paths: Vec<_> = files.iter().map(|file| Ok(self.path(*file))).collect();
         let mut deleted = self.store.delete_stream(stream::iter(paths).boxed());

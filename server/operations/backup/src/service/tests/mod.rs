@@ -481,6 +481,34 @@ fn restore_keeps_the_revocation_of_an_abandoned_branch() {
     );
 }
 
+#[test]
+fn failed_pruning_leaves_no_gap() {
+    let fixture = Fixture::new();
+    fixture.runtime.block_on(async {
+        let data_dir = fixture.dir.0.join("data");
+        let (member, handle) = start(&data_dir).await;
+        let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
+        let target = BackupTarget::open(&fixture.dir.location()).expect("exists");
+        let folder = target.folder(SITE);
+        let writer = Writer::open(folder.clone(), &archive, None, None, TimelineId(1)).await;
+        let mut writer = writer.expect("lists the folder");
+
+        // Not even root can delete a directory as a file.
+        let end = Timestamp::MAX;
+        let expired = writer.site.catalog.expired(end, end);
+        let blocked = folder.location(expired[2]);
+        fs::remove_file(&blocked).expect("exists");
+        fs::create_dir(&blocked).expect("writes");
+        writer.prune(end, end).await.expect_err("is blocked");
+
+        let mut remaining = expired.clone();
+        remaining.retain(|file| Path::new(&folder.location(*file)).exists());
+        assert_eq!(remaining, expired[2..]);
+        assert_eq!(writer.site.catalog.expired(end, end), remaining);
+        member.stop();
+    });
+}
+
 /// Files in memory, each followed by `None`.
 struct Parts(std::vec::IntoIter<Option<Bytes>>);
 
