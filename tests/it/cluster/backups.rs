@@ -9,13 +9,14 @@ use std::{
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
 use kvorum_tests::backup::BackupKeys;
-use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cli::{run_cli, succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rng::Rng;
 use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::program_or_skip;
+use kvorum_tests::until::until;
 
 use super::load::{Load, LoadOptions};
 use super::{lock_cluster, seed};
@@ -239,10 +240,39 @@ async fn status_shows_backups_without_quorum() {
         .for_each(|index| cluster.kill(index));
 
     let data_dir = cluster.members[survivor].data_dir.clone();
-    kvorum_tests::until::until(|| {
+    until(|| {
         let status = text(&run_cli(&data_dir, &["status"]));
         assert!(!status.contains("not verified yet"), "{status}");
         let is_shown = status.contains("last verified 2") && status.contains("no leader");
         is_shown.then_some(()).ok_or(status)
     });
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_leader_does_not_write_to_a_bare_mount_point() {
+    let _guard = lock_cluster().await;
+    let dir = TestDir::new("unmounted-share");
+    let target = dir.path().join("share");
+    fs::create_dir(&target).expect("a directory");
+    let flag = format!("--backup-target={}", target.display());
+    let key = BackupKeys::new(&dir).member_flag();
+    let mut cluster = Cluster::start_with("unmounted", 3, &[&flag, &key]);
+    for member in &cluster.members {
+        until(|| fs::metadata(member.data_dir.join("backup/folder")));
+    }
+
+    // The leader must not be in the middle of a write, which would create the folder again.
+    let leader = cluster.wait_for_stable_leader().await;
+    until(|| succeeded(&cluster.members[leader].run_cli(&["backup", "now"])));
+    fs::rename(&target, dir.path().join("unmounted")).expect("exists");
+    fs::create_dir(&target).expect("a directory");
+    cluster.kill(leader);
+    let successor = cluster.leader_other_than(leader).await;
+
+    until(|| {
+        let status = text(&cluster.members[successor].run_cli(&["status"]));
+        let is_reported = status.contains("the backup folder is missing");
+        is_reported.then_some(()).ok_or(status)
+    });
+    assert_eq!(fs::read_dir(&target).expect("exists").count(), 0);
 }

@@ -3,6 +3,7 @@
 
 mod access;
 mod applications;
+mod backup_faults;
 mod demo;
 mod examples;
 mod recovery;

@@ -225,6 +225,9 @@ async fn run_test(
         Some(update) => settings.preview(&update.ok_or(BackupRequestError::Invalid("settings"))?),
         None => settings.view(),
     };
+
+    // This comes first, because the next check would create a directory below a bare mount point.
+    service.check_folder(handle, &view).await?;
     let Some(config) = service.check(handle, &view).await? else {
         return Ok(false);
     };

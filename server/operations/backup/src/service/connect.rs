@@ -11,12 +11,13 @@ use kvorum_trust::MemberCa as _;
 use tracing::{debug, info, warn};
 
 use super::error::BackupError;
+use super::site_folder::{SiteFolder, site_name};
 use super::status::BackupStep;
 use super::writer::{History as _, Writer};
 use super::{
     BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
 };
-use crate::format::TimelineId;
+use crate::format::{BackupFile, TimelineId};
 use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::site::find_backups;
 use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
@@ -32,25 +33,24 @@ fn random() -> Result<u64, BackupError> {
     Ok(getrandom::u64().map_err(PkiError::Random)?)
 }
 
-/// Returns the name of the site's folder, if the cluster has ever started a backup.
-pub(super) fn site_name(handle: &MemberHandle) -> Option<String> {
-    String::from_utf8(handle.settings().record(SITE_RECORD)?.1.to_vec()).ok()
-}
-
 pub(super) fn last_known_inventory(handle: &MemberHandle) -> Option<BackupInventory> {
     serde_json::from_slice(&handle.settings().record(INVENTORY_RECORD)?.1).ok()
 }
 
-/// Opens a target and runs `prepare` on it, in a thread that a dead network share may block forever.
-pub(super) async fn open_target<T: Send + 'static>(
-    config: TargetConfig,
-    prepare: impl FnOnce(BackupTarget) -> Result<T, TargetError> + Send + 'static,
+/// Accesses the target at `location` in a thread that a dead network share may block forever.
+async fn access_target<T: Send + 'static>(
+    location: String,
+    access: impl FnOnce() -> Result<T, TargetError> + Send + 'static,
 ) -> Result<T, BackupError> {
-    let stalled = TargetError::Stalled(config.location.clone());
-    let opening = tokio::task::spawn_blocking(move || prepare(BackupTarget::open_with(&config)?));
-    Ok(tokio::time::timeout(STALL_TIMEOUT, opening)
+    let accessing = tokio::task::spawn_blocking(access);
+    Ok(tokio::time::timeout(STALL_TIMEOUT, accessing)
         .await
-        .map_err(|_| stalled)???)
+        .map_err(|_| TargetError::Stalled(location))???)
+}
+
+pub(super) async fn open_target(config: TargetConfig) -> Result<BackupTarget, BackupError> {
+    let location = config.location.clone();
+    access_target(location, move || BackupTarget::open_with(&config)).await
 }
 
 impl BackupTask {
@@ -175,24 +175,62 @@ impl BackupTask {
 
     async fn open_folder(&mut self) -> Result<BackupTarget, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
-        // If a folder that this process has written to is missing, its disk may be unmounted. Do not recreate it, or
-        // backups would go to the file system under the mount point.
-        let is_known = self.own_head.is_some();
+        let config = self.config.target_config();
+        let site_folder = self.site_folder();
         let data_dir = self.service.host().data_dir().to_owned();
-        let (folder, is_on_data_disk) = open_target(self.config.target_config(), move |target| {
-            let folder = if is_known {
-                target.folder(&name)
-            } else {
-                target.create_folder(&name)?
-            };
-            folder.remove_partial_files();
-            Ok((folder, target.shares_disk_with(&data_dir)))
-        })
-        .await?;
 
-        folder.check_exists().await?;
+        let open = move || -> Result<_, TargetError> {
+            // The first check keeps a known folder from being created again, and the second remembers a new one.
+            site_folder.as_ref().map(SiteFolder::check).transpose()?;
+            let folder = BackupTarget::open_with(&config)?.create_folder(&name)?;
+            site_folder.as_ref().map(SiteFolder::check).transpose()?;
+
+            folder.remove_partial_files();
+            let is_on_data_disk = folder.shares_disk_with(&data_dir);
+            Ok((folder, is_on_data_disk))
+        };
+        let (folder, is_on_data_disk) = access_target(self.config.target.clone(), open).await?;
+
         self.status.set_on_data_disk(is_on_data_disk);
         Ok(folder)
+    }
+
+    fn site_folder(&self) -> Option<SiteFolder> {
+        let data_dir = self.service.host().data_dir();
+        SiteFolder::new(&self.handle, &self.config.target, data_dir)
+    }
+
+    /// Looks for the folder that another member writes, until this host has seen it. This member may be the one that is
+    /// elected after a power failure, while the share is not mounted yet.
+    pub(super) async fn look_for_folder(&mut self) {
+        if let Some(lookup) = self.lookup.take_if(|lookup| lookup.is_finished()) {
+            self.has_seen_folder = matches!(lookup.await, Ok(Ok(true)));
+            self.lookup_backoff.failed();
+        }
+        if self.has_seen_folder || self.lookup.is_some() || !self.lookup_backoff.has_elapsed() {
+            return;
+        }
+
+        // In the background, so that a dead share delays neither a takeover of the backups nor a shutdown.
+        if let Some(folder) = self.site_folder() {
+            self.lookup = Some(tokio::task::spawn_blocking(move || folder.check()));
+        }
+    }
+
+    /// Closes the timeline if its last file is gone, because the disk was unmounted or swapped. A quiet site would
+    /// otherwise notice only at the next listing, and a busy one would continue a chain that the new disk lacks.
+    pub(super) async fn check_head(&mut self) {
+        let Some(OpenTimeline { writer, .. }) = &self.timeline else {
+            return;
+        };
+        let Some(head) = writer.head else { return };
+
+        let is_lost = writer.site.folder.has_lost(BackupFile::Entry(head)).await;
+        match is_lost {
+            Ok(false) => {}
+            Ok(true) => self.timeline = None,
+            Err(error) => self.target_failed(BackupStep::Write, &error.into()),
+        }
     }
 
     /// Warns if the fleet's hosts have created this cluster while the backups of an earlier one were unreadable.
@@ -212,7 +250,7 @@ impl BackupTask {
             return Ok(());
         }
 
-        let target = open_target(self.config.target_config(), Ok).await?;
+        let target = open_target(self.config.target_config()).await?;
         let own = site_name(&self.handle);
         let found = find_backups(&target, Some(&self.key), own.as_deref()).await?;
         let problem = found.map(|folder| {

@@ -13,6 +13,7 @@ use super::archive::member_keys;
 use super::config::HostConfig;
 use super::error::BackupError;
 use super::settings::{self, InvalidSetting};
+use super::site_folder::SiteFolder;
 use crate::site::Site;
 use crate::target::{BackupTarget, TargetConfig, TargetError};
 
@@ -131,6 +132,23 @@ impl BackupService {
         view: &SettingsView,
     ) -> Result<(), InvalidSetting> {
         settings::check(handle, view, self.host()).map(drop)
+    }
+
+    /// Fails, as a backup with these settings would, if this host has lost the site's folder.
+    pub async fn check_folder(
+        &self,
+        handle: &MemberHandle,
+        view: &SettingsView,
+    ) -> Result<(), CheckError> {
+        let Some(config) = settings::check(handle, view, self.host())? else {
+            return Ok(());
+        };
+
+        if let Some(folder) = SiteFolder::new(handle, &config.target, self.host().data_dir()) {
+            let checked = tokio::task::spawn_blocking(move || folder.check());
+            checked.await.map_err(io::Error::from)??;
+        }
+        Ok(())
     }
 
     /// Checks the settings that would be effective after a change, and creates a missing directory. Returns the target

@@ -13,6 +13,7 @@ use tracing::{error, info, warn};
 use super::archive::TICK;
 use super::config::{BackupConfig, HostConfig};
 use super::handle::BackupService;
+use super::site_folder::forget_folder;
 use super::{BackupTask, settings};
 
 /// Timeout for saving the final changes at shutdown.
@@ -141,6 +142,7 @@ async fn run(
             let _ = tokio::time::timeout(SWITCH_TIMEOUT, task.finish()).await;
             if next.is_none() {
                 task.archive.discard_spool();
+                forget_folder(service.host().data_dir());
             }
         }
         config = next;

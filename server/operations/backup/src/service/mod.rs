@@ -11,6 +11,7 @@
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
 //! | `paused` | status reporting while no member can save backups |
 //! | `saved_snapshot` | uploads a snapshot, reads it back and compares its hash with the store's |
+//! | `site_folder` | tells a new disk from one that is not mounted |
 //! | `status` | state for `kvorum status` and the metrics |
 //! | `writer` | chooses the timeline, and appends to it |
 
@@ -24,6 +25,7 @@ mod lifecycle;
 mod paused;
 mod saved_snapshot;
 mod settings;
+mod site_folder;
 mod status;
 mod writer;
 
@@ -39,6 +41,7 @@ use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::format::{BackupFile, Entry, EntryKind, encode_rows};
+use crate::target::TargetError;
 use archive::Archive;
 use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};
@@ -88,6 +91,11 @@ struct BackupTask {
     snapshot: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
     /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
     uploaded: Option<UploadedSnapshot>,
+    /// Pending check for the site's folder, while another member is responsible.
+    lookup: Option<JoinHandle<Result<bool, TargetError>>>,
+    lookup_backoff: Backoff,
+    /// Whether such a check has found the folder.
+    has_seen_folder: bool,
     /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
     /// Time of the last target listing while backups are paused.
@@ -127,6 +135,9 @@ impl BackupTask {
             snapshot_backoff: Backoff::new(),
             snapshot: None,
             uploaded: None,
+            lookup: None,
+            lookup_backoff: Backoff::new(),
+            has_seen_folder: false,
             was_responsible: false,
             paused_listing: None,
             next_changes: Instant::now(),
@@ -178,6 +189,7 @@ impl BackupTask {
             self.check_name().await;
             self.archive.discard_spool();
             self.status.set_idle();
+            self.look_for_folder().await;
         }
     }
 
@@ -188,6 +200,9 @@ impl BackupTask {
             self.target_backoff = Backoff::new();
         }
 
+        if is_requested || self.next_changes <= Instant::now() {
+            self.check_head().await;
+        }
         self.timeline
             .take_if(|timeline| timeline.next_listing <= Instant::now());
         if self.timeline.is_none() && self.target_backoff.has_elapsed() {

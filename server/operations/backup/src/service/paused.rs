@@ -4,8 +4,9 @@
 use std::time::{Duration, Instant};
 
 use super::BackupTask;
-use super::connect::{last_known_inventory, open_target, site_name};
+use super::connect::{last_known_inventory, open_target};
 use super::error::BackupError;
+use super::site_folder::site_name;
 use super::status::BackupStep;
 use super::writer::History as _;
 use crate::site::Site;
@@ -73,7 +74,7 @@ impl BackupTask {
 
     async fn list_target(&self) -> Result<Site, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
-        let target = open_target(self.config.target_config(), Ok).await?;
+        let target = open_target(self.config.target_config()).await?;
         Ok(Site::open(
             target.folder(&name),
             &self.key,

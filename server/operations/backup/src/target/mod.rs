@@ -21,6 +21,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use kvorum_pki::shell_quote;
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
@@ -56,10 +57,11 @@ pub enum TargetError {
     /// The directory does not exist or is not accessible.
     #[error("{}: {cause}: {}", dir.display(), advice(cause))]
     Directory { dir: PathBuf, cause: io::Error },
-    /// The site's folder has disappeared since this process opened it.
+    /// The site's folder has disappeared since this host last saw it.
     #[error(
-        "{}: the backup directory no longer exists: check that it is mounted, or recreate it if you deleted it",
-        .0.display()
+        "{}: the backup folder is missing: mount its disk or share, or to start over on an empty one, run `{}` as root",
+        .0.display(),
+        create_command(.0)
     )]
     Missing(PathBuf),
     /// The cluster settings name a directory that the host does not allow.
@@ -91,6 +93,24 @@ pub enum TargetError {
     /// Writing the local copy of a file failed.
     #[error("{}: {cause}", path.display())]
     Copy { path: PathBuf, cause: io::Error },
+}
+
+impl TargetError {
+    /// Returns the error for a site's folder that has existed, but cannot be accessed now.
+    pub(crate) fn lost_folder(dir: &FilePath, cause: io::Error) -> Self {
+        let dir = dir.to_owned();
+        match cause.kind() {
+            ErrorKind::NotFound => Self::Missing(dir),
+            _ => Self::Directory { dir, cause },
+        }
+    }
+}
+
+/// Returns the shell command that creates a directory for this process's user only.
+fn create_command(dir: &FilePath) -> String {
+    let user = rustix::process::geteuid().as_raw();
+    let dir = shell_quote(&dir.to_string_lossy());
+    format!("install -d -m 700 -o {user} {dir}")
 }
 
 fn list(paths: &[PathBuf]) -> String {
@@ -402,17 +422,26 @@ impl BackupTarget {
 
     /// Checks that the directory exists. `object_store` would create a missing one, even if its disk is not mounted.
     pub async fn check_exists(&self) -> Result<(), TargetError> {
-        match &self.directory {
-            Some(dir)
-                if self
-                    .unless_stalled(STALL_TIMEOUT, tokio::fs::metadata(dir))
-                    .await?
-                    .is_err() =>
-            {
-                Err(TargetError::Missing(dir.clone()))
-            }
-            _ => Ok(()),
+        let Some(dir) = &self.directory else {
+            return Ok(());
+        };
+
+        let found = self.unless_stalled(STALL_TIMEOUT, tokio::fs::metadata(dir));
+        match found.await? {
+            Ok(_) => Ok(()),
+            Err(cause) => Err(TargetError::lost_folder(dir, cause)),
         }
+    }
+
+    /// Returns `true` if a file cannot be found in a directory. Sends no request to S3, which cannot be unmounted.
+    pub(crate) async fn has_lost(&self, file: BackupFile) -> Result<bool, TargetError> {
+        let Some(dir) = &self.directory else {
+            return Ok(false);
+        };
+
+        let path = dir.join(file.to_string());
+        let found = self.unless_stalled(STALL_TIMEOUT, tokio::fs::metadata(path));
+        Ok(found.await?.is_err())
     }
 
     fn store_error(&self, cause: object_store::Error) -> TargetError {
