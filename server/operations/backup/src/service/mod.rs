@@ -395,16 +395,17 @@ impl BackupTask {
         Ok(())
     }
 
-    /// Starts an upload if one is requested, or if no snapshot of the timeline is dated within the interval. Snapshots
-    /// further in the future do not count, as the clock was set back.
+    /// Starts an upload if one is requested, if the last one has failed, or if no snapshot of the timeline is dated
+    /// within the interval. Snapshots further in the future do not count, as the clock was set back.
     fn start_snapshot(&mut self, is_requested: bool) {
         let Some(timeline) = self.timeline.as_ref().filter(|_| self.snapshot.is_none()) else {
             return;
         };
         let now = self.handle.time().now;
         let is_recent = |time: &Timestamp| now.distance(*time) < self.config.interval;
-        let is_due =
-            self.snapshot_backoff.has_elapsed() && !timeline.snapshot_times.iter().any(is_recent);
+        let is_needed = self.status.is_failing(BackupStep::Snapshot)
+            || !timeline.snapshot_times.iter().any(is_recent);
+        let is_due = is_needed && self.snapshot_backoff.has_elapsed();
 
         if is_requested || is_due {
             let folder = timeline.writer.site.folder.clone();

@@ -155,6 +155,10 @@ impl BackupStatus {
         self.publish_problem();
     }
 
+    pub(super) fn is_failing(&self, step: BackupStep) -> bool {
+        self.problems.contains_key(&step)
+    }
+
     fn publish_problem(&self) {
         let problem = self.problems.values().next().cloned();
         self.shared.report.send_modify(|report| {

@@ -1,0 +1,102 @@
+//! Ticks the backup task of a single member by hand, and checks what it reports.
+
+use std::fs;
+use std::time::Duration;
+
+use kvorum_admin_api::BackupReport;
+use kvorum_member::{Member, MemberHandle};
+use kvorum_pki::recovery_key::RecoveryKey;
+
+use super::{TempDir, start};
+use crate::service::status::BackupStep;
+use crate::service::{BackupConfig, BackupService, BackupTask, HostConfig};
+use crate::target::AllowedPaths;
+
+const DAY: Duration = Duration::from_hours(24);
+
+struct Host {
+    member: Member,
+    handle: MemberHandle,
+    service: BackupService,
+    config: BackupConfig,
+}
+
+impl Host {
+    async fn start(dir: &TempDir) -> Self {
+        let key = RecoveryKey::generate().backup_key();
+        let key_file = dir.0.join("backup.key");
+        fs::write(&key_file, key.to_text().as_bytes()).expect("writes");
+
+        let data_dir = dir.0.join("data");
+        let (member, handle) = start(&data_dir).await;
+        let service = BackupService::new(HostConfig {
+            allowed_paths: AllowedPaths {
+                roots: Vec::new(),
+                data_dir,
+            },
+            has_s3_environment: false,
+            key_file: Some(key_file),
+        });
+        let config = BackupConfig {
+            target: dir.location(),
+            allowed_paths: None,
+            s3: None,
+            interval: DAY,
+            retention: DAY,
+            member: None,
+            key: Some(key),
+            is_drill: false,
+        };
+
+        Self {
+            member,
+            handle,
+            service,
+            config,
+        }
+    }
+
+    /// Returns a task without any memory, as after a restart or a leader change.
+    fn new_task(&self) -> BackupTask {
+        let key = self.config.key.clone().expect("is set");
+        BackupTask::new(&self.service, self.handle.clone(), self.config.clone(), key)
+    }
+
+    fn report(&self) -> BackupReport {
+        let state = self.service.state();
+        state.map(|state| state.report).unwrap_or_default()
+    }
+
+    /// Ticks until the report meets a condition.
+    async fn tick_until(&self, task: &mut BackupTask, condition: fn(&BackupReport) -> bool) {
+        for _ in 0..3000 {
+            task.tick().await;
+            if condition(&self.report()) {
+                return;
+            }
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        panic!("{:?}", self.report());
+    }
+
+    /// Returns a task that has saved the first snapshot.
+    async fn back_up(&self) -> BackupTask {
+        let mut task = self.new_task();
+        self.tick_until(&mut task, |report| report.verified_unix_ms.is_some())
+            .await;
+        task
+    }
+}
+
+#[tokio::test]
+async fn failed_snapshot_is_retried_despite_a_recent_one() {
+    let dir = TempDir::new();
+    let host = Host::start(&dir).await;
+    let mut task = host.back_up().await;
+
+    task.status
+        .failed(BackupStep::Snapshot, "no space".to_owned());
+    host.tick_until(&mut task, |report| report.last_error.is_none())
+        .await;
+    host.member.stop();
+}
