@@ -274,7 +274,8 @@ async fn scrape_with_all_features() -> String {
     let has_started = |text: &str| {
         text.contains("certificate=")
             && text.contains("kvorum_health_check_status")
-            && text.contains("kvorum_backup_waiting_files")
+            && text.contains("kvorum_backup_last_verified_timestamp_seconds")
+            && text.contains("kvorum_backup_archived_revision")
     };
     scrape_until(server.address(), has_started).await
 }

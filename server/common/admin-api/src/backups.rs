@@ -101,23 +101,22 @@ impl BackupState {
     /// # Errors
     /// Returns the reason if there is none.
     pub fn describe_new_snapshot(&self, before: &Self) -> Result<String, String> {
+        // After a failure, a snapshot that `before` lacks may be an old one from another list.
+        if let Some(problem) = &self.report.last_error {
+            return Err(problem.clone());
+        }
+
         let is_new = |snapshot: &&BackupSnapshot| {
             before
                 .snapshots()
                 .iter()
                 .all(|old| old.name != snapshot.name)
         };
-        match (
-            self.snapshots().iter().find(is_new),
-            &self.report.last_error,
-        ) {
-            (Some(BackupSnapshot { name, revision, .. }), _) => {
+        match self.snapshots().iter().find(is_new) {
+            Some(BackupSnapshot { name, revision, .. }) if !self.report.is_last_known => {
                 Ok(format!("Saved and verified {name} at revision {revision}."))
             }
-            (None, Some(problem)) => Err(problem.clone()),
-            (None, None) => {
-                Err("the backup member or its settings have changed; try again".to_owned())
-            }
+            _ => Err("the backup member or its settings have changed; try again".to_owned()),
         }
     }
 }
@@ -355,4 +354,39 @@ pub struct RestorePreviewKey {
     pub backup_value: Option<String>,
     /// Start of the value in the cluster.
     pub current_value: Option<String>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_snapshot_in_a_new_list_is_not_reported_as_saved() {
+        let snapshot = BackupSnapshot {
+            name: "snapshot".to_owned(),
+            timeline: "1".to_owned(),
+            revision: 1,
+            unix_ms: 1,
+            bytes: 1,
+        };
+        let before = BackupState::default();
+        let mut after = BackupState {
+            inventory: Some(BackupInventory {
+                snapshots: vec![snapshot],
+                ..BackupInventory::default()
+            }),
+            ..BackupState::default()
+        };
+        assert!(after.describe_new_snapshot(&before).is_ok());
+
+        after.report.is_last_known = true;
+        assert!(after.describe_new_snapshot(&before).is_err());
+
+        after.report.is_last_known = false;
+        after.report.last_error = Some("no space".to_owned());
+        assert_eq!(
+            after.describe_new_snapshot(&before),
+            Err("no space".to_owned())
+        );
+    }
 }

@@ -54,6 +54,21 @@ pub(super) async fn open_target(config: TargetConfig) -> Result<BackupTarget, Ba
 }
 
 impl BackupTask {
+    /// Reports what the previously responsible member has recorded, which stands until this one has listed the target.
+    pub(super) fn report_last_known(&mut self) {
+        let target = self.config.target.trim_end_matches('/');
+        let inventory = last_known_inventory(&self.handle).filter(|inventory| {
+            let parent = inventory.folder.rsplit_once('/');
+            parent.is_some_and(|(parent, _)| parent == target)
+        });
+
+        if let Some(inventory) = inventory {
+            self.status.set_files(None, inventory);
+        }
+        self.status
+            .update(self.archive.spool_status(), self.config.interval);
+    }
+
     /// Opens the target, and resumes where the previously responsible member stopped.
     pub(super) async fn connect(&mut self) {
         // A newly elected leader may not have applied all entries yet. Without a quorum, the changes stay in the store.

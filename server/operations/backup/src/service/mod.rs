@@ -170,6 +170,9 @@ impl BackupTask {
             self.target_backoff = Backoff::new();
             self.archive.set_responsible(is_responsible);
             self.cancel_snapshot();
+            if is_responsible {
+                self.report_last_known();
+            }
         }
 
         match self.pause_reason() {

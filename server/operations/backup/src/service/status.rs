@@ -38,12 +38,47 @@ pub(super) enum BackupStep {
     Snapshot,
 }
 
+/// Gauge that is exported only while its value is known.
+struct OptionalGauge {
+    registry: Registry,
+    gauge: IntGauge,
+    is_exported: bool,
+}
+
+impl OptionalGauge {
+    fn new(registry: &Registry, name: &str, help: &str) -> Self {
+        Self {
+            registry: registry.clone(),
+            gauge: IntGauge::new(name, help).expect("the name is a valid constant"),
+            is_exported: false,
+        }
+    }
+
+    fn set(&mut self, value: Option<i64>) {
+        if let Some(value) = value {
+            self.gauge.set(value);
+        }
+        if self.is_exported == value.is_some() {
+            return;
+        }
+
+        // Neither call can fail, because a member has one backup task at a time.
+        self.is_exported = value.is_some();
+        let gauge = Box::new(self.gauge.clone());
+        let _ = if self.is_exported {
+            self.registry.register(gauge)
+        } else {
+            self.registry.unregister(gauge)
+        };
+    }
+}
+
 /// Backup status, updated by the responsible member.
 pub(super) struct BackupStatus {
     shared: Arc<Shared>,
     registry: Registry,
-    verified: IntGauge,
-    archived: IntGauge,
+    verified: OptionalGauge,
+    archived: OptionalGauge,
     spooled: IntGauge,
     location: String,
     clock: WallClock,
@@ -57,10 +92,8 @@ pub(super) struct BackupStatus {
 impl Drop for BackupStatus {
     fn drop(&mut self) {
         self.set_idle();
-        for gauge in [&self.verified, &self.archived, &self.spooled] {
-            // Fails only if it was not registered.
-            let _ = self.registry.unregister(Box::new(gauge.clone()));
-        }
+        // Fails only if it was not registered.
+        let _ = self.registry.unregister(Box::new(self.spooled.clone()));
     }
 }
 
@@ -72,16 +105,18 @@ impl BackupStatus {
         handle: &MemberHandle,
     ) -> Self {
         let registry = handle.registry();
-        let verified = gauge(
+        let verified = OptionalGauge::new(
             registry,
             "kvorum_backup_last_verified_timestamp_seconds",
-            "Unix time of the last verified backup snapshot; 0 on members that do not save backups.",
+            "Unix time of the last verified backup snapshot. Absent if there is none, and on members that do not \
+             report on backups.",
         );
 
-        let archived = gauge(
+        let archived = OptionalGauge::new(
             registry,
             "kvorum_backup_archived_revision",
-            "Latest revision that can be restored from the backups; 0 on members that do not save backups.",
+            "Latest revision that can be restored from the backups. Absent until the member has listed the target, \
+             and on members that do not report on backups.",
         );
         let spooled = gauge(
             registry,
@@ -127,9 +162,9 @@ impl BackupStatus {
     pub(super) fn set_idle(&mut self) {
         self.since = None;
         self.problems.clear();
-        for gauge in [&self.verified, &self.archived, &self.spooled] {
-            gauge.set(0);
-        }
+        self.verified.set(None);
+        self.archived.set(None);
+        self.spooled.set(0);
         self.shared.files.send_replace(None);
         self.shared.snapshot.send_replace(SnapshotState::Idle);
         self.shared
@@ -246,8 +281,12 @@ impl BackupStatus {
         let verified = report.verified_unix_ms.map(Timestamp::from_unsigned_ms);
         let age = now.since(verified.unwrap_or(since));
         report.is_stale = age > interval * 2 + GRACE;
-        self.verified.set(verified.map_or(0, Timestamp::unix_s));
-        self.archived.set(report.archived_revision);
+
+        // The last known list is replicated after each snapshot, but not after each change.
+        let is_archived_known = report.archived_revision > 0 && !report.is_last_known;
+        self.verified.set(verified.map(Timestamp::unix_s));
+        self.archived
+            .set(is_archived_known.then_some(report.archived_revision));
         self.spooled.set(i64::try_from(spooled).unwrap_or(i64::MAX));
         self.log_if_stale(&report, verified);
 

@@ -13,6 +13,8 @@ use crate::service::{BackupConfig, BackupService, BackupTask, HostConfig};
 use crate::target::AllowedPaths;
 
 const DAY: Duration = Duration::from_hours(24);
+const VERIFIED: &str = "kvorum_backup_last_verified_timestamp_seconds";
+const ARCHIVED: &str = "kvorum_backup_archived_revision";
 
 struct Host {
     member: Member,
@@ -67,6 +69,13 @@ impl Host {
         state.map(|state| state.report).unwrap_or_default()
     }
 
+    /// Returns the value of a gauge, if it is exported.
+    fn metric(&self, name: &str) -> Option<i64> {
+        let families = self.handle.registry().gather();
+        let family = families.iter().find(|family| family.name() == name)?;
+        Some(family.get_metric()[0].get_gauge().get_value() as i64)
+    }
+
     /// Ticks until the report meets a condition.
     async fn tick_until(&self, task: &mut BackupTask, condition: fn(&BackupReport) -> bool) {
         for _ in 0..3000 {
@@ -98,5 +107,34 @@ async fn failed_snapshot_is_retried_despite_a_recent_one() {
         .failed(BackupStep::Snapshot, "no space".to_owned());
     host.tick_until(&mut task, |report| report.last_error.is_none())
         .await;
+    host.member.stop();
+}
+
+#[tokio::test]
+async fn metrics_are_true_or_absent_after_a_takeover() {
+    let dir = TempDir::new();
+    let mut host = Host::start(&dir).await;
+    let task = host.back_up().await;
+    let verified = host.metric(VERIFIED);
+    assert!(verified > Some(0) && host.metric(ARCHIVED) > Some(0));
+    drop(task);
+
+    fs::remove_dir_all(dir.location()).expect("exists");
+    let mut task = host.new_task();
+    assert_eq!((host.metric(VERIFIED), host.metric(ARCHIVED)), (None, None));
+    host.tick_until(&mut task, |report| report.last_error.is_some())
+        .await;
+    assert_eq!(
+        (host.metric(VERIFIED), host.metric(ARCHIVED)),
+        (verified, None)
+    );
+    drop(task);
+
+    // The backups in one target say nothing about another.
+    host.config.target += "-other";
+    let mut task = host.new_task();
+    host.tick_until(&mut task, |report| report.last_error.is_some())
+        .await;
+    assert_eq!(host.metric(VERIFIED), None);
     host.member.stop();
 }
