@@ -289,7 +289,7 @@ fn describe_backups(backups: &BackupReport) -> String {
     let problem = problem
         .map(|problem| format!("Last error: {problem}\n"))
         .unwrap_or_default();
-    if backups.is_paused && verified.is_none() {
+    if verified.is_none() && (backups.is_paused || backups.folder.is_none()) {
         return format!("Backups in {target}: state unknown\n{problem}");
     }
 
@@ -297,14 +297,17 @@ fn describe_backups(backups: &BackupReport) -> String {
         || "not verified yet".to_owned(),
         |time| format!("last verified {}", format::moment(time)),
     );
-    let archived = format::signed(backups.archived_revision);
+    let revision = format::signed(backups.archived_revision);
+    let archived = match backups.archived_revision {
+        0 => String::new(),
+        _ if backups.is_last_known => format!(", archived up to revision {revision} (last known)"),
+        _ => format!(", archived up to revision {revision}"),
+    };
     let pending = match backups.pending_files {
         0 => String::new(),
         files => format!(", {} change files pending upload", format::count(files)),
     };
-    format!(
-        "Backups in {target}: {verified}, archived up to revision {archived}{pending}\n{problem}"
-    )
+    format!("Backups in {target}: {verified}{archived}{pending}\n{problem}")
 }
 
 pub(crate) const fn role(member: &MemberStatus) -> &'static str {
@@ -355,6 +358,21 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn backups_that_were_not_listed_are_unknown() {
+        let mut report = BackupReport {
+            target: "/b".into(),
+            ..BackupReport::default()
+        };
+        assert_eq!(describe_backups(&report), "Backups in /b: state unknown\n");
+
+        report.folder = Some("/b/site-1".into());
+        assert_eq!(
+            describe_backups(&report),
+            "Backups in /b: not verified yet\n"
+        );
+    }
 
     #[test]
     fn row_shows_unreachable_duration() {

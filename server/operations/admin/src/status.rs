@@ -17,7 +17,7 @@ pub async fn report(admin: &Admin) -> StatusReport {
         admin.process.health.refresh()
     );
     let reports = responses.iter().filter_map(MemberReport::report).flatten();
-    let backups = match reports.max_by_key(|report| report.verified_unix_ms) {
+    let backups = match reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms)) {
         Some(latest) => Some(latest.clone()),
         None => missing_backups(&admin.queries).await,
     };
@@ -42,12 +42,13 @@ async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
             .as_ref()
             .filter(|_| setting.name == BACKUP_TARGET)
     })?;
-    let problem = "no running member is taking backups: set backup-target on all members, and check the name in \
-        backup-member";
+
+    // This is also the state for a moment after a start or a leader change.
+    let problem = "no member is taking backups at the moment; if this lasts, set backup-target on all members, and \
+        check the name in backup-member";
 
     Some(BackupReport {
         target: target.clone(),
-        is_stale: true,
         is_paused: true,
         last_error: Some(problem.to_owned()),
         ..BackupReport::default()

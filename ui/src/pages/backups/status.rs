@@ -43,7 +43,10 @@ fn tile_texts(overview: &BackupOverview, now_ms: u64) -> [(&'static str, String,
     let from = range.map_or_else(unknown, |range| {
         moment(range.from_unix_ms, range.from_revision)
     });
-    let to = range.map_or_else(unknown, |range| moment(range.to_unix_ms, range.to_revision));
+    let mut to = range.map_or_else(unknown, |range| moment(range.to_unix_ms, range.to_revision));
+    if range.is_some() && inventory(overview).is_some_and(|inventory| inventory.is_last_known) {
+        to.1.push_str(" (last known)");
+    }
 
     let verified = overview
         .state

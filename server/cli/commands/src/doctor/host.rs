@@ -154,13 +154,17 @@ fn cluster(report: &StatusReport) -> Vec<Finding> {
     findings
 }
 
+/// Fails only on an error of the backups themselves. A pause or an overdue snapshot is normal after a start, and the
+/// health checks report one that lasts.
 fn backups(report: &BackupReport) -> Verdict {
+    let target = &report.target;
     match &report.last_error {
-        Some(problem) => bail!("{}: {problem}", report.target),
-        None if report.is_stale => bail!(
-            "the latest backup in {} is overdue; check the log",
-            report.target
-        ),
-        None => Ok(format!("saved to {}", report.target)),
+        Some(problem) if report.is_paused => advise(format!("{target}: {problem}")),
+        Some(problem) => bail!("{target}: {problem}"),
+        None if report.is_stale => advise(format!("the next snapshot in {target} is overdue")),
+        None if report.is_last_known || report.verified_unix_ms.is_none() => {
+            advise(format!("backups to {target} are starting"))
+        }
+        None => Ok(format!("saved to {target}")),
     }
 }

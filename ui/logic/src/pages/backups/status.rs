@@ -21,6 +21,7 @@ pub fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
         (Some(_), _) => "Failing",
         _ if report.is_stale => "Stale",
         (None, None) => "Starting",
+        _ if report.is_last_known => "Starting",
         (None, Some(_)) => "Healthy",
     };
     let waiting = format::plural(report.pending_files, "change log is", "change logs are");
@@ -41,6 +42,26 @@ mod tests {
 
     use super::*;
 
+    fn overview(report: BackupReport) -> BackupOverview {
+        BackupOverview {
+            state: Some(BackupState {
+                report,
+                ..BackupState::default()
+            }),
+            ..BackupOverview::default()
+        }
+    }
+
+    #[test]
+    fn last_known_snapshot_is_not_healthy() {
+        let report = BackupReport {
+            verified_unix_ms: Some(1000),
+            is_last_known: true,
+            ..BackupReport::default()
+        };
+        assert_eq!(assess(&overview(report)), ("Starting", None));
+    }
+
     #[test]
     fn old_snapshot_is_not_healthy() {
         for (is_stale, problem, expected) in [
@@ -54,14 +75,7 @@ mod tests {
                 last_error: problem.clone(),
                 ..BackupReport::default()
             };
-            let overview = BackupOverview {
-                state: Some(BackupState {
-                    report,
-                    ..BackupState::default()
-                }),
-                ..BackupOverview::default()
-            };
-            assert_eq!(assess(&overview), (expected, problem));
+            assert_eq!(assess(&overview(report)), (expected, problem));
         }
     }
 }
