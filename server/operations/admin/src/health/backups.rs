@@ -2,22 +2,33 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::format;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::{BackupReport, format};
 use kvorum_types::Timestamp;
 
 use super::cluster_input::ClusterInput;
 use super::tracker::link;
 
-/// Time for which backups may fail without a warning. Covers a leader change or a brief outage.
+/// Time for which backups may fail or be stale without a warning. Covers a leader change, a brief outage, and the first
+/// snapshot after a long downtime.
 const GRACE: Duration = Duration::from_mins(5);
 
 /// Evaluator of `stale-backups`, `no-backups`, `backup-disk` and `restore-drill`.
 #[derive(Debug, Default)]
 pub(super) struct BackupChecks {
-    /// Start of the current failure.
-    failing_since: Option<Timestamp>,
+    /// Time for which the backups were seen failing since they last worked. An unknown state neither adds to it nor
+    /// resets it, so a leader change neither starts a warning nor ends one.
+    failed_for: Duration,
+    /// Time of the previous evaluation, if the backups were failing then.
+    last_failing: Option<Timestamp>,
+}
+
+/// Returns the report of the member that takes the backups, or else the best one of a paused member.
+fn best_report<'a>(input: &'a ClusterInput<'_>) -> Option<&'a BackupReport> {
+    let reports = input.reporting();
+    let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
+    reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms))
 }
 
 fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
@@ -39,8 +50,14 @@ fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
 }
 
 impl BackupChecks {
+    /// Records that the checks cannot be evaluated now.
+    pub(super) fn suspend(&mut self) {
+        self.last_failing = None;
+    }
+
     pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
         if input.reporting().any(|(_, report)| report.is_restore_drill) {
+            *self = Self::default();
             let detail = "This cluster was restored, and its backups and notifications are paused. Once the original is \
                           permanently gone, run `kvorum config unset restore-drill`.";
             let check = HealthCheck::new(
@@ -62,7 +79,7 @@ impl BackupChecks {
         }
 
         // A member that has not reported may have a target in its own configuration.
-        self.failing_since = None;
+        *self = Self::default();
         if !input.is_complete() {
             let names = [CheckName::StaleBackups, CheckName::NoBackups];
             return names.map(HealthCheck::unknown).to_vec();
@@ -77,14 +94,8 @@ impl BackupChecks {
     fn stale_backups(&mut self, input: &ClusterInput<'_>) -> Option<HealthCheck> {
         let name = CheckName::StaleBackups;
         let now = Timestamp::from_unsigned_ms(input.overview.now.unix_ms);
-        let warning = |title, detail| {
-            let check = HealthCheck::new(name, Warning, title, detail);
-            Some(check.with_remedy(link("View backups", "/backups")))
-        };
-
-        let reports = input.reporting();
-        let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
-        let report = reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms));
+        let last_failing = self.last_failing.take();
+        let report = best_report(input);
 
         // A member that has not reported may be the one that takes the backups.
         let members = input.overview.members.iter();
@@ -92,31 +103,39 @@ impl BackupChecks {
         if report.is_none_or(|report| report.is_paused)
             && input.reporting().count() < reachable.count()
         {
-            self.failing_since = None;
             return Some(HealthCheck::unknown(name));
         }
 
-        let problem = report.map_or(
-            Some("no running member is taking backups; check backup-target and backup-member"),
-            |report| report.last_error.as_deref(),
-        );
-        self.failing_since = problem.map(|_| self.failing_since.unwrap_or(now));
+        let problem = match report {
+            None => "no running member is taking backups; check backup-target and backup-member",
+            Some(report) => match report.last_error.as_deref() {
+                Some(error) => error,
+                None if report.is_stale => "see the log",
+                None if report.is_last_known || report.verified_unix_ms.is_none() => {
+                    return Some(HealthCheck::unknown(name));
+                }
+                None => {
+                    self.failed_for = Duration::ZERO;
+                    return None;
+                }
+            },
+        };
 
-        if let Some(report) = report.filter(|report| report.is_stale) {
-            let cause = problem.unwrap_or("see the log");
-            let detail = format!("No recent verified backup in {}: {cause}.", report.target);
-            return warning("Stale backups", detail);
+        self.failed_for += now.since(last_failing.unwrap_or(now));
+        self.last_failing = Some(now);
+        if self.failed_for < GRACE {
+            return Some(HealthCheck::unknown(name));
         }
 
-        let failing = now.since(self.failing_since.unwrap_or(now));
-        match problem {
-            Some(problem) if failing >= GRACE => {
-                let duration = format::duration(failing.as_secs() * 1000);
-                let detail = format!("Backups have been failing for {duration}: {problem}.");
-                warning("Backups failing", detail)
-            }
-            None if report.is_some_and(|report| report.verified_unix_ms.is_some()) => None,
-            _ => Some(HealthCheck::unknown(name)),
-        }
+        let check = if let Some(report) = report.filter(|report| report.is_stale) {
+            let target = &report.target;
+            let detail = format!("No recent verified backup in {target}: {problem}.");
+            HealthCheck::new(name, Warning, "Stale backups", detail)
+        } else {
+            let duration = format::duration(self.failed_for.as_secs() * 1000);
+            let detail = format!("Backups have been failing for {duration}: {problem}.");
+            HealthCheck::new(name, Warning, "Backups failing", detail)
+        };
+        Some(check.with_remedy(link("View backups", "/backups")))
     }
 }

@@ -71,7 +71,7 @@ impl ClusterChecks {
             results.extend(self.backups.evaluate(input));
             results.extend(no_notifications(input));
         } else {
-            self.backups = BackupChecks::default();
+            self.backups.suspend();
             self.silent_since.clear();
             results.push(availability::quorum_lost(input));
             results.extend(NEED_QUORUM.map(HealthCheck::unknown));

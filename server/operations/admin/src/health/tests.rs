@@ -270,6 +270,55 @@ fn tolerates_upgrades_and_brief_backup_failures() {
     assert_eq!(cluster.evaluate(), ["Mixed versions", "Backups failing"]);
 }
 
+/// Returns a cluster whose leader has a verified backup, and reports `report` otherwise.
+fn cluster_with_backups(report: BackupReport) -> Cluster {
+    let mut cluster = Cluster::new();
+    cluster.reports[0].has_backup_target = true;
+    cluster.reports[0].backups = Some(BackupReport {
+        verified_unix_ms: Some(1),
+        ..report
+    });
+    cluster
+}
+
+#[test]
+fn start_after_long_downtime_raises_no_backup_warning() {
+    let mut cluster = cluster_with_backups(BackupReport {
+        is_stale: true,
+        ..BackupReport::default()
+    });
+    assert!(cluster.evaluate().is_empty());
+
+    cluster.overview.now.unix_ms += 5 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Stale backups"]);
+}
+
+#[test]
+fn leader_change_does_not_end_a_backup_warning() {
+    let name = CheckName::StaleBackups;
+    let mut cluster = cluster_with_backups(BackupReport {
+        last_error: Some("access denied".into()),
+        ..BackupReport::default()
+    });
+    cluster.evaluate();
+    cluster.overview.now.unix_ms += 5 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Backups failing"]);
+
+    // The successor has not tried the target yet.
+    let failing = cluster.reports[0].backups.take();
+    cluster.reports[1].backups = Some(BackupReport {
+        verified_unix_ms: Some(1),
+        is_last_known: true,
+        ..BackupReport::default()
+    });
+    cluster.evaluate();
+    assert_eq!(cluster.check(name).last_severity, Some(Warning));
+
+    cluster.reports[1].backups = failing;
+    cluster.evaluate();
+    assert_eq!(cluster.check(name).severity, Warning);
+}
+
 #[test]
 fn backups_are_unknown_while_running_member_does_not_report() {
     let mut cluster = Cluster::new();
