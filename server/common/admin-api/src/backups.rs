@@ -34,6 +34,21 @@ pub struct BackupReport {
     pub is_paused: bool,
     /// Last failure since the last success.
     pub last_error: Option<String>,
+    /// Set while expired backups cannot be deleted. New backups are saved nevertheless.
+    #[serde(default)]
+    pub prune_failure: Option<PruneFailure>,
+}
+
+/// Failure to delete the backups that are past retention.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PruneFailure {
+    /// Time of the first failed attempt, in Unix milliseconds.
+    pub since_unix_ms: u64,
+    /// True once a retry has failed after the grace period.
+    pub is_persistent: bool,
+    /// Error of a failed attempt.
+    pub error: String,
 }
 
 /// Response of `GetBackupOverview`. Available without a quorum.
@@ -54,6 +69,9 @@ pub struct BackupOverview {
     pub member: String,
     /// State of the backups; `None` if no reachable member is taking them.
     pub state: Option<BackupState>,
+    /// True if the check `backup-pruning` is dismissed, because the target is meant to deny deletions.
+    #[serde(default)]
+    pub is_immutable: bool,
 }
 
 impl BackupOverview {

@@ -61,6 +61,8 @@ pub enum CheckName {
     StuckWatcher,
     /// Backups are configured, but there is no recent one.
     StaleBackups,
+    /// Expired backups cannot be deleted. Only advice once it is dismissed.
+    BackupPruning,
     /// This is a restored cluster whose backups and notifications are paused.
     RestoreDrill,
     /// A member could not apply a cluster setting.
@@ -75,7 +77,7 @@ pub enum CheckName {
 
 impl CheckName {
     /// All checks, in order.
-    pub const ALL: [Self; 31] = [
+    pub const ALL: [Self; 32] = [
         Self::Quorum,
         Self::NoLeader,
         Self::Alarm,
@@ -102,6 +104,7 @@ impl CheckName {
         Self::AccessControl,
         Self::StuckWatcher,
         Self::StaleBackups,
+        Self::BackupPruning,
         Self::RestoreDrill,
         Self::SettingNotApplied,
         Self::NoBackups,
@@ -139,6 +142,7 @@ impl CheckName {
             Self::AccessControl => "access-control",
             Self::StuckWatcher => "stuck-watcher",
             Self::StaleBackups => "stale-backups",
+            Self::BackupPruning => "backup-pruning",
             Self::RestoreDrill => "restore-drill",
             Self::BackupDisk => "backup-disk",
             Self::SettingNotApplied => "setting-not-applied",
@@ -153,7 +157,7 @@ impl CheckName {
     pub const fn is_dismissible(self) -> bool {
         matches!(
             self,
-            Self::NoBackups | Self::BackupDisk | Self::NoNotifications
+            Self::BackupPruning | Self::NoBackups | Self::BackupDisk | Self::NoNotifications
         )
     }
 

@@ -14,6 +14,7 @@ use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
     BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult, NewRecoveryKey,
 };
+use kvorum_admin_api::health::CheckName;
 use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, ErrorCode, Secret};
@@ -63,6 +64,7 @@ pub(crate) async fn overview(
             .backup_service
             .recovery_public_key(&view),
         members: candidates(&console).map(|member| member.name).collect(),
+        is_immutable: is_immutable(&console),
         ..BackupOverview::default()
     };
 
@@ -71,6 +73,15 @@ pub(crate) async fn overview(
         overview.state = Some(state);
     }
     Ok(overview)
+}
+
+/// Returns `true` if an administrator has declared that the target denies deletions.
+fn is_immutable(console: &ConsoleState) -> bool {
+    let view = console.member.settings().view();
+    let dismissed = view.list(catalog::DISMISSED_ADVICE);
+    dismissed
+        .iter()
+        .any(|name| name == CheckName::BackupPruning.as_str())
 }
 
 /// Generates a recovery key for a browser. It has no effect until its `backup-key` is set, which is audited.
@@ -196,7 +207,11 @@ impl ConnectionTest<'_> {
 
         // Also after a failure, which may have occurred after the probe was written.
         let deleted = self.step_all(&members, TestStep::Delete).await;
-        let results = members.into_iter().zip(first_errors(results, deleted));
+        if !is_immutable(self.console) {
+            results = first_errors(results, deleted);
+        }
+
+        let results = members.into_iter().zip(results);
         results
             .filter(|(_, result)| *result != Ok(false))
             .map(|(member, result)| BackupTestResult {

@@ -14,7 +14,7 @@ use super::tracker::link;
 /// snapshot after a long downtime.
 const GRACE: Duration = Duration::from_mins(5);
 
-/// Evaluator of `stale-backups`, `no-backups`, `backup-disk` and `restore-drill`.
+/// Evaluator of `stale-backups`, `backup-pruning`, `no-backups`, `backup-disk` and `restore-drill`.
 #[derive(Debug, Default)]
 pub(super) struct BackupChecks {
     /// Time for which the backups were seen failing since they last worked. An unknown state neither adds to it nor
@@ -29,6 +29,31 @@ fn best_report<'a>(input: &'a ClusterInput<'_>) -> Option<&'a BackupReport> {
     let reports = input.reporting();
     let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
     reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms))
+}
+
+fn backup_pruning(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let name = CheckName::BackupPruning;
+    let is_current = |report: &&BackupReport| {
+        !report.is_paused && !report.is_last_known && report.folder.is_some()
+    };
+    let Some(report) = best_report(input).filter(is_current) else {
+        return Some(HealthCheck::unknown(name));
+    };
+    let failure = report.prune_failure.as_ref();
+    let failure = failure.filter(|failure| failure.is_persistent)?;
+
+    // A dismissal declares that the target is immutable. Nothing is wrong then, and only advice can be hidden.
+    let is_dismissed = input.dismissed.iter().any(|other| other == name.as_str());
+    let severity = if is_dismissed { Advice } else { Warning };
+
+    let detail = format!(
+        "Expired backups cannot be deleted, so the target keeps growing: {}. Allow deletions and run `kvorum backup \
+         now`, or dismiss this check if the target is immutable.",
+        failure.error
+    );
+    let mut check = HealthCheck::new(name, severity, "Backups not pruned", detail);
+    check.since_unix_ms = failure.since_unix_ms;
+    Some(check.with_remedy(link("View backups", "/backups")))
 }
 
 fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
@@ -74,6 +99,7 @@ impl BackupChecks {
             return self
                 .stale_backups(input)
                 .into_iter()
+                .chain(backup_pruning(input))
                 .chain(backup_disk(input))
                 .collect();
         }
@@ -81,7 +107,11 @@ impl BackupChecks {
         // A member that has not reported may have a target in its own configuration.
         *self = Self::default();
         if !input.is_complete() {
-            let names = [CheckName::StaleBackups, CheckName::NoBackups];
+            let names = [
+                CheckName::StaleBackups,
+                CheckName::BackupPruning,
+                CheckName::NoBackups,
+            ];
             return names.map(HealthCheck::unknown).to_vec();
         }
 

@@ -20,7 +20,7 @@ const FAILOVERS_FAIL: usize = 4;
 const FAILOVERS_CLEAR: usize = 2;
 
 /// Checks that depend on replicated state, which may be outdated without a quorum.
-const NEED_QUORUM: [CheckName; 10] = [
+const NEED_QUORUM: [CheckName; 11] = [
     CheckName::NoLeader,
     CheckName::Alarm,
     CheckName::MemberDown,
@@ -29,6 +29,7 @@ const NEED_QUORUM: [CheckName; 10] = [
     CheckName::MemberLag,
     CheckName::MixedVersions,
     CheckName::StaleBackups,
+    CheckName::BackupPruning,
     CheckName::NoBackups,
     CheckName::NoNotifications,
 ];

@@ -1,5 +1,6 @@
 //! Tests of thresholds and transitions, with constructed inputs.
 
+use kvorum_admin_api::backups::PruneFailure;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Unknown, Warning};
 use kvorum_admin_api::health::{
     CheckName, CheckRemedy, HealthCheck, describe_tolerance, is_passing, needing_attention,
@@ -26,6 +27,7 @@ struct Cluster {
     overview: Overview,
     reports: Vec<MemberHealth>,
     checks: ClusterChecks,
+    dismissed: Vec<String>,
 }
 
 /// Returns the ID of a member whose name is a hexadecimal digit.
@@ -58,6 +60,7 @@ impl Cluster {
             overview,
             reports: vec![report; 3],
             checks: ClusterChecks::default(),
+            dismissed: Vec::new(),
         }
     }
 
@@ -86,7 +89,7 @@ impl Cluster {
             last_certificates: Some("nightly".into()),
             events: Vec::new(),
             has_channels: true,
-            dismissed: Vec::new(),
+            dismissed: self.dismissed.clone(),
         });
 
         let listed = needing_attention(&self.overview.checks);
@@ -317,6 +320,31 @@ fn leader_change_does_not_end_a_backup_warning() {
     cluster.reports[1].backups = failing;
     cluster.evaluate();
     assert_eq!(cluster.check(name).severity, Warning);
+}
+
+#[test]
+fn persistent_prune_failure_warns_until_dismissed() {
+    let name = CheckName::BackupPruning;
+    let failing = |is_persistent| {
+        cluster_with_backups(BackupReport {
+            folder: Some("s3://bucket/site-1".into()),
+            prune_failure: Some(PruneFailure {
+                since_unix_ms: 1,
+                is_persistent,
+                error: "access denied".into(),
+            }),
+            ..BackupReport::default()
+        })
+    };
+    assert!(failing(false).evaluate().is_empty());
+
+    let mut cluster = failing(true);
+    assert_eq!(cluster.evaluate(), ["Backups not pruned"]);
+    assert!(cluster.check(name).detail.contains("access denied"));
+
+    cluster.dismissed.push(name.as_str().to_owned());
+    assert!(cluster.evaluate().is_empty());
+    assert!(cluster.check(name).is_dismissed);
 }
 
 #[test]

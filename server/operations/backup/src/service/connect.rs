@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kvorum_admin_api::backups::BackupInventory;
 use kvorum_member::{MemberHandle, SITE_RECORD};
 use kvorum_pki::PkiError;
@@ -26,7 +25,7 @@ use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, Targ
 const INVENTORY_RECORD: &str = "backup-inventory";
 /// Number of ranges and of snapshots in that record.
 const RECORDED_MAX: usize = 50;
-/// The inventory is not worth delaying the backups for.
+/// A record for reports is not worth delaying the backups for.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn random() -> Result<u64, BackupError> {
@@ -64,6 +63,7 @@ impl BackupTask {
 
         if let Some(inventory) = inventory {
             self.status.set_files(None, inventory);
+            self.status.set_prune_failure(self.recorded_prune_failure());
         }
         self.status
             .update(self.archive.spool_status(), self.config.interval);
@@ -124,6 +124,7 @@ impl BackupTask {
             saved_state: None,
             snapshot_times: Vec::new(),
         });
+        self.retry_pruning().await;
         self.publish_files().await;
     }
 
@@ -298,18 +299,19 @@ impl BackupTask {
         inventory.is_last_known = true;
         inventory.ranges.truncate(RECORDED_MAX);
         inventory.snapshots.truncate(RECORDED_MAX);
+        let value = serde_json::to_vec(&inventory).expect("plain data");
+        self.replicate(INVENTORY_RECORD, value).await;
+    }
+
+    /// Replaces a record that only serves reports. After a failure, the next snapshot writes it again.
+    pub(super) async fn replicate(&self, name: &str, value: Vec<u8>) {
         let records = self.handle.settings();
-        let version = records
-            .record(INVENTORY_RECORD)
-            .map_or(0, |(version, _)| version);
-        let value = Bytes::from(serde_json::to_vec(&inventory).expect("plain data"));
-        let recorded = tokio::time::timeout(
-            RECORD_TIMEOUT,
-            records.put_record(INVENTORY_RECORD, version, value),
-        )
-        .await;
+        let version = records.record(name).map_or(0, |(version, _)| version);
+
+        let put = records.put_record(name, version, value.into());
+        let recorded = tokio::time::timeout(RECORD_TIMEOUT, put).await;
         if !matches!(recorded, Ok(Ok(_))) {
-            debug!("failed to replicate the backup inventory; retrying after the next listing");
+            debug!(name, "failed to replicate a backup record");
         }
     }
 }

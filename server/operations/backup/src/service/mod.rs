@@ -10,6 +10,7 @@
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
 //! | `paused` | status reporting while no member can save backups |
+//! | `pruning` | deletes expired backups, and keeps track of a failure to do so |
 //! | `saved_snapshot` | uploads a snapshot, reads it back and compares its hash with the store's |
 //! | `site_folder` | tells a new disk from one that is not mounted |
 //! | `status` | state for `kvorum status` and the metrics |
@@ -23,6 +24,7 @@ mod error;
 mod handle;
 mod lifecycle;
 mod paused;
+mod pruning;
 mod saved_snapshot;
 mod settings;
 mod site_folder;
@@ -382,13 +384,7 @@ impl BackupTask {
             .folder
             .location(BackupFile::Snapshot(snapshot.file));
 
-        let time = self.handle.time();
-        if let Err(error) = writer
-            .prune(time.settled - self.config.retention, time.now)
-            .await
-        {
-            warn!(%error, "failed to delete expired backups; retrying after the next snapshot");
-        }
+        self.prune().await;
         self.publish_files().await;
         info!(
             file,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::BackupReport;
-use kvorum_admin_api::backups::BackupInventory;
+use kvorum_admin_api::backups::{BackupInventory, PruneFailure};
 use kvorum_member::MemberHandle;
 use kvorum_peer::WallClock;
 use kvorum_telemetry::metrics::families::gauge;
@@ -213,6 +213,12 @@ impl BackupStatus {
         self.shared
             .report
             .send_modify(|report| self.get_or_init(report).is_on_data_disk = is_on_data_disk);
+    }
+
+    pub(super) fn set_prune_failure(&self, failure: Option<PruneFailure>) {
+        self.shared
+            .report
+            .send_modify(|report| self.get_or_init(report).prune_failure = failure);
     }
 
     /// Reports what can be restored. `folder` is `None` if this member cannot read those files.

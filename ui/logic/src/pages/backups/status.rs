@@ -16,12 +16,18 @@ pub fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
     };
 
     let report = &state.report;
+    let prune_failure = report.prune_failure.as_ref();
+    let prune_problem = prune_failure
+        .filter(|failure| failure.is_persistent && !overview.is_immutable)
+        .map(|failure| format!("expired backups cannot be deleted: {}", failure.error));
+
     let word = match (&report.last_error, report.verified_unix_ms) {
         _ if report.is_paused => "Paused",
         (Some(_), _) => "Failing",
         _ if report.is_stale => "Stale",
         (None, None) => "Starting",
         _ if report.is_last_known => "Starting",
+        _ if prune_problem.is_some() => "Not pruned",
         (None, Some(_)) => "Healthy",
     };
     let waiting = format::plural(report.pending_files, "change log is", "change logs are");
@@ -32,13 +38,13 @@ pub fn assess(overview: &BackupOverview) -> (&'static str, Option<String>) {
             0 => problem.clone(),
             _ => format!("{problem}; {waiting} waiting on the member"),
         });
-    (word, problem)
+    (word, problem.or(prune_problem))
 }
 
 #[cfg(test)]
 mod tests {
     use kvorum_admin_api::BackupReport;
-    use kvorum_admin_api::backups::BackupState;
+    use kvorum_admin_api::backups::{BackupState, PruneFailure};
 
     use super::*;
 
@@ -60,6 +66,23 @@ mod tests {
             ..BackupReport::default()
         };
         assert_eq!(assess(&overview(report)), ("Starting", None));
+    }
+
+    #[test]
+    fn denied_pruning_is_healthy_only_in_an_immutable_target() {
+        let mut overview = overview(BackupReport {
+            verified_unix_ms: Some(1000),
+            prune_failure: Some(PruneFailure {
+                since_unix_ms: 1000,
+                is_persistent: true,
+                error: "access denied".to_owned(),
+            }),
+            ..BackupReport::default()
+        });
+        assert_eq!(assess(&overview).0, "Not pruned");
+
+        overview.is_immutable = true;
+        assert_eq!(assess(&overview), ("Healthy", None));
     }
 
     #[test]

@@ -6,8 +6,10 @@ use std::time::Duration;
 use kvorum_admin_api::BackupReport;
 use kvorum_member::{Member, MemberHandle};
 use kvorum_pki::recovery_key::RecoveryKey;
+use kvorum_types::Timestamp;
 
 use super::{TempDir, start};
+use crate::format::{BackupFile, SnapshotFile};
 use crate::service::status::BackupStep;
 use crate::service::{BackupConfig, BackupService, BackupTask, HostConfig};
 use crate::target::AllowedPaths;
@@ -136,5 +138,41 @@ async fn metrics_are_true_or_absent_after_a_takeover() {
     host.tick_until(&mut task, |report| report.last_error.is_some())
         .await;
     assert_eq!(host.metric(VERIFIED), None);
+    host.member.stop();
+}
+
+#[tokio::test]
+async fn failed_pruning_is_reported_until_a_retry_succeeds() {
+    let dir = TempDir::new();
+    let host = Host::start(&dir).await;
+    let mut task = host.back_up().await;
+
+    // Not even root can delete a directory as a file.
+    let expired = SnapshotFile {
+        revision: 1,
+        time: Timestamp::from_unix_s(1_000_000_000),
+    };
+    let site = &mut task.timeline.as_mut().expect("is open").writer.site;
+    site.catalog.add_snapshot_file(expired, 0);
+    let path = site.folder.location(BackupFile::Snapshot(expired));
+    fs::create_dir(&path).expect("writes");
+
+    assert!(host.service.request_snapshot());
+    host.tick_until(&mut task, |report| report.prune_failure.is_some())
+        .await;
+    assert_eq!(host.report().last_error, None);
+    drop(task);
+
+    let mut task = host.new_task();
+    task.report_last_known();
+    assert!(host.report().prune_failure.is_some());
+
+    // The retry does not wait for the next snapshot.
+    fs::remove_dir(&path).expect("exists");
+    fs::write(&path, "").expect("writes");
+    host.tick_until(&mut task, |report| report.prune_failure.is_none())
+        .await;
+    assert!(fs::metadata(&path).is_err());
+    assert_eq!(task.recorded_prune_failure(), None);
     host.member.stop();
 }

@@ -1,0 +1,91 @@
+//! Deletes expired backups, and keeps track of a failure to do so.
+//!
+//! Attempts may be a day apart, so a failure is replicated. A restart or a leader change then does not hide it.
+
+use std::time::Duration;
+
+use kvorum_admin_api::backups::PruneFailure;
+use kvorum_types::Timestamp;
+use tracing::warn;
+
+use super::BackupTask;
+
+/// Task record with the current [`PruneFailure`] as JSON, or `null`.
+const FAILURE_RECORD: &str = "backup-prune-failure";
+/// Time after the first failure from which another one counts as persistent.
+const GRACE: Duration = Duration::from_mins(5);
+
+/// Returns the state after a failed attempt at `now`.
+fn after_failure(earlier: Option<&PruneFailure>, error: String, now: Timestamp) -> PruneFailure {
+    let since = earlier.map_or(now, |earlier| {
+        Timestamp::from_unsigned_ms(earlier.since_unix_ms)
+    });
+    PruneFailure {
+        since_unix_ms: since.unsigned_ms(),
+        // The distance, because the clock may have been set back since.
+        is_persistent: now.distance(since) >= GRACE,
+        error,
+    }
+}
+
+impl BackupTask {
+    pub(super) fn recorded_prune_failure(&self) -> Option<PruneFailure> {
+        let (_, value) = self.handle.settings().record(FAILURE_RECORD)?;
+        serde_json::from_slice::<Option<PruneFailure>>(&value).ok()?
+    }
+
+    /// Deletes the files that are past retention, and reports the result.
+    pub(super) async fn prune(&mut self) {
+        let Some(timeline) = &mut self.timeline else {
+            return;
+        };
+        let time = self.handle.time();
+        let since = time.settled - self.config.retention;
+        let result = timeline.writer.prune(since, time.now).await;
+
+        let recorded = self.recorded_prune_failure();
+        let failure = result.err().map(|error| {
+            warn!(%error, "failed to delete expired backups; retrying");
+            after_failure(recorded.as_ref(), error.to_string(), time.now)
+        });
+        self.status.set_prune_failure(failure.clone());
+
+        // The error may differ each time, and an immutable bucket fails forever, so only a change of state is written.
+        let state = |failure: &PruneFailure| failure.is_persistent;
+        if failure.as_ref().map(state) != recorded.as_ref().map(state) {
+            let value = serde_json::to_vec(&failure).expect("plain data");
+            self.replicate(FAILURE_RECORD, value).await;
+        }
+    }
+
+    /// Prunes again if the last attempt of any member has failed.
+    pub(super) async fn retry_pruning(&mut self) {
+        let failure = self.recorded_prune_failure();
+        // A snapshot that has no entry yet would look abandoned if its upload has outlasted the retention.
+        let is_due = failure.is_some() && self.snapshot.is_none() && self.uploaded.is_none();
+
+        self.status.set_prune_failure(failure);
+        if is_due {
+            self.prune().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn failure_is_persistent_once_a_late_retry_fails() {
+        let start = Timestamp::from_unix_s(1_800_000_000);
+        let first = after_failure(None, String::new(), start);
+        let early = after_failure(Some(&first), String::new(), start + GRACE / 2);
+        let late = after_failure(Some(&early), String::new(), start + GRACE);
+
+        assert_eq!(late.since_unix_ms, start.unsigned_ms());
+        assert_eq!(
+            [first, early, late].map(|failure| failure.is_persistent),
+            [false, false, true]
+        );
+    }
+}
