@@ -2,11 +2,18 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::format;
+use crate::health_summary::Severity;
+
+const DAY_MS: u64 = 86_400_000;
+/// Longest shutdown that is routine work. It leaves time to reboot a host.
+const ROUTINE_MS_MAX: u64 = 5 * 60_000;
+
 /// Outages and downtime of the last 14 days, as far as the reachable members have recorded them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Availability {
-    /// Start of the period that the records cover, in Unix milliseconds.
+    /// Start of the period that the records cover, in Unix milliseconds. It includes all of the first outage.
     pub since_unix_ms: u64,
     /// End of that period, which is the time of this report.
     pub until_unix_ms: u64,
@@ -24,6 +31,10 @@ pub struct Outage {
     pub start_unix_ms: u64,
     /// Duration so far; `None` if the clocks cannot tell it.
     pub duration_ms: Option<u64>,
+    /// True if the members may have stopped after `start_unix_ms`, as after a power failure, so that the outage may have
+    /// been shorter than `duration_ms`.
+    #[serde(default)]
+    pub is_upper_bound: bool,
     /// True if it has not ended.
     pub is_ongoing: bool,
     /// What the members observed.
@@ -42,7 +53,7 @@ pub enum OutageCause {
     },
     /// Too few voters could reach each other.
     NoQuorum {
-        /// Names of the voters that the reporting member could not reach.
+        /// Names of the voters that the reporting member could not reach, or whose disks had stalled.
         unreachable: Vec<String>,
     },
     /// A majority was connected, but had no leader.
@@ -69,4 +80,215 @@ pub struct Downtime {
     pub start_unix_ms: u64,
     /// End, in Unix milliseconds; `None` if the host is still down.
     pub end_unix_ms: Option<u64>,
+}
+
+impl Availability {
+    /// Returns one line such as "Down twice in 14 days, for 3 min 7 s".
+    #[must_use]
+    pub fn summary(&self) -> String {
+        let period = match self.until_unix_ms.saturating_sub(self.since_unix_ms) {
+            ms if ms < 2 * DAY_MS => format::duration(ms),
+            ms => format!("{} days", ms.saturating_add(DAY_MS / 2) / DAY_MS),
+        };
+        let times = match self.outages.len() {
+            0 => return format!("No outage in {period}"),
+            1 => "once".to_owned(),
+            2 => "twice".to_owned(),
+            count => format!("{count} times"),
+        };
+
+        let outages = || self.outages.iter();
+        let known = || outages().filter_map(|outage| outage.duration_ms);
+        let total_ms = known().reduce(u64::saturating_add);
+        let is_upper_bound =
+            outages().any(|outage| outage.is_upper_bound && outage.duration_ms.is_some());
+        let total = describe_duration(total_ms, is_upper_bound);
+
+        let mut text = format!("Down {times} in {period}, for {total}");
+        if total_ms.is_some() && known().count() < self.outages.len() {
+            text += " plus an unknown time";
+        }
+        if outages().any(|outage| outage.is_ongoing) {
+            text += "; still down";
+        }
+        text
+    }
+}
+
+impl Outage {
+    /// Returns a line such as "Down for 2 min 14 s: no quorum, because b and c were unavailable".
+    #[must_use]
+    pub fn describe(&self) -> String {
+        format!(
+            "Down for {}: {}",
+            self.describe_duration(),
+            self.describe_cause()
+        )
+    }
+
+    /// Returns a phrase such as "53 s", "up to 2 min" or "an unknown time".
+    #[must_use]
+    pub fn describe_duration(&self) -> String {
+        let duration = describe_duration(self.duration_ms, self.is_upper_bound);
+        if self.is_ongoing {
+            format!("{duration} so far")
+        } else {
+            duration
+        }
+    }
+
+    /// Returns the cause as a phrase, with the reason for a missing duration.
+    #[must_use]
+    pub fn describe_cause(&self) -> String {
+        let cause = self.cause.describe(self.is_ongoing);
+        match self.duration_ms {
+            Some(_) => cause,
+            None => format!("{cause}; the clocks were not set, or had moved backward"),
+        }
+    }
+
+    /// Returns `true` for a short shutdown, such as the restart of a single member. No one needs to act on it.
+    #[must_use]
+    pub fn is_routine(&self) -> bool {
+        self.cause.is_shutdown() && self.duration_ms.is_some_and(|ms| ms <= ROUTINE_MS_MAX)
+    }
+
+    /// Returns how much attention it deserves; `None` if it is routine.
+    #[must_use]
+    pub fn severity(&self) -> Option<Severity> {
+        let severity = if self.cause.is_shutdown() {
+            Severity::Warning
+        } else {
+            Severity::Critical
+        };
+        (!self.is_routine()).then_some(severity)
+    }
+}
+
+impl OutageCause {
+    /// Returns `true` if all members were shut down, which someone has planned.
+    #[must_use]
+    pub const fn is_shutdown(&self) -> bool {
+        matches!(self, Self::AllStopped { was_shutdown: true })
+    }
+
+    /// Returns a phrase such as "no quorum, because b and c were unavailable".
+    pub(crate) fn describe(&self, is_ongoing: bool) -> String {
+        let (was, were) = if is_ongoing {
+            ("is", "are")
+        } else {
+            ("was", "were")
+        };
+
+        match self {
+            Self::AllStopped { was_shutdown: true } => "all members were shut down".to_owned(),
+            Self::AllStopped { .. } => "all members stopped at once, without a shutdown".to_owned(),
+            Self::NoQuorum { unreachable } => match unreachable.split_last() {
+                None => "no quorum".to_owned(),
+                Some((only, [])) => format!("no quorum, because {only} {was} unavailable"),
+                Some((last, rest)) => format!(
+                    "no quorum, because {} and {last} {were} unavailable",
+                    rest.join(", ")
+                ),
+            },
+            Self::NoLeader => format!("no leader, although a majority {was} connected"),
+        }
+    }
+}
+
+/// Formats a duration in milliseconds that may be unknown, or only an upper bound.
+pub(crate) fn describe_duration(duration_ms: Option<u64>, is_upper_bound: bool) -> String {
+    match duration_ms {
+        None => "an unknown time".to_owned(),
+        // Rounded up, so that it remains a bound.
+        Some(ms) if is_upper_bound => {
+            format!("up to {}", format::duration(ms.saturating_add(999)))
+        }
+        Some(ms) => format::short_duration(ms),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn outage(duration_ms: Option<u64>, cause: OutageCause) -> Outage {
+        Outage {
+            start_unix_ms: 0,
+            duration_ms,
+            is_upper_bound: matches!(
+                cause,
+                OutageCause::AllStopped {
+                    was_shutdown: false
+                }
+            ),
+            is_ongoing: false,
+            cause,
+        }
+    }
+
+    fn stop(duration_ms: Option<u64>, was_shutdown: bool) -> Outage {
+        outage(duration_ms, OutageCause::AllStopped { was_shutdown })
+    }
+
+    fn lost_quorum() -> Outage {
+        let unreachable = vec!["b".to_owned(), "c".to_owned()];
+        outage(Some(134_000), OutageCause::NoQuorum { unreachable })
+    }
+
+    #[test]
+    fn summary_claims_only_what_is_known() {
+        let summary = |until_unix_ms, outages| {
+            let availability = Availability {
+                until_unix_ms,
+                outages,
+                ..Availability::default()
+            };
+            availability.summary()
+        };
+        let fortnight = |outages| summary(14 * DAY_MS, outages);
+
+        assert_eq!(summary(300_000, vec![]), "No outage in 5 min");
+        assert_eq!(
+            fortnight(vec![lost_quorum(), stop(Some(53_000), true)]),
+            "Down twice in 14 days, for 3 min 7 s"
+        );
+        assert_eq!(
+            fortnight(vec![stop(Some(52_100), false)]),
+            "Down once in 14 days, for up to 53 s"
+        );
+        assert_eq!(
+            fortnight(vec![stop(None, false)]),
+            "Down once in 14 days, for an unknown time"
+        );
+        assert_eq!(
+            fortnight(vec![stop(None, false), lost_quorum(), lost_quorum()]),
+            "Down 3 times in 14 days, for 4 min 28 s plus an unknown time"
+        );
+    }
+
+    #[test]
+    fn describes_duration_and_cause() {
+        let ongoing = Outage {
+            is_ongoing: true,
+            ..lost_quorum()
+        };
+
+        assert_eq!(
+            [lost_quorum(), ongoing, stop(None, true)].map(|outage| outage.describe()),
+            [
+                "Down for 2 min 14 s: no quorum, because b and c were unavailable",
+                "Down for 2 min 14 s so far: no quorum, because b and c are unavailable",
+                "Down for an unknown time: all members were shut down; the clocks were not set, or had moved backward",
+            ]
+        );
+    }
+
+    #[test]
+    fn only_a_short_shutdown_is_routine() {
+        assert!(stop(Some(90_000), true).is_routine());
+        assert!(!stop(Some(600_000), true).is_routine());
+        assert!(!stop(Some(1000), false).is_routine());
+        assert!(!stop(None, true).is_routine());
+    }
 }

@@ -48,6 +48,8 @@ pub const fn kind(cause: &LeaderChangeCause) -> &'static str {
         LeaderChangeCause::Unknown => "Unknown",
         LeaderChangeCause::Started => "Start",
         LeaderChangeCause::Recovered => "Recovery",
+        LeaderChangeCause::Resumed { after, .. } if after.is_shutdown() => "Restart",
+        LeaderChangeCause::Resumed { .. } => "Outage",
         LeaderChangeCause::Unresponsive { .. } => "Lost host",
         LeaderChangeCause::Crashed => "Crash",
         LeaderChangeCause::Stopped => "Shutdown",

@@ -1,6 +1,7 @@
 //! Descriptions of leader changes and disk forecasts, shared by the console and the command line.
 
 use crate::assessment::health::Severity;
+use crate::availability::describe_duration;
 use crate::{DiskReport, LeaderChange, LeaderChangeCause, format};
 
 /// A warning is shown if the database or disk will be full within this many seconds. (etcd's alert on database growth)
@@ -13,13 +14,26 @@ const PREDICTABLE_S: u64 = 365 * 86_400;
 pub fn explain_leader_change(change: &LeaderChange) -> String {
     let pause = match change.leaderless_ms {
         None | Some(0) => String::new(),
-        Some(ms) => format!(" No leader for {}.", format::short_duration(ms)),
+        Some(_) => format!(" No leader for {}.", describe_pause(change)),
     };
     format!(
         "{}: {}.{pause}",
         describe_succession(change),
         describe_cause(change)
     )
+}
+
+/// Returns the time without a leader as a phrase, such as "1.4 s", "up to 53 s" or "an unknown time".
+#[must_use]
+pub fn describe_pause(change: &LeaderChange) -> String {
+    let is_upper_bound = matches!(
+        change.cause,
+        LeaderChangeCause::Resumed {
+            is_upper_bound: true,
+            ..
+        }
+    );
+    describe_duration(change.leaderless_ms, is_upper_bound)
 }
 
 /// Returns how much attention a leader change deserves: none if it was planned, and most if the leader crashed.
@@ -34,7 +48,8 @@ pub const fn leader_change_severity(cause: &LeaderChangeCause) -> Severity {
         Cause::Unknown | Cause::Recovered | Cause::Unresponsive { .. } | Cause::SlowDisk => {
             Severity::Warning
         }
-        Cause::Crashed | Cause::Corrupt => Severity::Critical,
+        Cause::Resumed { after, .. } if after.is_shutdown() => Severity::Good,
+        Cause::Crashed | Cause::Corrupt | Cause::Resumed { .. } => Severity::Critical,
     }
 }
 
@@ -61,6 +76,7 @@ pub fn describe_cause(change: &LeaderChange) -> String {
         LeaderChangeCause::Unknown => "cause unknown".to_owned(),
         LeaderChangeCause::Started => "initial election".to_owned(),
         LeaderChangeCause::Recovered => "forced recovery".to_owned(),
+        LeaderChangeCause::Resumed { after, .. } => after.describe(false),
         LeaderChangeCause::Unresponsive { duration_ms } => {
             let duration = format::short_duration(*duration_ms);
             format!("{previous} was unresponsive for {duration}")

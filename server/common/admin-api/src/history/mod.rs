@@ -10,6 +10,7 @@ pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
+use crate::availability::OutageCause;
 use crate::{ByteString, MemberReport};
 
 /// Metrics of all members over a time span.
@@ -327,10 +328,18 @@ pub enum LeaderChangeCause {
     /// No reachable member recorded the cause.
     #[default]
     Unknown,
-    /// Initial election after the members started.
+    /// Initial election of the cluster, or of members that have no record of an earlier one.
     Started,
     /// First election after a forced recovery.
     Recovered,
+    /// First election after the members had stopped, or had lost their quorum.
+    // Only the merged list has this cause. Members never send it to each other, because 0.1.0 cannot decode it.
+    Resumed {
+        /// What had stopped the cluster.
+        after: OutageCause,
+        /// True if the time without a leader may have been shorter than `leaderless_ms`.
+        is_upper_bound: bool,
+    },
     /// The leader stopped responding.
     Unresponsive {
         /// Time since its last message, in milliseconds.

@@ -32,7 +32,9 @@ pub(super) fn encode(election: &RecordedElection) -> SlotData {
 
     let (code, duration_ms, by) = match &election.cause {
         LeaderChangeCause::Unknown => (0, 0, ""),
-        LeaderChangeCause::Started | LeaderChangeCause::Recovered => (1, 0, ""),
+        LeaderChangeCause::Started
+        | LeaderChangeCause::Recovered
+        | LeaderChangeCause::Resumed { .. } => (1, 0, ""),
         LeaderChangeCause::Unresponsive { duration_ms } => (2, *duration_ms, ""),
         LeaderChangeCause::Stopped => (3, 0, ""),
         LeaderChangeCause::SlowDisk => (4, 0, ""),
