@@ -5,7 +5,7 @@
 //! | Folder | Content |
 //! |---|---|
 //! | [`metrics`] | Prometheus metrics |
-//! | [`history`] | the console's two weeks of metrics, and the leader changes |
+//! | [`history`] | the console's two weeks of metrics, the leader changes, and the outages |
 //! | [`clients`] | bounded tables about clients: traffic, slow and denied requests, deletions, lease renewals |
 
 pub mod clients;

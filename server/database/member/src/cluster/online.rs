@@ -11,6 +11,7 @@ use kvorum_core::membership::ClusterMembership;
 use kvorum_peer::stalled_since;
 
 use crate::handle::ClusterHandle;
+use crate::state::MemberState;
 
 /// Time after which a member that this one has reached would have connected back.
 const CALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,18 +35,23 @@ impl Offline {
     }
 }
 
+/// See [`ClusterHandle::offline`].
+pub(crate) fn offline(shared: &MemberState, id: MemberId) -> Option<Offline> {
+    if id == shared.identity.member_id {
+        return stalled_since(shared.log_wait()).map(Offline::DiskStalled);
+    }
+
+    let mut peers = shared.peers.statuses().into_iter();
+    let peer = peers.find(|peer| peer.id == id)?;
+    let unreachable = peer.unreachable_since().map(Offline::Unreachable);
+    unreachable.or(peer.stalled_since.map(Offline::DiskStalled))
+}
+
 impl ClusterHandle<'_> {
     /// Returns why a member, which may be this one, is not online; `None` if it is.
     #[must_use]
     pub fn offline(self, id: MemberId) -> Option<Offline> {
-        let shared = &self.handle.shared;
-        if id == shared.identity.member_id {
-            return stalled_since(shared.log_wait()).map(Offline::DiskStalled);
-        }
-
-        let peer = self.handle.peers().into_iter().find(|peer| peer.id == id)?;
-        let unreachable = peer.unreachable_since().map(Offline::Unreachable);
-        unreachable.or(peer.stalled_since.map(Offline::DiskStalled))
+        offline(&self.handle.shared, id)
     }
 
     /// Describes what this member observes while it has no data yet, or while no member reaches its peer port. Returns

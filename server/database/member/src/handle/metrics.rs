@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_telemetry::Telemetry;
 use kvorum_telemetry::clients::DeniedRequest;
+use kvorum_telemetry::history::availability::AvailabilityRecord;
 use kvorum_telemetry::metrics::{MetricsSnapshot, WatchCounts};
 use prometheus::proto::MetricFamily;
 
@@ -15,6 +16,13 @@ impl MemberHandle {
     #[must_use]
     pub fn telemetry(&self) -> &Telemetry {
         &self.shared.telemetry
+    }
+
+    /// Returns the outages and the downtime of hosts, as this member has seen them.
+    #[must_use]
+    pub fn availability_record(&self) -> AvailabilityRecord {
+        let history = self.shared.telemetry.history();
+        history.availability(self.shared.moment())
     }
 
     /// Records that a request was denied. `operation` is its RPC method, and `required` are the permissions that it needs.

@@ -15,6 +15,7 @@ use kvorum_storage::data_dir::{
 use kvorum_storage::{
     DataDir, DataDirError, StateStoreOptions, StorageError, StoredIdentity, StoredMember,
 };
+use kvorum_types::Timestamp;
 
 use crate::cluster::bootstrap::verify_existing_member;
 use crate::cluster::known_peers::has_peers;
@@ -33,6 +34,8 @@ pub struct OpenedStorage {
     pub(crate) log: OpenLog,
     /// Members as listed in the data directory.
     pub(crate) members: Vec<StoredMember>,
+    /// When the previous run last wrote to the Raft log, by the file system.
+    pub(crate) last_log_write: Option<Timestamp>,
 }
 
 /// Returns what the names of the files in a data directory show, and its identity if that is intact.
@@ -75,6 +78,9 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         ));
     }
 
+    // Read first, because opening the log writes to it.
+    let last_log_write = last_modified(&options.data_dir.join(LOG));
+
     let mut locked = None;
     loop {
         let mut files = MemberFiles::default();
@@ -110,7 +116,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
                 Some(dir)
             }
             (StartDecision::Run, Some(dir), Some(state), Some(log)) => {
-                return finish(dir, state, log, options);
+                return finish(dir, state, log, last_log_write, options);
             }
             (StartDecision::Rebuild, ..) => {
                 return Err(StartError::NeedsReplacement(corruption.to_string()));
@@ -191,6 +197,7 @@ fn finish(
     mut dir: DataDir,
     state: OpenState,
     log: OpenLog,
+    last_log_write: Option<Timestamp>,
     options: &MemberOptions,
 ) -> Result<OpenedStorage, StartError> {
     let stored = initial_state::mark_bootstrapped(&mut dir)?;
@@ -206,7 +213,15 @@ fn finish(
         state,
         log,
         members: stored.members,
+        last_log_write,
     })
+}
+
+/// Returns the latest modification time of the files in a directory, unless it is empty or unreadable.
+fn last_modified(dir: &Path) -> Option<Timestamp> {
+    let entries = std::fs::read_dir(dir).ok()?.flatten();
+    let times = entries.filter_map(|entry| entry.metadata().ok()?.modified().ok());
+    times.max().map(Timestamp::from)
 }
 
 fn open_dir(options: &MemberOptions) -> Result<DataDir, StartError> {

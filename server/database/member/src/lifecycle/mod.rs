@@ -92,7 +92,8 @@ impl Member {
         replica.set_known_members(opened.members.iter().map(|member| member.id));
 
         let recycler = log.recycler();
-        let (history, history_writer) = History::open(&opened.dir.state_disk());
+        let (history, history_writer) =
+            History::open(&opened.dir.state_disk(), opened.last_log_write);
         let telemetry = Telemetry::new(&peers.registry(), opened.identity.member_id, history);
         let recovered = Recovered {
             identity: opened.identity,
@@ -167,6 +168,12 @@ impl Member {
 
     /// Stops the member: rejects new requests, flushes the applied state and closes the files.
     pub fn stop(self) {
+        // A member that has stopped on its own has failed.
+        if !self.shared.is_stopping() {
+            let history = self.shared.telemetry.history();
+            history.record_shutdown(self.shared.moment());
+        }
+
         self.shared.send_to_replica(ReplicaInput::Stop);
         let _closed = self.replica.recv();
         self.shared.run.set_stopping();

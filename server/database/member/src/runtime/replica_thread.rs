@@ -342,10 +342,11 @@ impl ReplicaThread {
 
         for election in self.out.elections.drain(..) {
             let view = self.shared.replicated.view();
-            self.shared
-                .telemetry
-                .history()
-                .record_election(election, &view.members);
+            self.shared.telemetry.history().record_election(
+                election,
+                &view.members,
+                self.shared.moment(),
+            );
         }
 
         if std::mem::take(&mut self.out.view_changed) {

@@ -1,13 +1,17 @@
-//! Metrics thread: adds a point to the history every second, and exchanges points with the peers.
+//! Metrics thread: adds a point to the history every second, exchanges points with the peers, and records whether the
+//! cluster works.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kvorum_core::MemberId;
 use kvorum_storage::DataDir;
+use kvorum_telemetry::history::availability::{ClusterView, HostView};
 use kvorum_telemetry::history::{Gauges, PeerTraffic, Sampler, resident_bytes};
 use kvorum_types::Timestamp;
 
+use crate::cluster::online::offline;
 use crate::state::MemberState;
 
 /// Samples the metrics every second until the member stops. Runs on its own thread, because the other threads may be
@@ -32,6 +36,29 @@ pub(crate) fn run(shared: &Arc<MemberState>) {
         let gauges = gauges(shared, leader);
         sampler.sample(history, metrics, &peer_traffic(shared), &gauges, end);
         exchange_with_peers(shared, end);
+        history.observe_cluster(&cluster_view(shared), shared.moment());
+    }
+}
+
+fn cluster_view(shared: &MemberState) -> ClusterView {
+    let own = shared.identity.member_id.0;
+    let view = shared.replicated.view();
+    let hosts = view.members.iter().map(|member| HostView {
+        name: member.name.clone(),
+        is_voter: !member.is_learner,
+        is_self: member.id == own,
+        offline_for: offline(shared, MemberId(member.id)).map(|state| state.since().elapsed()),
+    });
+
+    let published = &shared.published;
+    let leader = published.leader.load(Ordering::SeqCst);
+    let timeout_ms = published.election_timeout_ms.load(Ordering::Relaxed);
+    ClusterView {
+        term: published.term.load(Ordering::SeqCst),
+        has_leader: leader != 0,
+        is_leader: leader == own,
+        election_timeout: Duration::from_millis(timeout_ms),
+        hosts: hosts.collect(),
     }
 }
 

@@ -32,6 +32,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::PeerReplaceRequest;
 use kvorum_storage::RaftLog;
 use kvorum_telemetry::Telemetry;
+use kvorum_telemetry::history::availability::Moment;
 use tokio::sync::mpsc;
 
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
@@ -133,6 +134,16 @@ impl MemberState {
 
     pub(crate) fn wall_clock(&self) -> &WallClock {
         self.peers.clock()
+    }
+
+    /// Reads the monotonic clock and the cluster time.
+    pub(crate) fn moment(&self) -> Moment {
+        let time = self.wall_clock().time();
+        Moment {
+            uptime: Duration::from_millis(self.clock.now_ms()),
+            time: time.now,
+            is_time_known: time.is_known,
+        }
     }
 
     /// Passes an input to the replica, unless it has stopped.

@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
+use kvorum_admin_api::{LeaderChange, LeaderChangeCause, explain};
 use kvorum_core::MemberId;
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ElectionCause;
 use kvorum_types::Timestamp;
 
+use crate::history::availability::{Election, Pause};
 use crate::history::election_slot::RecordedElection;
 use crate::member_names;
 
@@ -44,6 +45,20 @@ pub(super) fn to_record(election: LeaderElection) -> RecordedElection {
     }
 }
 
+/// Returns what the report of an election says about the time before it.
+pub(super) fn to_observation(election: &LeaderElection) -> Election {
+    let report = &election.report;
+    Election {
+        term: election.term.0,
+        age: Duration::from_millis(report.age_ms),
+        leaderless: (report.previous != 0).then(|| Duration::from_millis(report.leaderless_ms)),
+        has_cause: !matches!(
+            report.cause(),
+            ElectionCause::Unspecified | ElectionCause::Started
+        ),
+    }
+}
+
 /// Resolves member names again, because they may have been unknown at the time of the election.
 pub(super) fn with_current_names(
     election: RecordedElection,
@@ -67,4 +82,19 @@ pub(super) fn with_current_names(
         previous: known_name(election.previous),
         cause: election.cause,
     }
+}
+
+/// Explains a leader change for the log, with the pause that this member has seen before it.
+pub(super) fn explain_locally(mut change: LeaderChange, pause: Option<&Pause>) -> String {
+    match pause {
+        // Only the other members know whether they were stopped too.
+        Some(pause) if pause.was_stopped => {
+            let succession = explain::describe_succession(&change);
+            return format!("{succession}: first election since this member's restart.");
+        }
+        Some(pause) => pause.explain(&mut change),
+        None => {}
+    }
+
+    explain::explain_leader_change(&change)
 }

@@ -1,11 +1,12 @@
 //! Metrics history for the console: one point per second for ten minutes, per ten seconds for six hours, and per minute
-//! for two weeks, plus the recent leader changes and copies of the peers' recent points.
+//! for two weeks, plus the recent leader changes, the [`availability`] journal and copies of the peers' recent points.
 //!
 //! The history is kept in memory and in a fixed-size file, so a restart leaves only a gap for the downtime. Errors in
 //! that file never prevent the member from starting.
 //!
 //! Start reading at [`History`]. A [`Sampler`] adds a point every second, and a [`HistoryWriter`] saves them.
 
+pub mod availability;
 mod election_slot;
 mod interval;
 mod leader_changes;
@@ -22,7 +23,7 @@ mod writer;
 
 use std::sync::Arc;
 
-use kvorum_admin_api::{ClusterActivity, HistoryPoint, LeaderChange, explain};
+use kvorum_admin_api::{ClusterActivity, HistoryPoint, LeaderChange};
 use kvorum_core::MemberId;
 use kvorum_core::replica::LeaderElection;
 use kvorum_proto::etcdserverpb as pb;
@@ -30,6 +31,7 @@ use kvorum_storage::{Disk, SlotData};
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
+use availability::{AvailabilityRecord, ClusterView, Moment, PreviousRun, Tracker};
 use leader_changes::with_current_names;
 use recorder::Recorder;
 
@@ -44,16 +46,27 @@ pub use writer::HistoryWriter;
 #[derive(Debug)]
 pub struct History {
     recorder: Mutex<Recorder>,
+    /// Locked before `recorder`, which stores its journal.
+    availability: Mutex<Tracker>,
     /// Client requests of each I/O thread since the last sample.
     requests: Mutex<Vec<Arc<RequestCounters>>>,
 }
 
 impl History {
     /// Reads the history file, and returns the history with its writer. A missing or corrupt file gives an empty history.
+    ///
+    /// `last_log_write` is the time of the previous run's last write to the Raft log, which helps to date a crash.
     #[must_use]
-    pub fn open(disk: &Arc<dyn Disk>) -> (Self, HistoryWriter) {
+    pub fn open(disk: &Arc<dyn Disk>, last_log_write: Option<Timestamp>) -> (Self, HistoryWriter) {
         let (recorder, file) = Recorder::open(disk);
+        let previous = PreviousRun {
+            term: recorder.elections().last().map_or(0, |last| last.term),
+            last_sample: Timestamp::from_unsigned_s(recorder.last_unix_s()),
+            last_log_write,
+        };
+
         let history = Self {
+            availability: Mutex::new(Tracker::open(recorder.journal(), previous)),
             recorder: Mutex::new(recorder),
             requests: Mutex::default(),
         };
@@ -69,14 +82,52 @@ impl History {
     }
 
     /// Records and logs an election, unless it is already known.
-    pub fn record_election(&self, election: LeaderElection, members: &[pb::Member]) {
+    pub fn record_election(&self, election: LeaderElection, members: &[pb::Member], now: Moment) {
+        // The journal comes first, because a start distrusts one that is older than the last election.
+        let observed = leader_changes::to_observation(&election);
+        let pause = self.track(|tracker| tracker.record_election(observed, now));
+
         let recorded = leader_changes::to_record(election);
         let is_new = self.recorder.lock().push_election(&recorded);
         if is_new {
             let change = with_current_names(recorded, members);
-            let explanation = explain::explain_leader_change(&change);
-            tracing::info!(term = change.term, explanation, "leader changed");
+            let term = change.term;
+            let explanation = leader_changes::explain_locally(change, pause.as_ref());
+            tracing::info!(term, explanation, "leader changed");
         }
+    }
+
+    /// Records whether the cluster works, and which hosts are down. Call it every second.
+    pub fn observe_cluster(&self, view: &ClusterView, now: Moment) {
+        self.track(|tracker| tracker.observe(view, now));
+    }
+
+    /// Records that the member is being shut down, so that its next start can tell that from a crash.
+    pub fn record_shutdown(&self, now: Moment) {
+        self.track(|tracker| tracker.record_shutdown(now));
+    }
+
+    /// Returns the outages and the downtime of hosts, as this member has seen them.
+    #[must_use]
+    pub fn availability(&self, now: Moment) -> AvailabilityRecord {
+        self.availability.lock().record(now)
+    }
+
+    /// Returns when this member last saw the cluster resume after more than an ordinary failover.
+    #[must_use]
+    pub fn last_resumption(&self) -> Option<Timestamp> {
+        self.availability.lock().last_resumption()
+    }
+
+    /// Updates the tracker, and stores its journal if that has changed.
+    fn track<T>(&self, update: impl FnOnce(&mut Tracker) -> T) -> T {
+        let mut tracker = self.availability.lock();
+        let result = update(&mut tracker);
+        if let Some(journal) = tracker.take_changes() {
+            self.recorder.lock().set_journal(&journal);
+        }
+
+        result
     }
 
     /// Returns the recorded leader changes, oldest first, with the names in `members`.

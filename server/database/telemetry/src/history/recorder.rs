@@ -6,6 +6,7 @@ use std::sync::Arc;
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
 use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 
+use super::availability::JOURNAL_SLOTS;
 use super::election_slot::{self, RecordedElection};
 use super::interval::{Gauges, IntervalTotals, SecondTotals, merge};
 use super::peer_copies::PeerCopies;
@@ -14,8 +15,11 @@ use super::tiers::{Selection, TIERS, Tier};
 
 /// Election slots follow the point slots and are indexed by term.
 const FIRST_ELECTION: usize = TIERS[2].end();
-const ELECTIONS: usize = 512;
-const SLOTS: usize = FIRST_ELECTION + ELECTIONS;
+const ELECTIONS: usize = 256;
+/// The availability journal has the last slots. Release 0.1.0 uses them for elections, and resets a file of another size.
+const FIRST_JOURNAL: usize = FIRST_ELECTION + ELECTIONS;
+const SLOTS: usize = FIRST_JOURNAL + JOURNAL_SLOTS;
+const _: () = assert!(SLOTS == FIRST_ELECTION + 512);
 
 const FILE: &str = "metrics-history";
 const MAGIC: [u8; 8] = *b"KVHIST\0\x03";
@@ -156,7 +160,31 @@ impl Recorder {
         let slots = &self.slots[FIRST_ELECTION..];
         let mut elections: Vec<_> = slots.iter().filter_map(election_slot::decode).collect();
         elections.sort_by_key(|election| election.term);
+        elections.dedup_by_key(|election| election.term);
         elections
+    }
+
+    /// Returns the slots of the availability journal.
+    pub(crate) fn journal(&self) -> &[SlotData] {
+        &self.slots[FIRST_JOURNAL..]
+    }
+
+    /// Replaces the availability journal. An election of release 0.1.0 stays until its slot is needed.
+    pub(crate) fn set_journal(&mut self, journal: &[SlotData]) {
+        let stored = self.slots.iter_mut().enumerate().skip(FIRST_JOURNAL);
+        for ((number, stored), slot) in stored.zip(journal) {
+            let is_kept = *slot == [0; SLOT_DATA_BYTES] && election_slot::decode(stored).is_some();
+            if *stored != *slot && !is_kept {
+                *stored = *slot;
+                self.unwritten.insert(number);
+            }
+        }
+    }
+
+    /// Returns the end of the last recorded second in Unix seconds; 0 if there is none.
+    pub(crate) fn last_unix_s(&self) -> u64 {
+        let seconds = TIERS[0].of(&self.slots).iter();
+        seconds.map(point_slot::unix_s).max().unwrap_or(0)
     }
 
     /// Returns the metrics of the last full second.
@@ -217,8 +245,8 @@ impl Recorder {
         series
     }
 
-    /// Returns `true` if an election is not in the file yet.
-    pub(crate) fn has_new_election(&self) -> bool {
+    /// Returns `true` if an election, or a change of the availability journal, is not in the file yet.
+    pub(crate) fn has_new_event(&self) -> bool {
         self.unwritten.range(FIRST_ELECTION..).next().is_some()
     }
 }

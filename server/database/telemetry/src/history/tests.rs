@@ -140,6 +140,32 @@ fn elections_survive_restart() {
     assert_eq!(Recorder::open(&disk).0.elections(), elections);
 }
 
+#[test]
+fn availability_journal_survives_restart_beside_earlier_elections() {
+    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+    let (mut recorder, file) = Recorder::open(&disk);
+    let election = RecordedElection {
+        term: 300,
+        ..RecordedElection::default()
+    };
+
+    // Release 0.1.0 has this election where the journal now is.
+    let mut journal = recorder.journal().to_vec();
+    let empty = journal[0];
+    journal[44] = election_slot::encode(&election);
+    recorder.set_journal(&journal);
+
+    journal[0][8] = 1;
+    journal[44] = empty;
+    recorder.set_journal(&journal);
+    assert!(recorder.has_new_event());
+    write(&mut recorder, &file.expect("the disk works"));
+
+    let (recorder, _) = Recorder::open(&disk);
+    assert_eq!(recorder.journal()[0], journal[0]);
+    assert_eq!(recorder.elections(), [election]);
+}
+
 /// Returns a sample in which every newer metric is set.
 fn busy_second() -> SecondTotals {
     let latency = LatencyHistogram::default();

@@ -9,6 +9,7 @@ use super::History;
 use crate::metrics::MemberMetrics;
 
 /// Interval between writes to the file on an idle member. Each rewrites seven or eight disk pages: 850 KB in an hour.
+/// After a crash, it is also the uncertainty of the outage's start, which `availability` allows for.
 const IDLE_INTERVAL: Duration = Duration::from_secs(128);
 /// Interval between writes to the file on a member that is applying writes.
 const BUSY_INTERVAL: Duration = Duration::from_secs(8);
@@ -44,7 +45,7 @@ impl HistoryWriter {
         };
 
         let mut recorder = history.recorder.lock();
-        let is_due = is_stopping || recorder.has_new_election();
+        let is_due = is_stopping || recorder.has_new_event();
         if !is_due && self.written.elapsed() < interval {
             return;
         }

@@ -1,0 +1,100 @@
+//! Input of the tracker: what a member sees at one moment.
+
+use std::time::Duration;
+
+use kvorum_admin_api::availability::OutageCause;
+use kvorum_types::Timestamp;
+
+/// One reading of both clocks of a member.
+#[derive(Clone, Copy, Debug)]
+pub struct Moment {
+    /// Time since the member started, by the monotonic clock.
+    pub uptime: Duration,
+    /// Cluster time.
+    pub time: Timestamp,
+    /// False if no clock is set, so that `time` is only a lower bound.
+    pub is_time_known: bool,
+}
+
+impl Moment {
+    /// Returns the cluster time at an earlier uptime.
+    pub(super) fn time_at(self, uptime: Duration) -> Timestamp {
+        self.time - self.uptime.saturating_sub(uptime)
+    }
+}
+
+/// The cluster as one member sees it.
+#[derive(Clone, Debug)]
+pub struct ClusterView {
+    /// Current term.
+    pub term: u64,
+    /// True if this member knows the leader of that term.
+    pub has_leader: bool,
+    /// True if it is that leader.
+    pub is_leader: bool,
+    /// Effective election timeout.
+    pub election_timeout: Duration,
+    /// All members, including this one.
+    pub hosts: Vec<HostView>,
+}
+
+/// One member of a [`ClusterView`].
+#[derive(Clone, Debug)]
+pub struct HostView {
+    /// Name of the member; empty until its first start.
+    pub name: String,
+    /// False for a learner.
+    pub is_voter: bool,
+    /// True for the observing member.
+    pub is_self: bool,
+    /// Time for which it has taken no part in commits; `None` if it is online.
+    pub offline_for: Option<Duration>,
+}
+
+impl ClusterView {
+    /// Returns what keeps the cluster from accepting writes, if anything does.
+    pub(super) fn obstacle(&self) -> Option<OutageCause> {
+        if self.has_majority() {
+            return (!self.has_leader).then_some(OutageCause::NoLeader);
+        }
+
+        let names = self.offline_voters().map(|host| host.name.clone());
+        let mut unreachable: Vec<_> = names.filter(|name| !name.is_empty()).collect();
+        unreachable.sort();
+        Some(OutageCause::NoQuorum { unreachable })
+    }
+
+    /// Returns how long a majority has been missing at least. A stalled disk is noticed only after some seconds.
+    pub(super) fn majority_lost_for(&self) -> Option<Duration> {
+        let durations = self.offline_voters().filter_map(|host| host.offline_for);
+        durations.min().filter(|_| !self.has_majority())
+    }
+
+    /// Returns the name of the observing member, unless it is not listed yet.
+    pub(super) fn own_name(&self) -> Option<&str> {
+        let own = self.hosts.iter().find(|host| host.is_self);
+        own.map(|host| host.name.as_str())
+    }
+
+    fn has_majority(&self) -> bool {
+        let voters = self.hosts.iter().filter(|host| host.is_voter).count();
+        voters - self.offline_voters().count() > voters / 2
+    }
+
+    fn offline_voters(&self) -> impl Iterator<Item = &HostView> {
+        let hosts = self.hosts.iter();
+        hosts.filter(|host| host.is_voter && host.offline_for.is_some())
+    }
+}
+
+/// What a leader has reported about its election.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Election {
+    pub(crate) term: u64,
+    /// Time since the election.
+    pub(crate) age: Duration,
+    /// Time for which the leader had not heard from its predecessor; `None` if it had seen none since its start.
+    pub(crate) leaderless: Option<Duration>,
+    /// True if the leader knows what happened to its predecessor.
+    pub(crate) has_cause: bool,
+}

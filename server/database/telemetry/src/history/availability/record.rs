@@ -1,0 +1,61 @@
+//! What a member reports about availability. Sent between members as JSON, so field names must stay stable.
+
+use kvorum_admin_api::availability::{HostAvailability, Outage, OutageCause};
+use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
+use serde::{Deserialize, Serialize};
+
+/// What one member has seen of the cluster and its hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AvailabilityRecord {
+    /// Time since which `pauses` is complete, in Unix milliseconds; `None` before the member has seen the cluster work.
+    pub(super) since_unix_ms: Option<u64>,
+    /// True if the cluster works now.
+    pub(super) is_working: bool,
+    /// Oldest first. The last one may be ongoing.
+    pub(super) pauses: Vec<Pause>,
+    /// The hosts that it has known, including earlier ones.
+    pub(super) hosts: Vec<HostAvailability>,
+}
+
+/// A period in which a member did not see the cluster work.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Pause {
+    /// Start, duration and cause.
+    pub outage: Outage,
+    /// End, in Unix milliseconds. It is known even if the duration is not.
+    pub end_unix_ms: u64,
+    /// Term of the election that ended it; `None` if it is ongoing, or if the leader outlasted it, as when disks stall.
+    pub term: Option<u64>,
+    /// True if it was hardly longer than a failover. It then explains an election, but does not count as an outage.
+    pub is_brief: bool,
+    /// True if the member was not running all the time, so that the duration rests on wall clocks.
+    pub(crate) was_stopped: bool,
+}
+
+impl Pause {
+    /// Returns a number that is the same on all members, and differs between the ended pauses of a cluster.
+    #[must_use]
+    pub fn id(&self) -> u64 {
+        // Only the leader records a pause without an election, so it has only one start.
+        self.term.unwrap_or(self.outage.start_unix_ms)
+    }
+
+    /// Completes the leader change that ended this pause. The leader alone cannot tell what happened before its start.
+    pub fn explain(&self, change: &mut LeaderChange) {
+        let is_replaced = match change.cause {
+            LeaderChangeCause::Unknown | LeaderChangeCause::Started => true,
+            LeaderChangeCause::Recovered => false,
+            _ if self.is_brief => return,
+            // How the previous leader was lost says more than that there was none.
+            _ => self.outage.cause != OutageCause::NoLeader,
+        };
+
+        change.leaderless_ms = self.outage.duration_ms;
+        if is_replaced {
+            change.cause = LeaderChangeCause::Resumed {
+                after: self.outage.cause.clone(),
+                is_upper_bound: self.outage.is_upper_bound,
+            };
+        }
+    }
+}
