@@ -369,7 +369,7 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
         );
         cluster.restart(index);
         cluster.wait_output(index, &["status"], |status| {
-            status.starts_with("Compromised host") && !status.contains("down")
+            status.starts_with("Compromised host") && !status.contains("member-down")
         });
     }
     let printed = client.end();

@@ -41,8 +41,9 @@ const NUMBERS: [i64; 9] = [-1, 0, 1, 2, 3, 4, 5, 6, 99_999];
 /// These routes could end the session or lock the user out. They have their own tests.
 const EXCLUDED_ROUTES: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
 /// Cluster-wide metrics. They are open to all users and vary with time and host.
-const METRIC_ROUTES: [&str; 8] = [
+const METRIC_ROUTES: [&str; 9] = [
     "overview",
+    "availability",
     "health",
     "metrics/history",
     "leader-changes",

@@ -2,6 +2,7 @@
 
 use anyhow::{Result, anyhow, bail};
 use clap::Args;
+use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::health::{
     CheckSeverity, HealthCheck, Severity, describe_tolerance, member_label, needing_attention,
 };
@@ -17,6 +18,9 @@ use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, columns};
 use crate::{print, service};
+
+/// Number of outages that are listed. `kvorum events` has the earlier ones.
+const OUTAGES_SHOWN: usize = 3;
 
 #[derive(Debug, Args)]
 #[command(
@@ -172,10 +176,15 @@ fn describe(report: &StatusReport) -> String {
     );
 
     format!(
-        "{}\n{}\nCluster name {}\n{}\n{}{}\n{}",
+        "{}\n{}\nCluster name {}\n{}{}\n{}{}\n{}",
         describe_health(report),
         columns(&rows),
         escape_for_terminal(&report.overview.identity.cluster_name),
+        report
+            .availability
+            .as_ref()
+            .map(describe_availability)
+            .unwrap_or_default(),
         describe_size(&report.overview.now.store),
         describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),
@@ -228,6 +237,19 @@ pub(crate) fn describe_check(check: &HealthCheck, now_ms: u64) -> String {
 
     let line = format!("{} ({}): {}", check.title, labels.join(", "), check.detail);
     escape_for_terminal(&line)
+}
+
+/// Returns the summary, and a line for each of the latest outages, oldest first.
+fn describe_availability(availability: &Availability) -> String {
+    let mut text = format!("{}\n", availability.summary());
+
+    let outages = &availability.outages;
+    for outage in &outages[outages.len().saturating_sub(OUTAGES_SHOWN)..] {
+        let start = format::moment(outage.start_unix_ms.cast_signed());
+        text += &format!("  {start}  {}\n", escape_for_terminal(&outage.describe()));
+    }
+
+    text
 }
 
 fn describe_size(store: &StoreStatus) -> String {

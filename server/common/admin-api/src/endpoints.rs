@@ -5,6 +5,7 @@ use crate::applications::{
     DeleteApplicationRequest, GrantAccessRequest, ReissueCredentialsRequest, SetupProgress,
     UpdateAccessRequest,
 };
+use crate::availability::Availability;
 use crate::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
     BackupViewStatus, NewRecoveryKey, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
@@ -111,6 +112,8 @@ endpoints! {
     ListEvents: Get "/events" (EventsQuery) -> EventList, compressed;
     /// Leader changes with their reasons, newest first
     ListLeaderChanges: Get "/leader-changes" (Empty) -> Vec<LeaderChange>, compressed;
+    /// Outages of the cluster and downtime of its hosts in the last 14 days
+    GetAvailability: Get "/availability" (Empty) -> Availability, compressed;
     /// Storage usage under a prefix
     GetStorageUsage: Get "/disk/prefixes" (PrefixQuery) -> StorageUsage, compressed;
     /// Slow requests of each member

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::assessment::health::HealthSummary;
+use crate::availability::Availability;
 use crate::backups::BackupReport;
 use crate::overview::Overview;
 
@@ -14,6 +15,9 @@ pub struct StatusReport {
     pub health: HealthSummary,
     /// Backup status; `None` if backups are not configured.
     pub backups: Option<BackupReport>,
+    /// Outages and downtime; `None` until a reachable member has seen the cluster work.
+    #[serde(default)]
+    pub availability: Option<Availability>,
     /// Members, Raft status, health checks and statistics.
     #[serde(flatten)]
     pub overview: Overview,

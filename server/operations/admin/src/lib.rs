@@ -7,6 +7,7 @@
 
 pub mod applications;
 pub mod audit;
+pub mod availability;
 pub mod bulk;
 pub mod ca;
 mod context;

@@ -4,16 +4,18 @@ use kvorum_admin_api::health::summarize;
 use kvorum_admin_api::{BackupReport, MemberReport, SettingReport, StatusReport};
 use kvorum_settings::BACKUP_TARGET;
 
+use crate::availability;
 use crate::context::Admin;
 use crate::queries::{ClusterQueries, MemberQuery};
 
-/// Evaluates the health checks again, and returns them with the overview and the state of the backups.
+/// Evaluates the health checks again, and returns them with the overview, the availability and the state of the backups.
 pub async fn report(admin: &Admin) -> StatusReport {
     // Concurrently, because each query to an unresponsive member takes the full timeout.
-    let (responses, ()) = tokio::join!(
+    let (responses, availability, ()) = tokio::join!(
         admin
             .queries
             .query_all::<Vec<BackupReport>>(MemberQuery::Backups),
+        availability::report(admin),
         admin.process.health.refresh()
     );
     let reports = responses.iter().filter_map(MemberReport::report).flatten();
@@ -26,6 +28,7 @@ pub async fn report(admin: &Admin) -> StatusReport {
     StatusReport {
         health: summarize(&overview),
         backups,
+        availability,
         overview,
     }
 }

@@ -1,6 +1,7 @@
-//! Routes for the timeline of events and for the leader changes.
+//! Routes for the timeline of events, the leader changes and the outages.
 
 use kvorum_admin::events;
+use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::events::{ClusterEvent, EventList};
 use kvorum_admin_api::queries::EventsQuery;
 use kvorum_admin_api::{Empty, LeaderChange, LeaderChangeCause};
@@ -67,6 +68,20 @@ pub(crate) async fn leaders(
     _: Empty,
 ) -> Result<Vec<LeaderChange>, ApiError> {
     Ok(visible_changes(&console, &caller).await)
+}
+
+/// Returns the outages and the downtime. If nothing is recorded yet, their period is empty.
+pub(crate) async fn availability(
+    Call { console, .. }: Call,
+    _: Empty,
+) -> Result<Availability, ApiError> {
+    let recorded = kvorum_admin::availability::report(&console.admin).await;
+    let now_ms = console.member.time().now.unsigned_ms();
+    Ok(recorded.unwrap_or(Availability {
+        since_unix_ms: now_ms,
+        until_unix_ms: now_ms,
+        ..Availability::default()
+    }))
 }
 
 /// Only users who may read all keys see who requested a transfer.

@@ -82,6 +82,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(GetMetricsHistory, SignedIn, history::history),
     with_query(ListEvents, SignedIn, timeline::list),
     with_query(ListLeaderChanges, SignedIn, timeline::leaders),
+    with_query(GetAvailability, SignedIn, timeline::availability),
     with_query(GetStorageUsage, SignedIn, history::prefixes),
     with_query(ListSlowRequests, SignedIn, history::slow),
     with_query(GetTraffic, SignedIn, traffic::traffic),

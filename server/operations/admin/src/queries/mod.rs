@@ -28,6 +28,8 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 /// Shorter timeout for leader changes: they matter most while the old leader is stalled, and the other members know
 /// them too.
 const LEADERS_TIMEOUT: Duration = Duration::from_millis(500);
+/// Timeout for the availability records, which the leader changes also wait for.
+const AVAILABILITY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer timeout for checking settings, which may connect to other servers.
 const CHECK_SETTINGS_TIMEOUT: Duration = CHECK_TIMEOUT.saturating_add(QUERY_TIMEOUT);
 
@@ -54,6 +56,8 @@ pub enum MemberQuery {
     },
     /// Leader changes that the member has recorded.
     Leaders,
+    /// Outages and downtime that the member has seen, as an `AvailabilityRecord`.
+    Availability,
     /// Disk usage.
     Disk,
     /// Recent slow requests.
@@ -181,6 +185,7 @@ async fn serve_locally(
             &reachable,
         )),
         MemberQuery::Leaders => json(inspector.leader_changes()),
+        MemberQuery::Availability => json(handle.availability_record()),
         MemberQuery::SlowRequests => json(handle.telemetry().slow_requests()),
         MemberQuery::Denials => json(inspector.denials()),
         MemberQuery::Traffic { span_s, age_s } => {
@@ -314,6 +319,7 @@ impl ClusterQueries {
 
         let timeout = match query {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
+            MemberQuery::Availability => AVAILABILITY_TIMEOUT,
             MemberQuery::Backup(request) => request.timeout() + QUERY_TIMEOUT,
             MemberQuery::CheckConfig { .. } => CHECK_SETTINGS_TIMEOUT,
             MemberQuery::Upgrade | MemberQuery::Restart => PROBE_TIMEOUT + QUERY_TIMEOUT,
