@@ -36,6 +36,7 @@ const RESULTS: [(&str, &str); 2] = [("", "All results"), ("true", "Failed")];
 const fn label(kind: EventKind) -> &'static str {
     match kind {
         EventKind::Leader => "Leader",
+        EventKind::Outage => "Outage",
         EventKind::Alert => "Alert",
         EventKind::Membership => "Membership",
         EventKind::Upgrade => "Upgrade",

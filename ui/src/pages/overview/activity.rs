@@ -109,7 +109,7 @@ fn events(refresh: RwSignal<u32>) -> AnyView {
     let row = |event: ClusterEvent| {
         let text = match event.kind {
             EventKind::Leader => event.detail.clone(),
-            EventKind::Membership | EventKind::Deletion => {
+            EventKind::Outage | EventKind::Membership | EventKind::Deletion => {
                 sentence(&format!("{}: {}", event.title, event.detail))
             }
             _ => sentence(&event.title),

@@ -12,6 +12,8 @@ use crate::health_summary::Severity;
 pub enum EventKind {
     /// The leader changed.
     Leader,
+    /// The cluster accepted no writes.
+    Outage,
     /// A health check started failing or was resolved, or an alarm changed.
     Alert,
     /// A member was added, changed or removed.
@@ -31,8 +33,9 @@ pub enum EventKind {
 
 impl EventKind {
     /// All categories.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Leader,
+        Self::Outage,
         Self::Alert,
         Self::Membership,
         Self::Upgrade,
@@ -47,6 +50,7 @@ impl EventKind {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::Leader => "leader",
+            Self::Outage => "outage",
             Self::Alert => "alert",
             Self::Membership => "membership",
             Self::Upgrade => "upgrade",

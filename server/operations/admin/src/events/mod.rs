@@ -1,4 +1,4 @@
-//! The timeline of events. It is not stored: it merges the leader changes, the alerts and the audit log.
+//! The timeline of events. It is not stored: it merges the leader changes, the outages, the alerts and the audit log.
 
 mod attempts;
 
@@ -13,18 +13,19 @@ use kvorum_admin_api::{
 };
 use kvorum_core::console::ConsoleStore;
 use kvorum_proto::AuditOperation;
+use kvorum_telemetry::history::availability::Pause;
 
 use crate::audit::api_event;
+use crate::availability;
 use crate::context::Admin;
 use crate::queries::MemberQuery;
 
 /// Returns all events, newest first. Needs no quorum.
 pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
-    let mut events: Vec<_> = leader_changes(admin)
-        .await
-        .iter()
-        .map(leader_event)
-        .collect();
+    let (changes, pauses) = changes_and_pauses(admin).await;
+    let mut events: Vec<_> = changes.iter().map(leader_event).collect();
+    let outages = pauses.iter().filter(|pause| !pause.is_brief);
+    events.extend(outages.map(outage_event));
 
     let console = admin.member.console();
     let mut deletions = deletions(&console);
@@ -44,8 +45,18 @@ pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
 
 /// Returns the leader changes recorded by any member, newest first.
 pub async fn leader_changes(admin: &Admin) -> Vec<LeaderChange> {
-    let reports: Vec<MemberReport<Vec<LeaderChange>>> =
-        admin.queries.query_all(MemberQuery::Leaders).await;
+    changes_and_pauses(admin).await.0
+}
+
+/// Returns the leader changes, newest first, and the pauses that explain some of them.
+async fn changes_and_pauses(admin: &Admin) -> (Vec<LeaderChange>, Vec<Pause>) {
+    let (reports, pauses) = tokio::join!(
+        admin
+            .queries
+            .query_all::<Vec<LeaderChange>>(MemberQuery::Leaders),
+        availability::pauses(admin)
+    );
+
     let mut by_term: BTreeMap<u64, LeaderChange> = BTreeMap::new();
     for change in reports.iter().filter_map(MemberReport::report).flatten() {
         let found = by_term.entry(change.term).or_default();
@@ -53,15 +64,6 @@ pub async fn leader_changes(admin: &Admin) -> Vec<LeaderChange> {
             || found.previous.is_empty() && !change.previous.is_empty()
         {
             found.clone_from(change);
-        }
-    }
-
-    // If no member knows the name of a leader that was replaced, the preceding change has it.
-    let mut last_leader = String::new();
-    for change in by_term.values_mut() {
-        let previous = std::mem::replace(&mut last_leader, change.leader.clone());
-        if change.previous.is_empty() && change.leaderless_ms.is_some() {
-            change.previous = previous;
         }
     }
 
@@ -79,7 +81,22 @@ pub async fn leader_changes(admin: &Admin) -> Vec<LeaderChange> {
         }
     }
 
-    by_term.into_values().rev().collect()
+    for pause in &pauses {
+        if let Some(change) = pause.term.and_then(|term| by_term.get_mut(&term)) {
+            pause.explain(change);
+        }
+    }
+
+    // If no member knows the name of a leader that was replaced, the preceding change has it.
+    let mut last_leader = String::new();
+    for change in by_term.values_mut() {
+        let previous = std::mem::replace(&mut last_leader, change.leader.clone());
+        if change.previous.is_empty() && change.leaderless_ms.is_some() {
+            change.previous = previous;
+        }
+    }
+
+    (by_term.into_values().rev().collect(), pauses)
 }
 
 /// Returns the large deletions that have not been undone, by the number of their audit event.
@@ -119,6 +136,23 @@ pub fn leader_event(change: &LeaderChange) -> ClusterEvent {
         severity: Some(explain::leader_change_severity(&change.cause)),
         title: "leader changed".to_owned(),
         detail: explain::explain_leader_change(change),
+        ..ClusterEvent::default()
+    }
+}
+
+fn outage_event(pause: &Pause) -> ClusterEvent {
+    let outage = &pause.outage;
+    ClusterEvent {
+        id: if outage.is_ongoing {
+            "outage-ongoing".to_owned()
+        } else {
+            format!("outage-{}", pause.id())
+        },
+        unix_ms: outage.start_unix_ms,
+        kind: EventKind::Outage,
+        severity: outage.severity(),
+        title: format!("down for {}", outage.describe_duration()),
+        detail: outage.describe_cause(),
         ..ClusterEvent::default()
     }
 }
