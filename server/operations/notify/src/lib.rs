@@ -10,5 +10,5 @@ mod decision;
 mod delivery;
 
 pub use channels::{ChannelError, Channels, Target};
-pub use decision::{Attempt, Entry, Ledger, Notifier, Observation, Outcome, Role};
+pub use decision::{Attempt, EndedOutage, Entry, Ledger, Notifier, Observation, Outcome, Role};
 pub use delivery::{DeliveryError, Heartbeat, Origin, deliver};

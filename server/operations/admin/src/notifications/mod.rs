@@ -4,6 +4,7 @@ mod channels;
 mod context;
 mod heartbeat;
 mod local_file;
+mod outages;
 mod service;
 
 pub use channels::{list, remove, save, test, test_draft};

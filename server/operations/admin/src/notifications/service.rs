@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_admin_api::health::HealthCheck;
 use kvorum_member::settings::SettingsError;
-use kvorum_notify::{Attempt, Channels, Ledger, Observation, Outcome, Role, deliver};
+use kvorum_notify::{Attempt, Channels, EndedOutage, Ledger, Observation, Outcome, Role, deliver};
 use kvorum_settings::{NOTIFICATION_CHANNELS, SettingTopic};
 use kvorum_types::Timestamp;
 use tokio::sync::watch;
@@ -14,6 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, timeout};
 use tracing::{info, warn};
 
+use super::outages::{self, OutageSearch};
 use super::{context, local_file};
 use crate::context::Admin;
 use crate::process::notifications::{OutageReport, Standing};
@@ -52,6 +53,7 @@ struct Service {
     /// Time of the last attempt to save the record, if it failed.
     save_failed_at: Option<Instant>,
     deliveries: JoinSet<(Attempt, Outcome)>,
+    outage_search: OutageSearch,
 }
 
 /// Sends notifications until the runtime stops. Keeps a file in `data_dir` during an outage.
@@ -82,6 +84,7 @@ pub async fn run(admin: Admin, data_dir: PathBuf) {
         version: 0,
         save_failed_at: None,
         deliveries: JoinSet::new(),
+        outage_search: OutageSearch::default(),
     };
     service.load_channels();
 
@@ -151,8 +154,18 @@ impl Service {
 
     async fn step(&mut self) {
         let role = self.role().await;
+        let is_searching = self.outage_search.is_due(&self.admin) && role == Role::Leader;
+        let ended = if is_searching {
+            outages::ended(&self.admin).await
+        } else {
+            Vec::new()
+        };
+
         self.load_record();
-        let created = self.observe(role);
+        let created = self.observe(role, &ended);
+        if is_searching && created.is_none() {
+            self.outage_search.finish();
+        }
 
         // A notification is saved before it is sent, so that a deposed leader does not send it.
         let is_saved = self.save(role, created.is_some()).await;
@@ -262,7 +275,7 @@ impl Service {
     }
 
     /// Returns the ID of a new notification.
-    fn observe(&self, role: Role) -> Option<String> {
+    fn observe(&self, role: Role, ended: &[EndedOutage]) -> Option<String> {
         let member = &self.admin.member;
         let (election_timeout, _) = member.election_timeouts();
         let channels = self.channels.list().iter();
@@ -278,11 +291,9 @@ impl Service {
             checks: &checks,
             channels: &channels,
         };
-        self.admin
-            .process
-            .notifications
-            .notifier()
-            .observe(&seen, context::new_id)
+        let mut notifier = self.admin.process.notifications.notifier();
+        let created = notifier.observe(&seen, context::new_id);
+        created.or_else(|| notifier.report_outage(ended, &seen))
     }
 
     /// Writes the record if it has changed. Returns `true` if it was written.

@@ -4,6 +4,8 @@ use kvorum_admin_api::health::CheckSeverity;
 use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use serde::{Deserialize, Serialize};
 
+/// Takes the place of a check's name in the notification of an outage that has ended.
+pub(super) const OUTAGE: &str = "outage";
 pub(super) const ENTRIES_MAX: usize = 50;
 /// Number of newest entries that are kept in preference to older undelivered ones.
 const RECENT_ENTRIES: usize = 5;
@@ -89,6 +91,22 @@ impl Ledger {
         alerts.find(|alert| alert.check == check && alert.subject == subject)
     }
 
+    /// Returns `true` if an alert of this check had begun by that time, and was not resolved yet.
+    pub(super) fn was_active(&self, check: &str, unix_ms: u64) -> bool {
+        let latest = self.alert(check, "");
+        let latest =
+            latest.map(|alert| alert.since_unix_ms..=alert.resolved_unix_ms.unwrap_or(u64::MAX));
+
+        // Earlier alerts remain only as their notifications.
+        let earlier = self.notifications().filter_map(|notification| {
+            let mut changes = notification.changes.iter();
+            let resolution = changes
+                .find(|change| change.check == check && change.event == AlertEvent::Resolved)?;
+            Some(resolution.since_unix_ms..=notification.unix_ms)
+        });
+        earlier.chain(latest).any(|span| span.contains(&unix_ms))
+    }
+
     pub(super) fn next_generation(&self) -> u64 {
         let generations = self.alerts.iter().map(|alert| alert.generation);
         generations.max().unwrap_or(0) + 1
@@ -108,7 +126,8 @@ impl Ledger {
     fn insert(&mut self, mut entry: Entry) {
         let mut is_news = false;
         for change in &entry.notification.changes {
-            is_news |= self.apply(change, &entry);
+            // An outage has already ended, so it leaves no alert to resolve.
+            is_news |= change.check == OUTAGE || self.apply(change, &entry);
         }
 
         // A test, or another member has reported the same. Keep what was sent as history, and send no more.

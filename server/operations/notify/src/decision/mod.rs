@@ -7,6 +7,7 @@
 mod holds;
 mod ledger;
 mod observation;
+mod outages;
 
 #[cfg(test)]
 mod tests;
@@ -15,7 +16,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use kvorum_admin_api::notifications::{Delivery, DeliveryState, Notification};
+use kvorum_admin_api::notifications::{AlertChange, Delivery, DeliveryState, Notification};
 use kvorum_types::Timestamp;
 
 use holds::Holds;
@@ -23,6 +24,7 @@ use ledger::ENTRIES_MAX;
 pub use ledger::{Entry, Ledger};
 use observation::shorten;
 pub use observation::{Observation, Role};
+pub use outages::EndedOutage;
 
 const BACKOFF_MS_MIN: u64 = 2_000;
 const BACKOFF_MS_MAX: u64 = 60_000;
@@ -162,21 +164,37 @@ impl Notifier {
         new_id: impl FnOnce() -> String,
     ) -> Option<String> {
         let mut holds = std::mem::take(&mut self.holds);
-        let view = self.view();
-        let changes = holds.observe(&view, seen);
-        let generation = view.next_generation();
+        let changes = holds.observe(&self.view(), seen);
         self.holds = holds;
-        if changes.is_empty() {
+
+        (!changes.is_empty()).then(|| self.create(new_id(), changes, seen))
+    }
+
+    /// Creates the notification of one of the `outages`, which are oldest first, and returns its ID. Returns `None` if each
+    /// was reported, was covered by an alert, or is routine.
+    pub fn report_outage(
+        &mut self,
+        outages: &[EndedOutage],
+        seen: &Observation<'_>,
+    ) -> Option<String> {
+        // Unlike an alert, an outage is an event without a notification.
+        if seen.role != Role::Leader || seen.channels.is_empty() {
             return None;
         }
 
+        let due = outages::next_due(outages, &self.view())?;
+        Some(self.create(due.id.clone(), vec![outages::change(due)], seen))
+    }
+
+    /// Adds a notification for all channels, and returns its ID.
+    fn create(&mut self, id: String, changes: Vec<AlertChange>, seen: &Observation<'_>) -> String {
+        let generation = self.view().next_generation();
         let pending = |channel: &String| Delivery {
             channel: channel.clone(),
             state: DeliveryState::Pending,
             unix_ms: seen.time.unsigned_ms(),
             error: String::new(),
         };
-        let id = new_id();
         self.add_unsaved(Entry {
             generation,
             is_without_quorum: !seen.role.has_quorum(),
@@ -188,7 +206,7 @@ impl Notifier {
                 deliveries: seen.channels.iter().map(pending).collect(),
             },
         });
-        Some(id)
+        id
     }
 
     /// Discards a new notification that could not be saved because this member lost leadership. The next leader

@@ -1,11 +1,14 @@
 //! Three notifiers with a simulated record, clock and receiver.
 
+use std::time::Duration;
+
+use kvorum_admin_api::availability::{Outage, OutageCause};
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_admin_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
 use kvorum_admin_api::notifications::{AlertEvent, Notification};
 use kvorum_types::Timestamp;
 
-use super::{Ledger, Notifier, Observation, Outcome, Role};
+use super::{EndedOutage, Ledger, Notifier, Observation, Outcome, Role};
 use CheckSeverity::{Advice, Critical, Unknown, Warning};
 
 fn check(name: CheckName, severity: CheckSeverity) -> HealthCheck {
@@ -23,6 +26,7 @@ struct Cluster {
     is_link_down: bool,
     has_no_channel: bool,
     checks: Vec<HealthCheck>,
+    outages: Vec<EndedOutage>,
     now_ms: u64,
     received: Vec<Notification>,
 }
@@ -78,6 +82,7 @@ impl Cluster {
         };
         self.save(index, role);
         self.members[index].observe(&seen, || format!("{index}-{now_ms}"));
+        self.members[index].report_outage(&self.outages, &seen);
         self.save(index, role);
 
         for attempt in self.members[index].attempts(role, now_ms) {
@@ -107,6 +112,22 @@ impl Cluster {
         let changes = self.received.iter().flat_map(|received| &received.changes);
         let changes = changes.filter(|change| change.check == name.as_str());
         changes.map(|change| change.event).collect()
+    }
+
+    /// Adds an outage of 53 s that ends now.
+    fn end_outage(&mut self, cause: OutageCause) {
+        self.outages.push(EndedOutage {
+            id: format!("outage-{}", self.now_ms),
+            outage: Outage {
+                start_unix_ms: self.now_ms - 53_000,
+                duration_ms: Some(53_000),
+                is_upper_bound: false,
+                is_ongoing: false,
+                cause,
+            },
+            end: Timestamp::from_unsigned_ms(self.now_ms),
+            age: Duration::ZERO,
+        });
     }
 
     fn set_quota(&mut self, severity: Option<CheckSeverity>, seconds: u64) -> Vec<AlertEvent> {
@@ -207,6 +228,41 @@ fn reports_loss_of_quorum_once() {
     cluster.run(60);
     assert_eq!(cluster.events(CheckName::Quorum), [Firing, Resolved]);
     assert_eq!(cluster.received.len(), 2);
+}
+
+#[test]
+fn reports_each_outage_once_unless_it_is_routine() {
+    let mut cluster = Cluster::default();
+    for was_shutdown in [false, true, false] {
+        cluster.run(60);
+        cluster.end_outage(OutageCause::AllStopped { was_shutdown });
+    }
+    cluster.run(10);
+    cluster.leader = 1;
+    cluster.restart(1);
+    cluster.run(60);
+
+    let summaries: Vec<_> = cluster.received.iter().map(Notification::summary).collect();
+    assert_eq!(summaries, ["Notice: Down for 53 s"; 2]);
+    assert!(cluster.record.alerts.is_empty());
+}
+
+#[test]
+fn outage_is_not_reported_again_after_its_alert() {
+    let mut cluster = Cluster::default();
+    for _ in 0..2 {
+        cluster.is_down = [true, true, false];
+        cluster.run(53);
+        cluster.is_down = [false; 3];
+        cluster.end_outage(OutageCause::NoLeader);
+        cluster.run(60);
+    }
+    assert_eq!(cluster.events(CheckName::Quorum).len(), 4);
+    assert_eq!(cluster.received.len(), 4);
+
+    cluster.end_outage(OutageCause::NoLeader);
+    cluster.run(1);
+    assert_eq!(cluster.received.len(), 5);
 }
 
 #[test]
