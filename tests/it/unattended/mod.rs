@@ -8,6 +8,7 @@ mod certificates;
 mod clocks;
 mod dns;
 pub(crate) mod notifications;
+mod outages;
 mod single_member;
 mod site;
 mod space;

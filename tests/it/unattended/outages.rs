@@ -1,0 +1,79 @@
+//! What a site says about its outages afterward.
+
+use kvorum_tests::cli::{succeeded, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::until::{WAIT_TIMEOUT, until};
+
+use super::notifications::receiver;
+
+/// Waits until the output of a command contains all of `parts`.
+#[track_caller]
+fn wait_for(member: &Member, args: &[&str], parts: &[&str]) {
+    until(|| {
+        let output = text(&member.run_cli(args));
+        let is_complete = parts.iter().all(|part| output.contains(part));
+        is_complete.then_some(()).ok_or(output)
+    });
+}
+
+#[test]
+fn power_failure_is_listed_explained_and_notified() {
+    const CAUSE: &str = "all members stopped at once, without a shutdown";
+    let mut cluster = Cluster::start("power-failure", 3);
+    let (url, bodies) = receiver();
+    let add = ["notify", "add", "hook", "--webhook", &url];
+    until(|| succeeded(&cluster.members[0].run_cli(&add)));
+    wait_for(&cluster.members[0], &["status"], &["No outage in"]);
+
+    (0..3).for_each(|index| cluster.kill(index));
+    (0..3).for_each(|index| cluster.spawn(index));
+
+    let member = &cluster.members[0];
+    wait_for(member, &["status"], &["Down for up to", CAUSE]);
+    wait_for(member, &["events", "--type", "outage"], &[CAUSE]);
+    wait_for(
+        member,
+        &["events", "--type", "leader"],
+        &[CAUSE, "No leader for up to"],
+    );
+
+    let mut bodies = std::iter::from_fn(|| bodies.recv_timeout(WAIT_TIMEOUT).ok());
+    let notice = bodies.find(|body| body["checks"][0]["name"] == "outage");
+    let notice = notice.expect("a notification");
+    assert!(notice.to_string().contains(CAUSE), "{notice}");
+}
+
+#[test]
+fn lost_quorum_names_its_hosts() {
+    const CAUSE: &str = "no quorum, because m0 and m1 were unavailable";
+    let mut cluster = Cluster::start("lost-quorum", 3);
+    wait_for(&cluster.members[2], &["status"], &["No outage in"]);
+
+    (0..2).for_each(|index| cluster.kill(index));
+    wait_for(&cluster.members[2], &["status"], &["still down"]);
+    (0..2).for_each(|index| cluster.spawn(index));
+
+    // This member was not running, so it needs the record of the survivor.
+    let member = &cluster.members[0];
+    wait_for(member, &["status"], &[CAUSE]);
+    wait_for(member, &["events", "--type", "leader"], &[CAUSE]);
+
+    until(|| {
+        let availability = member.admin("GET /admin/v1/availability", None).body;
+        let host = &availability["hosts"][1];
+        let was_down = host["name"] == "m1" && host["down"][0]["end_unix_ms"].is_u64();
+        was_down.then_some(()).ok_or(availability.to_string())
+    });
+}
+
+#[test]
+fn restart_of_a_single_member_is_a_shutdown() {
+    let dir = TestDir::new("single-restart");
+    let mut member = Member::plain(&dir).started();
+    wait_for(&member, &["status"], &["No outage in"]);
+
+    member.restart();
+    wait_for(&member, &["status"], &["all members were shut down"]);
+}
