@@ -65,10 +65,10 @@ pub use endpoint::{Download, Endpoint, Events, Input, Route};
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{
-    ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse,
-    LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, RequestRates,
-    RoundTrip, STATUS_CODE_NAMES, Series, SlowRequest, StorageUsage, TrafficEntry, TrafficRates,
-    TrafficReport, UnreachableMember, events,
+    ClientOrigin, CommitStages, DiskReport, ErrorRate, HistoryPoint, HistoryResponse, Latency,
+    LatencyQuantiles, LeaderChange, LeaderChangeCause, NetworkRates, PrefixUsage, Pressure,
+    RequestRates, RoundTrip, STATUS_CODE_NAMES, Series, SlowRequest, StorageUsage, TrafficEntry,
+    TrafficRates, TrafficReport, UnreachableMember, events,
 };
 pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{

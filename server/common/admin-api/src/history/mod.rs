@@ -1,9 +1,11 @@
 //! Metrics history, leader changes, slow requests and disk usage.
 
 pub mod events;
+mod latency;
 mod series;
 mod traffic;
 
+pub use latency::Latency;
 pub use series::Series;
 pub use traffic::{TrafficEntry, TrafficRates, TrafficReport};
 
@@ -80,6 +82,10 @@ pub struct HistoryPoint {
     /// WAL fsync latency, with one sample per log write.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync: Option<LatencyQuantiles>,
+    /// Histogram of `sync`, with the buckets of `commit_counts` and counts accurate to 17 %. Slower samples count as the
+    /// p99, and those below the three slowest buckets in use as the median. Empty if it was not recorded.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub sync_counts: Vec<u32>,
     /// WAL fsyncs per second.
     #[serde(default, skip_serializing_if = "is_default")]
     pub syncs_per_s: f64,
@@ -92,7 +98,7 @@ pub struct HistoryPoint {
     /// Part of `db_size` that is in use, in bytes.
     #[serde(default, skip_serializing_if = "is_default")]
     pub db_size_in_use: u64,
-    /// Free space of the file system with the data directory, in bytes.
+    /// Free space of the file system with the data directory, in bytes; 0 if it was not measured.
     #[serde(default, skip_serializing_if = "is_default")]
     pub disk_free_bytes: u64,
     /// Resident memory of the process, in bytes.
@@ -113,6 +119,9 @@ pub struct HistoryPoint {
     /// CPU usage of the process, in percent of one core.
     #[serde(default, skip_serializing_if = "is_default")]
     pub cpu_percent: f64,
+    /// Pressure on the host; `None` if it was not recorded.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub pressure: Option<Pressure>,
     /// Network throughput.
     #[serde(default, skip_serializing_if = "is_default")]
     pub network: NetworkRates,
@@ -123,6 +132,53 @@ pub struct HistoryPoint {
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
+}
+
+/// Share of the time in which tasks on a host had to wait, from Linux's pressure stall information.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Pressure {
+    /// Time in which a task waited for a CPU, in percent.
+    pub cpu_percent: f64,
+    /// Time in which a task waited for I/O, in percent.
+    pub io_percent: f64,
+}
+
+impl Pressure {
+    /// CPU pressure from which waiting for a CPU can explain a high latency, in percent.
+    const STARVED_PERCENT: f64 = 25.0;
+
+    /// Returns the mean over the points that have a pressure; `None` if none has.
+    #[must_use]
+    pub fn mean<'a>(points: impl IntoIterator<Item = &'a HistoryPoint>) -> Option<Self> {
+        let (mut cpu, mut io, mut count) = (0.0, 0.0, 0.0);
+        for pressure in points.into_iter().filter_map(|point| point.pressure) {
+            cpu += pressure.cpu_percent;
+            io += pressure.io_percent;
+            count += 1.0;
+        }
+
+        (count > 0.0).then(|| Self {
+            cpu_percent: f64::round(cpu / count),
+            io_percent: f64::round(io / count),
+        })
+    }
+
+    /// Returns `true` if the CPU is a likelier cause of a high latency than the disk. A thread that has written to the
+    /// disk needs a CPU to notice it, so that wait is measured as part of the fsync.
+    #[must_use]
+    pub fn is_cpu_starved(self) -> bool {
+        self.cpu_percent >= Self::STARVED_PERCENT && self.cpu_percent > self.io_percent
+    }
+
+    /// Returns a phrase such as "CPU pressure was 80 % and I/O pressure 2 %".
+    #[must_use]
+    pub fn describe(self) -> String {
+        format!(
+            "CPU pressure was {:.0} % and I/O pressure {:.0} %",
+            self.cpu_percent, self.io_percent
+        )
+    }
 }
 
 /// Successful requests per second by type, over gRPC and the JSON gateway.

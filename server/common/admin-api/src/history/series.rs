@@ -9,9 +9,9 @@ use super::HistoryPoint;
 pub enum Series {
     /// Rates of requests and errors.
     Requests,
-    /// Commit latency.
+    /// Commit latency and its histogram.
     Commit,
-    /// Stages and histogram of the commit latency.
+    /// Stages of the commit latency.
     CommitDetails,
     /// Read latency.
     Read,
@@ -21,7 +21,7 @@ pub enum Series {
     Space,
     /// Watchers and their events.
     Watches,
-    /// CPU and memory.
+    /// CPU, memory and the pressure on the host.
     Process,
     /// Network throughput and round trips.
     Network,
@@ -67,14 +67,17 @@ impl Series {
                 take(&mut point.errors_per_s);
                 take(&mut point.errors);
             }
-            Self::Commit => point.commit = None,
+            Self::Commit => {
+                take(&mut point.commit);
+                take(&mut point.commit_counts);
+            }
             Self::CommitDetails => {
                 take(&mut point.stages);
-                take(&mut point.commit_counts);
             }
             Self::Read => point.read = None,
             Self::Disk => {
                 take(&mut point.sync);
+                take(&mut point.sync_counts);
                 take(&mut point.syncs_per_s);
                 take(&mut point.written_bytes_per_s);
             }
@@ -91,6 +94,7 @@ impl Series {
             Self::Process => {
                 take(&mut point.cpu_percent);
                 take(&mut point.memory_bytes);
+                take(&mut point.pressure);
             }
             Self::Network => {
                 take(&mut point.network);

@@ -1,8 +1,8 @@
 //! Aggregates per-second samples into the metrics of an interval.
 
 use kvorum_admin_api::{
-    CommitStages, ErrorRate, HistoryPoint, LatencyQuantiles, NetworkRates, RequestRates, RoundTrip,
-    STATUS_CODE_NAMES,
+    CommitStages, ErrorRate, HistoryPoint, Latency, LatencyQuantiles, NetworkRates, Pressure,
+    RequestRates, RoundTrip, STATUS_CODE_NAMES,
 };
 
 use super::point_slot::{ERROR_CODES, ROUND_TRIPS};
@@ -24,6 +24,8 @@ pub(crate) struct SecondTotals {
     pub(crate) errors: [u64; STATUS_CODE_NAMES.len()],
     pub(crate) read: LatencyCounts,
     pub(crate) cpu_us: u64,
+    /// Time in which tasks of the host waited for a CPU and for I/O; `None` if the kernel does not report it.
+    pub(crate) stalled_us: Option<[u64; 2]>,
     /// Bytes received and sent.
     pub(crate) client_bytes: [u64; 2],
     pub(crate) peer_bytes: [u64; 2],
@@ -64,6 +66,9 @@ impl IntervalTotals {
         add_each(&mut sum.client_bytes, &second.client_bytes);
         add_each(&mut sum.peer_bytes, &second.peer_bytes);
         sum.round_trips = slowest(sum.round_trips.iter().chain(&second.round_trips));
+        if let Some(stalled_us) = &second.stalled_us {
+            add_each(sum.stalled_us.get_or_insert([0; 2]), stalled_us);
+        }
 
         for (sum, counts) in [
             (&mut sum.commit, &second.commit),
@@ -81,7 +86,9 @@ impl IntervalTotals {
     pub(super) fn finish(self, unix_s: u64, gauges: &Gauges) -> HistoryPoint {
         let sum = self.sum;
         let per_second = |total: u64| total as f64 / self.seconds.max(1) as f64;
+        let percent = |us: u64| (per_second(us) / 1e4).min(100.0);
         let commit = sum.commit.quantiles();
+        let sync = sum.sync.quantiles();
         let [client_received_bytes_per_s, client_sent_bytes_per_s] =
             sum.client_bytes.map(per_second);
         let [peer_received_bytes_per_s, peer_sent_bytes_per_s] = sum.peer_bytes.map(per_second);
@@ -106,19 +113,27 @@ impl IntervalTotals {
                 Some(_) => sum.commit.by_doubling().into(),
                 None => Vec::new(),
             },
-            sync: sum.sync.quantiles(),
+            sync,
+            sync_counts: match sync {
+                Some(_) => sum.sync.by_doubling().into(),
+                None => Vec::new(),
+            },
             syncs_per_s: per_second(sum.sync.by_doubling().into_iter().map(u64::from).sum()),
             written_bytes_per_s: per_second(sum.written_bytes),
             db_size: gauges.db_size,
             db_size_in_use: gauges.db_size_in_use,
             // The API and the file have 0 for a value that was not measured.
-            disk_free_bytes: gauges.disk_free_bytes.unwrap_or(0),
+            disk_free_bytes: gauges.disk_free_bytes.map_or(0, |bytes| bytes.max(1)),
             memory_bytes: gauges.memory_bytes.unwrap_or(0),
             requests: RequestRates::from_array(sum.requests.map(per_second)),
             errors_per_s: per_second(sum.errors.iter().sum()),
             errors: most_frequent(sum.errors.map(per_second)),
             read: sum.read.quantiles(),
             cpu_percent: per_second(sum.cpu_us) / 1e4,
+            pressure: sum.stalled_us.map(|[cpu_us, io_us]| Pressure {
+                cpu_percent: percent(cpu_us),
+                io_percent: percent(io_us),
+            }),
             network: NetworkRates {
                 client_received_bytes_per_s,
                 client_sent_bytes_per_s,
@@ -181,14 +196,27 @@ fn error_rates(point: &HistoryPoint) -> [f64; STATUS_CODE_NAMES.len()] {
     })
 }
 
-/// Rounds to three decimals to keep the JSON short.
+/// Rounds to keep the JSON short. A small value keeps more decimals, so that one request in an hour is not lost.
 fn round(value: f64) -> f64 {
-    (value * 1000.0).round() / 1000.0
+    let scale = if value < 0.1 { 1e6 } else { 1e3 };
+    (value * scale).round() / scale
 }
 
-/// Merges the points of an interval that ends at a multiple of `step_s`. Individual latency samples are no longer
-/// available, so the result uses the highest p99 and the mean of the medians.
-pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
+/// Returns the sum of histograms, bucket by bucket.
+fn sum_counts<'a>(histograms: impl Iterator<Item = &'a Vec<u32>>) -> Vec<u32> {
+    let mut sums: Vec<u32> = Vec::new();
+    for counts in histograms {
+        sums.resize(sums.len().max(counts.len()), 0);
+        for (sum, count) in sums.iter_mut().zip(counts) {
+            *sum = sum.saturating_add(*count);
+        }
+    }
+
+    sums
+}
+
+/// Merges points of `unit_s` seconds each into an interval that ends at a multiple of `step_s`.
+pub(super) fn merge(points: &[HistoryPoint], unit_s: u64, step_s: u64) -> HistoryPoint {
     let Some(last) = points.last() else {
         return HistoryPoint::default();
     };
@@ -196,27 +224,21 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
     let mean = |field: fn(&HistoryPoint) -> f64| {
         round(points.iter().map(field).sum::<f64>() / points.len() as f64)
     };
-    let latency = |field: fn(&HistoryPoint) -> Option<LatencyQuantiles>| {
-        let known: Vec<_> = points.iter().filter_map(field).collect();
-        let medians: f64 = known.iter().map(|latency| latency.p50_ms).sum();
-        let highest = known
-            .iter()
-            .map(|latency| latency.p99_ms)
-            .reduce(f64::max)?;
-
+    let latency = |latency: Latency| {
+        let quantiles = latency.over(points, unit_s)?;
         Some(LatencyQuantiles {
-            p50_ms: round(medians / known.len() as f64),
-            p99_ms: round(highest),
+            p50_ms: round(quantiles.p50_ms),
+            p99_ms: round(quantiles.p99_ms),
         })
     };
 
-    let mut commit_counts: Vec<u32> = Vec::new();
-    for counts in points.iter().map(|point| &point.commit_counts) {
-        commit_counts.resize(commit_counts.len().max(counts.len()), 0);
-        for (sum, count) in commit_counts.iter_mut().zip(counts) {
-            *sum = sum.saturating_add(*count);
-        }
-    }
+    // A histogram of only some of the points would pass for that of the whole interval.
+    let lacks_counts = |point: &HistoryPoint| point.sync.is_some() && point.sync_counts.is_empty();
+    let sync_counts = if points.iter().any(lacks_counts) {
+        Vec::new()
+    } else {
+        sum_counts(points.iter().map(|point| &point.sync_counts))
+    };
 
     let requests = points.iter().map(|point| point.requests.to_array());
     let network = points.iter().map(|point| point.network.to_array());
@@ -228,8 +250,9 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
         requests: RequestRates::from_array(means(requests)),
         errors_per_s: mean(|point| point.errors_per_s),
         errors: most_frequent(means(points.iter().map(error_rates))),
-        read: latency(|point| point.read),
+        read: latency(Latency::Read),
         cpu_percent: mean(|point| point.cpu_percent),
+        pressure: Pressure::mean(points),
         network: NetworkRates::from_array(means(network)),
         round_trips: slowest(points.iter().flat_map(|point| &point.round_trips)),
         puts_per_s: mean(|point| point.puts_per_s),
@@ -237,15 +260,16 @@ pub(super) fn merge(points: &[HistoryPoint], step_s: u64) -> HistoryPoint {
         watch_events_per_s: mean(|point| point.watch_events_per_s),
         syncs_per_s: mean(|point| point.syncs_per_s),
         written_bytes_per_s: mean(|point| point.written_bytes_per_s),
-        commit: latency(|point| point.commit),
+        commit: latency(Latency::Commit),
         stages: CommitStages {
-            waiting: latency(|point| point.stages.waiting),
-            log_sync: latency(|point| point.stages.log_sync),
-            replication: latency(|point| point.stages.replication),
-            apply: latency(|point| point.stages.apply),
+            waiting: latency(Latency::Waiting),
+            log_sync: latency(Latency::LogSync),
+            replication: latency(Latency::Replication),
+            apply: latency(Latency::Apply),
         },
-        sync: latency(|point| point.sync),
-        commit_counts,
+        sync: latency(Latency::Fsync),
+        commit_counts: sum_counts(points.iter().map(|point| &point.commit_counts)),
+        sync_counts,
         ..last.clone()
     }
 }

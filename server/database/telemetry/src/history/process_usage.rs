@@ -1,4 +1,4 @@
-//! Memory, CPU time and disk writes of this process, from the operating system.
+//! Memory, CPU time and disk writes of this process, and the pressure on its host, from the operating system.
 
 use std::fs;
 
@@ -29,6 +29,27 @@ pub(crate) fn written_bytes() -> u64 {
     u64::try_from(blocks).unwrap_or(0) * BLOCK_BYTES
 }
 
+/// Returns the time in which tasks of the host have waited for a CPU and for I/O, in microseconds; `None` if the kernel
+/// has no pressure stall information.
+pub(crate) fn stalled_us() -> Option<[u64; 2]> {
+    // The systemd unit hides `/proc/pressure`. The root control group has the same numbers.
+    let read = |paths: [&str; 2]| {
+        paths
+            .into_iter()
+            .find_map(|path| parse_stalled_us(&fs::read_to_string(path).ok()?))
+    };
+    Some([
+        read(["/proc/pressure/cpu", "/sys/fs/cgroup/cpu.pressure"])?,
+        read(["/proc/pressure/io", "/sys/fs/cgroup/io.pressure"])?,
+    ])
+}
+
+/// Returns the total of the line `some`, which counts the time in which at least one task waited.
+fn parse_stalled_us(text: &str) -> Option<u64> {
+    let line = text.lines().find(|line| line.starts_with("some "))?;
+    line.split_once("total=")?.1.parse().ok()
+}
+
 #[cfg(test)]
 mod tests {
     use std::thread;
@@ -39,6 +60,14 @@ mod tests {
     use rustix::process::{DumpableBehavior, geteuid, set_dumpable_behavior};
 
     use super::*;
+
+    #[test]
+    fn parses_pressure_stall_information() {
+        let text = "some avg10=1.33 avg60=1.62 avg300=1.27 total=906920379\n\
+                    full avg10=0.00 avg60=0.37 avg300=0.37 total=117685730\n";
+        assert_eq!(parse_stalled_us(text), Some(906_920_379));
+        assert_eq!(parse_stalled_us(""), None);
+    }
 
     #[test]
     fn counts_disk_writes_of_an_unprivileged_member() {

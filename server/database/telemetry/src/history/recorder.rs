@@ -196,7 +196,7 @@ impl Recorder {
     pub(crate) fn cluster_activity(&self) -> ClusterActivity {
         let points: Vec<_> = self.peers.current().chain([self.latest.clone()]).collect();
         let members = points.len() as f64;
-        let mean = merge(&points, 1);
+        let mean = merge(&points, 1, 1);
 
         ClusterActivity {
             members: u32::try_from(points.len()).unwrap_or(u32::MAX),

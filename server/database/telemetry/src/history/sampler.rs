@@ -9,7 +9,7 @@ use kvorum_types::Timestamp;
 
 use super::History;
 use super::interval::{Gauges, SecondTotals};
-use super::process_usage::{cpu_time_us, written_bytes};
+use super::process_usage::{cpu_time_us, stalled_us, written_bytes};
 use crate::metrics::MemberMetrics;
 
 /// What the peer transport has measured.
@@ -60,6 +60,8 @@ struct Counters {
     gets: u64,
     watch_events: u64,
     cpu_us: u64,
+    /// Of the host, since its boot.
+    stalled_us: Option<[u64; 2]>,
     /// Bytes received and sent.
     peer_bytes: [u64; 2],
 }
@@ -72,6 +74,7 @@ impl Counters {
             gets: metrics.reads.load(Ordering::Relaxed),
             watch_events: metrics.events.get(),
             cpu_us: cpu_time_us(),
+            stalled_us: stalled_us(),
             peer_bytes: peers.bytes,
         }
     }
@@ -93,6 +96,7 @@ fn take_totals(
             ms: round_trip.as_secs_f64() * 1000.0,
         });
 
+    let stalls = now.stalled_us.zip(before.stalled_us);
     let commits = &metrics.commits;
     let ([received, sent], [received_before, sent_before]) = (now.peer_bytes, before.peer_bytes);
     let mut second = SecondTotals {
@@ -101,6 +105,9 @@ fn take_totals(
         gets: now.gets.saturating_sub(before.gets),
         watch_events: now.watch_events.saturating_sub(before.watch_events),
         cpu_us: now.cpu_us.saturating_sub(before.cpu_us),
+        stalled_us: stalls.map(|([cpu, io], [cpu_before, io_before])| {
+            [cpu.saturating_sub(cpu_before), io.saturating_sub(io_before)]
+        }),
         peer_bytes: [
             received.saturating_sub(received_before),
             sent.saturating_sub(sent_before),

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::{LeaderChangeCause, RoundTrip};
+use kvorum_admin_api::{Latency, LeaderChangeCause, Pressure, RoundTrip};
 use kvorum_core::MemberId;
 use kvorum_storage::{MemDisk, SlotFile};
 
@@ -206,6 +206,121 @@ fn slot_holds_every_metric() {
     assert_eq!(codes, ["PermissionDenied", "Unavailable", "OutOfRange"]);
     assert_eq!((point.errors_per_s, point.cpu_percent), (51.0, 125.0));
     assert_eq!(point.round_trips[0].peer, 6);
+}
+
+/// Returns a sample of a member with two peers on a starved host, with writes and fsyncs of these milliseconds.
+fn second_with(latencies_ms: &[u64]) -> SecondTotals {
+    let latency = LatencyHistogram::default();
+    for ms in latencies_ms {
+        latency.record(Duration::from_millis(*ms));
+    }
+
+    let counts = latency.take();
+    SecondTotals {
+        commit: counts.clone(),
+        sync: counts,
+        stalled_us: Some([800_000, 20_000]),
+        round_trips: vec![
+            RoundTrip { peer: 1, ms: 2.0 },
+            RoundTrip { peer: 2, ms: 1.0 },
+        ],
+        ..SecondTotals::default()
+    }
+}
+
+fn point_of(second: &SecondTotals) -> HistoryPoint {
+    let mut totals = IntervalTotals::default();
+    totals.add(second, 1);
+    HistoryPoint {
+        resolution_s: 0,
+        ..totals.finish(START + 1, &gauges(START + 1))
+    }
+}
+
+#[test]
+fn extensions_use_only_entries_that_release_0_1_skips() {
+    let point = point_of(&second_with(&[3, 3, 3, 3, 3, 12, 50, 50, 800]));
+    let slot = point_slot::encode(&point);
+    assert_eq!(point_slot::decode(&slot), Some(point.clone()));
+
+    let as_released = HistoryPoint {
+        pressure: None,
+        sync_counts: Vec::new(),
+        ..point
+    };
+    let released_slot = point_slot::encode(&as_released);
+    assert_eq!(point_slot::decode(&released_slot), Some(as_released));
+
+    // The last three entries are round trips with a mantissa of zero.
+    let (common, extensions) = slot.split_at(slot.len() - 12);
+    assert!(released_slot.starts_with(common));
+    for at in [2, 6, 10] {
+        assert_eq!(
+            u16::from_le_bytes([extensions[at], extensions[at + 1]]) % 4096,
+            0
+        );
+    }
+}
+
+#[test]
+fn round_trips_take_precedence_over_extensions() {
+    let mut second = second_with(&[3]);
+    second.round_trips = (1..=4).map(|peer| RoundTrip { peer, ms: 1.0 }).collect();
+
+    let point = point_slot::decode(&point_slot::encode(&point_of(&second))).expect("a point");
+    assert_eq!((point.round_trips.len(), point.sync_counts.len()), (4, 0));
+    assert!(point.pressure.is_some());
+}
+
+#[test]
+fn merged_points_have_the_quantiles_of_their_samples_after_a_restart() {
+    // Four minutes of five writes per second. In the last one, `slow` seconds have an additional write of 800 ms.
+    let p99s_ms = |slow: u64| {
+        let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
+        let (mut recorder, file) = Recorder::open(&disk);
+        for age_s in (0..240).rev() {
+            let mut latencies_ms = vec![3; 5];
+            latencies_ms.extend((age_s < slow).then_some(800));
+            recorder.push(
+                START + 240 - age_s,
+                &second_with(&latencies_ms),
+                &gauges(START),
+            );
+        }
+        write(&mut recorder, &file.expect("the disk works"));
+
+        let (_, points) = Recorder::open(&disk).0.history(START + 240, 24 * 3600);
+        assert_eq!(points.len(), 1);
+        let pressure = Pressure {
+            cpu_percent: 80.0,
+            io_percent: 2.0,
+        };
+        assert_eq!(points[0].pressure, Some(pressure));
+        [points[0].commit, points[0].sync].map(|latency| latency.expect("samples").p99_ms)
+    };
+
+    // Either number of slow writes determines the p99 of the last minute, but only 30 that of all four.
+    assert_eq!(p99s_ms(5).map(Latency::bucket), [Latency::bucket(3.0); 2]);
+    assert_eq!(
+        p99s_ms(30).map(Latency::bucket),
+        [Latency::bucket(800.0); 2]
+    );
+}
+
+#[test]
+fn one_write_in_an_hour_has_a_rate() {
+    let mut recorder = Recorder::open(&(Arc::new(MemDisk::new()) as Arc<dyn Disk>)).0;
+    let start = START.next_multiple_of(3360);
+    for unix_s in start + 1..=start + 3360 {
+        let second = SecondTotals {
+            puts: u64::from(unix_s == start + 1),
+            ..SecondTotals::default()
+        };
+        recorder.push(unix_s, &second, &gauges(unix_s));
+    }
+
+    let (step_s, points) = recorder.history(start + 3360, 14 * 86_400);
+    assert_eq!((points[0].puts_per_s * f64::from(step_s)).round(), 1.0);
 }
 
 #[test]

@@ -80,6 +80,7 @@ impl Tier {
         let recorded = self.recorded(slots, end_unix_s.saturating_sub(step_s) + 1..=end_unix_s);
         merge(
             &recorded.filter_map(point_slot::decode).collect::<Vec<_>>(),
+            self.step_s,
             step_s,
         )
     }
@@ -128,7 +129,7 @@ impl Selection {
             .iter()
             .filter(|slot| self.span.contains(&point_slot::unix_s(slot)));
         let points: Vec<_> = slots.filter_map(point_slot::decode).collect();
-        for point in merge_steps(&points, self.unit_s) {
+        for point in merge_steps(&points, 1, self.unit_s) {
             let known = self.points.get(&point.unix_s);
             if known.is_none_or(|known| known.resolution_s > point.resolution_s) {
                 self.points.insert(point.unix_s, point);
@@ -162,15 +163,20 @@ impl Selection {
     pub(super) fn finish(self) -> (u32, Vec<HistoryPoint>) {
         let points: Vec<_> = self.points.into_values().collect();
         let step_s = u32::try_from(self.step_s).unwrap_or(u32::MAX);
-        (step_s, merge_steps(&points, self.step_s).collect())
+        let merged = merge_steps(&points, self.unit_s, self.step_s);
+        (step_s, merged.collect())
     }
 }
 
-/// Merges sorted points into intervals that are aligned to the clock.
-fn merge_steps(points: &[HistoryPoint], step_s: u64) -> impl Iterator<Item = HistoryPoint> {
+/// Merges sorted points of `unit_s` seconds each into intervals that are aligned to the clock.
+fn merge_steps(
+    points: &[HistoryPoint],
+    unit_s: u64,
+    step_s: u64,
+) -> impl Iterator<Item = HistoryPoint> {
     points
         .chunk_by(move |a, b| a.unix_s.div_ceil(step_s) == b.unix_s.div_ceil(step_s))
-        .map(move |group| merge(group, step_s))
+        .map(move |group| merge(group, unit_s, step_s))
 }
 
 /// Repeats a point of `step_s` seconds for each `unit_s` seconds of its interval, and divides its counts among them.
@@ -185,6 +191,7 @@ fn split(point: HistoryPoint, step_s: u64, unit_s: u64) -> impl Iterator<Item = 
             unix_s: point.unix_s.saturating_sub(part * unit_s),
             resolution_s: u32::try_from(step_s).unwrap_or(u32::MAX),
             commit_counts: point.commit_counts.iter().map(share).collect(),
+            sync_counts: point.sync_counts.iter().map(share).collect(),
             ..point.clone()
         }
     })
