@@ -156,7 +156,7 @@ fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRo
         sent_bytes_per_s,
     } = entry.rates;
     let errors = if errors_per_s > 0.0 {
-        Cell::Warning(rate(errors_per_s), String::new())
+        Cell::Warning(format::rate(errors_per_s), String::new())
     } else {
         Cell::text("0")
     };
@@ -165,22 +165,13 @@ fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRo
         id,
         cells: vec![
             subject,
-            Cell::text(rate(requests_per_s)),
+            Cell::text(format::rate(requests_per_s)),
             errors,
             Cell::text(throughput(received_bytes_per_s)),
             Cell::text(throughput(sent_bytes_per_s)),
             Cell::Text(format::bytes(entry.largest_bytes), call),
         ],
         actions: Vec::new(),
-    }
-}
-
-/// Formats a rate without rounding a few requests to none.
-fn rate(per_s: f64) -> String {
-    if per_s > 0.0 && per_s < 0.1 {
-        "< 0.1".to_owned()
-    } else {
-        format::rate(per_s)
     }
 }
 

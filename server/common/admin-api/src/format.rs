@@ -52,13 +52,36 @@ pub fn bytes(n: u64) -> String {
     format!("{text} {}", UNITS[unit])
 }
 
-/// Formats a number of operations per second.
+/// Formats a number of operations per second, without rounding a few of them to none.
 #[must_use]
 pub fn rate(n: f64) -> String {
-    if n > 0.0 && n < 10.0 && n.fract() > 0.05 {
+    if n > 0.0 && n < 0.1 {
+        "< 0.1".to_owned()
+    } else if n > 0.0 && n < 10.0 && n.fract() > 0.05 {
         format!("{n:.1}")
     } else {
         count(n.round() as u64)
+    }
+}
+
+/// Formats a rate for the shortest period with at least one operation: `2.4 writes/min`, or `2.4/min` without a noun.
+#[must_use]
+pub fn frequency(per_s: f64, noun: &str) -> String {
+    const PERIODS: [(f64, &str); 3] = [(1.0, "s"), (60.0, "min"), (3600.0, "h")];
+
+    if per_s <= 0.0 {
+        return match noun {
+            "" => "0".to_owned(),
+            _ => format!("no {noun}"),
+        };
+    }
+
+    let fits = |(seconds, _): &(f64, &str)| per_s * seconds >= 0.95;
+    let (seconds, period) = PERIODS.into_iter().find(fits).unwrap_or((86_400.0, "day"));
+    let number = plain(&rate(per_s * seconds));
+    match noun {
+        "" => format!("{number}/{period}"),
+        _ => format!("{number} {noun}/{period}"),
     }
 }
 
@@ -233,8 +256,19 @@ mod tests {
     #[test]
     fn low_rate_keeps_decimal() {
         assert_eq!(rate(0.0), "0");
+        assert_eq!(rate(0.04), "< 0.1");
         assert_eq!(rate(2.5), "2.5");
         assert_eq!(rate(4321.4), "4,321");
+    }
+
+    #[test]
+    fn frequency_has_the_period_that_suits_it() {
+        assert_eq!(frequency(1.0 / 25.0, "writes"), "2.4 writes/min");
+        assert_eq!(frequency(0.0, "writes"), "no writes");
+        assert_eq!(
+            [4321.4, 0.98, 0.5, 0.001, 2.0 / 86_400.0, 0.0].map(|per_s| frequency(per_s, "")),
+            ["4,321/s", "1/s", "30/min", "3.6/h", "2/day", "0"]
+        );
     }
 
     #[test]
