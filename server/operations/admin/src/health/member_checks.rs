@@ -6,7 +6,7 @@ use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
-    format,
+    Pressure, format,
 };
 use kvorum_member::MemberHandle;
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
@@ -462,8 +462,16 @@ pub(super) fn slow_disk(
         Warning
     };
 
+    let explanation = match Pressure::mean(points) {
+        Some(pressure) if pressure.is_cpu_starved() => format!(
+            "{}, so the cause may be a starved CPU rather than the disk.",
+            pressure.describe()
+        ),
+        Some(pressure) => format!("{}.", pressure.describe()),
+        None => "Every write waits for an fsync.".to_owned(),
+    };
     let detail = format!(
-        "WAL fsync latency (p99) on {member} was typically {} during the last minute; every write waits for an fsync.",
+        "A WAL fsync on {member} took {} or longer in half of the last minute's seconds with writes. {explanation}",
         format::millis(typical_ms)
     );
     let check = HealthCheck::new(name, severity, "Slow disk", detail);

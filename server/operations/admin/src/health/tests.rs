@@ -400,6 +400,28 @@ fn slow_disk_ignores_outliers() {
 }
 
 #[test]
+fn slow_disk_names_a_starved_cpu() {
+    let detail = |cpu_percent, io_percent| {
+        let point = HistoryPoint {
+            sync: Some(LatencyQuantiles {
+                p50_ms: 600.0,
+                p99_ms: 600.0,
+            }),
+            pressure: Some(kvorum_admin_api::Pressure {
+                cpu_percent,
+                io_percent,
+            }),
+            ..HistoryPoint::default()
+        };
+        let check = slow_disk("a", &vec![point; 10], &Tracker::default());
+        check.expect("the check fails").detail
+    };
+
+    assert!(detail(80.0, 2.0).contains("starved CPU"));
+    assert!(detail(30.0, 90.0).ends_with("CPU pressure was 30 % and I/O pressure 90 %."));
+}
+
+#[test]
 fn error_rate_requires_persistent_errors() {
     let (canceled, denied, unavailable) = (1, 7, 14);
     let fails = |code: u8, percent: f64, seconds: usize| {
