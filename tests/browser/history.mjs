@@ -10,7 +10,7 @@ const EVENTS = "**/admin/v1/overview/stream";
 const PAGES = [
   ["/", "Overview", 2],
   ["/metrics", "Metrics", 13],
-  ["/metrics/latency", "Commit latency", 7],
+  ["/metrics/latency", "Commit latency", 9],
   ["/storage/disks", "Disk metrics", 6],
 ];
 const MIB = 2 ** 20;
@@ -96,11 +96,11 @@ export async function checkHistory(browser, base, out) {
     await page.locator(".tooltip").getByText(/ ms$/).first().waitFor();
     expect((await page.locator(".tooltip").count()) === 1, "a chart that is not under the pointer has a tooltip");
     const cursors = await page.locator(".plot .cursor[d]").evaluateAll((all) => all.map((line) => line.getAttribute("d")));
-    expect(cursors.length === 7 && new Set(cursors).size === 1, cursors.join(", "));
+    expect(cursors.length === 9 && new Set(cursors).size === 1, cursors.join(", "));
 
     await page.mouse.move(0, 0);
     await page.getByLabel("Chart cursor").press("ArrowLeft");
-    await page.locator(".tooltip").nth(6).waitFor();
+    await page.locator(".tooltip").nth(8).waitFor();
     const times = await page.locator(".tooltip > :first-child").allInnerTexts();
     expect(new Set(times).size === 1 && /^\d\d:\d\d:\d\d$/.test(times[0]), times.join(", "));
 
@@ -111,7 +111,7 @@ export async function checkHistory(browser, base, out) {
   await check("zooms by dragging and to a custom range", async () => {
     const seconds = (url) => url.searchParams.get("to") - url.searchParams.get("from");
     await page.goto(`${base}/metrics`);
-    await page.getByRole("img", { name: /^Errors by code.* PermissionDenied: latest 90,/ }).waitFor();
+    await page.getByRole("img", { name: /^Errors by code.* PermissionDenied: latest 90\/s,/ }).waitFor();
     await page.getByRole("button", { name: "Show peak of 900 ms" }).waitFor();
 
     const box = await page.locator(".plot").first().boundingBox();

@@ -36,7 +36,7 @@ await check("shows live metrics", async () => {
   await page.goto(base, { waitUntil: "commit" });
   await heading("Overview").waitFor();
   await page.locator('.link[data-state="live"]').waitFor();
-  expect(/\d/.test(await text(".tile .stat")), "the key count is not a number");
+  await tile(page, "Keys").locator(".stat").filter({ hasText: /\d/ }).waitFor();
   // The charts must update, which happens every few seconds.
   const path = () => page.locator(".plot .stroke").first().getAttribute("d");
   const before = await path();

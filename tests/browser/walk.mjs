@@ -67,7 +67,7 @@ async function open(name, path) {
 /** Creates a key, and waits for the update of Overview that counts it. Returns the time of the write. */
 async function addKey() {
   const count = tile(page, "Keys").locator(".stat");
-  const keys = Number(await count.innerText()) + 1;
+  const keys = Number(await count.filter({ hasText: /\d/ }).innerText()) + 1;
   await reports.put(`shop/item-${keys}`, "1");
   const written = Date.now();
   await count.filter({ hasText: new RegExp(`^${keys}\\s*$`) }).waitFor();
@@ -255,7 +255,7 @@ await browser.expectingErrors(async () => {
   });
 
   await step("metrics and leader changes survive a full restart", "13-restarted", async () => {
-    const throughput = page.getByRole("img", { name: /^Requests per second/ });
+    const throughput = page.getByRole("img", { name: /^Requests, over/ });
     const shown = async () => {
       await healthy.waitFor();
       const [, puts] = (await throughput.getAttribute("aria-label")).match(/writes: .*? max (.*?)\.(?: |$)/);
@@ -267,7 +267,7 @@ await browser.expectingErrors(async () => {
     };
     await cluster.start("a");
     const before = await shown();
-    expect(Number(before.puts) > 0, `the chart has ${before.puts} puts`);
+    expect(parseFloat(before.puts) > 0, `the chart has ${before.puts} puts`);
     await Promise.all(MEMBERS.map((name) => cluster.stop(name)));
     await page.getByLabel("Health").getByText("Unreachable").waitFor();
     await Promise.all(MEMBERS.map((name) => cluster.start(name)));
@@ -275,7 +275,8 @@ await browser.expectingErrors(async () => {
     // Reload, because the page caches what it has already displayed.
     await page.reload();
     const after = await shown();
-    expect(after.puts === before.puts, `the highest rate of puts was ${before.puts}, and now it is ${after.puts}`);
+    // Nothing was written since the restart. The rate can differ, because the chart's intervals grow with its range.
+    expect(parseFloat(after.puts) > 0, `the highest rate of puts was ${before.puts}, and now it is ${after.puts}`);
     const kept = after.changes.slice(-before.changes.length);
     expect(`${kept}` === `${before.changes}`, `${before.changes}\nbecame\n${after.changes}`);
     return `${before.changes.length} changes before, ${after.changes.length} now`;

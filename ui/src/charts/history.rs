@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use kvorum_admin_api::{HistoryPoint, Series};
+use kvorum_admin_api::Series;
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::charts::chart_span::{ChartSpan, FROM, TO, replace_parameters};
 use kvorum_ui_logic::charts::history::SpanHistory;
 use kvorum_ui_logic::charts::lines::{Line, Members};
 use kvorum_ui_logic::charts::plot::TimeRange;
+use kvorum_ui_logic::charts::pressure::Slowdown;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::{use_location, use_navigate};
@@ -35,6 +36,8 @@ pub(crate) struct HistoryContext {
     pub(crate) latest: Memo<Option<Arc<SpanHistory>>>,
     /// Displayed time range.
     pub(crate) time: Memo<TimeRange>,
+    /// Pressure on the hosts, if writes were slow in that range.
+    pub(crate) slowdown: Memo<Option<Slowdown>>,
     /// Selects the range between two Unix times in seconds, or returns to the preset. Adds to the browser's history.
     pub(crate) zoom: Callback<Option<(u64, u64)>>,
 }
@@ -80,19 +83,38 @@ impl HistoryContext {
             cluster.get()
         });
 
+        let member = Memo::new(move |_| query.with(|query| query.get(MEMBER)));
         let history = Self {
             span,
-            member: Memo::new(move |_| query.with(|query| query.get(MEMBER))),
+            member,
             state,
             refresh,
             latest,
             time: Memo::new(move |_| {
                 latest.with(|latest| latest.as_deref().map(SpanHistory::time).unwrap_or_default())
             }),
+            slowdown: Memo::new(move |_| {
+                let (latest, member) = (latest.get()?, member.get());
+                Slowdown::find(&latest.response, member.as_deref())
+            }),
             zoom: zoom_callback(),
         };
         provide_context(history);
         history
+    }
+
+    /// Derives a value from the selected members of the latest response. It is the default until the first one arrives.
+    pub(crate) fn select<T>(self, pick: fn(Members<'_>) -> T) -> Memo<T>
+    where
+        T: Default + PartialEq + Send + Sync + 'static,
+    {
+        Memo::new(move |_| {
+            let member = self.member.get();
+            let latest = self.latest.get();
+            latest.map_or_else(T::default, |latest| {
+                pick(Members::new(&latest.response, member.as_deref()))
+            })
+        })
     }
 
     /// Derives chart lines from the selected members of the latest response.
@@ -118,15 +140,10 @@ impl HistoryContext {
         lines.into()
     }
 
-    /// Combines a value of the selected members into one line, with [`Members::sum`] or [`Members::max`].
+    /// Combines a value of the selected members into one line, for example with [`Members::sum`].
     pub(crate) fn line(self, line: fn(Members<'_>) -> Line) -> Signal<Line> {
         let lines = self.lines(move |members| vec![line(members)]);
         Signal::derive(move || lines.get().pop().unwrap_or_default())
-    }
-
-    /// Returns one line for each selected member.
-    pub(crate) fn by_member(self, value: fn(&HistoryPoint) -> Option<f64>) -> Signal<Vec<Line>> {
-        self.lines(move |members| members.each(value))
     }
 }
 

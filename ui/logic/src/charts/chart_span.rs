@@ -1,5 +1,7 @@
 //! Time range selection for charts. It is stored in the URL and preserved by links between pages with charts.
 
+use kvorum_admin_api::format;
+
 use crate::keys_url;
 
 /// Query parameter that holds the name of a preset.
@@ -89,6 +91,15 @@ impl ChartSpan {
             "{FROM}={}&{TO}={to}",
             to.saturating_sub(self.seconds)
         ))
+    }
+}
+
+/// Names the length of a range, as the range picker does if it is a preset.
+pub fn label(span_ms: u64) -> String {
+    let mut presets = PRESETS.into_iter();
+    match presets.find(|(.., seconds)| seconds * 1000 == span_ms) {
+        Some((_, label, _)) => label.to_owned(),
+        None => format::duration(span_ms),
     }
 }
 

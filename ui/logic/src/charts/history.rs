@@ -169,8 +169,8 @@ pub fn missing<T>(reports: &[MemberReport<T>]) -> Vec<(String, String)> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
-    use kvorum_admin_api::UnreachableMember;
+pub(crate) mod tests {
+    use kvorum_admin_api::{Latency, LatencyQuantiles, UnreachableMember};
 
     use super::*;
 
@@ -196,6 +196,46 @@ pub(super) mod tests {
             step_s: 2,
             members,
             unreachable: Vec::new(),
+        }
+    }
+
+    /// Returns the first hour of `a`, which creates a key every 25 seconds. Every sixth write and its fsync take 800 ms,
+    /// and the others 3 ms.
+    pub(crate) fn quiet_hour() -> HistoryResponse {
+        let point = |step: u32| {
+            let writes = step * 10 / 25;
+            let mut point = HistoryPoint {
+                unix_s: u64::from(step) * 10,
+                is_leader: true,
+                keys: writes,
+                watchers: 2,
+                ..HistoryPoint::default()
+            };
+
+            if writes > (step - 1) * 10 / 25 {
+                let ms = if writes.is_multiple_of(6) { 800.0 } else { 3.0 };
+                point.commit = Some(LatencyQuantiles {
+                    p50_ms: ms,
+                    p99_ms: ms,
+                });
+                point.commit_counts = vec![0; 16];
+                point.commit_counts[Latency::bucket(ms)] = 1;
+                point.sync = point.commit;
+                point.sync_counts = point.commit_counts.clone();
+                point.requests.put = 0.1;
+                point.watch_events_per_s = 0.2;
+            }
+            point
+        };
+
+        let member = MemberReport {
+            response: MemberResponse::Report((1..=360).map(point).collect()),
+            ..member("a", &[])
+        };
+        HistoryResponse {
+            end_unix_s: 3600,
+            step_s: 10,
+            ..history(vec![member])
         }
     }
 

@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use kvorum_admin_api::{
-    HistoryPoint, HistoryResponse, MemberReport, RequestRates, STATUS_CODE_NAMES,
+    HistoryPoint, HistoryResponse, Latency, LatencyQuantiles, MemberReport, RequestRates,
+    STATUS_CODE_NAMES,
 };
 
+use crate::charts::intervals::regroup;
 use crate::charts::plot::Points;
 
 /// Color and dash pattern of each line, reused cyclically. See `data-tone` in the stylesheet.
@@ -15,12 +17,16 @@ const ERROR_TONES: [&str; 6] = ["e", "b", "d", "c", "f", "a"];
 /// A member counts as offline if its latest point is older than one step plus this many seconds.
 const DELAY_S: u64 = 5;
 
-/// Period that [`Line::recent`] summarizes.
-const RECENT_MS: u64 = 60_000;
-
 type Report = MemberReport<Vec<HistoryPoint>>;
 /// Reads one metric from a point.
 pub type Value<'a> = &'a dyn Fn(&HistoryPoint) -> Option<f64>;
+
+/// Quantile of a latency that a line shows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quantile {
+    Median,
+    P99,
+}
 
 /// One series in a chart.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -42,28 +48,18 @@ impl Line {
         self.values().next_back()
     }
 
-    /// Returns the median of the values in the minute up to the newest one. A single interval may hold very few requests.
-    pub fn recent(&self) -> Option<f64> {
-        let mut points = self
-            .points
-            .iter()
-            .rev()
-            .filter_map(|(unix_ms, value)| Some((*unix_ms, (*value)?)))
-            .peekable();
-        let (newest_ms, _) = *points.peek()?;
-        let mut values: Vec<f64> = points
-            .take_while(|(unix_ms, _)| unix_ms + RECENT_MS > newest_ms)
-            .map(|(_, value)| value)
-            .collect();
-
-        values.sort_by(f64::total_cmp);
-        values.get(values.len() / 2).copied()
-    }
-
-    /// Returns the mean of the values.
+    /// Returns the mean over the time that the line covers. A value stands for the time since the previous one.
     pub fn mean(&self) -> Option<f64> {
-        let count = self.values().count();
-        (count > 0).then(|| self.values().sum::<f64>() / count as f64)
+        let (mut sum, mut total_ms) = (0.0, 0);
+        for pair in self.points.windows(2) {
+            if let [(start_ms, Some(_)), (end_ms, Some(value))] = *pair {
+                let duration_ms = end_ms.saturating_sub(start_ms);
+                sum += value * duration_ms as f64;
+                total_ms += duration_ms;
+            }
+        }
+
+        (total_ms > 0).then(|| sum / total_ms as f64)
     }
 
     fn exceeds(&self, threshold: f64) -> bool {
@@ -91,6 +87,21 @@ impl<'a> Members<'a> {
     /// Returns all members. A member has the same color in every chart.
     fn with_tones(self) -> impl Iterator<Item = (&'a Report, &'static str)> {
         self.history.members.iter().zip(TONES.into_iter().cycle())
+    }
+
+    /// Returns each selected member on its own, with its name and color.
+    fn separately(self) -> impl Iterator<Item = (Self, String, &'static str)> {
+        let members = self
+            .with_tones()
+            .filter(move |(member, _)| self.is_selected(member));
+        members.map(move |(member, tone)| {
+            let selected = Some(member);
+            (Self { selected, ..self }, member_name(member), tone)
+        })
+    }
+
+    fn step_s(self) -> u64 {
+        self.history.step_s.max(1).into()
     }
 
     fn is_selected(self, member: &Report) -> bool {
@@ -135,14 +146,79 @@ impl<'a> Members<'a> {
         self.combine(name, tone, value, f64::max)
     }
 
-    /// Returns one line with the mean of the members that have a value.
-    pub fn mean(self, name: &str, tone: &'static str, value: Value<'_>) -> Line {
-        let counts = self.sum(name, tone, &|point| value(point).map(|_| 1.0));
-        let mut line = self.sum(name, tone, value);
-        for ((_, sum), (_, count)) in line.points.iter_mut().zip(counts.points) {
-            *sum = sum.zip(count).map(|(sum, count)| sum / count);
+    /// Averages lines of events per second over intervals that suit their number.
+    pub fn smooth(self, mut lines: Vec<Line>) -> Vec<Line> {
+        let mean = |points: &[(u64, Option<f64>)]| {
+            let sum: f64 = points.iter().filter_map(|(_, rate)| *rate).sum();
+            Some(sum / points.len() as f64)
+        };
+        for line in &mut lines {
+            line.points = regroup(&line.points, self.step_s(), &mean);
         }
+
+        lines
+    }
+
+    /// Returns the quantiles of the members' samples in the whole range.
+    pub fn quantiles(self, latency: Latency) -> Option<LatencyQuantiles> {
+        latency.over(self.reports().flatten(), self.step_s())
+    }
+
+    /// Returns the name and the p99 of the member whose p99 in the whole range is highest.
+    pub fn slowest(self, latency: Latency) -> Option<(String, f64)> {
+        let p99s = self
+            .separately()
+            .filter_map(|(member, name, _)| Some((name, member.quantiles(latency)?.p99_ms)));
+        p99s.max_by(|a, b| a.1.total_cmp(&b.1))
+    }
+
+    /// Returns one line with a quantile of the members' samples, over intervals that suit their number.
+    pub fn latency(
+        self,
+        name: &str,
+        tone: &'static str,
+        latency: Latency,
+        quantile: Quantile,
+    ) -> Line {
+        let step_s = self.step_s();
+        let value = |interval: &[(u64, Option<f64>)]| {
+            let points = self.between(interval.first()?.0, interval.last()?.0);
+            let quantiles = latency.over(points, step_s)?;
+            Some(match quantile {
+                Quantile::Median => quantiles.p50_ms,
+                Quantile::P99 => quantiles.p99_ms,
+            })
+        };
+
+        let mut line = self.sum(name, tone, &|point| {
+            Some(latency.samples(point, step_s) / step_s as f64)
+        });
+        line.points = regroup(&line.points, step_s, &value);
         line
+    }
+
+    /// Like [`Self::latency`], with one line per member.
+    pub fn each_latency(self, latency: Latency, quantile: Quantile) -> Vec<Line> {
+        self.separately()
+            .map(|(member, name, tone)| member.latency(&name, tone, latency, quantile))
+            .collect()
+    }
+
+    /// Returns the members' points from one time of a line to another, inclusive.
+    fn between(self, first_ms: u64, last_ms: u64) -> impl Iterator<Item = &'a HistoryPoint> {
+        let end_unix_s = self.history.end_unix_s;
+        self.reports().flatten().filter(move |point| {
+            (first_ms..=last_ms).contains(&(point.unix_s.min(end_unix_s) * 1000))
+        })
+    }
+
+    /// Returns the name of the member that led at the end of the range.
+    pub fn leader(self) -> Option<String> {
+        let is_leader = |member: &&Report| {
+            let last = member.report().and_then(|points| points.last());
+            last.is_some_and(|last| last.is_leader && !is_offline(self.history, last.unix_s))
+        };
+        self.history.members.iter().find(is_leader).map(member_name)
     }
 
     fn combine(
@@ -298,7 +374,7 @@ mod tests {
 
     use super::*;
     use crate::charts::history::missing;
-    use crate::charts::history::tests::{history, member};
+    use crate::charts::history::tests::{history, member, quiet_hour};
 
     #[test]
     fn line_has_gaps_while_member_offline() {
@@ -351,6 +427,44 @@ mod tests {
                 (98_000, Some(4.0)),
             ]
         );
+    }
+
+    #[test]
+    fn quiet_site_has_continuous_lines() {
+        let history = quiet_hour();
+        let members = Members::new(&history, None);
+
+        let writes = members.sum("", "", &|point| Some(point.requests.put));
+        let writes = members.smooth(vec![writes]).remove(0);
+        assert!(
+            writes.values().all(|per_s| (per_s - 0.04).abs() < 0.001),
+            "{writes:?}"
+        );
+
+        for (quantile, ms) in [(Quantile::Median, 3.0), (Quantile::P99, 800.0)] {
+            let line = members.latency("", "", Latency::Commit, quantile);
+            assert_eq!(line.points.len(), 13);
+            assert!(
+                line.points.iter().all(|point| point.1 == Some(ms)),
+                "{line:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn mean_weighs_values_by_their_duration() {
+        let points = [
+            (0, Some(9.0)),
+            (9000, Some(1.0)),
+            (10_000, Some(11.0)),
+            (20_000, None),
+        ];
+        let line = Line {
+            points: points.to_vec(),
+            ..Line::default()
+        };
+        assert_eq!(line.mean(), Some(2.0));
+        assert_eq!(Line::default().mean(), None);
     }
 
     #[test]

@@ -5,7 +5,9 @@
 pub mod chart_span;
 pub mod heatmap;
 pub mod history;
+mod intervals;
 pub mod leadership;
 pub mod lines;
 pub mod plot;
+pub mod pressure;
 pub mod time_axis;

@@ -67,6 +67,8 @@ impl PlotRange {
 pub enum Unit {
     /// Operations per second.
     Rate,
+    /// Operations per second, shown per minute or hour if they are few.
+    Frequency,
     Count,
     Percent,
     Millis,
@@ -79,6 +81,7 @@ impl Unit {
     pub fn show(self, value: f64) -> String {
         match self {
             Self::Rate => format::rate(value),
+            Self::Frequency => format::frequency(value, ""),
             Self::Count => format::count(value.round() as u64),
             Self::Percent => format::percent(value / 100.0),
             Self::Millis => format::millis(value),
@@ -91,6 +94,12 @@ impl Unit {
     pub fn top(self, peak: f64) -> f64 {
         match self {
             Self::Rate | Self::Count | Self::Percent => round_top(peak, 2.0),
+            Self::Frequency => {
+                let mut periods_s = [1.0_f64, 60.0, 3600.0].into_iter();
+                let period_s = periods_s.find(|period_s| peak * period_s >= 1.0);
+                let period_s = period_s.unwrap_or(60.0);
+                round_top(peak * period_s, 2.0) / period_s
+            }
             Self::Millis => round_top(peak, 0.1),
             Self::Bytes | Self::BytesPerSecond => {
                 let mut unit = 1024.0;
@@ -320,6 +329,15 @@ mod tests {
             [
                 "0.1", "0.4", "1.0", "2.0", "40.0", "100.0", "1000.0", "6000.0"
             ]
+        );
+    }
+
+    #[test]
+    fn rounds_frequency_axis_in_its_period() {
+        let top = |peak| Unit::Frequency.show(Unit::Frequency.top(peak));
+        assert_eq!(
+            [37.0, 0.04, 0.002, 0.0].map(top),
+            ["40/s", "4/min", "8/h", "2/min"]
         );
     }
 

@@ -315,6 +315,11 @@ fn summarize(title: &str, lines: &[Line], time: TimeRange, unit: Unit) -> String
     let span = format::duration(time.span_ms);
     let mut text = format!("{title}, over {span}.");
     for line in lines {
+        if line.values().next().is_none() {
+            text += &format!(" {}: no data.", line.name);
+            continue;
+        }
+
         let now = plot::value_at(&line.points, time.end_ms);
         let now = now.map_or_else(|| "none".to_owned(), |now| unit.show(now));
         let peak = unit.show(plot::peak([&line.points], time));

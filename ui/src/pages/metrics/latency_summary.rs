@@ -1,58 +1,68 @@
 //! Summary of the commit latency in the displayed range, compared with the threshold.
 
-use kvorum_admin_api::format;
-use kvorum_ui_logic::charts::lines::Line;
+use kvorum_admin_api::{Latency, format};
+use kvorum_ui_logic::charts::chart_span;
+use kvorum_ui_logic::charts::lines::{Line, Quantile};
 use kvorum_ui_logic::charts::plot::Unit;
+use kvorum_ui_logic::charts::pressure::SLOW_MS;
 use kvorum_ui_logic::components::tile::Stat;
+use kvorum_ui_logic::pages::metrics::latency_summary::{describe_slowest_stage, slowest_stage};
 use leptos::prelude::*;
 
-use super::COMMIT_THRESHOLD_MS;
 use crate::charts::history::HistoryContext;
-use crate::components::{Tile, UsageBar, sparkline};
+use crate::components::{PressureNotice, Tile, UsageBar, sparkline};
 use crate::time_zone;
 
 #[component]
 pub(super) fn LatencySummary() -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let p99 = history.line(|members| members.max("", "", &|point| Some(point.commit?.p99_ms)));
-    let median = history.line(|members| members.mean("", "", &|point| Some(point.commit?.p50_ms)));
-    let stages = history.lines(|members| {
-        vec![
-            members.max("Queue", "", &|point| Some(point.stages.waiting?.p99_ms)),
-            members.max("WAL fsync", "", &|point| {
-                Some(point.stages.log_sync?.p99_ms)
-            }),
-            members.max("Replication", "", &|point| {
-                Some(point.stages.replication?.p99_ms)
-            }),
-            members.max("Apply", "", &|point| Some(point.stages.apply?.p99_ms)),
-        ]
+    let overall = history.select(|members| members.quantiles(Latency::Commit));
+    let period = move || format!("in {}", chart_span::label(history.time.get().span_ms));
+
+    // The highest p99 of each step of the history, which says when a write was slow.
+    let peaks = history.line(|members| members.max("", "", &|point| Some(point.commit?.p99_ms)));
+    let verdict = Memo::new(move |_| peaks.with(verdict));
+
+    let share = Signal::derive(move || {
+        overall
+            .get()
+            .map_or(0.0, |overall| overall.p99_ms / SLOW_MS)
+    });
+    let p99_stat = Signal::derive(move || {
+        let p99_ms = overall.get().map(|overall| overall.p99_ms);
+        let note = match p99_ms {
+            Some(_) => format!(
+                "{} · {} of the threshold",
+                period(),
+                format::percent(share.get())
+            ),
+            None => period(),
+        };
+        Stat::measured(p99_ms, Unit::Millis, "", note).warn_if(p99_ms > Some(SLOW_MS))
+    });
+    let median_stat = Signal::derive(move || {
+        let p50_ms = overall.get().map(|overall| overall.p50_ms);
+        Stat::measured(p50_ms, Unit::Millis, "", period())
     });
 
-    let verdict = Memo::new(move |_| p99.with(verdict));
-    let share = Signal::derive(move || p99.with(Line::recent).unwrap_or(0.0) / COMMIT_THRESHOLD_MS);
-    let latest = Signal::derive(move || {
-        let note = format!("{} of the threshold", format::percent(share.get()));
-        Stat::measured(p99.with(Line::recent), Unit::Millis, "", note).warn_if(share.get() > 1.0)
+    let stage = history.select(slowest_stage);
+    let stage_stat = Signal::derive(move || {
+        describe_slowest_stage(stage.get(), history.slowdown.get().as_ref())
     });
-    let typical = Signal::derive(move || {
-        Stat::measured(
-            median.with(Line::recent),
-            Unit::Millis,
-            "",
-            "averaged over the members".to_owned(),
-        )
-    });
+
+    let median = history.line(|members| members.latency("", "", Latency::Commit, Quantile::Median));
+    let p99 = history.line(|members| members.latency("", "", Latency::Commit, Quantile::P99));
 
     view! {
         <p class="status-line" data-level=move || verdict.get().0><i class="dot"></i>{move || verdict.get().1}</p>
+        <PressureNotice/>
         <div class="tiles">
-            <Tile name="p99 in the last minute" stat=latest><UsageBar label="Share of the threshold" used=share allocated=share/></Tile>
-            <Tile name="Median in the last minute" stat=typical>{move || median.with(|line| sparkline(&line.points, history.time.get()))}</Tile>
-            <Tile name="Highest p99" stat=Signal::derive(move || p99.with(highest))>
+            <Tile name="p99" stat=p99_stat><UsageBar label="Share of the threshold" used=share allocated=share/></Tile>
+            <Tile name="Median" stat=median_stat>{move || median.with(|line| sparkline(&line.points, history.time.get()))}</Tile>
+            <Tile name="Highest p99" stat=Signal::derive(move || peaks.with(highest))>
                 {move || p99.with(|line| sparkline(&line.points, history.time.get()))}
             </Tile>
-            <Tile name="Slowest stage" stat=Signal::derive(move || stages.with(|stages| slowest_stage(stages)))/>
+            <Tile name="Slowest stage" stat=stage_stat/>
         </div>
     }
     .into_any()
@@ -60,11 +70,14 @@ pub(super) fn LatencySummary() -> impl IntoView {
 
 /// Returns the level and the sentence that say how often the p99 exceeded the threshold.
 fn verdict(p99: &Line) -> (&'static str, String) {
-    let threshold = format::millis(COMMIT_THRESHOLD_MS);
-    let slow = p99.values().filter(|ms| *ms > COMMIT_THRESHOLD_MS).count();
+    let threshold = format::millis(SLOW_MS);
+    let slow = p99.values().filter(|ms| *ms > SLOW_MS).count();
 
     match (p99.values().count(), slow) {
-        (0, _) => ("unknown", "There were no writes in this range.".to_owned()),
+        (0, _) => (
+            "unknown",
+            "No writes were recorded in this range.".to_owned(),
+        ),
         (_, 0) => (
             "good",
             format!("The p99 stayed below the threshold of {threshold} throughout this range."),
@@ -88,19 +101,5 @@ fn highest(p99: &Line) -> Stat {
         .filter_map(|(unix_ms, ms)| Some((*unix_ms, (*ms)?)));
     let (unix_ms, ms) = points.max_by(|a, b| a.1.total_cmp(&b.1)).unzip();
     let note = unix_ms.map(|unix_ms| format!("at {}", time_zone::moment(unix_ms.cast_signed())));
-    Stat::measured(ms, Unit::Millis, "", note.unwrap_or_default())
-        .warn_if(ms > Some(COMMIT_THRESHOLD_MS))
-}
-
-fn slowest_stage(stages: &[Line]) -> Stat {
-    let means = stages
-        .iter()
-        .filter_map(|stage| Some((stage, stage.mean()?)));
-    match means.max_by(|a, b| a.1.total_cmp(&b.1)) {
-        Some((stage, ms)) => Stat::new(
-            &stage.name,
-            format!("p99 of {} on average", format::millis(ms)),
-        ),
-        None => Stat::new("–", ""),
-    }
+    Stat::measured(ms, Unit::Millis, "", note.unwrap_or_default()).warn_if(ms > Some(SLOW_MS))
 }

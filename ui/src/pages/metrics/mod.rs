@@ -3,9 +3,10 @@
 mod latency_summary;
 mod slow_requests;
 
-use kvorum_admin_api::{HistoryPoint, Series};
-use kvorum_ui_logic::charts::lines::{Line, Members};
+use kvorum_admin_api::{HistoryPoint, Latency, Series};
+use kvorum_ui_logic::charts::lines::{Line, Members, Quantile};
 use kvorum_ui_logic::charts::plot::Unit;
+use kvorum_ui_logic::charts::pressure::SLOW_MS;
 use leptos::prelude::*;
 
 use crate::auth::use_auth;
@@ -13,9 +14,6 @@ use crate::charts::history::HistoryContext;
 use crate::components::{Chart, HeatmapChart, HistoryCharts, MemberTabs, PageHeader, SpanTabs};
 use latency_summary::LatencySummary;
 use slow_requests::SlowRequests;
-
-/// Commit latency from which a write is slow, in milliseconds. Members record such requests, as etcd logs them.
-pub(super) const COMMIT_THRESHOLD_MS: f64 = 100.0;
 
 const METRICS_SERIES: &[Series] = &[
     Series::Requests,
@@ -26,11 +24,21 @@ const METRICS_SERIES: &[Series] = &[
     Series::Network,
 ];
 
+/// The stages have no histogram, so their points are weighted by the number of fsyncs.
+const LATENCY_SERIES: &[Series] = &[
+    Series::Commit,
+    Series::CommitDetails,
+    Series::Disk,
+    Series::Process,
+];
+
 /// Source of a chart's lines.
 #[derive(Clone, Copy)]
 pub(super) enum Source {
     /// One line per member.
     Each(fn(&HistoryPoint) -> Option<f64>),
+    /// One line per member, with a quantile of a latency.
+    Quantiles(Latency, Quantile),
     Lines(fn(Members<'_>) -> Vec<Line>),
 }
 
@@ -39,23 +47,23 @@ pub(super) type ChartSpec = (&'static str, &'static str, Unit, Source);
 
 #[rustfmt::skip]
 const SECTIONS: [(&str, &[ChartSpec]); 4] = {
-    use Source::{Each, Lines};
-    use Unit::{Bytes, BytesPerSecond, Count, Millis, Percent, Rate};
+    use Source::{Each, Lines, Quantiles};
+    use Unit::{Bytes, BytesPerSecond, Count, Frequency, Millis, Percent};
     [
         ("Requests", &[
-            ("Requests by type", "Successful requests per second", Rate, Lines(|members| members.requests_by_type())),
-            ("Errors by code", "Failed requests per second", Rate, Lines(|members| members.errors_by_code())),
-            ("Requests by member", "Successful requests per second", Rate, Each(|point| Some(point.requests.total()))),
-            ("Errors by member", "Failed requests per second", Rate, Each(|point| Some(point.errors_per_s))),
+            ("Requests by type", "Successful requests", Frequency, Lines(|members| members.requests_by_type())),
+            ("Errors by code", "Failed requests", Frequency, Lines(|members| members.errors_by_code())),
+            ("Requests by member", "Successful requests", Frequency, Each(|point| Some(point.requests.total()))),
+            ("Errors by member", "Failed requests", Frequency, Each(|point| Some(point.errors_per_s))),
         ]),
         ("Latency", &[
-            ("Read latency (p50)", "By the member that served the request", Millis, Each(|point| Some(point.read?.p50_ms))),
-            ("Read latency (p99)", "By the member that served the request", Millis, Each(|point| Some(point.read?.p99_ms))),
-            ("Commit latency (p99)", "By the member that served the request", Millis, Each(|point| Some(point.commit?.p99_ms))),
+            ("Read latency (p50)", "By the member that served the request", Millis, Quantiles(Latency::Read, Quantile::Median)),
+            ("Read latency (p99)", "By the member that served the request", Millis, Quantiles(Latency::Read, Quantile::P99)),
+            ("Commit latency (p99)", "By the member that served the request", Millis, Quantiles(Latency::Commit, Quantile::P99)),
         ]),
         ("Resources", &[
             ("CPU", "100 % is one core", Percent, Each(|point| Some(point.cpu_percent))),
-            ("Memory", "Resident memory of the server process", Bytes, Each(|point| Some(point.memory_bytes as f64))),
+            ("Memory", "Resident memory of the server process", Bytes, Each(|point| (point.memory_bytes > 0).then_some(point.memory_bytes as f64))),
             ("Watchers", "Open watchers", Count, Each(|point| Some(point.watchers.into()))),
         ]),
         ("Network", &[
@@ -68,19 +76,32 @@ const SECTIONS: [(&str, &[ChartSpec]); 4] = {
 
 #[rustfmt::skip]
 const STAGES: [ChartSpec; 4] = [
-    ("Queue", "On the leader, without forwarding", Unit::Millis, Source::Each(|point| Some(point.stages.waiting?.p99_ms))),
-    ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Each(|point| Some(point.stages.log_sync?.p99_ms))),
-    ("Replication", "Until replicated to a quorum", Unit::Millis, Source::Each(|point| Some(point.stages.replication?.p99_ms))),
-    ("Apply", "From commit until visible to readers", Unit::Millis, Source::Each(|point| Some(point.stages.apply?.p99_ms))),
+    ("Queue", "On the leader, without forwarding", Unit::Millis, Source::Quantiles(Latency::Waiting, Quantile::P99)),
+    ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Quantiles(Latency::LogSync, Quantile::P99)),
+    ("Replication", "Until replicated to a quorum", Unit::Millis, Source::Quantiles(Latency::Replication, Quantile::P99)),
+    ("Apply", "From commit until visible to readers", Unit::Millis, Source::Quantiles(Latency::Apply, Quantile::P99)),
+];
+
+#[rustfmt::skip]
+const PRESSURES: [ChartSpec; 2] = [
+    ("CPU pressure", "Time in which a task on the host waited for a CPU", Unit::Percent, Source::Each(|point| Some(point.pressure?.cpu_percent))),
+    ("I/O pressure", "Time in which a task on the host waited for a disk", Unit::Percent, Source::Each(|point| Some(point.pressure?.io_percent))),
 ];
 
 /// Renders charts side by side. `width` is a class of the grid.
 pub(super) fn charts(history: HistoryContext, width: &'static str, specs: &[ChartSpec]) -> AnyView {
     let chart = |&(title, note, unit, source): &ChartSpec| {
-        let lines = match source {
-            Source::Each(value) => history.by_member(value),
-            Source::Lines(lines) => history.lines(lines),
-        };
+        let lines = history.lines(move |members| {
+            let lines = match source {
+                Source::Each(value) => members.each(value),
+                Source::Quantiles(latency, quantile) => members.each_latency(latency, quantile),
+                Source::Lines(lines) => lines(members),
+            };
+            match unit {
+                Unit::Frequency => members.smooth(lines),
+                _ => lines,
+            }
+        });
         view! { <div class=width><Chart title note lines unit/></div> }
     };
     specs.iter().map(chart).collect_view().into_any()
@@ -106,20 +127,22 @@ pub(crate) fn MetricsPage() -> impl IntoView {
 
 #[component]
 pub(crate) fn LatencyPage() -> impl IntoView {
-    let history = HistoryContext::provide(&[Series::Commit, Series::CommitDetails]);
-    let p99 = history.by_member(|point| Some(point.commit?.p99_ms));
-    let median = history.by_member(|point| Some(point.commit?.p50_ms));
+    let history = HistoryContext::provide(LATENCY_SERIES);
+    let p99 = history.lines(|members| members.each_latency(Latency::Commit, Quantile::P99));
+    let median = history.lines(|members| members.each_latency(Latency::Commit, Quantile::Median));
     view! {
         <div class="page latency">
             <PageHeader help="How long writes take, and where the time goes."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Commit latency">
                 <div class="full"><LatencySummary/></div>
-                <div class="half"><Chart title="Commit latency (p99)" lines=p99 unit=Unit::Millis threshold=Some(COMMIT_THRESHOLD_MS)/></div>
+                <div class="half"><Chart title="Commit latency (p99)" lines=p99 unit=Unit::Millis threshold=Some(SLOW_MS)/></div>
                 <div class="half"><Chart title="Commit latency (p50)" lines=median unit=Unit::Millis/></div>
                 <div class="full"><HeatmapChart/></div>
                 <h2 class="full">"Latency breakdown (p99)"</h2>
                 {charts(history, "quarter", &STAGES)}
+                <h2 class="full">"Host pressure"</h2>
+                {charts(history, "half", &PRESSURES)}
             </HistoryCharts>
             // Reveals key names, so it requires read access to all keys.
             {use_auth().can_read_all().then(|| view! { <SlowRequests/> })}

@@ -63,7 +63,7 @@ fn table(slow: &SlowRequestList) -> AnyView {
                     <th scope="col">"Request"</th>
                     <th scope="col">"Client"</th>
                     <th scope="col" class="number">"Duration"</th>
-                    <th scope="col">"Breakdown"</th>
+                    <th scope="col" title="Each stage includes the time spent waiting for a CPU">"Breakdown"</th>
                 </tr>
             </thead>
             <tbody>{slow.iter().map(row).collect_view()}</tbody>

@@ -1,6 +1,7 @@
 //! Table of the members: their role, when each led or was down, and their disks.
 
-use kvorum_admin_api::{HistoryPoint, MemberId, format};
+use kvorum_admin_api::{HistoryPoint, Latency, MemberId, format};
+use kvorum_ui_logic::charts::chart_span;
 use kvorum_ui_logic::keys_url::escape;
 use kvorum_ui_logic::text::member_summary::{MemberState, summarize};
 use leptos::prelude::*;
@@ -27,9 +28,9 @@ pub(super) fn MemberTable() -> impl IntoView {
                     <tr>
                         <th scope="col">"Member"</th>
                         <th scope="col">"Role"</th>
-                        <th scope="col" class="leadership">"Leadership over "{move || format::duration(time.get().span_ms)}</th>
+                        <th scope="col" class="leadership">"Leadership over "{move || chart_span::label(time.get().span_ms)}</th>
                         <th scope="col" class="number wide-only" title="Committed log entries that it has yet to apply">"Behind"</th>
-                        <th scope="col" class="number wide-only">"Fsync p99"</th>
+                        <th scope="col" class="number wide-only" title="Of all fsyncs in the selected time range">"Fsync p99"</th>
                         <th scope="col" class="number wide-only">"Disk free"</th>
                         <th scope="col" class="number wide-only">"Watchers"</th>
                         <th scope="col" class="wide-only"><span class="sr-only">"Actions"</span></th>
@@ -92,14 +93,22 @@ fn Member(id: MemberId) -> impl IntoView {
             .entries_behind
             .map(format::count)
     });
-    let latest = move |value: fn(&HistoryPoint) -> Option<String>| {
+    let recorded = move |value: fn(&[HistoryPoint], u64) -> Option<String>| {
         Memo::new(move |_| {
             let latest = history.latest.get()?;
             let mut members = latest.response.members.iter();
             let points = members.find(|member| member.member_id == id)?.report()?;
-            points.iter().rev().find_map(value)
+            value(points, latest.response.step_s.into())
         })
     };
+    let fsync = recorded(|points, step_s| {
+        Some(format::millis(Latency::Fsync.over(points, step_s)?.p99_ms))
+    });
+    let free = recorded(|points, _| {
+        let bytes = points.last()?.disk_free_bytes;
+        (bytes > 0).then(|| format::bytes(bytes))
+    });
+    let watchers = recorded(|points, _| Some(format::count(points.last()?.watchers.into())));
 
     view! {
         <tr data-state=move || state.get().as_str()>
@@ -107,9 +116,9 @@ fn Member(id: MemberId) -> impl IntoView {
             <td><span class="badge member-status" data-level=level>{role}</span></td>
             <td class="leadership"><LeadershipBar member_id=id/></td>
             {cell(behind)}
-            {cell(latest(|point| Some(format::millis(point.sync?.p99_ms))))}
-            {cell(latest(|point| Some(format::bytes(point.disk_free_bytes))))}
-            {cell(latest(|point| Some(format::count(point.watchers.into()))))}
+            {cell(fsync)}
+            {cell(free)}
+            {cell(watchers)}
             <td class="row-actions wide-only">
                 <Menu label=Signal::derive(move || format!("More actions: {}", name.get()))>
                     <a href="/members">"Manage"</a>

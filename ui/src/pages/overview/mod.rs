@@ -12,7 +12,7 @@ use kvorum_admin_api::Series;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
-use crate::components::{Skeleton, SpanTabs};
+use crate::components::{PressureNotice, Skeleton, SpanTabs};
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
 use attention::{AlertBanner, Attention, AttentionDialog, Suggestions};
@@ -27,6 +27,7 @@ const SERIES: &[Series] = &[
     Series::Disk,
     Series::Space,
     Series::Watches,
+    Series::Process,
 ];
 
 #[component]
@@ -50,7 +51,7 @@ pub(crate) fn OverviewPage() -> impl IntoView {
                 <SpanTabs/>
             </header>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
-                <div class:outdated=outdated><AlertBanner state/><Tiles/></div>
+                <div class:outdated=outdated><AlertBanner state/><Tiles/><PressureNotice/></div>
                 <MemberTable/>
                 <Charts/>
             </Show>

@@ -3,15 +3,16 @@
 use std::cmp::Reverse;
 
 use kvorum_admin_api::health::Severity;
-use kvorum_admin_api::{DiskReport, explain, format};
-use kvorum_ui_logic::charts::lines::{Line, member_name};
+use kvorum_admin_api::{DiskReport, HistoryPoint, Latency, explain, format};
+use kvorum_ui_logic::charts::chart_span;
+use kvorum_ui_logic::charts::lines::{Line, Members, Quantile, member_name};
 use kvorum_ui_logic::charts::plot::Unit;
 use kvorum_ui_logic::components::tile::Stat;
 use leptos::prelude::*;
 
 use super::members::{Disks, ratio};
 use crate::charts::history::HistoryContext;
-use crate::components::{Tile, UsageBar, sparkline};
+use crate::components::{PressureNotice, Tile, UsageBar, sparkline};
 use crate::last_response;
 
 const DAY_S: f64 = 86_400.0;
@@ -22,31 +23,34 @@ const DAILY_SPAN_MIN_MS: u64 = 600_000;
 #[component]
 pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
     let history: HistoryContext = expect_context();
-    let tile = move |name: &'static str, line: Signal<Line>, unit: Unit, suffix: &'static str| {
-        let stat = Signal::derive(move || {
-            line.with(|line| {
-                let peak = line.values().reduce(f64::max);
-                let note = peak.map(|peak| format!("peak {}", unit.show(peak)));
-                Stat::measured(line.recent(), unit, suffix, note.unwrap_or_default())
-            })
-        });
-        view! { <Tile name stat>{move || line.with(|line| sparkline(&line.points, history.time.get()))}</Tile> }
+    let trend = move |line: Signal<Line>| {
+        move || line.with(|line| sparkline(&line.points, history.time.get()))
     };
 
-    let fsync = history.line(|members| members.max("", "", &|point| Some(point.sync?.p99_ms)));
-    let operations = history.line(|members| members.max("", "", &|point| Some(point.syncs_per_s)));
+    let slowest = history.select(|members| members.slowest(Latency::Fsync));
+    let fsync_stat = Signal::derive(move || worst(slowest.get(), Unit::Millis, "p99"));
+    let fsync = history.line(|members| members.latency("", "", Latency::Fsync, Quantile::P99));
+
+    let syncs = history.select(|members| highest_mean(members, |point| Some(point.syncs_per_s)));
+    let operations_stat = Signal::derive(move || worst(syncs.get(), Unit::Frequency, ""));
+    let operations = history.line(|members| {
+        let line = members.max("", "", &|point| Some(point.syncs_per_s));
+        members.smooth(vec![line]).pop().unwrap_or_default()
+    });
+
+    let written =
+        history.select(|members| highest_mean(members, |point| Some(point.written_bytes_per_s)));
+    let throughput_stat =
+        Signal::derive(move || worst(written.get(), Unit::BytesPerSecond, "written"));
     let throughput =
         history.line(|members| members.max("", "", &|point| Some(point.written_bytes_per_s)));
 
-    let by_member = history.by_member(|point| Some(point.written_bytes_per_s));
     let daily = Signal::derive(move || {
         if history.time.get().span_ms < DAILY_SPAN_MIN_MS {
             return Stat::new("–", "needs 10 min of data");
         }
 
-        let per_day = by_member
-            .with(|lines| lines.iter().filter_map(Line::mean).reduce(f64::max))
-            .map(|mean| mean * DAY_S);
+        let per_day = written.get().map(|(_, mean)| mean * DAY_S);
         let per_year = per_day
             .map(|per_day| format!("{} of flash wear a year", Unit::Bytes.show(per_day * 365.0)));
         Stat::measured(
@@ -85,11 +89,12 @@ pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
     });
 
     view! {
-        <p class="muted small">"Typical values of the last minute, of the member that is worst off."</p>
+        <p class="muted small">"Over "{move || chart_span::label(history.time.get().span_ms)}", for the member that is worst off. Rates are means."</p>
+        <PressureNotice/>
         <div class="tiles">
-            {tile("Fsync latency", fsync, Unit::Millis, "p99")}
-            {tile("Operations", operations, Unit::Rate, "fsyncs/s")}
-            {tile("Throughput", throughput, Unit::BytesPerSecond, "written")}
+            <Tile name="Fsync latency" stat=fsync_stat>{trend(fsync)}</Tile>
+            <Tile name="Fsyncs" stat=operations_stat>{trend(operations)}</Tile>
+            <Tile name="Throughput" stat=throughput_stat>{trend(throughput)}</Tile>
             <Tile name="Written per day" stat=daily/>
             <Tile name="Space" stat=Signal::derive(move || fullest.get().map(space).unwrap_or_default())>
                 <UsageBar label="Usage of the fullest file system" used allocated=used/>
@@ -97,6 +102,24 @@ pub(super) fn DiskTiles(disks: Disks) -> impl IntoView {
         </div>
     }
     .into_any()
+}
+
+/// Returns the name and the mean of the member whose mean is highest.
+fn highest_mean(
+    members: Members<'_>,
+    value: fn(&HistoryPoint) -> Option<f64>,
+) -> Option<(String, f64)> {
+    let lines = members.each(value).into_iter();
+    let means = lines.filter_map(|line| line.mean().map(|mean| (line.name, mean)));
+    means.max_by(|a, b| a.1.total_cmp(&b.1))
+}
+
+/// Shows the value of the member that is worst off, with its name.
+fn worst(member: Option<(String, f64)>, unit: Unit, suffix: &str) -> Stat {
+    match member {
+        Some((name, value)) => Stat::measured(Some(value), unit, suffix, format!("on {name}")),
+        None => Stat::new("–", "none recorded"),
+    }
 }
 
 /// Returns the free space with a short forecast. The member's card below has the whole sentence.

@@ -5,7 +5,8 @@ mod members;
 mod prefixes;
 mod tables;
 
-use kvorum_admin_api::{Series, StoreStatus, format};
+use kvorum_admin_api::{Latency, Series, StoreStatus, format};
+use kvorum_ui_logic::charts::lines::Quantile;
 use kvorum_ui_logic::charts::plot::Unit;
 use leptos::prelude::*;
 
@@ -26,12 +27,12 @@ const COMPACT_HREF: &str = "/storage?compact=1";
 
 #[rustfmt::skip]
 const DISK_CHARTS: [ChartSpec; 6] = [
-    ("WAL fsync latency (p99)", "Every write waits for an fsync", Unit::Millis, Source::Each(|point| Some(point.sync?.p99_ms))),
-    ("WAL fsync latency (p50)", "The usual cost of a write", Unit::Millis, Source::Each(|point| Some(point.sync?.p50_ms))),
-    ("Fsyncs per second", "Concurrent writes share one", Unit::Rate, Source::Each(|point| Some(point.syncs_per_s))),
+    ("WAL fsync latency (p99)", "Includes the time spent waiting for a CPU", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::P99)),
+    ("WAL fsync latency (p50)", "The usual cost of a write", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::Median)),
+    ("Fsyncs", "Concurrent writes share one", Unit::Frequency, Source::Each(|point| Some(point.syncs_per_s))),
     ("Disk write throughput", "Bytes written by the server process", Unit::BytesPerSecond, Source::Each(|point| Some(point.written_bytes_per_s))),
     ("Database size", "Writes are rejected at the quota", Unit::Bytes, Source::Each(|point| Some(point.db_size as f64))),
-    ("Free space", "File system of the data directory", Unit::Bytes, Source::Each(|point| Some(point.disk_free_bytes as f64))),
+    ("Free space", "File system of the data directory", Unit::Bytes, Source::Each(|point| (point.disk_free_bytes > 0).then_some(point.disk_free_bytes as f64))),
 ];
 
 #[component]
@@ -112,7 +113,7 @@ fn quota(store: StoreStatus) -> AnyView {
 
 #[component]
 pub(crate) fn DiskPage() -> impl IntoView {
-    let history = HistoryContext::provide(&[Series::Disk, Series::Space]);
+    let history = HistoryContext::provide(&[Series::Disk, Series::Space, Series::Process]);
     let disks = Disks::poll();
     view! {
         <div class="page">

@@ -1,23 +1,253 @@
-//! Content of the leader tile.
+//! Content of the five tiles. They cover the selected time range; counts and the leader are those at its end.
 
-use kvorum_admin_api::health::Severity;
-use kvorum_admin_api::{LeaderChange, Overview, explain, format};
+use kvorum_admin_api::health::{CheckRemedy, Severity};
+use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::{
+    HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, StoreStatus, explain, format,
+};
 
-use crate::charts::leadership;
-use crate::charts::plot::TimeRange;
+use crate::charts::history::SpanHistory;
+use crate::charts::lines::{Line, Members};
+use crate::charts::plot::{self, TimeRange, Unit};
+use crate::charts::pressure::SLOW_MS;
+use crate::charts::{chart_span, leadership};
 use crate::components::tile::Stat;
 
 /// Time for which the cause of an unplanned leader change is pointed out.
 const RECENT_CHANGE_MS: u64 = 3_600_000;
+const NO_DATA: &str = "no data in this range";
+
+/// Returns the rate of puts, deletions and transactions.
+pub fn writes_per_s(point: &HistoryPoint) -> f64 {
+    let requests = point.requests;
+    requests.put + requests.delete + requests.txn
+}
+
+/// Returns the number of keys over time.
+pub fn key_counts(members: Members<'_>) -> Line {
+    members.max("", "", &|point| Some(point.keys.into()))
+}
+
+/// Returns the number of watchers over time.
+pub fn watcher_counts(members: Members<'_>) -> Line {
+    members.sum("", "", &|point| Some(point.watchers.into()))
+}
+
+/// What the history says about the selected range. A value is `None` if it was not recorded.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct RangeSummary {
+    time: TimeRange,
+    /// True if the range does not follow the current time, so that the live state says nothing about it.
+    is_absolute: bool,
+    first_keys: Option<f64>,
+    last_keys: Option<f64>,
+    last_watchers: Option<f64>,
+    last_leader: Option<String>,
+    writes_per_s: Option<f64>,
+    events_per_s: Option<f64>,
+    commit: Option<LatencyQuantiles>,
+    /// Name and p99 of the member with the slowest fsyncs.
+    slowest_fsync: Option<(String, f64)>,
+}
+
+impl RangeSummary {
+    pub fn new(history: &SpanHistory) -> Self {
+        let members = Members::new(&history.response, None);
+        let time = history.time();
+        let keys = key_counts(members);
+        let first_keys = keys.values().next();
+        let writes = members.sum("", "", &|point| Some(writes_per_s(point)));
+        let events = members.sum("", "", &|point| Some(point.watch_events_per_s));
+
+        Self {
+            time,
+            is_absolute: history.span.end_unix_s.is_some(),
+            first_keys,
+            last_keys: plot::value_at(&keys.points, time.end_ms),
+            last_watchers: plot::value_at(&watcher_counts(members).points, time.end_ms),
+            last_leader: members.leader(),
+            writes_per_s: writes.mean(),
+            events_per_s: events.mean(),
+            commit: members.quantiles(Latency::Commit),
+            slowest_fsync: members.slowest(Latency::Fsync),
+        }
+    }
+
+    /// Returns a phrase such as "in 24 h".
+    fn period(&self) -> String {
+        format!("in {}", chart_span::label(self.time.span_ms))
+    }
+
+    /// Says that no `events` occurred, or that this is unknown.
+    fn describe_absence(&self, events: &str) -> String {
+        match self.first_keys {
+            Some(_) => format!("no {events} {}", self.period()),
+            None => NO_DATA.to_owned(),
+        }
+    }
+}
+
+/// Content of all tiles.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TileStats {
+    pub keys: Stat,
+    pub watches: Stat,
+    pub leader: Stat,
+    pub commit: Stat,
+    pub disk: Stat,
+}
+
+impl TileStats {
+    /// Combines the history with the live state. `overview` is `None` if the console's member does not respond.
+    pub fn new(
+        overview: Option<&Overview>,
+        range: &RangeSummary,
+        changes: &[LeaderChange],
+    ) -> Self {
+        if range.is_absolute {
+            return Self::absolute(range, changes);
+        }
+
+        let Some(overview) = overview else {
+            return Self::missing("member not responding");
+        };
+
+        // Without a quorum, the member's state may be outdated, and blocked writes have no latency.
+        let leader = leader(overview, changes, range.time);
+        if overview.raft.leader_id.is_none() && !Quorum::of(&overview.members).is_met() {
+            return Self {
+                leader,
+                ..Self::missing("no quorum")
+            };
+        }
+
+        let now = &overview.now;
+        let mut disk = disk(range);
+        disk.note = format!("{} · {}", disk.note, describe_space(now.store));
+        Self {
+            keys: keys((!now.is_starting).then_some(now.store.keys as f64), range),
+            watches: live_watches(overview, range),
+            leader,
+            commit: commit(range),
+            disk,
+        }
+    }
+
+    fn absolute(range: &RangeSummary, changes: &[LeaderChange]) -> Self {
+        let note = format!("at the end · {}", count_changes(changes, range.time));
+        Self {
+            keys: keys(range.last_keys, range),
+            watches: watches(range.last_watchers, range),
+            leader: Stat::new(range.last_leader.as_deref().unwrap_or("–"), note),
+            commit: commit(range),
+            disk: disk(range),
+        }
+    }
+
+    fn missing(reason: &str) -> Self {
+        let stat = Stat::new("–", reason);
+        Self {
+            keys: stat.clone(),
+            watches: stat.clone(),
+            leader: stat.clone(),
+            commit: stat.clone(),
+            disk: stat,
+        }
+    }
+}
+
+fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
+    let growth = count
+        .zip(range.first_keys)
+        .map(|(last, first)| (last - first) as i64);
+    let writes = range
+        .writes_per_s
+        .map(|per_s| format::frequency(per_s, "writes"));
+    let period = range.period();
+
+    let note = match (growth, writes) {
+        (_, None) => NO_DATA.to_owned(),
+        (None | Some(0), Some(writes)) => format!("{writes} {period}"),
+        (Some(growth), Some(writes)) => {
+            let sign = if growth > 0 { "+" } else { "" };
+            format!("{sign}{} {period} · {writes}", format::signed(growth))
+        }
+    };
+    Stat::measured(count, Unit::Count, "", note)
+}
+
+fn watches(count: Option<f64>, range: &RangeSummary) -> Stat {
+    let note = match range.events_per_s {
+        Some(per_s) => format!("{} {}", format::frequency(per_s, "events"), range.period()),
+        None => NO_DATA.to_owned(),
+    };
+    Stat::measured(count, Unit::Count, "", note)
+}
+
+fn live_watches(overview: &Overview, range: &RangeSummary) -> Stat {
+    let stat = watches(Some(overview.now.cluster.watchers as f64), range);
+    let mut remedies = overview
+        .checks
+        .iter()
+        .filter_map(|check| check.remedy.as_ref());
+
+    if remedies.any(|remedy| matches!(remedy, CheckRemedy::CancelWatch(_))) {
+        Stat::new(stat.value, "a watcher is stuck").warn_if(true)
+    } else {
+        stat
+    }
+}
+
+fn commit(range: &RangeSummary) -> Stat {
+    let note = match range.commit {
+        Some(commit) => format!(
+            "{} · median {}",
+            range.period(),
+            format::millis(commit.p50_ms)
+        ),
+        None => range.describe_absence("writes"),
+    };
+    let p99_ms = range.commit.map(|commit| commit.p99_ms);
+    Stat::measured(p99_ms, Unit::Millis, "p99", note).warn_if(p99_ms > Some(SLOW_MS))
+}
+
+fn disk(range: &RangeSummary) -> Stat {
+    let (p99_ms, note) = match &range.slowest_fsync {
+        Some((name, p99_ms)) => (Some(*p99_ms), format!("{name} {}", range.period())),
+        None => (None, range.describe_absence("fsyncs")),
+    };
+    Stat::measured(p99_ms, Unit::Millis, "fsync p99", note).warn_if(p99_ms > Some(SLOW_MS))
+}
+
+fn describe_space(store: StoreStatus) -> String {
+    let size = format::bytes(store.db_size);
+    match store.quota_bytes.cast_signed() {
+        0 | i64::MAX => format!("{size} stored"),
+        _ => format!("{size} of {}", format::bytes(store.quota_bytes)),
+    }
+}
 
 /// Formats a duration in its largest unit.
-pub fn round_duration(ms: u64) -> String {
+fn round_duration(ms: u64) -> String {
     let text = format::duration(ms);
     text.split(' ').take(2).collect::<Vec<_>>().join(" ")
 }
 
+/// Returns a phrase such as "2 changes in 24 h". The first election of a cluster replaces no leader.
+fn count_changes(changes: &[LeaderChange], time: TimeRange) -> String {
+    let is_counted = |change: &&LeaderChange| {
+        (time.start_ms()..=time.end_ms).contains(&change.unix_ms) && !change.previous.is_empty()
+    };
+    let count = changes.iter().filter(is_counted).count() as u64;
+    format!(
+        "{} in {}",
+        format::plural(count, "change", "changes"),
+        chart_span::label(time.span_ms)
+    )
+}
+
 /// Names the leader, with its time in office and either a recent failure or the number of changes.
-pub fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Stat {
+fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Stat {
     let raft = &overview.raft;
     if raft.leader_id.is_none() {
         return Stat {
@@ -40,15 +270,9 @@ pub fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) ->
             leadership::kind(&latest.cause).to_ascii_lowercase()
         )
     } else {
-        let is_counted = |change: &&LeaderChange| {
-            change.unix_ms >= time.start_ms() && !change.previous.is_empty()
-        };
-        let count = format::plural(
-            changes.iter().filter(is_counted).count() as u64,
-            "change",
-            "changes",
-        );
-        format!("{count} in {}", round_duration(time.span_ms))
+        // The history is polled, so its range can end before the latest change.
+        let end_ms = time.end_ms.max(latest.unix_ms);
+        count_changes(changes, TimeRange { end_ms, ..time })
     };
     Stat::new(
         &raft.leader_name,
@@ -59,20 +283,100 @@ pub fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) ->
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::LeaderChangeCause;
+    use kvorum_admin_api::{LeaderChangeCause, MemberId};
 
     use super::*;
+    use crate::charts::chart_span::ChartSpan;
+    use crate::charts::history::tests::quiet_hour;
 
     const HOUR: TimeRange = TimeRange {
         end_ms: 7_200_000,
         span_ms: 3_600_000,
     };
 
+    fn quiet(span: ChartSpan) -> RangeSummary {
+        RangeSummary::new(&SpanHistory::new(span, 3600, quiet_hour(), Vec::new()))
+    }
+
+    /// Returns the live state at the end of the quiet hour.
+    fn overview(leader_id: Option<MemberId>) -> Overview {
+        let mut overview = Overview::default();
+        overview.raft.leader_id = leader_id;
+        overview.raft.leader_name = "a".into();
+        overview.now.store.keys = 144;
+        overview.now.cluster.watchers = 2;
+        overview
+    }
+
+    fn texts(stats: TileStats) -> [String; 5] {
+        [
+            stats.keys,
+            stats.watches,
+            stats.leader,
+            stats.commit,
+            stats.disk,
+        ]
+        .map(|stat| format!("{}{}|{}", stat.value, stat.unit, stat.note))
+    }
+
+    #[test]
+    fn tiles_cover_the_range() {
+        let overview = overview(Some(MemberId(1)));
+        let stats = TileStats::new(Some(&overview), &quiet(ChartSpan::default()), &[]);
+
+        assert_eq!(stats.commit.severity, Some(Severity::Warning));
+        assert_eq!(
+            texts(stats),
+            [
+                "144|+144 in 1 h · 2.4 writes/min",
+                "2|4.8 events/min in 1 h",
+                "a|",
+                "800ms p99|in 1 h · median 3.00 ms",
+                "800ms fsync p99|a in 1 h · 0 B stored",
+            ]
+        );
+    }
+
+    #[test]
+    fn values_are_missing_without_a_quorum_or_a_response() {
+        let range = quiet(ChartSpan::default());
+        let lost = "–|no quorum";
+        assert_eq!(
+            texts(TileStats::new(Some(&overview(None)), &range, &[])),
+            [lost, lost, "None|writes are blocked", lost, lost]
+        );
+        assert_eq!(
+            texts(TileStats::new(None, &range, &[])),
+            ["–|member not responding"; 5]
+        );
+    }
+
+    #[test]
+    fn missing_history_is_not_an_idle_site() {
+        let overview = overview(Some(MemberId(1)));
+        let stats = TileStats::new(Some(&overview), &RangeSummary::default(), &[]);
+
+        assert_eq!([stats.commit.value, stats.disk.value], ["–"; 2]);
+        assert_eq!(
+            [stats.keys.note, stats.watches.note, stats.commit.note],
+            [NO_DATA; 3]
+        );
+    }
+
+    #[test]
+    fn absolute_range_ignores_the_live_state() {
+        let range = quiet(ChartSpan::between(0, 3600));
+        let [keys, _, leader, ..] = texts(TileStats::new(Some(&Overview::default()), &range, &[]));
+
+        assert_eq!(keys, "144|+144 in 1 h · 2.4 writes/min");
+        assert_eq!(leader, "a|at the end · 0 changes in 1 h");
+    }
+
     #[test]
     fn points_out_only_a_recent_failure_of_the_leader() {
         let note = |unix_ms, cause| {
             let mut overview = Overview::default();
-            overview.raft.leader_id = Some(kvorum_admin_api::MemberId(2));
+            overview.raft.leader_id = Some(MemberId(2));
             overview.now.unix_ms = HOUR.end_ms;
             let change = LeaderChange {
                 unix_ms,
