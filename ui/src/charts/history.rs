@@ -1,8 +1,9 @@
-//! Fetches all members' metrics history for the time range in the URL.
+//! Fetches all members' metrics history for the time range in the URL, and the site's outages.
 
 use std::sync::Arc;
 
-use kvorum_admin_api::Series;
+use kvorum_admin_api::availability::Availability;
+use kvorum_admin_api::{Series, endpoints};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::charts::chart_span::{ChartSpan, FROM, TO, replace_parameters};
 use kvorum_ui_logic::charts::history::SpanHistory;
@@ -38,6 +39,8 @@ pub(crate) struct HistoryContext {
     pub(crate) time: Memo<TimeRange>,
     /// Pressure on the hosts, if writes were slow in that range.
     pub(crate) slowdown: Memo<Option<Slowdown>>,
+    /// Outages and downtime of the last 14 days, refreshed with the history.
+    pub(crate) availability: Memo<Option<Arc<Availability>>>,
     /// Selects the range between two Unix times in seconds, or returns to the preset. Adds to the browser's history.
     pub(crate) zoom: Callback<Option<(u64, u64)>>,
 }
@@ -83,6 +86,10 @@ impl HistoryContext {
             cluster.get()
         });
 
+        let availability = use_polled_value(Memo::new(|_| ()), refresh, |()| {
+            api::get(endpoints::GetAvailability)
+        });
+
         let member = Memo::new(move |_| query.with(|query| query.get(MEMBER)));
         let history = Self {
             span,
@@ -97,6 +104,7 @@ impl HistoryContext {
                 let (latest, member) = (latest.get()?, member.get());
                 Slowdown::find(&latest.response, member.as_deref())
             }),
+            availability: response(availability),
             zoom: zoom_callback(),
         };
         provide_context(history);

@@ -1,6 +1,6 @@
-//! Who led and who was down: the periods of the leadership timeline.
+//! Who led: the periods of the leadership timeline.
 
-use kvorum_admin_api::{HistoryPoint, LeaderChange, LeaderChangeCause};
+use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
 
 use crate::charts::plot::TimeRange;
 
@@ -21,18 +21,6 @@ pub fn terms(changes: &[LeaderChange], mut end_ms: u64) -> Vec<(&LeaderChange, P
 
     terms.reverse();
     terms
-}
-
-/// Returns the periods for which a member recorded no metrics. Each point covers the `step_s` seconds before it.
-pub fn gaps(points: &[HistoryPoint], step_s: u32) -> Vec<Period> {
-    let gap = |pair: &[HistoryPoint]| {
-        let [before, after] = pair else { return None };
-        let covered_s = u64::from(after.resolution_s.max(step_s));
-        let end_s = after.unix_s.saturating_sub(covered_s);
-        // A busy member may skip one sample, which is no outage.
-        (end_s > before.unix_s + 1).then_some((before.unix_s * 1000, end_s * 1000))
-    };
-    points.windows(2).filter_map(gap).collect()
 }
 
 /// Returns the left edge and the width of a period in percent, or `None` if it is outside the range.
@@ -81,18 +69,6 @@ mod tests {
             .map(|(_, period)| period)
             .collect();
         assert_eq!(periods, [(1000, 5000), (5000, 6500), (8000, 9000)]);
-    }
-
-    #[test]
-    fn coarse_points_are_no_outage() {
-        let points = [(60, 60), (120, 60), (130, 10), (200, 10)].map(|(unix_s, resolution_s)| {
-            HistoryPoint {
-                unix_s,
-                resolution_s,
-                ..HistoryPoint::default()
-            }
-        });
-        assert_eq!(gaps(&points, 10), [(130_000, 190_000)]);
     }
 
     #[test]

@@ -8,6 +8,7 @@ pub mod history;
 mod intervals;
 pub mod leadership;
 pub mod lines;
+pub mod outages;
 pub mod plot;
 pub mod pressure;
 pub mod time_axis;

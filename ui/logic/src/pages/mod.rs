@@ -2,6 +2,7 @@
 
 pub mod backups;
 pub mod certificates;
+pub mod events;
 pub mod keys;
 pub mod leases;
 pub mod logs;

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::format;
 use kvorum_ui_logic::charts::lines::Line;
+use kvorum_ui_logic::charts::outages::Shade;
 use kvorum_ui_logic::charts::plot::{self, HEIGHT, Mark, PlotRange, TimeRange, Unit, WIDTH};
 use kvorum_ui_logic::charts::time_axis::{self, TimeTick};
 use leptos::ev::PointerEvent;
@@ -24,6 +25,7 @@ pub(crate) struct ChartGroup {
     pub(crate) time: Memo<TimeRange>,
 
     pub(crate) marks: Memo<Vec<Mark>>,
+    pub(crate) outages: Memo<Vec<Shade>>,
     /// Position of the cursor as a fraction of the width.
     pub(crate) cursor: RwSignal<Option<f64>>,
     /// Title of the chart under the pointer. Without one, the keyboard moves the cursor, and all charts have a tooltip.
@@ -259,6 +261,7 @@ pub(crate) fn ChartFrame(
                     <path class="selection" d=selection/>
                     <path class="cursor" d=under_cursor/>
                 </svg>
+                {move || group.outages.get().into_iter().map(shade).collect_view()}
                 {overlay}
                 {move || group.marks.get().into_iter().map(mark).collect_view()}
                 {move || scale.get().into_iter().map(label).collect_view()}
@@ -268,6 +271,14 @@ pub(crate) fn ChartFrame(
         </figure>
     }
     .into_any()
+}
+
+fn shade(outage: Shade) -> impl IntoView {
+    let (left, width) = (
+        format!("{:.2}%", outage.left),
+        format!("{:.2}%", outage.width),
+    );
+    view! { <span class="outage" style:left=left style:width=width></span> }
 }
 
 /// Time, values and events at the cursor. `top` is the pointer's distance from the top of the plot, in pixels.
@@ -280,6 +291,17 @@ fn Tooltip(top: RwSignal<f64>, values: AnyView) -> impl IntoView {
         let near = marks.filter(|mark| (mark.x - fraction() * WIDTH).abs() < MARK_REACH);
         near.map(|mark| view! { <p class="tooltip-event" data-level=mark.severity.word()>{mark.title}</p> }).collect_view()
     };
+    let outages = move || {
+        let (percent, reach) = (fraction() * 100.0, MARK_REACH / WIDTH * 100.0);
+        let outages = group.outages.get().into_iter();
+        let near = outages.filter(move |outage| {
+            (-reach..outage.width + reach).contains(&(percent - outage.left))
+        });
+        near.map(
+            |outage| view! { <p class="tooltip-event" data-level="critical">{outage.title}</p> },
+        )
+        .collect_view()
+    };
 
     view! {
         <div
@@ -290,6 +312,7 @@ fn Tooltip(top: RwSignal<f64>, values: AnyView) -> impl IntoView {
         >
             <p class="muted">{group.cursor_label}</p>
             {values}
+            {outages}
             {events}
         </div>
     }

@@ -4,7 +4,7 @@ use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
 use kvorum_ui_logic::charts::lines::member_name;
-use kvorum_ui_logic::charts::{plot, time_axis};
+use kvorum_ui_logic::charts::{outages, plot, time_axis};
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;
@@ -118,6 +118,10 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
     let group = ChartGroup {
         time,
         marks,
+        outages: Memo::new(move |_| match history.availability.get() {
+            Some(availability) => outages::shades(&availability, time.get()),
+            None => Vec::new(),
+        }),
         pointed: RwSignal::new(None),
         cursor,
         drag_start: RwSignal::new(None),

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::{LeaderChange, MemberId, explain, format};
 use kvorum_ui_logic::charts::leadership::{self, Period};
+use kvorum_ui_logic::charts::outages::{self, HostPeriods};
 use kvorum_ui_logic::charts::plot::TimeRange;
 use leptos::prelude::*;
 
@@ -14,7 +15,7 @@ use crate::time_zone;
 /// Share of the range that a term needs for a label to fit.
 const LABELED_PERCENT_MIN: f64 = 22.0;
 
-/// One member's lane: when it led, why that ended, and when it was down.
+/// One host's lane: since when it is a member, when it led, why that ended, and when it was down.
 #[component]
 pub(crate) fn LeadershipBar(member_id: MemberId) -> impl IntoView {
     let history: HistoryContext = expect_context();
@@ -28,17 +29,20 @@ pub(crate) fn LeadershipBar(member_id: MemberId) -> impl IntoView {
     let parts = move || {
         let (name, offline_since_ms) = member.get()?;
         let (time, latest) = (history.time.get(), history.latest.get()?);
-        let mut reports = latest.response.members.iter();
-        let points = reports
-            .find(|report| report.member_id == member_id)
-            .and_then(|report| report.report());
+        let availability = history.availability.get();
+        let now_ms = latest.response.end_unix_s * 1000;
+        let host = HostPeriods::new(availability.as_deref(), &name, offline_since_ms, now_ms);
+        let outages = availability
+            .as_deref()
+            .map(outages::periods)
+            .unwrap_or_default();
 
-        let mut outages = points.map_or_else(Vec::new, |points| {
-            leadership::gaps(points, latest.response.step_s)
-        });
-        outages.extend(offline_since_ms.map(|since_ms| (since_ms.min(time.end_ms), time.end_ms)));
-
+        // Later parts cover earlier ones.
         let mut parts = Vec::new();
+        if let Some(period) = host.member {
+            parts.extend(segment("follower", "Follower".to_owned(), "", period, time));
+        }
+
         let mut markers = Vec::new();
         let terms = terms.get();
         let successors = terms.iter().skip(1).map(Some).chain([None]);
@@ -47,23 +51,13 @@ pub(crate) fn LeadershipBar(member_id: MemberId) -> impl IntoView {
             .zip(successors)
             .filter(|((change, _), _)| change.leader == name)
         {
-            parts.extend(segment(
-                "leader",
-                describe("Leader", *period),
-                "",
-                *period,
-                time,
-            ));
+            for part in outages::without(*period, &outages) {
+                parts.extend(segment("leader", describe("Leader", part), "", part, time));
+            }
             markers.extend(next.and_then(|(change, _)| marker(change, *period, time)));
         }
-        for period in outages {
-            parts.extend(segment(
-                "down",
-                describe("Down or not recording", period),
-                "",
-                period,
-                time,
-            ));
+        for period in host.down {
+            parts.extend(segment("down", describe("Down", period), "", period, time));
         }
 
         parts.append(&mut markers);
@@ -72,22 +66,36 @@ pub(crate) fn LeadershipBar(member_id: MemberId) -> impl IntoView {
     view! { <span class="lane">{parts}</span> }.into_any()
 }
 
-/// All terms in one bar, each with the name of its leader.
+/// All terms in one bar, each with the name of its leader, and the outages.
 #[component]
 pub(crate) fn LeaderTerms() -> impl IntoView {
-    let time = expect_context::<HistoryContext>().time;
+    let history: HistoryContext = expect_context();
     let terms = use_terms();
 
-    let term = move |(change, period): (LeaderChange, Period)| {
-        segment(
-            "term",
-            describe(&change.leader, period),
-            &change.leader,
-            period,
-            time.get(),
-        )
+    let parts = move || {
+        let time = history.time.get();
+        let mut parts = Vec::new();
+        for (change, period) in terms.get() {
+            let title = describe(&change.leader, period);
+            parts.extend(segment("term", title, &change.leader, period, time));
+        }
+
+        let availability = history.availability.get();
+        for period in availability
+            .as_deref()
+            .map(outages::periods)
+            .unwrap_or_default()
+        {
+            parts.extend(segment(
+                "down",
+                describe("Outage", period),
+                "",
+                period,
+                time,
+            ));
+        }
+        parts
     };
-    let parts = move || terms.get().into_iter().filter_map(term).collect_view();
     view! { <span class="lane terms" aria-hidden="true">{parts}</span> }.into_any()
 }
 
@@ -160,7 +168,7 @@ fn marker(change: &LeaderChange, term: Period, time: TimeRange) -> Option<AnyVie
     let title = explain::explain_leader_change(change);
     let pause = change
         .leaderless_ms
-        .map(|ms| format!(" · {} pause", format::short_duration(ms)));
+        .map(|_| format!(" · {} pause", explain::describe_pause(change)));
     let label = (width >= LABELED_PERCENT_MIN).then(
         || view! { <b>"Ended: "{leadership::kind(&change.cause).to_ascii_lowercase()}{pause}</b> },
     );

@@ -4,6 +4,7 @@ use kvorum_admin_api::{LeaderChange, Series, explain, format, health};
 use kvorum_ui_logic::charts::leadership;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::components::tile::Stat;
+use kvorum_ui_logic::pages::events::leaders::Pauses;
 use leptos::prelude::*;
 
 use super::charts_link;
@@ -51,7 +52,8 @@ pub(super) fn LeadersView() -> impl IntoView {
 
 #[component]
 fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
-    let time = expect_context::<HistoryContext>().time;
+    let history: HistoryContext = expect_context();
+    let time = history.time;
     // The first election of a cluster replaces no leader.
     let shown = Memo::new(move |_| {
         let range = time.get().start_ms()..=time.get().end_ms;
@@ -75,27 +77,12 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
         let unplanned = shown.iter().filter(is_unplanned).count();
         Stat::new(shown.len().to_string(), format!("{unplanned} unplanned")).warn_if(unplanned > 0)
     });
-    let longest = Signal::derive(move || {
-        match shown
-            .get()
-            .into_iter()
-            .max_by_key(|change| change.leaderless_ms)
-        {
-            Some(change) => Stat::new(pause(&change), explain::describe_succession(&change)),
-            None => Stat::new("–", "no change in this range"),
-        }
+    let pauses = Memo::new(move |_| {
+        let availability = history.availability.get();
+        Pauses::new(&shown.get(), availability.as_deref(), time.get())
     });
-    let total = Signal::derive(move || {
-        let total_ms = shown
-            .get()
-            .iter()
-            .filter_map(|change| change.leaderless_ms)
-            .sum();
-        Stat::new(
-            format::short_duration(total_ms),
-            format!("in {}", format::duration(time.get().span_ms)),
-        )
-    });
+    let longest = Signal::derive(move || pauses.get().longest);
+    let total = Signal::derive(move || pauses.get().total);
 
     view! {
         <div class="tiles">
@@ -146,7 +133,7 @@ fn Lanes() -> impl IntoView {
 fn pause(change: &LeaderChange) -> String {
     change
         .leaderless_ms
-        .map_or_else(|| "–".to_owned(), format::short_duration)
+        .map_or_else(|| "–".to_owned(), |_| explain::describe_pause(change))
 }
 
 fn table(changes: &[LeaderChange]) -> DataTable {

@@ -2,6 +2,7 @@
 
 mod activity;
 mod attention;
+mod availability;
 mod charts;
 mod members;
 mod next_steps;
@@ -16,6 +17,7 @@ use crate::components::{PressureNotice, Skeleton, SpanTabs};
 use crate::leader_changes::LeaderChanges;
 use crate::live_context::use_live;
 use attention::{AlertBanner, Attention, AttentionDialog, Suggestions};
+use availability::AvailabilityLine;
 use charts::Charts;
 use members::MemberTable;
 use tiles::Tiles;
@@ -51,7 +53,7 @@ pub(crate) fn OverviewPage() -> impl IntoView {
                 <SpanTabs/>
             </header>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
-                <div class:outdated=outdated><AlertBanner state/><Tiles/><PressureNotice/></div>
+                <div class:outdated=outdated><AvailabilityLine/><AlertBanner state/><Tiles/><PressureNotice/></div>
                 <MemberTable/>
                 <Charts/>
             </Show>

@@ -1,0 +1,3 @@
+//! Events pages: the pauses of the leader changes.
+
+pub mod leaders;

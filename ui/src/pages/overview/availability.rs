@@ -1,0 +1,66 @@
+//! Whether the site was down: a strip of the last 14 days, one sentence, and a dialog that lists the outages.
+
+use kvorum_admin_api::availability::Outage;
+use kvorum_ui_logic::charts::outages;
+use leptos::prelude::*;
+
+use crate::charts::history::HistoryContext;
+use crate::components::{Dialog, Timestamp};
+
+/// Seconds before and after an outage that its link to the charts shows.
+const CONTEXT_S: u64 = 120;
+
+#[component]
+pub(super) fn AvailabilityLine() -> impl IntoView {
+    let availability = expect_context::<HistoryContext>().availability;
+    let open = RwSignal::new(false);
+
+    let days = move || {
+        let days = outages::days(availability.get().as_deref()).into_iter();
+        days.map(|state| view! { <i data-day=state></i> })
+            .collect_view()
+    };
+    let summary = move || match availability.get() {
+        Some(availability) => availability.summary(),
+        None => "Availability is unknown".to_owned(),
+    };
+
+    // A memo, so that a refresh does not replace a link that has the focus.
+    let listed = Memo::new(move |_| match availability.get() {
+        Some(availability) => availability.outages.clone(),
+        None => Vec::new(),
+    });
+
+    view! {
+        <div class="availability">
+            <span class="days" title="The last 14 days" aria-hidden="true">{days}</span>
+            <span>{summary}</span>
+            <Show when=move || !listed.with(Vec::is_empty)>
+                <button class="text-button" on:click=move |_| open.set(true)>"Outages"</button>
+            </Show>
+            <Dialog open title="Outages".to_owned() wide=true>
+                <section class="attention">
+                    <ul role="list">{move || listed.get().into_iter().rev().map(row).collect_view()}</ul>
+                </section>
+            </Dialog>
+        </div>
+    }
+    .into_any()
+}
+
+fn row(outage: Outage) -> AnyView {
+    let unix_ms = outage.start_unix_ms;
+    let end_s = (unix_ms + outage.duration_ms.unwrap_or(0)) / 1000;
+    let from_s = (unix_ms / 1000).saturating_sub(CONTEXT_S);
+    let href = format!("/metrics?from={from_s}&to={}", end_s + CONTEXT_S);
+    let text = outage.describe();
+
+    view! {
+        <li data-level="critical">
+            <Timestamp unix_ms/>
+            <p>{text}</p>
+            <div class="attention-actions"><a class="button" href=href>"Charts"</a></div>
+        </li>
+    }
+    .into_any()
+}
