@@ -2,7 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { copyFileSync, createWriteStream, mkdtempSync, renameSync, rmSync, writeFileSync } from "node:fs";
+import { copyFileSync, createWriteStream, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { connect, createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -83,6 +83,43 @@ export class Cluster {
   async join(name, line) {
     const [, ...words] = line.split(" ");
     await run(this.binary, [...words, "--config", this.#members.get(name).config]);
+  }
+
+  /** Joins a member with a token from the first one, and starts it. */
+  async add(name) {
+    const [{ dir }] = this.#members.values();
+    const { token } = JSON.parse(await run(this.binary, ["token", "create", "--json", "--data-dir", dir]));
+    await this.join(name, `kvorum join ${token}`);
+    await this.start(name);
+  }
+
+  /** Transfers leadership from one member to the one with this hexadecimal ID. */
+  async moveLeader(from, id) {
+    const { address, dir } = this.#members.get(from);
+    const files = { cacert: "ca.pem", cert: "admin.crt", key: "admin.key" };
+    const flags = Object.entries(files).map(([flag, file]) => `--${flag}=${join(dir, "pki", file)}`);
+    await run("etcdctl", [`--endpoints=https://${address}:2379`, ...flags, "--command-timeout=60s", "move-leader", id]);
+  }
+
+  /** Returns the IP address of a member. */
+  address(name) {
+    return this.#members.get(name).address;
+  }
+
+  /** Delays the members' log writes that strace's expression `when` selects. Returns a function that ends this. */
+  async delayLogs(ms, when) {
+    const attach = async ({ child }) => {
+      const tasks = `/proc/${child.pid}/task`;
+      const thread = readdirSync(tasks).find((id) => readFileSync(join(tasks, id, "comm"), "utf8") === "log\n");
+      const flags = ["-o/dev/null", "-etrace=pwrite64", `-einject=pwrite64:delay_enter=${ms}ms:when=${when}`, "-p", thread];
+      const tracer = this.#spawn("strace", flags, ["ignore", "ignore", "pipe"]);
+      const [line] = await once(createInterface({ input: tracer.stderr }), "line");
+      if (!line.includes(" attached")) throw new Error(line);
+      return tracer;
+    };
+    const tracers = await Promise.all([...this.#members.values()].map(attach));
+    // On SIGINT, strace detaches and leaves the member running.
+    return () => Promise.all(tracers.map((tracer) => tracer.kill("SIGINT") && once(tracer, "exit")));
   }
 
   /** Returns a client with a certificate for this user, issued by the first member. */

@@ -129,6 +129,20 @@ fn cluster_walkthrough() {
         .arg(screenshots()));
 }
 
+/// The script starts the members itself, and delays their disks with strace.
+#[test]
+#[ignore = "slow tier"]
+fn tiles_match_a_known_load() {
+    let Some((scripts, _)) = Scripts::install().zip(program_or_skip("strace")) else {
+        return;
+    };
+
+    run(scripts
+        .node("tiles.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts the members and an S3 server itself.
 #[test]
 #[ignore = "slow tier"]
