@@ -7,12 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
 use kvorum_core::MemberId;
 use kvorum_member::{ExitReason, Member, MemberHandle, arbiter, data_loss};
 use kvorum_pki::local_socket;
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 use kvorum_trust::{CertificateManager, replacement};
 use kvorum_v3rpc::{AdminApi, ClientServer, Listener, ServerOptions};
 use sd_notify::NotifyState;
@@ -36,6 +37,19 @@ use crate::{logging, welcome};
 
 /// Interval between checks for changed certificate files and a changed host address.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
+
+const DATA_LOSS: Condition =
+    Condition::new(CheckName::DataLoss, CheckSeverity::Warning, "Data loss");
+const REBUILT: Condition = Condition::new(
+    CheckName::MemberRebuilt,
+    CheckSeverity::Advice,
+    "Member rebuilt",
+);
+const KEPT_FILES: Condition = Condition::new(
+    CheckName::MemberRebuilt,
+    CheckSeverity::Advice,
+    "Earlier files kept",
+);
 
 /// Exit status after an error that has already been logged.
 type EarlyExit = ProcessExit;
@@ -402,9 +416,9 @@ impl RunningServer<'_> {
                     if let Some(validity) = self.live.server_certificate() {
                         handle.set_server_certificate(validity);
                     }
-                    handle.notices().set(NoticeKind::DataLoss, data_loss::report(&settings.data_dir));
-                    handle.notices().set(NoticeKind::Rebuilt, replacement::notice(&settings.data_dir));
-                    handle.notices().set(NoticeKind::KeptFiles, data_loss::kept_files_notice(&settings.data_dir));
+                    handle.local_checks().set(DATA_LOSS, data_loss::report(&settings.data_dir));
+                    handle.local_checks().set(REBUILT, replacement::notice(&settings.data_dir));
+                    handle.local_checks().set(KEPT_FILES, data_loss::kept_files_notice(&settings.data_dir));
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
                     if !has_moved && !save_changed_role(&handle, settings) {
                         continue;

@@ -10,13 +10,13 @@
 
 pub mod clients;
 pub mod history;
+mod local_checks;
 pub mod member_names;
 mod member_status;
 pub mod metrics;
-mod notices;
 mod telemetry;
 
 pub use clients::ClientOrigin;
+pub use local_checks::{Condition, LocalChecks};
 pub use member_status::MemberStatus;
-pub use notices::{NoticeKind, Notices};
 pub use telemetry::Telemetry;

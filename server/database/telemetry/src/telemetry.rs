@@ -9,9 +9,9 @@ use prometheus::proto::MetricFamily;
 use crate::clients::slow_requests::SlowRequests;
 use crate::clients::{CompletedRequest, DeletionSeries, Denials, RecentRenewals, Traffic};
 use crate::history::History;
+use crate::local_checks::LocalChecks;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::{MemberMetrics, MetricsSnapshot};
-use crate::notices::Notices;
 
 /// Metrics, history, notices and client tables of a member. All methods can be called from any thread.
 #[derive(Debug)]
@@ -19,7 +19,7 @@ pub struct Telemetry {
     metrics: MemberMetrics,
     collector: Mutex<MetricsCollector>,
     history: History,
-    notices: Notices,
+    local_checks: LocalChecks,
     traffic: Traffic,
     slow_requests: SlowRequests,
     denials: Denials,
@@ -35,7 +35,7 @@ impl Telemetry {
             metrics: MemberMetrics::new(registry),
             collector: Mutex::new(MetricsCollector::new(registry, member)),
             history,
-            notices: Notices::default(),
+            local_checks: LocalChecks::default(),
             traffic: Traffic::default(),
             slow_requests: SlowRequests::default(),
             denials: Denials::default(),
@@ -65,10 +65,10 @@ impl Telemetry {
         &self.history
     }
 
-    /// Returns the conditions of this member that need attention.
+    /// Returns the health checks that the parts of this member evaluate themselves.
     #[must_use]
-    pub const fn notices(&self) -> &Notices {
-        &self.notices
+    pub const fn local_checks(&self) -> &LocalChecks {
+        &self.local_checks
     }
 
     /// Returns the busiest clients and prefixes.

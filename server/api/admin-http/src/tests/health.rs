@@ -8,7 +8,7 @@ use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthChec
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
-use kvorum_telemetry::{ClientOrigin, NoticeKind};
+use kvorum_telemetry::{ClientOrigin, Condition};
 use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole, wait_until};
@@ -95,9 +95,10 @@ async fn only_root_sees_sensitive_checks_and_dismisses_advice() {
     let mut bob = console.browser();
     bob.sign_in("bob", PASSWORD).await;
 
-    let notices = console.member.handle.notices();
-    notices.set(NoticeKind::ClientCertificates, Some("payroll".into()));
     let name = CheckName::ClientCertificate;
+    let expires = Condition::new(name, CheckSeverity::Warning, "Certificate expires");
+    let checks = console.member.handle.local_checks();
+    checks.set(expires, Some("payroll".into()));
     assert_eq!(find(&root, name).await.expect("listed").detail, "payroll");
     assert_eq!(find(&bob, name).await, None);
     let overview: Overview = bob.get("/admin/v1/overview").await.json();

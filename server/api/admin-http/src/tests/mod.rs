@@ -27,13 +27,14 @@ use axum::http::{HeaderMap, Request, StatusCode};
 use futures_util::StreamExt;
 use harness::{DegradedCluster, TestConsole, TestMember, member_options};
 use http_body_util::BodyExt;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::{
     ChangeKind, DiskReport, ErrorBody, ErrorCode, KeyDetail, KeyHistory, KeyListing, LeaderChange,
     LeaderChangeCause, MemberReport, MemberResponse, Overview, OverviewEvent, base64,
 };
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::CompactionRequest;
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 use serde::de::DeserializeOwned;
 use tokio::sync::watch;
 use tower::ServiceExt;
@@ -573,8 +574,9 @@ async fn status_change_sends_overview_with_visible_checks() {
     let mut body = stream(&console).await;
     let mut rest = String::new();
     next_event(&mut body, &mut rest).await.expect("the state");
-    let notices = console.member.handle.notices();
-    notices.set(NoticeKind::DataLoss, Some("just now".into()));
+    let warning = |name| Condition::new(name, CheckSeverity::Warning, "Test");
+    let checks = console.member.handle.local_checks();
+    checks.set(warning(CheckName::DataLoss), Some("just now".into()));
     console.member.monitor_health();
 
     // With authentication, an anonymous viewer loses the right to see the check.
@@ -595,8 +597,8 @@ async fn status_change_sends_overview_with_visible_checks() {
 
         if is_visible {
             console.member.enable_auth().await;
-            let notices = console.member.handle.notices();
-            notices.set(NoticeKind::Clock, Some("skewed".into()));
+            let checks = console.member.handle.local_checks();
+            checks.set(warning(CheckName::ClockOffset), Some("skewed".into()));
         }
     }
 }

@@ -2,12 +2,18 @@
 
 use std::path::{Path, PathBuf};
 
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::start_decision::Fleet;
 use kvorum_pki::secret_files::DOMAIN;
 use kvorum_pki::shell_quote;
 use kvorum_storage::data_dir::{CORRUPT, LOG, Marker, PKI, REPLACED, kept_directories};
+use kvorum_telemetry::Condition;
 
 use crate::options::MemberOptions;
+
+/// Holds while this member may have lost log entries, and waits for its peers.
+pub const LOG_DAMAGED: Condition =
+    Condition::new(CheckName::DataLoss, CheckSeverity::Warning, "Log damaged");
 
 /// Returns the report of this member, if it has one.
 #[must_use]

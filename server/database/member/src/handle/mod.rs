@@ -17,7 +17,7 @@ use kvorum_peer::{ClusterTime, IncomingRequest, PeerStatus, Peers, WallClock};
 use kvorum_pki::Validity;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::PeerReplaceRequest;
-use kvorum_telemetry::{MemberStatus, Notices};
+use kvorum_telemetry::{LocalChecks, MemberStatus};
 use tokio::sync::{mpsc, watch};
 use tokio::time::MissedTickBehavior;
 
@@ -319,10 +319,10 @@ impl MemberHandle {
         self.wall_clock().time()
     }
 
-    /// Returns the conditions of this member that need attention.
+    /// Returns the health checks that the parts of this member evaluate themselves.
     #[must_use]
-    pub fn notices(&self) -> &Notices {
-        self.shared.telemetry.notices()
+    pub fn local_checks(&self) -> &LocalChecks {
+        self.shared.telemetry.local_checks()
     }
 
     /// Returns the memory budget for large responses.

@@ -3,8 +3,9 @@
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::format;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 use kvorum_telemetry::metrics::families::gauge;
 use kvorum_types::Timestamp;
 use prometheus::IntGauge;
@@ -16,6 +17,18 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// progress.
 const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(60);
 const SAVE_INTERVAL_MAX: Duration = Duration::from_secs(3600);
+
+const WRONG_CLOCK: Condition = Condition::new(
+    CheckName::ClockOffset,
+    CheckSeverity::Warning,
+    "Wrong clock",
+);
+const INVALID_SERVER_CERTIFICATE: Condition = Condition::new(
+    CheckName::ServerCertificate,
+    CheckSeverity::Critical,
+    "Invalid server certificate",
+)
+.with_link("View certificates", "/certificates");
 
 /// Periodic work for the wall clock. Owned by the store thread, as it writes a file.
 #[derive(Debug)]
@@ -44,10 +57,10 @@ impl ClockMonitor {
             self.next_check = now + CHECK_INTERVAL;
             shared
                 .telemetry
-                .notices()
-                .set(NoticeKind::Clock, self.check(shared));
-            shared.telemetry.notices().set(
-                NoticeKind::ServerCertificate,
+                .local_checks()
+                .set(WRONG_CLOCK, self.check(shared));
+            shared.telemetry.local_checks().set(
+                INVALID_SERVER_CERTIFICATE,
                 shared
                     .keys
                     .server_certificate_error(shared.wall_clock().time()),
@@ -63,7 +76,7 @@ impl ClockMonitor {
         }
     }
 
-    /// Updates the offset metric and returns a notice if any clock is skewed.
+    /// Updates the offset metric and describes the clocks that are skewed.
     fn check(&self, shared: &MemberState) -> Option<String> {
         let time = shared.wall_clock().time();
         let own_offset_ms = Timestamp::now()

@@ -7,14 +7,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::backend::stored_bytes_max;
 use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 
 use crate::handle::MemberHandle;
 use crate::state::MemberState;
+
+const INDEX_NEAR_LIMIT: Condition = Condition::new(
+    CheckName::MemoryLimit,
+    CheckSeverity::Warning,
+    "Memory limit",
+)
+.with_link("View storage", "/storage");
 
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
 /// buffered removals.
@@ -126,18 +134,14 @@ pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
 pub(crate) fn check_index_memory(shared: &MemberState) {
     let bytes = shared.store.read().index_bytes();
     let percent = bytes / (shared.options.index_bytes_max / 100).max(1);
-    let is_warned = shared
-        .telemetry
-        .notices()
-        .get(NoticeKind::MemoryLimit)
-        .is_some();
+    let is_warned = shared.telemetry.local_checks().is_set(INDEX_NEAR_LIMIT);
     let threshold = if is_warned {
         WARNING_RESET_PERCENT
     } else {
         WARNING_PERCENT
     };
 
-    let notice = (percent as u64 >= threshold.unsigned_abs()).then(|| {
+    let detail = (percent as u64 >= threshold.unsigned_abs()).then(|| {
         format!(
             "The key index uses {percent}% of its {} MiB; at 100%, this member rejects puts. Delete keys and compact, \
              or raise memory-limit.",
@@ -146,8 +150,8 @@ pub(crate) fn check_index_memory(shared: &MemberState) {
     });
     shared
         .telemetry
-        .notices()
-        .set(NoticeKind::MemoryLimit, notice);
+        .local_checks()
+        .set(INDEX_NEAR_LIMIT, detail);
 }
 
 /// Quota warning, logged once until the store has become smaller.

@@ -15,8 +15,8 @@ use kvorum_core::{Index, MemberId, StateMachine};
 use kvorum_peer::{PeerEvent, PeerRequestError, Staged};
 use kvorum_proto::kvorumpb::{PeerMessage, RaftMessage};
 use kvorum_storage::{StagedDatabase, StorageError};
+use kvorum_telemetry::member_names;
 use kvorum_telemetry::metrics::{CommitTimeline, ReplicaPass};
-use kvorum_telemetry::{NoticeKind, member_names};
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use crate::cluster::{data_loss, fence};
@@ -64,11 +64,11 @@ impl ReplicaThread {
         let dispatcher = OutputDispatcher::new(shared.clone());
         dispatcher.publish_view(replica.state_machine());
         if replica.has_log_loss() {
-            let notice = data_loss::waiting_notice(&shared.options.data_dir);
+            let detail = data_loss::waiting_notice(&shared.options.data_dir);
             shared
                 .telemetry
-                .notices()
-                .set(NoticeKind::LogDamaged, Some(notice));
+                .local_checks()
+                .set(data_loss::LOG_DAMAGED, Some(detail));
         }
 
         let out = ReplicaOutput {
@@ -429,8 +429,8 @@ impl ReplicaThread {
             }
             self.shared
                 .telemetry
-                .notices()
-                .set(NoticeKind::LogDamaged, None);
+                .local_checks()
+                .set(data_loss::LOG_DAMAGED, None);
             self.shared.log.push(LogInput::ClearLoss);
             peer_bridge::set_members(&self.shared);
         }

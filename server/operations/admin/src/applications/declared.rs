@@ -4,13 +4,14 @@
 use std::time::Duration;
 
 use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::auth::AuthStore;
 use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{UserAdd, UserRole};
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 use kvorum_trust::MemberCa as _;
 
 use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
@@ -25,6 +26,12 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const FAILURES_MIN: u32 = 3;
 /// The interval doubles with each failure up to this exponent, because an attempt may add a certificate to the CA state.
 const BACKOFF_EXPONENT_MAX: u32 = 8;
+
+const NOT_SET_UP: Condition = Condition::new(
+    CheckName::SettingNotApplied,
+    CheckSeverity::Warning,
+    "Application not set up",
+);
 
 /// Validates the name and the prefixes of a declaration.
 pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminError> {
@@ -81,9 +88,7 @@ pub async fn reconcile_declared(admin: Admin) {
             describe_difference(&member.auth().store(), &applications).filter(|_| can_change);
         differing_rounds = difference.as_ref().map_or(0, |_| differing_rounds + 1);
         let notice = notice.or(difference.filter(|_| differing_rounds >= FAILURES_MIN));
-        member
-            .notices()
-            .set(NoticeKind::DeclaredApplications, notice);
+        member.local_checks().set(NOT_SET_UP, notice);
 
         let exponent = failed_rounds
             .saturating_sub(FAILURES_MIN)

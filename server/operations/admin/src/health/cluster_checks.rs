@@ -1,5 +1,6 @@
 //! Checks of the whole cluster, computed from the local view and the reports of the members.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use kvorum_admin_api::MemberId;
@@ -78,9 +79,10 @@ impl ClusterChecks {
             results.extend(NEED_QUORUM.map(HealthCheck::unknown));
         }
 
-        let mut checks = self
-            .tracker
-            .update(results, Timestamp::from_unsigned_ms(overview.now.unix_ms));
+        let mut checks = self.tracker.update(
+            merge_conditions(results),
+            Timestamp::from_unsigned_ms(overview.now.unix_ms),
+        );
         for check in &mut checks {
             let mut dismissed = input.dismissed.iter();
             check.is_dismissed = check.known_severity() == Some(Advice)
@@ -90,6 +92,26 @@ impl ClusterChecks {
 
         checks
     }
+}
+
+/// Combines the failing results that have the same name and subject, because those identify a check in the console and in
+/// notifications. The most severe one supplies the title and the remedy.
+fn merge_conditions(mut results: Vec<HealthCheck>) -> Vec<HealthCheck> {
+    results.sort_by_key(|check| Reverse(check.severity));
+
+    let mut merged: Vec<HealthCheck> = Vec::new();
+    for check in results {
+        let same = merged
+            .iter_mut()
+            .find(|known| known.name == check.name && known.subject == check.subject);
+        match same {
+            Some(known) if check.severity != Unknown => {
+                known.detail = format!("{} {}", known.detail, check.detail);
+            }
+            _ => merged.push(check),
+        }
+    }
+    merged
 }
 
 /// Returns the results of the checks that the members evaluate themselves.

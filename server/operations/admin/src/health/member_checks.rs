@@ -10,7 +10,6 @@ use kvorum_admin_api::{
 };
 use kvorum_member::MemberHandle;
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
-use kvorum_telemetry::NoticeKind;
 use kvorum_types::Timestamp;
 use tokio::task::{JoinHandle, spawn_blocking};
 
@@ -29,7 +28,7 @@ const LINK_DOWN_AFTER: Duration = Duration::from_secs(5);
 const WINDOW_S: u64 = 60;
 /// Window in which failovers are counted.
 pub(super) const FAILOVER_WINDOW: Duration = Duration::from_mins(15);
-/// Time after the start by which the member has set its notices and applied the settings, in seconds.
+/// Time after the start by which the member has evaluated its local checks and applied the settings, in seconds.
 const STARTUP_S: u64 = 5;
 
 /// WAL fsync latencies in milliseconds. The first two are those of etcd's alert rules.
@@ -145,7 +144,10 @@ impl MemberChecks {
 
         let now = Timestamp::now();
         let (_, points) = self.handle.telemetry().history().points(now, WINDOW_S);
-        let mut results = self.notices();
+        let mut results = self.handle.local_checks().failing();
+        // The others are about the whole cluster, and are not part of the report.
+        results.retain(|check| MEMBER_CHECKS.contains(&check.name));
+        results.extend(super::formation::formation(&self.handle));
         results.extend(self.disk_space());
         results.extend(slow_disk(
             &self.handle.identity().name,
@@ -307,69 +309,6 @@ impl MemberChecks {
         };
         let plan = self.plans.as_ref()?.plans.iter().find(is_sufficient)?;
         Some(plan.revision)
-    }
-
-    /// Returns the checks for the conditions that other parts of the member detect.
-    fn notices(&self) -> Vec<HealthCheck> {
-        let security = Some(("View certificates", "/certificates"));
-        let notices = [
-            (
-                NoticeKind::ServerCertificate,
-                CheckName::ServerCertificate,
-                security,
-            ),
-            (
-                NoticeKind::MemoryLimit,
-                CheckName::MemoryLimit,
-                Some(("View storage", "/storage")),
-            ),
-            (
-                NoticeKind::TooManyWatchers,
-                CheckName::MemoryLimit,
-                Some(("View watches", "/watches")),
-            ),
-            (
-                NoticeKind::TooManyLeases,
-                CheckName::MemoryLimit,
-                Some(("View leases", "/leases")),
-            ),
-            (NoticeKind::LogDamaged, CheckName::DataLoss, None),
-            (NoticeKind::DataLoss, CheckName::DataLoss, None),
-            (NoticeKind::Rebuilt, CheckName::MemberRebuilt, None),
-            (NoticeKind::KeptFiles, CheckName::MemberRebuilt, None),
-            (
-                NoticeKind::DeclaredApplications,
-                CheckName::SettingNotApplied,
-                None,
-            ),
-            (
-                NoticeKind::ManagedCertificates,
-                CheckName::CertificateRenewal,
-                security,
-            ),
-            (
-                NoticeKind::ClientCertificates,
-                CheckName::ClientCertificate,
-                security,
-            ),
-        ];
-
-        let check = |(kind, name, page): (NoticeKind, CheckName, Option<(&str, &str)>)| {
-            let detail = self.handle.notices().get(kind)?;
-            let severity = match kind {
-                NoticeKind::ServerCertificate => Critical,
-                NoticeKind::Rebuilt | NoticeKind::KeptFiles => Advice,
-                _ => Warning,
-            };
-            Some(HealthCheck {
-                remedy: page.map(|(label, path)| link(label, path)),
-                ..HealthCheck::new(name, severity, kind.title(), detail)
-            })
-        };
-        let checks = notices.into_iter().filter_map(check);
-        checks
-            .chain(super::formation::formation(&self.handle))
-            .collect()
     }
 
     fn access_control(&self) -> Option<HealthCheck> {

@@ -6,7 +6,6 @@ use kvorum_admin_api::MemberReport;
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_member::MemberHandle;
 use kvorum_settings::{DISMISSED_ADVICE, NOTIFICATION_CHANNELS};
-use kvorum_telemetry::NoticeKind;
 use kvorum_telemetry::metrics::families::gauges;
 use kvorum_trust::MemberCa as _;
 use tokio::sync::watch;
@@ -84,7 +83,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
                 overview: &admin.overview(),
                 reports: &reports.members,
                 wait: handle.cluster().describe_wait(),
-                clock_notice: handle.notices().get(NoticeKind::Clock),
+                clock_notice: describe_wrong_clocks(handle),
                 last_certificates: handle.ca().describe_last_certificates(),
                 events,
                 has_channels: has_channels(handle),
@@ -101,6 +100,12 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
         process.health.completed.send_replace(request);
         let _ = timeout(EVALUATION_INTERVAL, reports.changed()).await;
     }
+}
+
+fn describe_wrong_clocks(handle: &MemberHandle) -> Option<String> {
+    let mut checks = handle.local_checks().failing().into_iter();
+    let check = checks.find(|check| check.name == CheckName::ClockOffset)?;
+    Some(check.detail)
 }
 
 fn has_channels(handle: &MemberHandle) -> bool {

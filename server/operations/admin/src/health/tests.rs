@@ -167,6 +167,19 @@ fn connected_voter_without_a_report_is_not_healthy() {
 }
 
 #[test]
+fn conditions_of_one_check_are_listed_as_one() {
+    let name = CheckName::MemoryLimit;
+    let mut cluster = Cluster::new();
+    cluster.reports[1].checks = vec![
+        HealthCheck::new(name, Warning, "Watchers", "One.".into()),
+        HealthCheck::new(name, Critical, "Leases", "Two.".into()),
+    ];
+
+    assert_eq!(cluster.evaluate(), ["Leases"]);
+    assert_eq!(cluster.check(name).detail, "Two. One.");
+}
+
+#[test]
 fn new_member_has_no_last_known_value() {
     let mut cluster = Cluster::new();
     let joining = cluster.overview.members.pop().expect("a member");

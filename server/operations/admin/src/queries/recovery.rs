@@ -2,9 +2,8 @@
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::recovery::LogStatus;
-use kvorum_member::MemberHandle;
+use kvorum_member::{MemberHandle, data_loss};
 use kvorum_proto::etcdserverpb::AlarmType;
-use kvorum_telemetry::NoticeKind;
 use serde::{Deserialize, Serialize};
 
 use crate::process::ProcessInfo;
@@ -32,7 +31,7 @@ impl RecoveryReport {
             has_leader: status.leader != 0,
             is_corrupt: alarms
                 .any(|alarm| alarm.member_id == own_id && alarm.alarm() == AlarmType::Corrupt),
-            has_damaged_log: handle.notices().get(NoticeKind::LogDamaged).is_some(),
+            has_damaged_log: handle.local_checks().is_set(data_loss::LOG_DAMAGED),
             log: LogStatus {
                 last_term: status.last_term,
                 last_index: status.last_index,

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::ca::{CaState, due_host_add};
 use kvorum_member::MemberHandle;
 use kvorum_member::internals::u64_prefix;
@@ -22,7 +23,7 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, ClientKey, KeyHost, KeyRenewal, LastRecord, ManagedCertificate,
 };
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 use kvorum_types::Timestamp;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
@@ -41,6 +42,13 @@ const INHERITED_PREFIX: &str = "inherited-";
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// Delay after a failure. It is long because every attempt may add a certificate to the CA state.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
+
+const RENEWAL_FAILED: Condition = Condition::new(
+    CheckName::CertificateRenewal,
+    CheckSeverity::Warning,
+    "Renewal failed",
+)
+.with_link("View certificates", "/certificates");
 
 /// Managed certificate with its settings.
 #[derive(Clone, Debug, PartialEq)]
@@ -331,9 +339,7 @@ pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
         if notice.is_some() && keys.cluster_key(&ca_state).is_ok() {
             retry_at = Instant::now() + RETRY_INTERVAL;
         }
-        handle
-            .notices()
-            .set(NoticeKind::ManagedCertificates, notice);
+        handle.local_checks().set(RENEWAL_FAILED, notice);
         sleep(CHECK_INTERVAL).await;
     }
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use catch_up::CatchUp;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::ca::{CaError, CaState};
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberHandle;
@@ -19,7 +20,7 @@ use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::{
     CaInit, CertificateKind, ClientKey, KeyHost, KeyRenewal, MemberCaStatus,
 };
-use kvorum_telemetry::NoticeKind;
+use kvorum_telemetry::Condition;
 use kvorum_telemetry::metrics::families::gauges;
 use prost::Message as _;
 use tokio::sync::mpsc;
@@ -44,6 +45,13 @@ const RECONCILE_TIMEOUT: Duration = Duration::from_secs(2);
 const LEADER_SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Reconciliation interval when nothing changes. During a rotation, other members wait for this member's reports.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
+
+const CLIENT_ACCESS_ENDS: Condition = Condition::new(
+    CheckName::ClientCertificate,
+    CheckSeverity::Warning,
+    "Certificate expires",
+)
+.with_link("View certificates", "/certificates");
 
 /// Renews this member's certificates and reloads the TLS configuration of all listeners when the CA state changes.
 pub struct CertificateManager {
@@ -156,9 +164,7 @@ impl CertificateManager {
             let in_use = &self.listeners.authenticator.in_use;
             let expiring =
                 in_use.report_expiry(&handle.ca().state(), handle.time().now, &client_expiry);
-            handle
-                .notices()
-                .set(NoticeKind::ClientCertificates, expiring);
+            handle.local_checks().set(CLIENT_ACCESS_ENDS, expiring);
 
             tokio::select! {
                 // Completes when the member stops.

@@ -8,8 +8,9 @@
 use std::sync::atomic::Ordering;
 
 use kvorum_admin_api::format;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::Error;
-use kvorum_telemetry::{ClientOrigin, NoticeKind};
+use kvorum_telemetry::{ClientOrigin, Condition};
 
 use crate::state::MemberState;
 
@@ -21,6 +22,19 @@ const LEASE_BYTES: usize = 320;
 const SHORT_TTL_MAX_S: i64 = 600;
 /// Number of watchers up to which a stream may use the last quarter.
 const FEW_WATCHERS_MAX: usize = 16;
+
+const TOO_MANY_WATCHERS: Condition = Condition::new(
+    CheckName::MemoryLimit,
+    CheckSeverity::Warning,
+    "Too many watchers",
+)
+.with_link("View watches", "/watches");
+const TOO_MANY_LEASES: Condition = Condition::new(
+    CheckName::MemoryLimit,
+    CheckSeverity::Warning,
+    "Too many leases",
+)
+.with_link("View leases", "/leases");
 
 fn share_bytes(shared: &MemberState, is_ordinary: bool) -> usize {
     let share = shared.options.memory_bytes / 8;
@@ -42,13 +56,8 @@ pub(crate) fn admit_watcher(
         return Ok(());
     }
 
-    if shared
-        .telemetry
-        .notices()
-        .get(NoticeKind::TooManyWatchers)
-        .is_none()
-    {
-        let notice = format!(
+    if !shared.telemetry.local_checks().is_set(TOO_MANY_WATCHERS) {
+        let detail = format!(
             "Watchers have reached their share of memory-limit, and new ones are rejected. The first was from {}, on a \
              stream with {}. Check that client for a leak, or raise memory-limit.",
             describe(client),
@@ -56,8 +65,8 @@ pub(crate) fn admit_watcher(
         );
         shared
             .telemetry
-            .notices()
-            .set(NoticeKind::TooManyWatchers, Some(notice));
+            .local_checks()
+            .set(TOO_MANY_WATCHERS, Some(detail));
     }
     Err(Error::TooManyWatchers)
 }
@@ -73,17 +82,12 @@ pub(crate) fn admit_lease(
         return Ok(());
     }
 
-    if shared
-        .telemetry
-        .notices()
-        .get(NoticeKind::TooManyLeases)
-        .is_none()
-    {
+    if !shared.telemetry.local_checks().is_set(TOO_MANY_LEASES) {
         let client = ClientOrigin {
             user: user.unwrap_or_default().to_owned(),
             ..ClientOrigin::default()
         };
-        let notice = format!(
+        let detail = format!(
             "{} leases have reached their share of memory-limit, and new ones are rejected. The first was from {}. \
              Check that client for a leak and revoke its leases, or raise memory-limit.",
             format::count(leases as u64),
@@ -91,8 +95,8 @@ pub(crate) fn admit_lease(
         );
         shared
             .telemetry
-            .notices()
-            .set(NoticeKind::TooManyLeases, Some(notice));
+            .local_checks()
+            .set(TOO_MANY_LEASES, Some(detail));
     }
     Err(Error::TooManyLeases)
 }
@@ -108,17 +112,17 @@ fn describe(client: &ClientOrigin) -> String {
     }
 }
 
-/// Sets the ceiling for a single request to the memory that is left, and clears notices that no longer apply.
+/// Sets the ceiling for a single request to the memory that is left, and clears the conditions that no longer hold.
 pub(crate) fn refresh(shared: &MemberState) {
     let options = &shared.options;
     let watcher_bytes = shared.memory.watchers().bytes();
     let lease_bytes = lease_count(shared) * LEASE_BYTES;
-    for (kind, bytes) in [
-        (NoticeKind::TooManyWatchers, watcher_bytes),
-        (NoticeKind::TooManyLeases, lease_bytes),
+    for (condition, bytes) in [
+        (TOO_MANY_WATCHERS, watcher_bytes),
+        (TOO_MANY_LEASES, lease_bytes),
     ] {
         if bytes < share_bytes(shared, true) / 2 {
-            shared.telemetry.notices().set(kind, None);
+            shared.telemetry.local_checks().set(condition, None);
         }
     }
 
