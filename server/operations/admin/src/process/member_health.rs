@@ -2,9 +2,12 @@
 
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{BackupReport, MemberId};
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Checks that each member evaluates for itself.
+///
+/// A member of 0.1.0 rejects a whole report that names a check which it lacks. A new check therefore gets its input from a
+/// new field of [`MemberHealth`], and is evaluated with the checks of the cluster.
 pub(crate) const MEMBER_CHECKS: [CheckName; 14] = [
     CheckName::ServerCertificate,
     CheckName::DiskSpace,
@@ -26,6 +29,7 @@ pub(crate) const MEMBER_CHECKS: [CheckName; 14] = [
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MemberHealth {
     /// Those of [`MEMBER_CHECKS`] that do not pass.
+    #[serde(deserialize_with = "known_checks")]
     pub(crate) checks: Vec<HealthCheck>,
     /// Logical size of the database, in bytes.
     pub(crate) db_size: u64,
@@ -47,4 +51,43 @@ pub(crate) struct MemberHealth {
     pub(crate) is_restore_drill: bool,
     /// Backup status, if this member takes the backups.
     pub(crate) backups: Option<BackupReport>,
+}
+
+/// Skips the checks of a later release, so that the rest of its report still counts during an upgrade.
+fn known_checks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<HealthCheck>, D::Error> {
+    let checks = Vec::<serde_json::Value>::deserialize(deserializer)?;
+    let known = checks
+        .into_iter()
+        .filter_map(|check| serde_json::from_value(check).ok());
+    Ok(known.collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn reads_the_fields_of_the_first_release_with_a_check_of_a_later_one() {
+        let known = HealthCheck::unknown(CheckName::SlowDisk);
+        let mut later = json!(known);
+        later["name"] = json!("not-invented-yet");
+        let report = json!({
+            "checks": [later, known], "db_size": 1, "quota": 2, "is_quota_locked": false, "disk_free_bytes": 3,
+            "compact_revision": null, "unreachable": [], "failovers": 0, "has_backup_target": false,
+            "is_restore_drill": false, "backups": null,
+        });
+
+        let report: MemberHealth = serde_json::from_value(report).expect("a valid report");
+        assert_eq!(report.checks, [known]);
+    }
+
+    #[test]
+    fn reports_name_only_checks_of_the_first_release() {
+        let released = "server-certificate disk-space memory-limit slow-disk error-rate restart-pending data-loss \
+                        member-rebuilt formation certificate-renewal client-certificate access-control stuck-watcher \
+                        setting-not-applied";
+        assert_eq!(MEMBER_CHECKS.map(CheckName::as_str).join(" "), released);
+    }
 }
