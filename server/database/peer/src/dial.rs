@@ -15,7 +15,7 @@ use crate::addresses::PeerAddresses;
 use crate::metrics::label;
 use crate::outbound;
 use crate::send_queue::SendQueue;
-use crate::transport_state::{PeerStatus, RemotePeer, TransportState};
+use crate::transport_state::{PeerStatus, RemotePeer, SnapshotTransfers, TransportState};
 
 /// Capacity in bytes of one peer's control and append queues.
 const CONTROL_BYTES_MAX: usize = 4 << 20;
@@ -72,6 +72,7 @@ impl TransportState {
                 is_connected: false,
                 since: Instant::now(),
                 behind: None,
+                snapshots: SnapshotTransfers::default(),
                 is_awaiting_replacement: false,
                 apart_since: None,
                 stalled_since: None,

@@ -87,7 +87,7 @@ pub use tls::{FormationOptions, PeerTls};
 pub use tls::{PeerTlsConfig, TrustedPeers};
 use transport_state::TransportState;
 pub use transport_state::stalled_since;
-pub use transport_state::{LocalMember, LogProgress, PeerStatus};
+pub use transport_state::{LocalMember, LogProgress, PeerStatus, SnapshotTransfers};
 pub use wall_clock::{ClusterTime, WallClock};
 
 /// Listener for peer connections.

@@ -86,7 +86,7 @@ pub(crate) async fn send(
     };
 
     let mut last_progress = Instant::now();
-    let result = loop {
+    let result: Result<(), String> = loop {
         let Some(peer) = state.peers.read().get(&to).cloned() else {
             break Err("the peer is no longer a member".into());
         };
@@ -111,6 +111,7 @@ pub(crate) async fn send(
     let ok = result.is_ok();
     let peer = to.to_string();
     tracing::info!(peer, ?result, "finished snapshot transfer");
+    state.record_snapshot(to, |transfers| transfers.record_end(result.err()));
     state.notify(PeerEvent::SnapshotSent { to, ok });
 }
 
@@ -147,6 +148,9 @@ impl SnapshotSender {
                 return Ok(());
             }
 
+            if progress.next_chunk > self.acknowledged {
+                peer.status.lock().snapshots.advanced = Some(Instant::now());
+            }
             self.acknowledged = progress.next_chunk;
             if is_first {
                 part.number = progress.next_chunk;
@@ -217,7 +221,10 @@ fn handle(
     let incoming = slot.take_if(|incoming| incoming.id == id);
     let mut incoming = incoming.ok_or_else(|| Status::aborted("superseded by another snapshot"))?;
     let is_expected = part.number == incoming.sink.next_chunk_number();
-    let failed = |error| {
+    let failed = |error: BoxError| {
+        state.record_snapshot(from, |transfers| {
+            transfers.record_end(Some(error.to_string()))
+        });
         state.notify(PeerEvent::SnapshotAborted { from });
         storage_failure(error)
     };
@@ -227,6 +234,7 @@ fn handle(
         drop(slot);
         let staged = incoming.sink.finish().map_err(failed)?;
         incoming.timer.is_complete = true;
+        state.record_snapshot(from, |transfers| transfers.record_end(None));
 
         let raft = Box::new(raft);
         state.notify(PeerEvent::SnapshotArrived { from, raft, staged });
@@ -239,6 +247,7 @@ fn handle(
     // An earlier connection may already have delivered this chunk.
     if let Some(chunk) = part.chunk.filter(|_| is_expected) {
         incoming.sink.write(&chunk).map_err(failed)?;
+        state.record_snapshot(from, |transfers| transfers.advanced = Some(Instant::now()));
     }
 
     incoming.last_progress = Instant::now();

@@ -84,6 +84,30 @@ impl LocalMember {
     }
 }
 
+/// Snapshot transfers between this member and a peer, in either direction, since this member started.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct SnapshotTransfers {
+    /// Number of transfers that were completed.
+    pub completed: u32,
+    /// Number of transfers that failed.
+    pub failed: u32,
+    /// Why the last transfer failed; `None` if it was completed, or none has ended.
+    pub last_error: Option<String>,
+    /// When a transfer last advanced.
+    pub advanced: Option<Instant>,
+}
+
+impl SnapshotTransfers {
+    /// Records the end of a transfer, with its error if it failed.
+    pub(crate) fn record_end(&mut self, error: Option<String>) {
+        match error {
+            Some(_) => self.failed = self.failed.saturating_add(1),
+            None => self.completed = self.completed.saturating_add(1),
+        }
+        self.last_error = error;
+    }
+}
+
 /// Connection status of a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerStatus {
@@ -109,6 +133,8 @@ pub struct PeerStatus {
     pub has_other_secret: bool,
     /// Start of the peer's pending log write, if its disk has stalled.
     pub stalled_since: Option<Instant>,
+    /// Snapshots that were sent to the peer, or received from it.
+    pub snapshots: SnapshotTransfers,
 }
 
 impl PeerStatus {
@@ -243,6 +269,18 @@ impl TransportState {
     pub(crate) fn notify(&self, event: PeerEvent) {
         if let Some(local) = self.local() {
             (local.events)(event);
+        }
+    }
+
+    /// Updates the record of the snapshot transfers with a peer, unless it is no longer a member.
+    pub(crate) fn record_snapshot(
+        &self,
+        id: MemberId,
+        update: impl FnOnce(&mut SnapshotTransfers),
+    ) {
+        let peer = self.peers.read().get(&id).cloned();
+        if let Some(peer) = peer {
+            update(&mut peer.status.lock().snapshots);
         }
     }
 

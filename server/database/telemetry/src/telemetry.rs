@@ -13,7 +13,7 @@ use crate::local_checks::LocalChecks;
 use crate::metrics::collector::MetricsCollector;
 use crate::metrics::{MemberMetrics, MetricsSnapshot};
 
-/// Metrics, history, notices and client tables of a member. All methods can be called from any thread.
+/// Metrics, history, local health checks and client tables of a member. All methods can be called from any thread.
 #[derive(Debug)]
 pub struct Telemetry {
     metrics: MemberMetrics,

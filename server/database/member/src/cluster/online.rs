@@ -65,7 +65,9 @@ impl ClusterHandle<'_> {
         let is_overdue = connected
             .iter()
             .any(|peer| peer.since.elapsed() >= CALLBACK_TIMEOUT);
-        if is_overdue && !transport.has_inbound_stream() {
+        // A voter that has a leader is reached by it, even if the streams are being replaced at this moment.
+        let is_reached = self.handle.leader() != 0 && !self.handle.is_learner();
+        if is_overdue && !is_reached && !transport.has_inbound_stream() {
             return Some(format!(
                 "This member can connect to the cluster, but no member has connected back to {}. Check that the firewall \
                  allows that port, and that the other hosts can reach that address.",
@@ -83,7 +85,15 @@ impl ClusterHandle<'_> {
         } else {
             "waits for a snapshot from the leader"
         };
-        Some(format!("This member has no data yet, and {observed}."))
+        let error = connected
+            .iter()
+            .find_map(|peer| peer.snapshots.last_error.as_deref());
+        let cause = error.map_or_else(String::new, |error| {
+            format!(" The last transfer failed: {error}.")
+        });
+        Some(format!(
+            "This member has no data yet, and {observed}.{cause}"
+        ))
     }
 
     /// Returns the number of voters that are online, and of all voters.

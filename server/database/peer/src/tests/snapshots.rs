@@ -162,6 +162,12 @@ fn transfers_complete_snapshot() {
         assert!(content == all, "{count} chunks");
         assert!(sent(&fixture.sender));
     }
+
+    for member in [&fixture.sender, &fixture.receiver] {
+        let transfers = member.peers.statuses().remove(0).snapshots;
+        assert_eq!((transfers.completed, transfers.failed), (3, 0));
+        assert!(transfers.advanced.is_some());
+    }
 }
 
 #[test]
@@ -200,6 +206,13 @@ fn aborts_when_receiver_is_full() {
     fixture.receiver.wait("the receiver gives up", |event| {
         matches!(event, PeerEvent::SnapshotAborted { .. }).then_some(())
     });
+
+    // Both ends know the cause.
+    for member in [&fixture.sender, &fixture.receiver] {
+        let transfers = member.peers.statuses().remove(0).snapshots;
+        assert_eq!((transfers.completed, transfers.failed), (0, 1));
+        assert_eq!(transfers.last_error.as_deref(), Some("storage is full"));
+    }
 }
 
 #[test]
