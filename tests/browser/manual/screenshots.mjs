@@ -114,7 +114,7 @@ async function tour(page, link, demo) {
   await capture(page, "console.png", 800);
 
   killMember(demo, "demo-2");
-  await page.getByText(/Unreachable for [1-5]\d s/).first().waitFor();
+  await page.getByText(/Unreachable for [2-5]\d s/).first().waitFor();
   await capture(page, "images/member-down.png");
 
   await open("/events?kind=leader");

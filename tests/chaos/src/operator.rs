@@ -254,6 +254,8 @@ fn loss_report(site: &Site, host: HostId) -> Option<(String, PathBuf)> {
 
     let (report, file) =
         reports.find_map(|report| report["detail"].as_str()?.rsplit_once(" remove "))?;
+    // The text of another condition of this check may follow.
+    let file = file.split(". ").next()?;
     Some((report.to_owned(), file.trim_end_matches('.').into()))
 }
 

@@ -17,7 +17,7 @@ pub enum CheckName {
     Alarm,
     /// Clients reject the certificate of a member.
     ServerCertificate,
-    /// A member is unreachable.
+    /// A member is unreachable, or a host that should vote does not.
     MemberDown,
     /// The disk of a member is full, or will be soon.
     DiskSpace,
@@ -192,7 +192,7 @@ impl CheckName {
 pub enum CheckSeverity {
     /// The check cannot be evaluated. It is neither failing nor resolved.
     Unknown,
-    /// Nothing is wrong, but the setup could be safer.
+    /// No one needs to act now: the setup could be safer, or a restart, a join or an election is in progress.
     Advice,
     /// The cluster is serving requests, but something needs attention.
     Warning,

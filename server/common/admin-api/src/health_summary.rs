@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// Healthy.
+    /// No one needs to act.
     Good,
     /// The cluster is serving requests, but something needs attention.
     Warning,
@@ -33,7 +33,7 @@ impl Severity {
 pub struct HealthSummary {
     /// Urgency.
     pub severity: Severity,
-    /// Title of one or two words.
+    /// Title of a few words.
     pub title: String,
     /// Full sentence with the reason and, where there is one, the remedy.
     pub reason: String,

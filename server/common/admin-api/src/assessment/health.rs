@@ -20,11 +20,22 @@ pub fn summarize(overview: &Overview) -> HealthSummary {
         return HealthSummary::new(severity, &check.title, check.detail.clone());
     }
 
-    if is_passing(checks, CheckName::Quorum, "") {
-        healthy(overview)
-    } else {
-        let reason = "The health checks have not been evaluated yet.".to_owned();
-        HealthSummary::new(Severity::Warning, "Starting", reason)
+    if !is_passing(checks, CheckName::Quorum, "") {
+        let reason = "This member has not caught up with its cluster yet, so the cluster's health is unknown.";
+        return HealthSummary::new(Severity::Warning, "Starting", reason.to_owned());
+    }
+
+    // Within a grace period, no one needs to act, but the cluster is not as it was declared either.
+    let waiting = checks
+        .iter()
+        .find_map(|check| match (check.name, check.severity) {
+            (CheckName::NoLeader, CheckSeverity::Advice) => Some("Waiting for a leader"),
+            (CheckName::MemberDown, CheckSeverity::Advice) => Some("Waiting for a member"),
+            _ => None,
+        });
+    match waiting {
+        Some(title) => HealthSummary::new(Severity::Good, title, describe_tolerance(overview)),
+        None => healthy(overview),
     }
 }
 

@@ -1,5 +1,6 @@
 //! Membership changes: validation, ID assignment and proposal. (etcd: api/v3rpc/member.go)
 
+use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -84,6 +85,13 @@ impl ClusterHandle<'_> {
     #[must_use]
     pub fn awaited_founders(self) -> Option<u8> {
         self.handle.shared.replicated.view().awaited_founders
+    }
+
+    /// Returns the learners that become voters once they have caught up.
+    #[must_use]
+    pub fn pending_promotions(self) -> BTreeSet<MemberId> {
+        let view = self.handle.shared.replicated.view();
+        view.pending_promotions.clone()
     }
 
     /// Adds a voter or a learner.

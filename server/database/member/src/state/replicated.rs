@@ -18,6 +18,8 @@ pub(crate) struct ReplicatedView {
     /// Removed members, whose IDs are never used again.
     pub(crate) removed: BTreeSet<MemberId>,
     pub(crate) arbiters: BTreeSet<MemberId>,
+    /// Learners that become voters once they have caught up.
+    pub(crate) pending_promotions: BTreeSet<MemberId>,
     pub(crate) awaited_founders: Option<u8>,
     pub(crate) alarms: Vec<pb::AlarmMember>,
     pub(crate) cluster_version: Option<String>,
@@ -51,6 +53,7 @@ impl ReplicatedState {
             members: machine.members().list(),
             removed: machine.members().removed().clone(),
             arbiters: machine.members().arbiters().clone(),
+            pending_promotions: machine.members().pending_promotions().collect(),
             awaited_founders: machine.members().awaited_founders(),
             alarms: machine.alarms().list(0),
             cluster_version: machine.cluster_version().map(str::to_owned),

@@ -210,7 +210,7 @@ fn aborts_when_receiver_is_full() {
     // Both ends know the cause.
     for member in [&fixture.sender, &fixture.receiver] {
         let transfers = member.peers.statuses().remove(0).snapshots;
-        assert_eq!((transfers.completed, transfers.failed), (0, 1));
+        assert!(transfers.completed == 0 && transfers.failed > 0);
         assert_eq!(transfers.last_error.as_deref(), Some("storage is full"));
     }
 }

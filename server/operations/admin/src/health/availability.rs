@@ -98,12 +98,15 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
 }
 
 /// Reports the members that cannot reach others which this member can. Its own view alone would count them as online.
-pub(super) fn links_down(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
+///
+/// Only members for which `is_settled` holds count as reachable, because a report may be from before their restart.
+pub(super) fn links_down(
+    input: &ClusterInput<'_>,
+    is_settled: impl Fn(&MemberStatus) -> bool,
+) -> Vec<HealthCheck> {
     let members = &input.overview.members;
     let check = |(member, report): (&MemberStatus, &MemberHealth)| {
-        let online = members
-            .iter()
-            .filter(|other| other.unreachable_since_unix_ms.is_none());
+        let online = members.iter().filter(|other| is_settled(other));
         let cut_off = online.filter(|other| report.unreachable.contains(&other.id));
         let names: Vec<_> = cut_off.map(member_label).collect();
         let subject = member_label(member);
@@ -165,7 +168,12 @@ pub(super) fn silent_voters(
     checks
 }
 
-pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCheck> {
+/// Reports the voters that lag. One that has just returned is still catching up, until `is_settled` holds for it.
+pub(super) fn member_lag(
+    overview: &Overview,
+    tracker: &Tracker,
+    is_settled: impl Fn(&MemberStatus) -> bool,
+) -> Vec<HealthCheck> {
     let name = CheckName::MemberLag;
     let check = |member: &MemberStatus| {
         let subject = member_label(member);
@@ -175,6 +183,9 @@ pub(super) fn member_lag(overview: &Overview, tracker: &Tracker) -> Vec<HealthCh
         };
         if behind <= tracker.threshold(name, &subject, LAG_FAIL, LAG_CLEAR) {
             return None;
+        }
+        if !is_settled(member) {
+            return Some(HealthCheck::unknown(name).about(&subject));
         }
 
         let detail = format!(

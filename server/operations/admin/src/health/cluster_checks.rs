@@ -12,6 +12,7 @@ use kvorum_types::Timestamp;
 use super::backups::BackupChecks;
 use super::cluster_input::ClusterInput;
 use super::member_checks::FAILOVER_WINDOW;
+use super::membership::{self, JOIN_GRACE, MembershipChecks, RESTART_GRACE};
 use super::tracker::{Tracker, link};
 use super::{availability, space};
 use crate::process::member_health::MEMBER_CHECKS;
@@ -39,6 +40,7 @@ const NEED_QUORUM: [CheckName; 11] = [
 #[derive(Debug, Default)]
 pub(super) struct ClusterChecks {
     tracker: Tracker,
+    membership: MembershipChecks,
     backups: BackupChecks,
     /// Names of the members at the previous evaluation.
     members: Vec<String>,
@@ -60,12 +62,20 @@ impl ClusterChecks {
         results.extend(clock_offset(input));
         results.extend(input.events.iter().cloned());
 
-        if Quorum::of(&overview.members).is_met() && input.wait.is_none() {
-            results.extend(availability::no_leader(overview));
-            results.extend(availability::members_down(overview));
-            results.extend(availability::links_down(input));
+        self.membership.observe(input);
+        let is_starting = membership::is_starting(input);
+
+        if Quorum::of(&overview.members).is_met() && input.wait.is_none() && !is_starting {
+            results.extend(self.membership.evaluate(input));
+            results.extend(availability::links_down(input, |member| {
+                self.membership.is_online_for(member, RESTART_GRACE)
+            }));
             results.extend(availability::silent_voters(input, &mut self.silent_since));
-            results.extend(availability::member_lag(overview, &self.tracker));
+            results.extend(availability::member_lag(
+                overview,
+                &self.tracker,
+                |member| self.membership.is_online_for(member, JOIN_GRACE),
+            ));
             results.extend(availability::mixed_versions(overview, &self.tracker));
             results.extend(space::alarms(input));
             results.extend(space::quota(input, &self.tracker));
@@ -75,7 +85,11 @@ impl ClusterChecks {
         } else {
             self.backups.suspend();
             self.silent_since.clear();
-            results.push(availability::quorum_lost(input));
+            results.push(if is_starting {
+                HealthCheck::unknown(CheckName::Quorum)
+            } else {
+                availability::quorum_lost(input)
+            });
             results.extend(NEED_QUORUM.map(HealthCheck::unknown));
         }
 

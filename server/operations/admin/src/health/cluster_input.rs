@@ -1,14 +1,23 @@
 //! Input of the cluster's checks.
 
-use kvorum_admin_api::health::HealthCheck;
-use kvorum_admin_api::{MemberReport, MemberStatus, Overview};
+use std::collections::BTreeSet;
+use std::time::Duration;
 
-use crate::process::member_health::MemberHealth;
+use kvorum_admin_api::health::HealthCheck;
+use kvorum_admin_api::{MemberId, MemberReport, MemberStatus, Overview};
+
+use crate::process::member_health::{MemberHealth, TransferReport};
 
 /// Everything that an evaluation reads.
 pub(super) struct ClusterInput<'a> {
     pub(super) overview: &'a Overview,
     pub(super) reports: &'a [MemberReport<MemberHealth>],
+    /// Time since the first evaluation, by the monotonic clock.
+    pub(super) elapsed: Duration,
+    /// Learners that become voters once they have caught up.
+    pub(super) pending_promotions: BTreeSet<MemberId>,
+    /// Snapshot transfers of this member. Without a member list, `reports` is empty.
+    pub(super) own_transfers: Vec<TransferReport>,
     /// What this member observes while it has no data, or while no member reaches it.
     pub(super) wait: Option<String>,
     /// Description of the wrong clocks, if there are any.

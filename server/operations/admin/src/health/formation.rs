@@ -13,6 +13,8 @@ use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_trust::MemberCa as _;
 use kvorum_types::Timestamp;
 
+use super::membership::START_GRACE;
+
 /// How long a replacement is shown.
 const REPLACED_WINDOW: Duration = Duration::from_hours(1);
 
@@ -20,6 +22,10 @@ const REPLACED_WINDOW: Duration = Duration::from_hours(1);
 pub(super) fn formation(handle: &MemberHandle) -> Option<HealthCheck> {
     let name = CheckName::Formation;
     if let Some(voters) = handle.cluster().awaited_founders() {
+        if handle.uptime_ms() < START_GRACE.as_secs() * 1000 {
+            return Some(HealthCheck::unknown(name));
+        }
+
         let detail = format!(
             "The new cluster serves no clients until it has {voters} voters. Run `kvorum status` on the hosts that have not \
              joined yet."

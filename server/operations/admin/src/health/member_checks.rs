@@ -11,8 +11,10 @@ use kvorum_admin_api::{
 use kvorum_member::MemberHandle;
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_types::Timestamp;
+use tokio::sync::watch;
 use tokio::task::{JoinHandle, spawn_blocking};
 
+use super::declared_hosts::{self, Absences};
 use super::error_rate::error_rate;
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
@@ -93,6 +95,7 @@ struct Plans {
 pub(super) struct MemberChecks {
     handle: MemberHandle,
     process: ProcessInfo,
+    absences: watch::Receiver<Absences>,
     tracker: Tracker,
     watchers: StuckWatchers,
     /// When the member last had no leader.
@@ -105,10 +108,15 @@ pub(super) struct MemberChecks {
 }
 
 impl MemberChecks {
-    pub(super) fn new(handle: MemberHandle, process: ProcessInfo) -> Self {
+    pub(super) fn new(
+        handle: MemberHandle,
+        process: ProcessInfo,
+        absences: watch::Receiver<Absences>,
+    ) -> Self {
         Self {
             handle,
             process,
+            absences,
             tracker: Tracker::default(),
             watchers: StuckWatchers::default(),
             last_leaderless: Timestamp::EPOCH,
@@ -173,6 +181,8 @@ impl MemberChecks {
             disk_free_bytes,
             compact_revision,
             unreachable: self.unreachable(),
+            listed_hosts: declared_hosts::listed_hosts(&self.handle, &self.absences.borrow()),
+            transfers: declared_hosts::transfers(&self.handle),
             failovers: count_failovers(&inspector.leader_changes(), now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),

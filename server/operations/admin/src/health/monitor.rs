@@ -1,6 +1,6 @@
 //! Background task that evaluates the health checks.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_admin_api::MemberReport;
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
@@ -13,6 +13,7 @@ use tokio::time::timeout;
 
 use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
+use super::declared_hosts::{self, Absences};
 use super::member_checks::MemberChecks;
 use super::{forced_recovery, formation};
 use crate::context::Admin;
@@ -36,20 +37,26 @@ struct Reports {
 pub async fn monitor(admin: Admin) {
     // Separate loops, so that an unresponsive member does not delay the checks that report it.
     let (sender, receiver) = watch::channel(Reports::default());
+    let (absences_sender, absences) = watch::channel(Absences::new());
     tokio::join!(
-        collect_reports(&admin, sender),
+        declared_hosts::explain_absences(&admin.member, absences_sender),
+        collect_reports(&admin, absences, sender),
         evaluate_cluster(&admin, receiver)
     );
 }
 
-async fn collect_reports(admin: &Admin, reports: watch::Sender<Reports>) {
+async fn collect_reports(
+    admin: &Admin,
+    absences: watch::Receiver<Absences>,
+    reports: watch::Sender<Reports>,
+) {
     let Admin {
         member,
         process,
         queries,
         ..
     } = admin;
-    let mut checks = MemberChecks::new(member.clone(), process.clone());
+    let mut checks = MemberChecks::new(member.clone(), process.clone(), absences);
     let mut requested = process.health.requested.subscribe();
     loop {
         let request = *requested.borrow_and_update();
@@ -72,6 +79,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
         &["check"],
     );
     let mut cluster = ClusterChecks::default();
+    let started = Instant::now();
 
     loop {
         let (request, checks) = {
@@ -82,6 +90,9 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
             let input = ClusterInput {
                 overview: &admin.overview(),
                 reports: &reports.members,
+                elapsed: started.elapsed(),
+                pending_promotions: handle.cluster().pending_promotions(),
+                own_transfers: declared_hosts::transfers(handle),
                 wait: handle.cluster().describe_wait(),
                 clock_notice: describe_wrong_clocks(handle),
                 last_certificates: handle.ca().describe_last_certificates(),

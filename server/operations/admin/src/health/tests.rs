@@ -1,5 +1,8 @@
 //! Tests of thresholds and transitions, with constructed inputs.
 
+use std::collections::BTreeSet;
+use std::time::Duration;
+
 use kvorum_admin_api::backups::PruneFailure;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Unknown, Warning};
 use kvorum_admin_api::health::{
@@ -8,7 +11,7 @@ use kvorum_admin_api::health::{
 };
 use kvorum_admin_api::{
     Alarm, BackupReport, ErrorRate, HistoryPoint, LatencyQuantiles, LeaderChange,
-    LeaderChangeCause, MemberId, MemberReport, MemberResponse, MemberStatus, Overview,
+    LeaderChangeCause, MemberId, MemberReport, MemberResponse, MemberRole, MemberStatus, Overview,
     RequestRates,
 };
 use kvorum_types::Timestamp;
@@ -18,14 +21,17 @@ use super::cluster_input::ClusterInput;
 use super::error_rate::error_rate;
 use super::member_checks::{count_failovers, slow_disk};
 use super::tracker::Tracker;
-use crate::process::member_health::MemberHealth;
+use crate::process::member_health::{ListedHost, MemberHealth, TransferReport};
 
 const MINUTE_MS: u64 = 60_000;
+const START_MS: u64 = 100 * MINUTE_MS;
 
 /// Healthy cluster of `a`, `b` and `c`, as its leader `a` sees it.
 struct Cluster {
     overview: Overview,
     reports: Vec<MemberHealth>,
+    pending_promotions: BTreeSet<MemberId>,
+    own_transfers: Vec<TransferReport>,
     checks: ClusterChecks,
     dismissed: Vec<String>,
 }
@@ -49,7 +55,7 @@ impl Cluster {
             ..Overview::default()
         };
         overview.raft.leader_id = Some(id("a"));
-        overview.now.unix_ms = 100 * MINUTE_MS;
+        overview.now.unix_ms = START_MS;
 
         let report = MemberHealth {
             quota: 100,
@@ -59,6 +65,8 @@ impl Cluster {
         Self {
             overview,
             reports: vec![report; 3],
+            pending_promotions: BTreeSet::new(),
+            own_transfers: Vec::new(),
             checks: ClusterChecks::default(),
             dismissed: Vec::new(),
         }
@@ -71,7 +79,37 @@ impl Cluster {
 
     /// Evaluates the checks one minute later, and returns the titles of the alerts that are listed.
     fn evaluate(&mut self) -> Vec<String> {
-        self.overview.now.unix_ms += MINUTE_MS;
+        self.evaluate_after(MINUTE_MS)
+    }
+
+    /// Evaluates the checks once a second, and returns the title of the last summary.
+    fn run(&mut self, seconds: u64) -> String {
+        for _ in 0..seconds {
+            self.evaluate_after(1000);
+        }
+        summarize(&self.overview).title
+    }
+
+    /// Lists all members in the file of the leader, and replaces `c` with a learner that has not started.
+    fn swap_c(&mut self) {
+        let listed = |name: &str| ListedHost {
+            name: name.into(),
+            peer_url: format!("https://{name}:2380"),
+            absence: None,
+        };
+        self.reports[0].listed_hosts = ["a", "b", "c"].map(listed).into();
+        self.overview.members[0].role = MemberRole::Leader;
+        self.overview.members[2] = MemberStatus {
+            id: id("d"),
+            role: MemberRole::Learner,
+            peer_urls: vec!["https://c:2380".into()],
+            ..MemberStatus::default()
+        };
+        self.pending_promotions.insert(id("d"));
+    }
+
+    fn evaluate_after(&mut self, step_ms: u64) -> Vec<String> {
+        self.overview.now.unix_ms += step_ms;
         let reports = self.overview.members.iter().zip(&self.reports);
         let reports: Vec<_> = reports
             .map(|(member, report)| MemberReport {
@@ -84,6 +122,9 @@ impl Cluster {
         self.overview.checks = self.checks.evaluate(&ClusterInput {
             overview: &self.overview,
             reports: &reports,
+            elapsed: Duration::from_millis(self.overview.now.unix_ms - START_MS),
+            pending_promotions: self.pending_promotions.clone(),
+            own_transfers: self.own_transfers.clone(),
             wait: None,
             clock_notice: None,
             last_certificates: Some("nightly".into()),
@@ -492,6 +533,7 @@ fn manual_has_a_section_for_each_check() {
 #[test]
 fn link_between_two_other_members_is_reported() {
     let mut cluster = Cluster::new();
+    cluster.evaluate();
     cluster.reports[1].unreachable = vec![id("c")];
     assert!(cluster.evaluate().concat().contains("Link down"));
 
@@ -503,6 +545,7 @@ fn link_between_two_other_members_is_reported() {
 #[test]
 fn stalled_disk_or_missing_link_lowers_the_tolerance() {
     let mut cluster = Cluster::new();
+    cluster.evaluate();
     cluster.reports[1].unreachable = vec![id("c")];
     assert_eq!(cluster.evaluate(), ["Link down"]);
     assert_eq!(
@@ -518,4 +561,135 @@ fn stalled_disk_or_missing_link_lowers_the_tolerance() {
         describe_tolerance(&cluster.overview),
         "2 of 3 voters online; no failure is tolerated."
     );
+}
+
+const WAITING: &str = "Waiting for a member";
+
+/// Returns a transfer to the spare of [`Cluster::swap_c`] that has just advanced.
+fn transfer(failed: u32) -> Vec<TransferReport> {
+    vec![TransferReport {
+        peer: id("d"),
+        completed: 0,
+        failed,
+        last_error: (failed > 0).then(|| "No space left on device".into()),
+        idle_s: Some(0),
+    }]
+}
+
+#[test]
+fn spare_that_fails_to_receive_its_snapshot_is_a_warning_with_the_cause() {
+    let mut cluster = Cluster::new();
+    cluster.swap_c();
+    cluster.reports[0].transfers = transfer(82);
+    assert_eq!(cluster.run(1), "Join failing");
+
+    let check = cluster.check(CheckName::MemberDown);
+    assert_eq!((check.severity, check.subject.as_str()), (Warning, "c"));
+    assert!(
+        check.detail.contains("82 times: No space left"),
+        "{check:?}"
+    );
+}
+
+#[test]
+fn join_is_no_warning_while_it_makes_progress() {
+    let mut cluster = Cluster::new();
+    cluster.swap_c();
+    cluster.reports[0].transfers = transfer(1);
+    assert_eq!(cluster.run(600), WAITING);
+
+    cluster.reports[0].transfers.clear();
+    for behind in [9000, 8000, 7000] {
+        cluster.overview.members[2].entries_behind = Some(behind);
+        assert_eq!(cluster.run(60), WAITING);
+    }
+    assert_eq!(cluster.run(1), "Join failing");
+
+    cluster.overview.members[2].role = MemberRole::Follower;
+    cluster.overview.members[2].entries_behind = Some(0);
+    assert_eq!(cluster.run(1), "Healthy");
+}
+
+#[test]
+fn only_a_learner_that_should_vote_is_reported() {
+    let mut cluster = Cluster::new();
+    cluster.overview.members[2].role = MemberRole::Learner;
+    assert_eq!(cluster.run(100), "Healthy");
+
+    cluster.pending_promotions.insert(id("c"));
+    assert_eq!(cluster.run(1), "Join failing");
+}
+
+#[test]
+fn listed_host_without_a_member_is_reported_from_any_list() {
+    let mut cluster = Cluster::new();
+    cluster.reports[1].listed_hosts = vec![ListedHost {
+        name: "e".into(),
+        peer_url: "https://e:2380".into(),
+        absence: Some("It is off.".into()),
+    }];
+    assert_eq!(cluster.run(60), WAITING);
+    assert_eq!(cluster.run(1), "Host missing");
+    assert!(
+        cluster
+            .check(CheckName::MemberDown)
+            .detail
+            .ends_with("It is off.")
+    );
+
+    cluster.reports[1].listed_hosts.clear();
+    assert_eq!(cluster.run(1), "Healthy");
+}
+
+#[test]
+fn restart_is_no_warning_but_a_crash_loop_is() {
+    let mut cluster = Cluster::new();
+    cluster.run(100);
+    cluster.set_reachable(2, false);
+    assert_eq!(cluster.run(14), WAITING);
+
+    // The others' reports are older than its return, and it has entries to catch up on.
+    cluster.set_reachable(2, true);
+    cluster.reports[1].unreachable = vec![id("c")];
+    cluster.overview.members[2].entries_behind = Some(9000);
+    assert_eq!(cluster.run(5), "Healthy");
+    cluster.reports[1].unreachable.clear();
+    cluster.overview.members[2].entries_behind = Some(0);
+    cluster.run(100);
+
+    for expected in [WAITING, "Member down"] {
+        cluster.set_reachable(2, false);
+        assert_eq!(cluster.run(10), expected);
+        cluster.set_reachable(2, true);
+        cluster.run(1);
+    }
+}
+
+#[test]
+fn election_is_critical_only_if_it_lasts() {
+    let mut cluster = Cluster::new();
+    cluster.overview.raft.leader_id = None;
+    assert_eq!(cluster.run(2), "Waiting for a leader");
+    assert_eq!(cluster.run(1), "No leader");
+}
+
+#[test]
+fn starting_member_reports_no_quorum_only_after_its_grace_period() {
+    let mut cluster = Cluster::new();
+    cluster.overview.now.is_starting = true;
+    cluster.set_reachable(1, false);
+    cluster.set_reachable(2, false);
+    assert_eq!(cluster.run(9), "Starting");
+    assert_eq!(cluster.run(1), "No quorum");
+
+    // A new member has no member list until it has received its snapshot.
+    cluster.overview.members.clear();
+    cluster.own_transfers = transfer(0);
+    let mut joining = Cluster {
+        checks: ClusterChecks::default(),
+        ..cluster
+    };
+    assert_eq!(joining.run(600), "Starting");
+    joining.own_transfers = transfer(3);
+    assert_eq!(joining.run(1), "No quorum");
 }

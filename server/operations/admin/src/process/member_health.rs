@@ -51,6 +51,35 @@ pub(crate) struct MemberHealth {
     pub(crate) is_restore_drill: bool,
     /// Backup status, if this member takes the backups.
     pub(crate) backups: Option<BackupReport>,
+    /// Hosts in this member's `members` setting.
+    #[serde(default)]
+    pub(crate) listed_hosts: Vec<ListedHost>,
+    /// Snapshot transfers with each peer that has had one.
+    #[serde(default)]
+    pub(crate) transfers: Vec<TransferReport>,
+}
+
+/// Host that should be a voter, because the `members` setting lists it.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct ListedHost {
+    pub(crate) name: String,
+    pub(crate) peer_url: String,
+    /// Why it is not a member, and what to do; `None` if it is one, or has not been queried yet.
+    pub(crate) absence: Option<String>,
+}
+
+/// Snapshot transfers between the reporting member and one peer.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct TransferReport {
+    pub(crate) peer: MemberId,
+    /// Number of transfers that were completed.
+    pub(crate) completed: u32,
+    /// Number of transfers that failed.
+    pub(crate) failed: u32,
+    /// Why the last transfer failed; `None` if it did not.
+    pub(crate) last_error: Option<String>,
+    /// Time since a transfer last advanced, in seconds; `None` if none has.
+    pub(crate) idle_s: Option<u64>,
 }
 
 /// Skips the checks of a later release, so that the rest of its report still counts during an upgrade.

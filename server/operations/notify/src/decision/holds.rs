@@ -10,8 +10,6 @@ use super::ledger::{Alert, Ledger};
 use super::observation::{Observation, Role, shorten};
 
 const FIRE_HOLD_MS: u64 = 15_000;
-/// Longer, so that a restart is not reported, and members that fail together cause one notification about the quorum.
-const MEMBER_DOWN_HOLD_MS: u64 = 30_000;
 const RESOLVE_HOLD_MS: u64 = 20_000;
 /// Hold times of the resolution after the third, and after further firings in a row.
 const FLAPPING_HOLDS_MS: [u64; 2] = [5 * 60_000, 30 * 60_000];
@@ -172,6 +170,8 @@ fn passes((name, subject): &Key, seen: &Observation<'_>) -> bool {
         .iter()
         .find(|check| check.name == *name && shorten(&check.subject, TITLE_BYTES_MAX) == *subject);
     match listed {
+        // A host is not back until it votes, even if its join is no reason for a warning.
+        Some(_) if *name == CheckName::MemberDown => false,
         Some(check) => check.severity == CheckSeverity::Advice && !is_notified(check),
         None => is_passing(seen.checks, *name, subject),
     }
@@ -192,7 +192,6 @@ fn fire_hold_ms(name: CheckName, seen: &Observation<'_>) -> u64 {
             .election_timeout_ms
             .saturating_mul(10)
             .clamp(3_000, 30_000),
-        CheckName::MemberDown => MEMBER_DOWN_HOLD_MS,
         _ => FIRE_HOLD_MS,
     }
 }

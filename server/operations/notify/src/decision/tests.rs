@@ -169,6 +169,21 @@ fn fires_escalates_and_resolves() {
 }
 
 #[test]
+fn alert_about_a_host_lasts_until_its_spare_votes() {
+    let name = CheckName::MemberDown;
+    let mut cluster = Cluster::default();
+    for severity in [Warning, Advice, Warning, Advice] {
+        cluster.checks = vec![check(name, severity)];
+        cluster.run(100);
+        assert_eq!(cluster.events(name), [Firing]);
+    }
+
+    cluster.checks.clear();
+    cluster.run(20);
+    assert_eq!(cluster.events(name), [Firing, Resolved]);
+}
+
+#[test]
 fn batches_checks_that_fail_together() {
     let mut cluster = Cluster::default();
     cluster.set_quota(Some(Warning), 3);
@@ -215,7 +230,7 @@ fn reports_loss_of_quorum_once() {
     let mut cluster = Cluster::default();
     cluster.is_down[1] = true;
     cluster.checks = vec![check(CheckName::MemberDown, Warning)];
-    cluster.run(20);
+    cluster.run(10);
     cluster.is_down[0] = true;
     cluster.run(60);
     cluster.restart(2);

@@ -1,6 +1,7 @@
-//! Carries out the decisions of [`kvorum_core::formation`]: `waiting_host` and `old_files` on a host without a member, and `admission` and
-//! `rival` on a member.
+//! Carries out the decisions of [`kvorum_core::formation`]: `waiting_host` and `old_files` on a host without a member, and `admission`,
+//! `absent_host` and `rival` on a member.
 
+mod absent_host;
 mod admission;
 mod old_files;
 mod rival;

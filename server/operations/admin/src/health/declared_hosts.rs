@@ -1,0 +1,66 @@
+//! What a member observes about the hosts that should vote. `membership` evaluates it.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use kvorum_core::formation::FleetHost;
+use kvorum_member::MemberHandle;
+use kvorum_trust::MemberCa as _;
+use tokio::sync::watch;
+
+use crate::process::member_health::{ListedHost, TransferReport};
+
+const QUERY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Why each listed host that is not a member is absent, by its name.
+pub(super) type Absences = BTreeMap<String, String>;
+
+/// Queries the listed hosts that are not members. Never completes, and sends nothing while all are members.
+pub(super) async fn explain_absences(handle: &MemberHandle, absences: watch::Sender<Absences>) {
+    // Before that, the member list may be empty or outdated.
+    handle.ready().await;
+
+    loop {
+        let members = handle.members();
+        let mut absent = fleet_hosts(handle);
+        absent.retain(|host| members.iter().all(|member| member.name != host.name));
+
+        let queries = absent.into_iter().map(|host| async move {
+            let absence = handle.ca().explain_absence(&host).await;
+            (host.name, absence)
+        });
+        let explained = join_all(queries).await;
+        absences.send_replace(explained.into_iter().collect());
+        tokio::time::sleep(QUERY_INTERVAL).await;
+    }
+}
+
+/// Returns the hosts in the `members` setting; none outside of a fleet.
+pub(super) fn listed_hosts(handle: &MemberHandle, absences: &Absences) -> Vec<ListedHost> {
+    let listed = |host: FleetHost| ListedHost {
+        peer_url: host.peer_url(),
+        absence: absences.get(&host.name).cloned(),
+        name: host.name,
+    };
+    fleet_hosts(handle).into_iter().map(listed).collect()
+}
+
+fn fleet_hosts(handle: &MemberHandle) -> Vec<FleetHost> {
+    let formation = handle.transport().formation();
+    formation.map_or_else(Vec::new, |options| options.hosts.iter().cloned().collect())
+}
+
+/// Returns the snapshot transfers with each peer that has had one.
+pub(super) fn transfers(handle: &MemberHandle) -> Vec<TransferReport> {
+    let reports = handle.peers().into_iter().map(|peer| TransferReport {
+        peer: peer.id,
+        completed: peer.snapshots.completed,
+        failed: peer.snapshots.failed,
+        idle_s: peer.snapshots.advanced.map(|at| at.elapsed().as_secs()),
+        last_error: peer.snapshots.last_error,
+    });
+    reports
+        .filter(|report| report.idle_s.is_some() || report.failed > 0)
+        .collect()
+}
