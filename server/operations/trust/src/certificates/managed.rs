@@ -40,7 +40,10 @@ const PREFIX: &str = "managed-";
 /// Prefix of such files from an earlier member of this host, until the cluster has been checked for their keys.
 const INHERITED_PREFIX: &str = "inherited-";
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
-/// Delay after a failure. It is long because every attempt may add a certificate to the CA state.
+/// Time for which renewals may fail without a warning. A new member waits for the cluster key, and a rotation of the root
+/// can overtake an attempt.
+const FAILURE_GRACE: Duration = Duration::from_secs(30);
+/// Delay after a failure that is reported. It is long because every attempt may add a certificate to the CA state.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
 const RENEWAL_FAILED: Condition = Condition::new(
@@ -302,6 +305,7 @@ pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
     handle.ready().await;
     handle.ca().wait_created().await;
     let mut retry_at = Instant::now();
+    let mut failing_since: Option<Instant> = None;
     loop {
         let ca_state = handle.ca().state();
         let adopted = adopt_inherited(&files, &ca_state);
@@ -328,18 +332,27 @@ pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
             }
         }
 
-        let notice = (!failures.is_empty()).then(|| {
+        let now = Instant::now();
+        failing_since = (!failures.is_empty()).then(|| failing_since.unwrap_or(now));
+        let is_lasting = failing_since.is_some_and(|since| now - since >= FAILURE_GRACE);
+
+        // A member that has just joined receives the cluster key within seconds. Without it, an attempt issues nothing.
+        if failing_since.is_some() && keys.cluster_key(&ca_state).is_ok() {
+            retry_at = now
+                + if is_lasting {
+                    RETRY_INTERVAL
+                } else {
+                    FAILURE_GRACE
+                };
+        }
+
+        let detail = is_lasting.then(|| {
             format!(
-                "Failed to renew a managed client certificate: {}",
+                "Failed to renew a managed client certificate: {}.",
                 failures.join("; ")
             )
         });
-
-        // A member that has just joined receives the cluster key within seconds. Without it, an attempt issues nothing.
-        if notice.is_some() && keys.cluster_key(&ca_state).is_ok() {
-            retry_at = Instant::now() + RETRY_INTERVAL;
-        }
-        handle.local_checks().set(RENEWAL_FAILED, notice);
+        handle.local_checks().set(RENEWAL_FAILED, detail);
         sleep(CHECK_INTERVAL).await;
     }
 }
