@@ -26,8 +26,6 @@ pub(crate) struct MemberCerts {
     pub(crate) is_renewed: bool,
     /// Whether this member's revocation has been logged.
     is_revoked: bool,
-    /// Last logged certificate that is overdue for renewal.
-    overdue: Option<(&'static str, Timestamp)>,
 }
 
 /// Point-in-time view of the cluster.
@@ -123,7 +121,6 @@ impl MemberCerts {
             all,
             is_renewed: false,
             is_revoked: false,
-            overdue: None,
         })
     }
 
@@ -135,8 +132,12 @@ impl MemberCerts {
         self.get(CertUse::Node).expect("loaded at startup")
     }
 
-    /// Updates the expiry metric, and logs an error for a certificate whose renewal is overdue.
-    pub(crate) fn report_expiry(&mut self, expiry: &prometheus::GaugeVec, options: &CaOptions) {
+    /// Updates the expiry metric, and describes a certificate whose renewal is overdue.
+    pub(crate) fn report_expiry(
+        &self,
+        expiry: &prometheus::GaugeVec,
+        options: &CaOptions,
+    ) -> Option<String> {
         let now = options.clock.time().now;
         let mut overdue = None;
 
@@ -150,17 +151,12 @@ impl MemberCerts {
             }
         }
 
-        if let Some((certificate, expires)) =
-            overdue.filter(|overdue| self.overdue != Some(*overdue))
-        {
-            tracing::error!(
-                certificate,
-                %expires,
-                "member certificate expires soon and could not be renewed"
-            );
-        }
-
-        self.overdue = overdue;
+        overdue.map(|(certificate, expires)| {
+            format!(
+                "The {certificate} certificate of this member expires at {expires}, and has not been renewed. The \
+                 member's log has the cause."
+            )
+        })
     }
 
     /// Renews due certificates if this member may sign for itself.

@@ -46,6 +46,12 @@ const LEADER_SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Reconciliation interval when nothing changes. During a rotation, other members wait for this member's reports.
 const RECONCILE_INTERVAL: Duration = Duration::from_secs(1);
 
+const RENEWAL_OVERDUE: Condition = Condition::new(
+    CheckName::CertificateRenewal,
+    CheckSeverity::Warning,
+    "Renewal overdue",
+)
+.with_link("View certificates", "/certificates");
 const CLIENT_ACCESS_ENDS: Condition = Condition::new(
     CheckName::ClientCertificate,
     CheckSeverity::Warning,
@@ -160,7 +166,11 @@ impl CertificateManager {
                 self.log_error(result.err());
             }
 
-            self.certs.report_expiry(&expiry, &self.options);
+            // The renewal of the administrator certificate waits until this member has caught up.
+            let overdue = self.certs.report_expiry(&expiry, &self.options);
+            let overdue = overdue.filter(|_| self.is_current);
+            handle.local_checks().set(RENEWAL_OVERDUE, overdue);
+
             let in_use = &self.listeners.authenticator.in_use;
             let expiring =
                 in_use.report_expiry(&handle.ca().state(), handle.time().now, &client_expiry);
