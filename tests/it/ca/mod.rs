@@ -6,6 +6,7 @@ mod clients;
 mod clock_skew;
 mod console;
 mod crl;
+mod declared_site;
 mod enable_tls;
 mod ended_access;
 mod enroll;

@@ -1,7 +1,7 @@
 //! Applications of the configuration file. Every member creates what is missing, one idempotent step at a time. Only the
 //! leader changes a permission, so that members whose files differ do not undo each other's work. Nothing is deleted.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
@@ -22,7 +22,10 @@ use crate::process::DeclaredApplication;
 use crate::users;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// Members race for each step, so only this many failures in a row are reported.
+/// Time for which an application may be unusable without a warning. A new member waits for the cluster key, and a missing
+/// certificate is written again.
+const GRACE: Duration = Duration::from_secs(15);
+/// Members race for each step, so this many failures in a row are normal.
 const FAILURES_MIN: u32 = 3;
 /// The interval doubles with each failure up to this exponent, because an attempt may add a certificate to the CA state.
 const BACKOFF_EXPONENT_MAX: u32 = 8;
@@ -31,6 +34,11 @@ const NOT_SET_UP: Condition = Condition::new(
     CheckName::SettingNotApplied,
     CheckSeverity::Warning,
     "Application not set up",
+);
+const DECLARED_DIFFERENTLY: Condition = Condition::new(
+    CheckName::SettingNotApplied,
+    CheckSeverity::Warning,
+    "Application declared differently",
 );
 
 /// Validates the name and the prefixes of a declaration.
@@ -54,41 +62,36 @@ pub(super) fn source(admin: &Admin, name: &str) -> Option<String> {
 pub async fn reconcile_declared(admin: Admin) {
     let member = &admin.member;
     let mut declared = admin.process.applications.clone();
-    let mut failed_rounds = 0;
+    let mut failed_rounds: u32 = 0;
     let mut differing_rounds = 0;
+    let mut failing_since: Option<Instant> = None;
     member.ready().await;
 
     loop {
         let applications = declared.borrow_and_update().clone();
         let can_change = member.leader() != 0 && !member.ca_state().is_locking_out();
-        let mut failures = Vec::new();
-        for application in applications.iter().filter(|_| can_change) {
-            if let Err(error) = reconcile(member, application).await {
-                failures.push(format!(
-                    "{} ({}): {error}",
-                    application.access.name, application.source
-                ));
-            }
+
+        // While nothing can be changed, the last result stands.
+        if can_change || applications.is_empty() {
+            let round = reconcile_all(member, &applications).await;
+            failed_rounds = if round.has_failed {
+                failed_rounds + 1
+            } else {
+                0
+            };
+
+            failing_since =
+                (!round.problems.is_empty()).then(|| failing_since.unwrap_or_else(Instant::now));
+            let is_lasting = failing_since.is_some_and(|since| since.elapsed() >= GRACE);
+            let problems = is_lasting.then(|| round.problems.join(" "));
+            member.local_checks().set(NOT_SET_UP, problems);
+
+            // The leader needs a moment to apply a change, so a follower reports only a difference that lasts.
+            let difference = describe_difference(&member.auth().store(), &applications);
+            differing_rounds = difference.as_ref().map_or(0, |_| differing_rounds + 1);
+            let difference = difference.filter(|_| differing_rounds >= FAILURES_MIN);
+            member.local_checks().set(DECLARED_DIFFERENTLY, difference);
         }
-
-        failed_rounds = if failures.is_empty() {
-            0
-        } else {
-            failed_rounds + 1
-        };
-        let notice = (failed_rounds >= FAILURES_MIN).then(|| {
-            format!(
-                "Failed to set up {}. Correct this, and reload the service.",
-                failures.join("; ")
-            )
-        });
-
-        // The leader needs a moment to apply a change, so a follower reports only a difference that lasts.
-        let difference =
-            describe_difference(&member.auth().store(), &applications).filter(|_| can_change);
-        differing_rounds = difference.as_ref().map_or(0, |_| differing_rounds + 1);
-        let notice = notice.or(difference.filter(|_| differing_rounds >= FAILURES_MIN));
-        member.local_checks().set(NOT_SET_UP, notice);
 
         let exponent = failed_rounds
             .saturating_sub(FAILURES_MIN)
@@ -98,6 +101,36 @@ pub async fn reconcile_declared(admin: Admin) {
             () = tokio::time::sleep(INTERVAL * (1 << exponent)), if !applications.is_empty() => {}
         }
     }
+}
+
+/// Result of one attempt to set up all applications.
+#[derive(Default)]
+struct Round {
+    /// Sentences about each application that is not usable on this host.
+    problems: Vec<String>,
+    /// True if a change has failed.
+    has_failed: bool,
+}
+
+async fn reconcile_all(member: &MemberHandle, applications: &[DeclaredApplication]) -> Round {
+    let mut round = Round::default();
+    for application in applications {
+        let (name, source) = (&application.access.name, &application.source);
+        if let Err(error) = reconcile(member, application).await {
+            round.has_failed = true;
+            round.problems.push(format!(
+                "Failed to set up {name} ({source}): {error}. Correct this, and reload the service."
+            ));
+        } else if let Some(dir) = &application.certificate_dir
+            && member.is_self_arbiter() == Some(false)
+            && let Err(error) = member.ca().check_managed(dir, name).await
+        {
+            round.problems.push(format!(
+                "The application {name} cannot connect, because {error}."
+            ));
+        }
+    }
+    round
 }
 
 /// Describes the first application whose access would change if this member became the leader.

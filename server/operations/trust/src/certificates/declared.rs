@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use kvorum_core::ca::CaState;
-use kvorum_pki::{KeyPair, csr, secret_files};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, secret_files};
 use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind, ManagedCertificate};
 use kvorum_storage::data_dir::PKI;
@@ -16,7 +16,7 @@ use super::issue::KeyOrigin;
 use super::managed::{Managed, blocking, is_recorded};
 use super::pki_dir::PkiDir;
 use crate::handle::CaHandle;
-use crate::key_store::{CaRequestError, MemberCertError};
+use crate::key_store::{CaRequestError, MemberCertError, key_digest};
 
 /// The application runs as another user, and gets access through the key's group.
 const KEY_MODE: u32 = 0o640;
@@ -48,6 +48,43 @@ impl CaHandle<'_> {
             .await?;
         Ok(true)
     }
+
+    /// Checks that `dir` has the files with which `user` can connect. The error says what to do.
+    pub async fn check_managed(self, dir: &str, user: &str) -> Result<(), MemberCertError> {
+        let (dir, user, ca_state) = (dir.to_owned(), user.to_owned(), self.state());
+        blocking(move || check_files(Path::new(&dir), &user, &ca_state)).await
+    }
+}
+
+fn check_files(dir: &Path, user: &str, ca_state: &CaState) -> Result<(), MemberCertError> {
+    let key_file = format!("{user}.key");
+    let unusable = |problem: &str| {
+        let key = dir.join(&key_file);
+        MemberCertError(format!(
+            "{problem}: delete {}, and the member issues new files",
+            key.display()
+        ))
+    };
+
+    let has_roots = secret_files::read_public(dir, "ca.crt").is_ok_and(|pem| !pem.is_empty());
+    let pem = secret_files::read_public(dir, &format!("{user}.crt")).unwrap_or_default();
+    let chain = CertificateChain::from_pem(&pem).ok().filter(|_| has_roots);
+    let chain = chain.ok_or_else(|| unusable("its certificate or ca.crt is missing or corrupt"))?;
+
+    let is_revoked = match ca_state.client_keys.get(&key_digest(&chain)) {
+        Some(record) => ca_state.is_key_revoked(record),
+        None => ca_state.is_serial_revoked(chain.serial.as_bytes()),
+    };
+    if is_revoked {
+        return Err(unusable("its certificate is revoked"));
+    }
+
+    // The key may belong to the application, so that this member cannot read it.
+    if let Ok(pem) = secret_files::read_public(dir, &key_file).map(Zeroizing::new) {
+        let pair = KeyPair::from_pem(&pem).and_then(|key| KeyPairChain::new(key, chain));
+        pair.map_err(|_| unusable("its key is corrupt, or not that of its certificate"))?;
+    }
+    Ok(())
 }
 
 /// Returns the signing request for the directory's key, unless this member manages its certificate already.
