@@ -551,7 +551,8 @@ async fn transfer_leadership(member: &Member) {
             leader = %MemberId(handle.leader()),
             "transferred leadership"
         ),
-        (true, false) => warn!("failed to transfer leadership"),
+        // Usual when the whole cluster is stopped. Otherwise, the others hold an election.
+        (true, false) => info!("stopping without a leadership transfer"),
         _ => {}
     }
 }

@@ -1,13 +1,16 @@
 //! A fleet is healthy if it is as its file declares it, and its routine work raises no warning.
 
 use std::fs;
+use std::net::TcpStream;
 
+use kvorum_tests::cli::text;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use rustix::process::Signal;
+use serde_json::Value;
 
-use super::formation::{configure, new_host, path, wait_status};
+use super::formation::{as_shop, configure, new_host, path, wait_status};
 
 /// Returns configured hosts that are not running.
 fn hosts<const N: usize>(test: &str, names: [&str; N]) -> [Member; N] {
@@ -51,4 +54,52 @@ fn listed_host_that_is_no_member_is_named_with_the_cause() {
 
     hosts[1].spawn();
     wait_status(&hosts[0], &["Healthy: 2 of 2 voters online"]);
+}
+
+/// Waits until all hosts serve their application and are healthy, and probes their peer ports.
+fn wait_healthy(hosts: &[Member]) {
+    for host in hosts {
+        until(|| as_shop(host, &["put", "/order", ""]));
+        until(|| {
+            drop(TcpStream::connect(host.peer_address()));
+            let status = text(&host.run_cli(&["status"]));
+            // A busy test host may really have a slow disk.
+            let is_healthy = status.contains("Healthy: 3 of 3") || status.contains("[slow-disk]");
+            is_healthy.then_some(()).ok_or(status)
+        });
+    }
+}
+
+/// Checks that a host has logged no warning or error since its last start.
+fn assert_no_warnings(host: &Member) {
+    let log = host.log();
+    let is_warning = |line: &&str| {
+        let line: Value = serde_json::from_str(line).unwrap_or_default();
+        // A busy test host may really be slow.
+        (line["level"] == "warn" || line["level"] == "error")
+            && line["msg"] != "request took too long"
+    };
+    assert_eq!(log.lines().find(is_warning), None, "{log}");
+}
+
+#[test]
+fn formation_restarts_and_a_swap_log_no_warning() {
+    let mut hosts = hosts("declared-routine", ["a", "b", "c"]);
+    hosts.iter_mut().for_each(Member::spawn);
+    wait_healthy(&hosts);
+
+    for index in 0..hosts.len() {
+        hosts[index].stop();
+        assert_no_warnings(&hosts[index]);
+        hosts[index].spawn();
+        wait_healthy(&hosts);
+    }
+
+    // The application keeps its key, which the new member then manages.
+    hosts[2].stop();
+    assert_no_warnings(&hosts[2]);
+    fs::remove_dir_all(&hosts[2].data_dir).expect("exists");
+    hosts[2].spawn();
+    wait_healthy(&hosts);
+    hosts.iter().for_each(assert_no_warnings);
 }

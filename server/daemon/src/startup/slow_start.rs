@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kvorum_member::MemberHandle;
-use tracing::warn;
+use tracing::{info, warn};
 
 use super::transport;
 use crate::config::HostSettings;
@@ -32,12 +32,13 @@ pub(crate) fn report(handle: &MemberHandle, settings: &HostSettings, urls: &Adve
         return;
     }
 
-    if let Some(reason) = handle.cluster().describe_wait() {
-        warn!(reason, "not ready: waiting for the cluster");
+    // A large state takes its time. A transfer that fails is logged where it does.
+    if handle.leader() != 0 {
+        info!("not ready: catching up with the leader");
         return;
     }
-    if handle.leader() != 0 {
-        warn!("not ready: catching up with the leader");
+    if let Some(reason) = handle.cluster().describe_wait() {
+        warn!(reason, "not ready: waiting for the cluster");
         return;
     }
 

@@ -77,6 +77,34 @@ impl TransportError {
     pub(crate) fn tls(error: &io::Error) -> Self {
         Self::Tls(describe_io_error(error))
     }
+
+    /// Converts a failure of a TLS handshake, in which the other side may just have closed the connection.
+    pub(crate) fn handshake(error: &io::Error) -> Self {
+        if is_closed(error) {
+            Self::ClosedDuringHandshake
+        } else {
+            Self::tls(error)
+        }
+    }
+
+    /// Returns `true` if an inbound connection ends this way during routine work: a TCP probe, a peer that stops, or a
+    /// peer that dials this host while it joins.
+    pub(crate) fn is_routine(&self) -> bool {
+        match self {
+            Self::Io(error) => is_closed(error),
+            Self::ClosedDuringHandshake
+            | Self::Connection(_)
+            | Self::NoCertificate
+            | Self::CannotSign => true,
+            _ => false,
+        }
+    }
+}
+
+fn is_closed(error: &io::Error) -> bool {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+
+    matches!(error.kind(), BrokenPipe | ConnectionReset | UnexpectedEof)
 }
 
 impl From<Status> for TransportError {

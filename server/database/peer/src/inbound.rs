@@ -136,7 +136,11 @@ impl PeerService {
         if let Err(reason) = served
             && state.should_log(format!("{} {reason}", remote.ip()))
         {
-            tracing::warn!(%remote, %reason, "rejected connection on peer endpoint");
+            if reason.is_routine() {
+                tracing::info!(%remote, %reason, "connection on peer endpoint ended before a call");
+            } else {
+                tracing::warn!(%remote, %reason, "rejected connection on peer endpoint");
+            }
         }
     }
 
@@ -227,7 +231,9 @@ impl PeerService {
     async fn accept_plain(socket: TcpStream) -> Result<BoxedPeerIo, TransportError> {
         set_nodelay(&socket)?;
         let mut first = [0];
-        socket.peek(&mut first).await?;
+        if socket.peek(&mut first).await? == 0 {
+            return Err(TransportError::ClosedDuringHandshake);
+        }
         match first {
             // HTTP/2 begins with "PRI".
             [b'P'] => Ok(Box::new(socket)),

@@ -30,6 +30,8 @@ pub(crate) const PINGS: u32 = 4;
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 /// Time after which a broken stream has usually been replaced, or refused.
 const PROBE_DELAY: Duration = Duration::from_millis(60);
+/// Time for which a peer may be disconnected before that is logged as a warning. A restart or a join takes less.
+const ROUTINE_ABSENCE: Duration = Duration::from_secs(15);
 
 /// Adds jitter to a delay, so that members that disconnected at the same time do not retry in lockstep.
 pub(crate) fn jittered(backoff: Duration) -> Duration {
@@ -50,7 +52,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
     let queue = peer.queue(channel);
     let backoff_max = state.options.election_timeout / 2;
     let mut backoff = BACKOFF_MIN;
-    let mut logged = String::new();
+    let mut logged: Option<(String, bool)> = None;
     let mut messages = queue.stream();
     let mut duplicate_since = None;
     // A refusal is reported once for each control stream that broke.
@@ -103,7 +105,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             let lost = state.metrics.sent_failures.with_label_values(&label(id));
             lost.inc();
             if is_control {
-                tracing::warn!(peer = peer_id, error = failure, "lost connection to peer");
+                tracing::info!(peer = peer_id, error = failure, "lost connection to peer");
                 state.set_connected(&peer, false);
                 state.notify(PeerEvent::Disconnected(id));
                 should_report_refusal = true;
@@ -111,23 +113,17 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             }
 
             state.notify(PeerEvent::Unreachable(id));
-            logged.clear();
+            logged = None;
         } else if reason == HandshakeRejection::Removed {
             // The member logs it when it stops.
             state.notify(PeerEvent::Removed { by: id });
-        } else if is_control && reason != HandshakeRejection::Starting && logged != failure {
-            // Scripts wait for etcd's text in this field.
-            let (error, detail) = match reason {
-                HandshakeRejection::WrongCluster => ("cluster ID mismatch", Some(&failure)),
-                _ => (failure.as_str(), None),
-            };
-            tracing::warn!(
-                peer = peer_id,
-                error,
-                detail,
-                "failed to connect to peer; retrying"
-            );
-            logged = failure;
+        } else if is_control && reason != HandshakeRejection::Starting {
+            let is_lasting = peer.status.lock().since.elapsed() >= ROUTINE_ABSENCE;
+            let attempt = (failure, is_lasting);
+            if logged.as_ref() != Some(&attempt) {
+                log_failed_attempt(&peer_id, &attempt.0, reason, is_lasting);
+                logged = Some(attempt);
+            }
         }
 
         // A failover waits for the next attempt, so delay it only if streams keep breaking.
@@ -140,6 +136,20 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         let _ = timeout(jittered(backoff), peer.retry.notified()).await;
         backoff = (backoff * 2).min(backoff_max.max(BACKOFF_MIN));
         messages = queue.stream();
+    }
+}
+
+fn log_failed_attempt(peer: &str, failure: &str, reason: HandshakeRejection, is_lasting: bool) {
+    // Scripts wait for etcd's text in this field.
+    let (error, detail) = match reason {
+        HandshakeRejection::WrongCluster => ("cluster ID mismatch", Some(failure)),
+        _ => (failure, None),
+    };
+
+    if is_lasting {
+        tracing::warn!(peer, error, detail, "failed to connect to peer; retrying");
+    } else {
+        tracing::info!(peer, error, detail, "failed to connect to peer; retrying");
     }
 }
 

@@ -214,7 +214,7 @@ impl PeerTls {
         socket: TcpStream,
     ) -> Result<StartHandshake<TcpStream>, TransportError> {
         let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), socket).await;
-        hello.map_err(|error| TransportError::tls(&error))
+        hello.map_err(|error| TransportError::handshake(&error))
     }
 
     /// Completes the handshake of a member, or of a host that joins, enrolls or renews its certificate.
@@ -240,7 +240,7 @@ impl PeerTls {
         };
 
         let stream = hello.into_stream(server.clone()).await;
-        let stream = stream.map_err(|error| TransportError::tls(&error))?;
+        let stream = stream.map_err(|error| TransportError::handshake(&error))?;
 
         let chain = stream.get_ref().1.peer_certificates();
         let caller = if is_join {
@@ -271,10 +271,8 @@ impl PeerTls {
 pub(crate) fn formation_error(error: &std::io::Error) -> TransportError {
     if BootstrapSecret::is_mismatch(error) {
         TransportError::DifferentSecret
-    } else if error.kind() == std::io::ErrorKind::UnexpectedEof {
-        TransportError::ClosedDuringHandshake
     } else {
-        TransportError::tls(error)
+        TransportError::handshake(error)
     }
 }
 

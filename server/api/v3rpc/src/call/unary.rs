@@ -46,8 +46,9 @@ pub(crate) async fn handle<'a>(
     body: RequestBody,
 ) -> Result<UnaryResponse<'a>, Status> {
     let mut record = CallRecord::new(&route.metrics);
-    let started_at = Instant::now();
     let ready = cx.check_ready(route, info.identity.is_local()).await;
+    // The wait for a starting member does not make a request slow.
+    let started_at = Instant::now();
     let call_head = match ready.and_then(|()| check_head(cx, info, rpc, headers)) {
         Ok(call_head) => call_head,
         Err(status) => {

@@ -116,7 +116,8 @@ pub(super) async fn probe(
     }
 
     if !healthy {
-        tracing::error!(probe, details, "health check failed");
+        // Probes fail during every start and join. The prober gets the details, and the metrics count the failure.
+        tracing::debug!(probe, details, "health check failed");
         return go_error(StatusCode::SERVICE_UNAVAILABLE, &details);
     }
 
@@ -164,7 +165,7 @@ pub(super) async fn health(cx: &IoContext, query: &str) -> Response<Bytes> {
         Err(error) => {
             let reason = error.to_string();
             metrics.failures.inc();
-            tracing::warn!(reason, "/health check failed");
+            tracing::debug!(reason, "/health check failed");
             let json = health_json(false, &reason);
             go_error(StatusCode::SERVICE_UNAVAILABLE, &json)
         }

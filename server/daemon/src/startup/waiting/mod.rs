@@ -7,7 +7,7 @@ mod status_text;
 use std::fs::{self, DirBuilder};
 use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_admin_http::socket;
 use kvorum_member::arbiter;
@@ -32,6 +32,8 @@ use crate::reload::ReadSettings;
 /// While the status does not change, the pause between rounds doubles from `PAUSE_MIN` up to `PAUSE_MAX`.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
+/// Time after which the wait is logged as a warning. The hosts of a site do not boot at the same moment.
+const ROUTINE_WAIT: Duration = Duration::from_secs(60);
 
 /// Waits until this host has a member, and restarts. Returns after an error or a shutdown signal.
 /// `unusable` is why its files cannot run, if it has any.
@@ -97,6 +99,8 @@ async fn form(
     tokio::spawn(serving.map_err(|error| failure::inaccessible(settings, &error, false))?);
     tokio::spawn(report_to_systemd(shown));
 
+    let started = Instant::now();
+    let mut has_warned = false;
     let mut pause = PAUSE_MIN;
     loop {
         // `kvorum restore` may fill the directory meanwhile.
@@ -137,8 +141,14 @@ async fn form(
         };
 
         pause = (pause * 2).min(PAUSE_MAX);
-        if *status.borrow() != text {
-            warn!(reason = text, "waiting for a cluster");
+        let is_lasting = started.elapsed() >= ROUTINE_WAIT;
+        if *status.borrow() != text || is_lasting != has_warned {
+            if is_lasting {
+                warn!(reason = text, "waiting for a cluster");
+            } else {
+                info!(reason = text, "waiting for a cluster");
+            }
+            has_warned = is_lasting;
             status.send_replace(text);
             pause = PAUSE_MIN;
         }

@@ -171,7 +171,7 @@ impl Leader<'_> {
                 let mut blocking = unreachable.filter(|id| !rotation.without_members.contains(id));
                 if let Some(id) = blocking.next() {
                     let member = format!("{id:x}");
-                    tracing::warn!(
+                    tracing::info!(
                         member,
                         "the old root is kept until all members are reachable"
                     );

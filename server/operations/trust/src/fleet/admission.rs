@@ -46,7 +46,12 @@ pub(crate) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
                 .transport()
                 .should_log(format!("{} {text}", remote.ip()))
             {
-                tracing::warn!(%remote, reason = text, "rejected a fleet host");
+                // The host retries. If that lasts, it and the health checks warn.
+                if reason(&error) == JoinErrorCode::Unavailable {
+                    tracing::info!(%remote, reason = text, "deferred a fleet host");
+                } else {
+                    tracing::warn!(%remote, reason = text, "rejected a fleet host");
+                }
             }
             JoinResult::Rejected(JoinFailure {
                 reason: reason(&error).into(),
@@ -185,7 +190,22 @@ async fn check_address(
         ..FormationRequest::default()
     };
     let address = host.address();
-    let text = match query(handle.transport(), request, host).await {
+    let state = query(handle.transport(), request, host).await;
+
+    // No check reports this, and the applicant may have stolen the secret.
+    let is_taken = matches!(state, HostState::Member(_));
+    if is_taken
+        && handle
+            .transport()
+            .should_log(format!("second {}", host.name))
+    {
+        tracing::warn!(
+            name = host.name,
+            "a second host with this name requests to join"
+        );
+    }
+
+    let text = match state {
         HostState::Empty(found) if found.instance == instance => return Ok(()),
         HostState::Empty(_) | HostState::Member(_) | HostState::OtherSecret => {
             format!(

@@ -103,7 +103,12 @@ pub(crate) async fn handle_join(handle: MemberHandle, join_request: IncomingJoin
                 .is_some_and(|token| check_secret(token, &join_request.request.secret).is_ok());
             let log_key = format!("{} {id} {text}", remote.ip());
             if has_secret || handle.transport().should_log(log_key) {
-                tracing::warn!(%remote, token = id, reason = text, "rejected a join request");
+                // The host retries, and shows the reason itself.
+                if reason == JoinErrorCode::Unavailable {
+                    tracing::info!(%remote, token = id, reason = text, "deferred a join request");
+                } else {
+                    tracing::warn!(%remote, token = id, reason = text, "rejected a join request");
+                }
             }
 
             // Two hosts know the secret, so the token may have been stolen.
