@@ -2,7 +2,7 @@
 
 use kvorum_admin::health::forced_recovery;
 use kvorum_admin::{Actor, Admin, settings, status};
-use kvorum_admin_api::health::{CheckName, DismissAdviceRequest, HealthCheck};
+use kvorum_admin_api::health::{CheckName, DismissAdviceRequest, HealthCheck, hide_root_checks};
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, Overview, StatusReport};
 use kvorum_member::MemberHandle;
@@ -58,7 +58,7 @@ pub(crate) async fn dismiss(
 pub(crate) fn visible_overview(console: &ConsoleState, caller: &ConsoleCaller) -> Overview {
     let mut overview = console.admin.overview();
     if !sees_all_checks(&console.member, caller) {
-        overview.checks.retain(|check| !check.name.requires_root());
+        hide_root_checks(&mut overview);
     }
 
     overview

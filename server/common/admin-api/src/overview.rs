@@ -4,6 +4,7 @@ use kvorum_types::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use crate::health_check::HealthCheck;
+use crate::health_summary::Severity;
 use crate::{Alarm, ErrorRate, LatencyQuantiles, RequestRates};
 
 /// Data of the Overview page, without the history of the charts.
@@ -22,6 +23,9 @@ pub struct Overview {
     pub alarms: Vec<Alarm>,
     /// Health checks of the cluster that are failing or unknown, most urgent first. Some are visible only to root.
     pub checks: Vec<HealthCheck>,
+    /// Worst severity among the warnings and critical checks that the caller may not see; `None` if there are none.
+    #[serde(default)]
+    pub hidden_severity: Option<Severity>,
     /// Metrics of this second.
     pub now: MetricsSample,
 }

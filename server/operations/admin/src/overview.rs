@@ -154,6 +154,7 @@ impl OverviewReader {
             feature_level: self.feature_level(),
             alarms: status.alarms.iter().map(alarm).collect(),
             checks: self.checks.borrow().clone(),
+            hidden_severity: None,
             now: MetricsSample {
                 is_starting,
                 unix_ms: Timestamp::now().unsigned_ms(),

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::response::sse;
 use futures_util::stream::{self, Stream, StreamExt};
 use kvorum_admin::Admin;
+use kvorum_admin_api::health::hide_root_checks;
 use kvorum_admin_api::{Overview, OverviewEvent};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast, watch};
 use tokio::time::MissedTickBehavior;
@@ -207,7 +208,7 @@ fn message(id: u64, mut event: OverviewEvent) -> Message {
     let text = serialize(&event);
     let restricted_text = match &mut event {
         OverviewEvent::Full { overview } => {
-            overview.checks.retain(|check| !check.name.requires_root());
+            hide_root_checks(overview);
             serialize(&event)
         }
         OverviewEvent::Sample { .. } => Arc::clone(&text),

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_admin::health::stuck_watchers::StuckWatchers;
 use kvorum_admin_api::Overview;
-use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck};
+use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck, summarize};
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -103,6 +103,11 @@ async fn only_root_sees_sensitive_checks_and_dismisses_advice() {
     assert_eq!(find(&bob, name).await, None);
     let overview: Overview = bob.get("/admin/v1/overview").await.json();
     assert!(overview.checks.iter().all(|check| check.name != name));
+    let summary = summarize(&overview);
+    assert_eq!(
+        summary.title, "Needs attention",
+        "the verdict is the same for all users"
+    );
 
     for is_dismissed in [true, false] {
         let request = json!({"name": "no-backups", "is_dismissed": is_dismissed});

@@ -12,11 +12,19 @@ use crate::{MemberRole, MemberStatus, Overview};
 #[must_use]
 pub fn summarize(overview: &Overview) -> HealthSummary {
     let checks = &overview.checks;
-    if let Some(check) = checks.iter().find(|check| is_alert(check)) {
-        let severity = match check.severity {
-            CheckSeverity::Critical => Severity::Critical,
-            _ => Severity::Warning,
-        };
+    let alert = checks
+        .iter()
+        .find_map(|check| Some((check, alert_severity(check)?)));
+    let visible = alert.map(|(_, severity)| severity);
+
+    if let Some(hidden) = overview
+        .hidden_severity
+        .filter(|hidden| Some(*hidden) > visible)
+    {
+        let reason = "A health check that only administrators can see is failing.".to_owned();
+        return HealthSummary::new(hidden, "Needs attention", reason);
+    }
+    if let Some((check, severity)) = alert {
         return HealthSummary::new(severity, &check.title, check.detail.clone());
     }
 
@@ -37,6 +45,26 @@ pub fn summarize(overview: &Overview) -> HealthSummary {
         Some(title) => HealthSummary::new(Severity::Good, title, describe_tolerance(overview)),
         None => healthy(overview),
     }
+}
+
+/// Returns the severity that a check gives the summary; `None` if it does not affect it. One that cannot be evaluated is a
+/// warning if it was last a warning or critical.
+#[must_use]
+pub fn alert_severity(check: &HealthCheck) -> Option<Severity> {
+    is_alert(check).then_some(match check.severity {
+        CheckSeverity::Critical => Severity::Critical,
+        _ => Severity::Warning,
+    })
+}
+
+/// Removes the checks that only root may see. The summary keeps its severity.
+pub fn hide_root_checks(overview: &mut Overview) {
+    let hidden = overview
+        .checks
+        .iter()
+        .filter(|check| check.name.requires_root());
+    overview.hidden_severity = hidden.filter_map(alert_severity).max();
+    overview.checks.retain(|check| !check.name.requires_root());
 }
 
 fn is_alert(check: &HealthCheck) -> bool {

@@ -3,7 +3,9 @@
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::MemberReport;
-use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
+use kvorum_admin_api::health::{
+    CheckName, CheckSeverity, HealthCheck, Severity, alert_severity, needing_attention,
+};
 use kvorum_member::MemberHandle;
 use kvorum_settings::{DISMISSED_ADVICE, NOTIFICATION_CHANNELS};
 use kvorum_telemetry::metrics::families::gauges;
@@ -126,15 +128,17 @@ fn has_channels(handle: &MemberHandle) -> bool {
     channels.is_some_and(|channels| !channels.is_empty())
 }
 
-fn gauge_value(checks: &[HealthCheck], name: CheckName) -> f64 {
-    let checks = checks
-        .iter()
-        .filter(|check| check.name == name && !check.is_dismissed);
-    match checks.map(|check| check.severity).max() {
-        Some(CheckSeverity::Unknown) => -1.0,
-        None => 0.0,
-        Some(CheckSeverity::Advice) => 1.0,
-        Some(CheckSeverity::Warning) => 2.0,
-        Some(CheckSeverity::Critical) => 3.0,
+/// Returns the value of `kvorum_health_check_status`. It is 2 or 3 exactly if the check counts toward the summary.
+pub(super) fn gauge_value(checks: &[HealthCheck], name: CheckName) -> f64 {
+    let is_counted = |check: &&HealthCheck| check.name == name && !check.is_dismissed;
+    let alerts = needing_attention(checks).filter(is_counted);
+    let severities = checks.iter().filter(is_counted).map(|check| check.severity);
+
+    match (alerts.filter_map(alert_severity).max(), severities.max()) {
+        (Some(Severity::Critical), _) => 3.0,
+        (Some(_), _) => 2.0,
+        (None, None) => 0.0,
+        (None, Some(CheckSeverity::Advice)) => 1.0,
+        (None, Some(_)) => -1.0,
     }
 }

@@ -20,6 +20,7 @@ use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
 use super::error_rate::error_rate;
 use super::member_checks::{count_failovers, slow_disk};
+use super::monitor::gauge_value;
 use super::tracker::Tracker;
 use crate::process::member_health::{ListedHost, MemberHealth, TransferReport};
 
@@ -692,4 +693,22 @@ fn starting_member_reports_no_quorum_only_after_its_grace_period() {
     assert_eq!(joining.run(600), "Starting");
     joining.own_transfers = transfer(3);
     assert_eq!(joining.run(1), "No quorum");
+}
+
+#[test]
+fn metric_keeps_a_warning_for_as_long_as_the_summary_does() {
+    let name = CheckName::SlowDisk;
+    let mut cluster = Cluster::new();
+    let mut gauge = |checks| {
+        cluster.reports[1].checks = checks;
+        cluster.evaluate();
+        gauge_value(&cluster.overview.checks, name)
+    };
+
+    let slow = HealthCheck::new(name, Critical, "Slow disk", String::new());
+    let unknown = HealthCheck::unknown(name);
+    assert_eq!(gauge(vec![unknown.clone()]), -1.0);
+    assert_eq!(gauge(vec![slow]), 3.0);
+    assert_eq!(gauge(vec![unknown]), 2.0);
+    assert_eq!(gauge(Vec::new()), 0.0);
 }
