@@ -141,7 +141,15 @@ fn space(disk: DiskReport) -> Stat {
             format::approximate_duration(in_s)
         ),
         None if disk.is_growth_unknown => "forecast needs 10 min of data".to_owned(),
-        None => "not growing".to_owned(),
+        None => disk.forecast_horizon_s.map_or_else(
+            || "not growing".to_owned(),
+            |horizon_s| {
+                format!(
+                    "not full within {}",
+                    format::approximate_duration(horizon_s)
+                )
+            },
+        ),
     };
     Stat {
         severity: Some(severity).filter(|severity| *severity != Severity::Good),

@@ -4,8 +4,8 @@ use crate::assessment::health::Severity;
 use crate::availability::describe_duration;
 use crate::{DiskReport, LeaderChange, LeaderChangeCause, format};
 
-/// A warning is shown if the database or disk will be full within this many seconds. (etcd's alert on database growth)
-const FULL_SOON_S: u64 = 4 * 3600;
+/// A disk that will be full within this many seconds fails the `disk-space` check.
+pub const FULL_SOON_S: u64 = 6 * 3600;
 /// Forecasts beyond a year are meaningless.
 const PREDICTABLE_S: u64 = 365 * 86_400;
 
@@ -126,12 +126,17 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         .filter_map(|(left_s, event)| Some((left_s?, event)))
         .min();
     let Some((left_s, event)) = first else {
-        let text = if disk.is_growth_unknown {
-            "No forecast yet: it requires ten minutes of history."
-        } else {
-            "No significant growth."
+        let text = match disk.forecast_horizon_s {
+            Some(horizon_s) => format!(
+                "Not full within {} at the current rate. The history allows no longer forecast.",
+                format::approximate_duration(horizon_s)
+            ),
+            None if disk.is_growth_unknown => {
+                "No forecast yet: it requires ten minutes of history.".to_owned()
+            }
+            None => "No significant growth.".to_owned(),
         };
-        return (Severity::Good, text.to_owned());
+        return (Severity::Good, text);
     };
 
     if left_s > PREDICTABLE_S {
@@ -139,8 +144,9 @@ pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
         return (Severity::Good, text.to_owned());
     }
 
-    let severity = match left_s {
-        ..FULL_SOON_S => Severity::Warning,
+    // As in the health checks, the quota is judged by its usage and not by a forecast.
+    let severity = match disk.disk_full_in_s {
+        Some(..FULL_SOON_S) => Severity::Warning,
         _ => Severity::Good,
     };
     let left = format::approximate_duration(left_s);
@@ -222,6 +228,10 @@ mod tests {
             disk_full_in_s: None,
             ..slow.clone()
         };
+        let young = DiskReport {
+            forecast_horizon_s: Some(2400),
+            ..idle.clone()
+        };
         let full = DiskReport {
             db_size: 100,
             ..disk.clone()
@@ -253,6 +263,11 @@ mod tests {
                 "Not full within a year at the current rate.",
             ),
             (idle, Severity::Good, "No significant growth."),
+            (
+                young,
+                Severity::Good,
+                "Not full within 40 minutes at the current rate. The history allows no longer forecast.",
+            ),
             (
                 full,
                 Severity::Critical,

@@ -472,10 +472,13 @@ pub struct DiskReport {
     pub db_size_in_use: u64,
     /// Size above which writes are rejected, in bytes; 0 for no limit.
     pub quota_bytes: u64,
-    /// Seconds until the quota is reached at the current growth rate; `None` without growth or enough history.
+    /// Seconds until the quota is reached at the current growth rate; `None` if that is beyond what the history can tell.
     pub quota_full_in_s: Option<u64>,
     /// Seconds until the file system is full, estimated likewise.
     pub disk_full_in_s: Option<u64>,
+    /// How far both forecasts reach, in seconds; `None` without enough history.
+    #[serde(default)]
+    pub forecast_horizon_s: Option<u64>,
     /// True if the member rejects writes because the file system is full.
     pub is_full: bool,
     /// True while a compaction is removing old versions.

@@ -44,7 +44,7 @@ const SYNC_SECONDS_MIN: usize = 3;
 const OUTAGE_TAIL: Duration = Duration::from_secs(10);
 
 /// Time until the disk is full below which the check fails, and below which it keeps failing, in seconds.
-const FORECAST_FAIL_S: u64 = 6 * 3600;
+const FORECAST_FAIL_S: u64 = kvorum_admin_api::explain::FULL_SOON_S;
 const FORECAST_CLEAR_S: u64 = 12 * 3600;
 const FORECAST_INTERVAL: Duration = Duration::from_secs(60);
 
