@@ -44,6 +44,8 @@ pub(crate) struct Tool {
 enum Source {
     /// Installed system-wide with apt-get, as root or with sudo. Only for packages that start no service.
     Debian,
+    /// Taken out of its Debian package into `target/`, because installing that package would start a service.
+    DebianArchive,
     /// Installed below `target/` with micromamba. For tools that Debian lacks, or has in an old version.
     CondaForge,
 }
@@ -56,6 +58,13 @@ impl Tool {
             description: program,
             package,
             source: Source::Debian,
+        }
+    }
+
+    pub(crate) const fn debian_archive(program: &'static str, package: &'static str) -> Self {
+        Self {
+            source: Source::DebianArchive,
+            ..Self::debian(program, package)
         }
     }
 
@@ -87,7 +96,7 @@ impl Tool {
     fn missing_message(&self) -> String {
         let (description, package) = (self.description, self.package);
         match self.source {
-            Source::Debian => {
+            Source::Debian | Source::DebianArchive => {
                 format!("{description} is missing (on Debian, as root: apt-get install {package})")
             }
             Source::CondaForge => format!(
@@ -199,12 +208,15 @@ fn install(repo: &Workspace, tools: &[Tool]) {
     let mut missing = tools.to_vec();
     missing.retain(|tool| !tool.is_installed(repo));
 
-    for source in [Source::Debian, Source::CondaForge] {
-        let from_source = missing.iter().filter(|tool| tool.source == source);
-        let packages: Vec<_> = from_source.map(|tool| tool.package).collect();
+    for source in [Source::Debian, Source::DebianArchive, Source::CondaForge] {
+        let mut from_source = missing.iter().filter(|tool| tool.source == source);
+        let packages: Vec<_> = from_source.clone().map(|tool| tool.package).collect();
         let result = match source {
             _ if packages.is_empty() => Ok(()),
             Source::Debian => install_from_debian(repo, &packages),
+            Source::DebianArchive => {
+                from_source.try_for_each(|tool| extract_from_debian(repo, tool))
+            }
             Source::CondaForge => install_from_conda_forge(repo, &packages),
         };
         if let Err(error) = result {
@@ -243,6 +255,24 @@ fn install_from_debian(repo: &Workspace, packages: &[&str]) -> Result<()> {
 
     // One unavailable package must not keep the others from being installed.
     packages.chunks(1).map(install).fold(Ok(()), Result::and)
+}
+
+fn extract_from_debian(repo: &Workspace, tool: &Tool) -> Result<()> {
+    if !is_on_path(repo, "apt-get") {
+        return Ok(());
+    }
+
+    eprintln!(
+        "extracting {} into target/tools from Debian's {}",
+        tool.program, tool.package
+    );
+
+    let dir = repo.target("tools/debian");
+    fs::create_dir_all(&dir).with_context(|| format!("failed to create {}", dir.display()))?;
+    let script = r#"apt-get download -qq "$1" && dpkg-deb --fsys-tarfile "$1"_*.deb | tar x "./usr/bin/$2" && rm "$1"_*.deb"#;
+    let mut shell = repo.command("sh");
+    shell.args(["-c", script, "sh", tool.package, tool.program]);
+    execute(shell.current_dir(dir))
 }
 
 fn install_from_conda_forge(repo: &Workspace, packages: &[&str]) -> Result<()> {

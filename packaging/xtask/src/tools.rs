@@ -23,6 +23,8 @@ pub(crate) const TEST_TOOLS: &[Tool] = &[
     Tool::debian("ip", "iproute2"),
     Tool::debian("openssl", "openssl"),
     Tool::debian("pebble", "pebble"),
+    // The Prometheus of conda-forge lacks it.
+    Tool::debian_archive("promtool", "prometheus"),
     Tool::debian("strace", "strace"),
 ];
 

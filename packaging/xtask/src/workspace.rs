@@ -62,6 +62,8 @@ impl Workspace {
     pub(crate) fn search_path(&self) -> OsString {
         let mut path = self.target("tools/conda/bin").into_os_string();
         path.push(":");
+        path.push(self.target("tools/debian/usr/bin"));
+        path.push(":");
         path.push(env::var_os("PATH").unwrap_or_default());
         path
     }

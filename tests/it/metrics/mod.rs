@@ -328,8 +328,6 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
         let family = name.strip_suffix("_bucket").unwrap_or(name);
         listed().iter().any(|row| row.name == family)
             || exported.contains(&format!("# TYPE {family} "))
-            // Exported only once a client has presented a certificate; `unattended::alerts` covers it.
-            || family == "kvorum_client_certificate_expiry_timestamp_seconds"
     };
 
     for file in ["alerts.yaml", "grafana.json"] {
@@ -340,8 +338,24 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
         let prefixes = ["etcd_", "grpc_server_", "kvorum_", "process_"];
         let mut names = args.filter(|word| prefixes.iter().any(|prefix| word.starts_with(prefix)));
         assert_eq!(names.find(|name| !is_known(name)), None, "{file}");
-        assert!(text.contains("kvorum_disk_full"), "{file}");
+        assert!(text.contains("etcd_server_has_leader"), "{file}");
     }
+}
+
+#[test]
+fn packaged_alerts_pass_their_promtool_tests() {
+    let Some(promtool) = kvorum_tests::skip::program_or_skip("promtool") else {
+        return;
+    };
+
+    let tests = kvorum_tests::process::repo_path("tests/it/metrics/alerts_test.yaml");
+    let mut command = std::process::Command::new(promtool);
+    let output = kvorum_tests::cli::output(command.args(["test", "rules"]).arg(tests));
+    assert!(
+        output.status.success(),
+        "{}",
+        kvorum_tests::cli::text(&output)
+    );
 }
 
 #[tokio::test]
