@@ -161,6 +161,45 @@ impl CheckName {
         )
     }
 
+    /// Returns `true` if release 0.1.0 has the check. Its members and clients reject a response that names any other.
+    #[must_use]
+    pub fn is_in_first_release(self) -> bool {
+        const RELEASED: [CheckName; 31] = [
+            CheckName::Quorum,
+            CheckName::NoLeader,
+            CheckName::Alarm,
+            CheckName::ServerCertificate,
+            CheckName::MemberDown,
+            CheckName::DiskSpace,
+            CheckName::Quota,
+            CheckName::MemoryLimit,
+            CheckName::SlowDisk,
+            CheckName::ErrorRate,
+            CheckName::FrequentElections,
+            CheckName::MemberLag,
+            CheckName::MixedVersions,
+            CheckName::RestartPending,
+            CheckName::ForcedRecovery,
+            CheckName::DataLoss,
+            CheckName::MemberRebuilt,
+            CheckName::MemberReplaced,
+            CheckName::Formation,
+            CheckName::CompromisedHost,
+            CheckName::ClockOffset,
+            CheckName::CertificateRenewal,
+            CheckName::ClientCertificate,
+            CheckName::AccessControl,
+            CheckName::StuckWatcher,
+            CheckName::StaleBackups,
+            CheckName::RestoreDrill,
+            CheckName::SettingNotApplied,
+            CheckName::NoBackups,
+            CheckName::BackupDisk,
+            CheckName::NoNotifications,
+        ];
+        RELEASED.contains(&self)
+    }
+
     /// Returns `true` if only root may see the check, because it concerns keys, clients, certificates, backups or
     /// settings.
     #[must_use]

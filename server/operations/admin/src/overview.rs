@@ -127,6 +127,15 @@ impl OverviewReader {
         });
         all
     }
+
+    /// Returns the checks, without those after 0.1.0 that have no result. Restarts make checks unknown, and the commands and
+    /// the console of 0.1.0 must be able to finish an upgrade or a rollback.
+    fn listed_checks(&self) -> Vec<HealthCheck> {
+        let mut checks = self.checks.borrow().clone();
+        checks.retain(|check| check.name.is_in_first_release() || check.known_severity().is_some());
+        checks
+    }
+
     /// Returns the current status. Reads only local state, so it is cheap.
     pub(crate) fn overview(&self) -> Overview {
         let is_starting = !self.handle.is_ready();
@@ -153,7 +162,7 @@ impl OverviewReader {
             members: self.members(status.leader),
             feature_level: self.feature_level(),
             alarms: status.alarms.iter().map(alarm).collect(),
-            checks: self.checks.borrow().clone(),
+            checks: self.listed_checks(),
             hidden_severity: None,
             now: MetricsSample {
                 is_starting,

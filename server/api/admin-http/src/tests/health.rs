@@ -120,6 +120,16 @@ async fn only_root_sees_sensitive_checks_and_dismisses_advice() {
 }
 
 #[tokio::test]
+async fn unknown_checks_do_not_break_clients_of_the_first_release() {
+    // Without a monitor, every check is unknown.
+    let console = TestConsole::before_setup().await;
+    let checks = console.member.admin.overview().checks;
+
+    assert!(checks.iter().any(|check| check.name == CheckName::Quorum));
+    assert!(checks.iter().all(|check| check.name.is_in_first_release()));
+}
+
+#[tokio::test]
 async fn reports_watch_that_is_not_read() {
     let console = TestConsole::before_setup().await;
     let mut browser = console.sign_up_ada().await;

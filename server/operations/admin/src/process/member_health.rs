@@ -114,9 +114,10 @@ mod tests {
 
     #[test]
     fn reports_name_only_checks_of_the_first_release() {
-        let released = "server-certificate disk-space memory-limit slow-disk error-rate restart-pending data-loss \
-                        member-rebuilt formation certificate-renewal client-certificate access-control stuck-watcher \
-                        setting-not-applied";
-        assert_eq!(MEMBER_CHECKS.map(CheckName::as_str).join(" "), released);
+        assert!(
+            MEMBER_CHECKS
+                .into_iter()
+                .all(CheckName::is_in_first_release)
+        );
     }
 }
