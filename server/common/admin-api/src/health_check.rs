@@ -51,7 +51,7 @@ pub enum CheckName {
     CompromisedHost,
     /// A clock is wrong.
     ClockOffset,
-    /// A member cannot renew the client certificates that it manages.
+    /// A member cannot renew its own certificates, or the client certificates that it manages.
     CertificateRenewal,
     /// A client certificate in use expires soon.
     ClientCertificate,
@@ -65,7 +65,7 @@ pub enum CheckName {
     BackupPruning,
     /// This is a restored cluster whose backups and notifications are paused.
     RestoreDrill,
-    /// A member could not apply a cluster setting.
+    /// A member could not apply a cluster setting, or set up a declared application.
     SettingNotApplied,
     /// Backups are not configured.
     NoBackups,
