@@ -64,6 +64,10 @@ impl ClusterChecks {
 
         self.membership.observe(input);
         let is_starting = membership::is_starting(input);
+        if is_starting && self.tracker.failing(CheckName::Quorum, "").is_some() {
+            // The first snapshot has begun late. The wait for it must not remain as a last known alert.
+            self.tracker = Tracker::default();
+        }
 
         if Quorum::of(&overview.members).is_met() && input.wait.is_none() && !is_starting {
             results.extend(self.membership.evaluate(input));

@@ -690,13 +690,9 @@ fn starting_member_reports_no_quorum_only_after_its_grace_period() {
     // A new member has no member list until it has received its snapshot.
     cluster.overview.members.clear();
     cluster.own_transfers = transfer(0);
-    let mut joining = Cluster {
-        checks: ClusterChecks::default(),
-        ..cluster
-    };
-    assert_eq!(joining.run(600), "Starting");
-    joining.own_transfers = transfer(3);
-    assert_eq!(joining.run(1), "No quorum");
+    assert_eq!(cluster.run(600), "Starting");
+    cluster.own_transfers = transfer(3);
+    assert_eq!(cluster.run(1), "No quorum");
 }
 
 #[test]
