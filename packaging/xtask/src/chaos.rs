@@ -13,8 +13,10 @@ pub(crate) fn command(repo: &Workspace, arguments: &[impl AsRef<str>]) -> Result
     install::required(
         repo,
         &[
+            Tool::debian("faketime", "faketime"),
             Tool::debian("ip", "iproute2"),
             Tool::debian("nft", "nftables"),
+            Tool::debian("strace", "strace"),
         ],
     )?;
     execute(&mut repo.cargo(&["build", "--bin=kvorum-chaos"]))?;

@@ -58,7 +58,8 @@ pub(crate) fn free_disk(dir: &Path) {
     remove(&dir.join("filler"));
 }
 
-fn resize_disk(dir: &Path, bytes: u64) {
+/// Changes the size of a disk from [`mount_disk`].
+pub(crate) fn resize_disk(dir: &Path, bytes: u64) {
     let options = format!("remount,size={bytes}");
     execute(Command::new("mount").args(["-o", &options]).arg(dir));
 }

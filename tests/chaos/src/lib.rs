@@ -9,6 +9,8 @@
 //! 4. Stop the load, and [check its history](history_check).
 //!
 //! To add an action, add a row to the table in `actions`. The cluster tests use the load and the history check too.
+//!
+//! With `--statements`, it runs the scenarios of [`statements`] instead.
 #![allow(clippy::print_stdout, reason = "tests print what they have measured")]
 
 mod actions;
@@ -23,3 +25,4 @@ mod model;
 mod operator;
 pub mod run;
 mod site;
+pub mod statements;

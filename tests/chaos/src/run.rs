@@ -1,21 +1,23 @@
 //! The command line, and the loop over rounds, episodes and actions.
 
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
+use std::process::{Command, ExitCode};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use clap::builder::PossibleValuesParser;
 use clap::{Parser, ValueEnum};
+use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::process::repo_path;
 
 use crate::actions::{ACTIONS, Action, SABOTAGE};
 use crate::invariant::Outcome;
 use crate::model::{HostId, Role};
 use crate::site::Site;
-use crate::{checks, files, operator};
+use crate::{checks, files, operator, statements};
 
 /// A round starts no episode after this time, because the history check reads all revisions each time.
 const ROUND_MAX: Duration = Duration::from_secs(90);
+const DEFAULT_DURATION_S: u64 = 120;
 const ACTIONS_PER_EPISODE_MAX: u64 = 3;
 
 /// Injects faults into real clusters under load, and checks their history, progress and status. Needs root.
@@ -25,10 +27,10 @@ pub struct Options {
     /// The kvorum to test; `cargo xtask chaos` builds the development binary by default
     #[arg(long, value_name = "FILE")]
     binary: PathBuf,
-    /// Approximate duration; each shape gets at least one episode
-    #[arg(long, value_name = "SECONDS", default_value_t = 120)]
-    duration: u64,
-    /// Seed of the first round; each further round adds one [default: the time]
+    /// Approximate duration; each shape gets at least one episode [default: 120, or one pass with --statements]
+    #[arg(long, value_name = "SECONDS")]
+    duration: Option<u64>,
+    /// Seed of the first round or pass; each further one adds one [default: the time]
     #[arg(long)]
     seed: Option<u64>,
     /// Members of the clusters [default: each shape in turn]
@@ -49,6 +51,15 @@ pub struct Options {
     /// Instead of a run, verify that the checks detect sabotage
     #[arg(long)]
     self_test: bool,
+    /// Instead of random faults, run scenarios that check what kvorum says about a site, and report all findings
+    #[arg(long, conflicts_with_all = ["shape", "auth", "listed", "actions", "self_test"])]
+    statements: bool,
+    /// With --statements, run only these scenarios
+    #[arg(long, value_delimiter = ',', value_parser = PossibleValuesParser::new(statements::scenario_names()))]
+    scenarios: Vec<String>,
+    /// With --statements, the number of sites that run side by side
+    #[arg(long, value_name = "SITES", default_value_t = 10)]
+    parallel: u32,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
@@ -76,6 +87,10 @@ impl Shape {
 
 /// Runs the tester. The process must have its own mount and network namespaces, and have entered a runtime.
 pub fn main(options: &Options) -> ExitCode {
+    if options.statements {
+        return check_statements(options);
+    }
+
     let failures = if options.self_test {
         self_test(options)
     } else {
@@ -86,6 +101,39 @@ pub fn main(options: &Options) -> ExitCode {
         ExitCode::SUCCESS
     } else {
         println!("chaos: {failures} rounds failed");
+        ExitCode::FAILURE
+    }
+}
+
+fn check_statements(options: &Options) -> ExitCode {
+    // faketime leaves files in /dev/shm that are named after process IDs, which repeat in each PID namespace.
+    let prepare = "ip link set lo up && mount -t tmpfs none /dev/shm";
+    let prepared = succeeded(&output(Command::new("sh").args(["-c", prepare])));
+    prepared.expect("failed to prepare the namespaces");
+
+    let seed = options.seed.unwrap_or_else(|| unix_time().as_secs());
+    let dir = round_dir(seed).with_extension("statements");
+    println!("statements: --seed {seed} (in {})", dir.display());
+
+    let findings = statements::run(&statements::Options {
+        binary: options.binary.clone(),
+        dir: dir.clone(),
+        scenarios: options.scenarios.clone(),
+        seed,
+        duration: options.duration.map(Duration::from_secs),
+        parallel: options.parallel,
+    });
+
+    if findings.is_empty() {
+        files::remove(&dir);
+        println!("statements: passed");
+        ExitCode::SUCCESS
+    } else {
+        println!(
+            "\n{}\nstatements: {} findings",
+            findings.join("\n"),
+            findings.len()
+        );
         ExitCode::FAILURE
     }
 }
@@ -101,7 +149,7 @@ fn run_rounds(options: &Options) -> usize {
         options.actions.is_empty() || options.actions.iter().any(|name| name == action.name)
     });
 
-    let duration = Duration::from_secs(options.duration);
+    let duration = Duration::from_secs(options.duration.unwrap_or(DEFAULT_DURATION_S));
     let end = Instant::now() + duration;
     let round_duration = ROUND_MAX.min(duration / shapes.len() as u32);
 
