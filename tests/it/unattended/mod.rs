@@ -12,3 +12,4 @@ mod outages;
 mod single_member;
 mod site;
 mod space;
+mod statements;

@@ -1,5 +1,7 @@
 //! The steps of the slow tier. None depends on another, and each installs the tools that it needs.
 
+use std::thread;
+
 use anyhow::{Context, Result, bail};
 
 use super::Session;
@@ -121,6 +123,8 @@ fn soak_tests(session: &mut Session) -> Result<()> {
 }
 
 /// Runs a round on each shape of cluster, after verifying that the checks can fail.
+///
+/// The scenarios for statements mostly wait, so those that fit into the same time run meanwhile.
 fn chaos_run(session: &mut Session) -> Result<()> {
     let repo = session.repo;
     if !chaos::can_run(repo) {
@@ -130,11 +134,18 @@ fn chaos_run(session: &mut Session) -> Result<()> {
         return Ok(());
     }
 
-    execute(&mut chaos::command(repo, &["--self-test"])?)?;
-    execute(&mut chaos::command(
+    let mut self_test = chaos::command(repo, &["--self-test"])?;
+    let mut rounds = chaos::command(repo, &["--seed=1", "--duration=100", "--auth"])?;
+    let mut statements = chaos::command(
         repo,
-        &["--seed=1", "--duration=100", "--auth"],
-    )?)
+        &["--statements", "--seed=1", "--duration=120", "--parallel=5"],
+    )?;
+
+    thread::scope(|scope| {
+        let beside = scope.spawn(|| execute(&mut statements));
+        let result = execute(&mut self_test).and_then(|()| execute(&mut rounds));
+        result.and(beside.join().expect("running a command does not panic"))
+    })
 }
 
 /// Builds the static binary, and tests it with its installer and in other distributions.

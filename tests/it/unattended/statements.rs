@@ -1,0 +1,22 @@
+//! What a site says about itself is true. `cargo xtask chaos --statements` runs all scenarios.
+
+use kvorum_chaos::statements::{self, Options};
+use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::scale::seed_or;
+
+/// These scenarios are short, and need neither privileges nor tools.
+#[test]
+fn quick_scenarios_have_no_false_or_missing_statement() {
+    let dir = TestDir::new("statements");
+    let scenarios = ["blackout-single", "start", "twin-sites"];
+
+    let findings = statements::run(&Options {
+        binary: kvorum_bin(),
+        dir: dir.path().to_owned(),
+        scenarios: scenarios.map(str::to_owned).to_vec(),
+        seed: seed_or(1),
+        duration: None,
+        parallel: 3,
+    });
+    assert!(findings.is_empty(), "{}", findings.join("\n"));
+}
