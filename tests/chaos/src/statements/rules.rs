@@ -10,8 +10,8 @@ impl Condition {
     pub(super) const fn rule(self) -> Rule {
         match self {
             //                                 severity  grace  notify clear
-            Self::Down(_)               => row(Warning,  0.0,   30.0,  20.0),
-            Self::NotVoting(_)          => row(Warning,  300.0, 15.0,  20.0),
+            Self::Down(_)               => row(Warning,  15.0,  15.0,  20.0),
+            Self::NotVoting(_)          => row(Warning,  60.0,  15.0,  20.0),
             // It is notified after ten election timeouts.
             Self::NoQuorum              => row(Critical, 0.0,   20.0,  20.0),
             // The first failure comes with the next change log, which is saved every 10 s.
