@@ -1,7 +1,9 @@
 //! Records denied unary calls, with the permissions that they need.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
-use kvorum_core::auth::required_permissions;
+use kvorum_core::auth::{RequiredPermission, required_permissions};
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::{RequestOp, TxnRequest};
 
@@ -18,10 +20,12 @@ pub(crate) struct IdentifiedCall<'a> {
     pub(crate) connection: &'a ConnectionInfo,
     pub(crate) auth_info: &'a AuthInfo,
     pub(crate) message: &'a Bytes,
+    /// Set if the call turns out to be a denied health probe.
+    pub(crate) is_probe: &'a Cell<bool>,
 }
 
 impl IdentifiedCall<'_> {
-    /// Records the call if `status` denies it.
+    /// Records the call if `status` denies it, unless it is a health probe.
     pub(crate) fn record_if_denied(&self, cx: &IoContext, status: &Status) {
         if status.code != Code::PermissionDenied {
             return;
@@ -34,6 +38,13 @@ impl IdentifiedCall<'_> {
             ..TxnRequest::default()
         };
         let required = required_permissions::txn(&txn);
+
+        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health.
+        if self.rpc == Unary::Range && required.contains(&RequiredPermission::read(b"health", &[]))
+        {
+            return self.is_probe.set(true);
+        }
+
         cx.handle.record_denial(
             self.auth_info,
             self.connection.from,

@@ -67,6 +67,7 @@ pub(crate) async fn handle<'a>(
         warn_if_slow(cx, route, completed.duration_since(started_at));
     }
 
+    record.is_probe = call_head.is_probe.get();
     match &outcome {
         Err(status) => record.code = status.code,
         Ok((response, _)) => {
@@ -98,6 +99,7 @@ fn check_head<'a>(
         timeout: metadata.timeout,
         stream_guard,
         completed: Cell::new(None),
+        is_probe: Cell::new(false),
     })
 }
 
@@ -144,6 +146,7 @@ struct CallHead<'a> {
     stream_guard: Cell<Option<OpenStreamGuard<&'a ClientLimiter>>>,
     /// Completion time, cached so that the clock is read only once.
     completed: Cell<Option<Instant>>,
+    is_probe: Cell<bool>,
 }
 
 /// Receives the message, checks access and handles the call.
@@ -190,6 +193,7 @@ async fn handle_call<'a>(
         connection: call_head.connection,
         auth_info: caller.auth_info(),
         message: &message,
+        is_probe: &call_head.is_probe,
     };
     let allowed = route
         .rule

@@ -268,6 +268,8 @@ pub(crate) struct CallRecord {
     /// `None` unless durations are measured.
     started_at: Option<Instant>,
     pub(crate) code: Code,
+    /// The call was a health probe that counts a denial as success, so the history does too.
+    pub(crate) is_probe: bool,
 }
 
 impl CallRecord {
@@ -278,6 +280,7 @@ impl CallRecord {
             metrics: Rc::clone(metrics),
             started_at: metrics.handling_seconds.as_ref().map(|_| Instant::now()),
             code: Code::Cancelled,
+            is_probe: false,
         }
     }
 }
@@ -292,6 +295,7 @@ impl Drop for CallRecord {
         match self.code {
             Code::Ok if metrics.has_request_stream => {}
             Code::Ok => metrics.history.count_success(metrics.history_type),
+            _ if self.is_probe => metrics.history.count_success(metrics.history_type),
             Code::Cancelled if metrics.is_open_ended => {}
             code => metrics.history.count_failure(code as usize),
         }

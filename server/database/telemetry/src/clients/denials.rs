@@ -46,10 +46,6 @@ impl Denials {
             required,
         } = request;
 
-        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health.
-        if operation == "Range" && required.contains(&RequiredPermission::read(b"health", &[])) {
-            return;
-        }
         let Some(user) = caller.user_name() else {
             return;
         };
