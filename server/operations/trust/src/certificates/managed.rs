@@ -8,6 +8,7 @@
 //! it must not, because a thief may have the key, so it generates a new one.
 
 use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -306,6 +307,7 @@ pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
     handle.ca().wait_created().await;
     let mut retry_at = Instant::now();
     let mut failing_since: Option<Instant> = None;
+    let mut directories = Vec::new();
     loop {
         let ca_state = handle.ca().state();
         let adopted = adopt_inherited(&files, &ca_state);
@@ -319,7 +321,14 @@ pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
             let saved = managed.observe_and_save(&ca_state, &files);
             failures.extend(saved.err().map(|error| error.to_string()));
         }
-        if Instant::now() < retry_at {
+
+        // Each attempt issues a certificate, so retries are rare. A changed directory may have been repaired, though.
+        let before = std::mem::take(&mut directories);
+        if failing_since.is_some() {
+            directories = all.iter().map(directory_state).collect();
+        }
+        let has_changed = !before.is_empty() && before != directories;
+        if Instant::now() < retry_at && !has_changed {
             sleep(CHECK_INTERVAL).await;
             continue;
         }
@@ -355,6 +364,12 @@ pub(crate) async fn renewal_loop(handle: MemberHandle, files: PkiDir, keys: Arc<
         handle.local_checks().set(RENEWAL_FAILED, detail);
         sleep(CHECK_INTERVAL).await;
     }
+}
+
+/// Returns the owner, the group, and the type and mode of a certificate's directory; `None` if it cannot be examined.
+fn directory_state(managed: &Managed) -> Option<[u32; 3]> {
+    let metadata = std::fs::metadata(&managed.0.dir).ok()?;
+    Some([metadata.uid(), metadata.gid(), metadata.mode()])
 }
 
 async fn renew(
