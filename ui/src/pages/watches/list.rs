@@ -112,10 +112,10 @@ fn Tiles(cluster: Memo<ClusterWatches>) -> impl IntoView {
     let delivered = Signal::derive(move || {
         let peak = events.with(|events| events.values().fold(0.0, f64::max));
         Stat::measured(
-            events.with(Line::latest),
+            events.with(Line::mean),
             Unit::Rate,
             "",
-            format!("peak {}", format::rate(peak)),
+            format!("average · peak {}", format::rate(peak)),
         )
     });
     let behind = Signal::derive(move || {
