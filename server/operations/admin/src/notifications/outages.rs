@@ -45,17 +45,54 @@ pub(super) async fn ended(admin: &Admin) -> Vec<EndedOutage> {
     let mut pauses = availability::pauses(admin).await;
     pauses.retain(|pause| !pause.is_brief && !pause.outage.is_ongoing);
 
-    // Receivers may use the ID to detect repetitions, so it must differ between clusters.
-    let cluster_id = admin.member.identity().cluster_id.0;
+    // Receivers may use the ID to detect repetitions, so it must differ between sites.
+    let site = site_number(
+        admin.member.identity().cluster_id.0,
+        admin.member.ca_state().trust_domain(),
+        &admin.overview().identity.cluster_name,
+    );
     let now = admin.member.time().now;
     let convert = |pause: Pause| {
         let end = Timestamp::from_unsigned_ms(pause.end_unix_ms);
         EndedOutage {
-            id: format!("{:016x}", cluster_id ^ pause.id()),
+            id: format!("{:016x}", site ^ pause.id()),
             outage: pause.outage,
             end,
             age: now.distance(end),
         }
     };
     pauses.into_iter().map(convert).collect()
+}
+
+/// Returns a number that tells sites apart. Identically configured ones share their cluster ID, so this adds the trust
+/// domain, or the name if there is no CA. The hash is FNV-1a, because all releases must derive the same number.
+fn site_number(cluster_id: u64, trust_domain: &[u8], name: &str) -> u64 {
+    const FNV_OFFSET: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x0100_0000_01b3;
+
+    let site = if trust_domain.is_empty() {
+        name.as_bytes()
+    } else {
+        trust_domain
+    };
+
+    // The cluster ID comes last, so that similar names differ in more than the low bits, as terms do.
+    let id = cluster_id.to_le_bytes();
+    site.iter().chain(&id).fold(FNV_OFFSET, |hash, byte| {
+        (hash ^ u64::from(*byte)).wrapping_mul(FNV_PRIME)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::site_number;
+
+    #[test]
+    fn sites_with_the_same_cluster_id_differ() {
+        assert_ne!(site_number(7, &[1; 16], "a"), site_number(7, &[2; 16], "a"));
+        assert_ne!(site_number(7, &[], "a"), site_number(7, &[], "b"));
+
+        // With a CA, a new name does not repeat a notification.
+        assert_eq!(site_number(7, &[1; 16], "a"), site_number(7, &[1; 16], "b"));
+    }
 }
