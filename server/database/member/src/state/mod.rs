@@ -33,6 +33,7 @@ use kvorum_proto::kvorumpb::PeerReplaceRequest;
 use kvorum_storage::RaftLog;
 use kvorum_telemetry::Telemetry;
 use kvorum_telemetry::history::availability::Moment;
+use kvorum_types::Timestamp;
 use tokio::sync::mpsc;
 
 use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
@@ -143,6 +144,10 @@ impl MemberState {
             uptime: Duration::from_millis(self.clock.now_ms()),
             time: time.now,
             is_time_known: time.is_known,
+            clock_offset_ms: time
+                .now
+                .unix_ms()
+                .saturating_sub(Timestamp::now().unix_ms()),
         }
     }
 

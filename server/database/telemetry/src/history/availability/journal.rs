@@ -34,6 +34,8 @@ pub(super) struct Status {
     pub(super) worked: Timestamp,
     /// False if no clock was set at that moment.
     pub(super) is_time_known: bool,
+    /// Cluster time minus the time of this host's clock at that moment, in milliseconds.
+    pub(super) clock_offset_ms: i64,
     /// Why this member has not seen the cluster work since.
     pub(super) cause: Option<OutageCause>,
 }
@@ -191,6 +193,7 @@ fn encode_status(status: &Status) -> SlotData {
         out.put_u64_le(status.term);
         out.put_i64_le(status.worked.unix_ms());
         out.put_u8(u8::from(status.is_time_known));
+        out.put_i64_le(status.clock_offset_ms);
         put_cause(out, status.cause.as_ref());
     })
 }
@@ -200,6 +203,7 @@ fn decode_status(input: &mut &[u8]) -> Status {
         term: input.get_u64_le(),
         worked: Timestamp::from_unix_ms(input.get_i64_le()),
         is_time_known: input.get_u8() != 0,
+        clock_offset_ms: input.get_i64_le(),
         cause: get_cause(input),
     }
 }

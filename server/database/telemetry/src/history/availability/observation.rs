@@ -14,6 +14,8 @@ pub struct Moment {
     pub time: Timestamp,
     /// False if no clock is set, so that `time` is only a lower bound.
     pub is_time_known: bool,
+    /// Cluster time minus the time of this host's clock, in milliseconds.
+    pub clock_offset_ms: i64,
 }
 
 impl Moment {

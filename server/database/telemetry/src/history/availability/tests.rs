@@ -26,6 +26,8 @@ struct Host {
     /// Time of its last trace on disk.
     saved_s: u64,
     last_log_write: Option<Timestamp>,
+    /// Seconds by which its own clock is ahead of the cluster time.
+    ahead_s: u32,
 }
 
 #[derive(Default)]
@@ -58,6 +60,7 @@ impl Site {
             uptime: Duration::from_secs(self.now_s - self.hosts[index].started_s),
             time: at(self.now_s) - Duration::from_secs(self.clock_error_s),
             is_time_known: true,
+            clock_offset_ms: -1000 * i64::from(self.hosts[index].ahead_s),
         }
     }
 
@@ -81,7 +84,7 @@ impl Site {
             let host = &mut self.hosts[*index];
             let previous = PreviousRun {
                 term: 0,
-                last_sample: at(host.saved_s),
+                last_sample: at(host.saved_s + u64::from(host.ahead_s)),
                 last_log_write: host.last_log_write,
             };
             host.tracker = Some(Tracker::open(&host.slots, previous));
@@ -410,4 +413,17 @@ fn full_journal_shortens_the_period() {
     let availability = site.availability();
     assert_eq!(availability.outages.len(), 96);
     assert_eq!(availability.since_unix_ms, at(680).unsigned_ms());
+}
+
+#[test]
+fn clock_that_is_ahead_does_not_shorten_a_blackout() {
+    let mut site = Site::new();
+    site.hosts[1].ahead_s = 40;
+    site.run(100);
+    site.hosts[1].last_log_write = Some(at(740));
+    site.black_out(53, 0);
+    site.elect(0, None);
+    site.run(10);
+
+    assert_eq!(site.availability().outages[0].duration_ms, Some(53_000));
 }

@@ -35,7 +35,7 @@ pub(super) const UNSEEN: OutageCause = OutageCause::NoQuorum {
     unreachable: Vec::new(),
 };
 
-/// Traces that the previous run has left outside the journal.
+/// Traces that the previous run has left outside the journal. Their times are by this host's clock.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PreviousRun {
     /// Term of the last recorded election, 0 for none.
@@ -44,6 +44,19 @@ pub(crate) struct PreviousRun {
     pub(crate) last_sample: Timestamp,
     /// Time of the last write to the Raft log.
     pub(crate) last_log_write: Option<Timestamp>,
+}
+
+impl PreviousRun {
+    /// Converts the traces to cluster time, given the clock offset of that run. The offset may differ after a boot.
+    fn in_cluster_time(self, offset_ms: i64) -> Self {
+        let convert =
+            |time: Timestamp| Timestamp::from_unix_ms(time.unix_ms().saturating_add(offset_ms));
+        Self {
+            term: self.term,
+            last_sample: convert(self.last_sample),
+            last_log_write: self.last_log_write.map(convert),
+        }
+    }
 }
 
 /// Whether this member sees the cluster work. Times are uptimes.
@@ -108,6 +121,12 @@ impl Tracker {
 
         // After a rollback, a release without the journal has recorded later elections.
         journal.status.take_if(|status| status.term < previous.term);
+
+        let offset_ms = journal
+            .status
+            .as_ref()
+            .map_or(0, |status| status.clock_offset_ms);
+        let previous = previous.in_cluster_time(offset_ms);
 
         let mut phase = Phase::New;
         let mut unseen_stop = None;
@@ -433,8 +452,10 @@ impl Tracker {
         }
 
         let is_current = self.journal.status.as_ref().is_some_and(|saved| {
-            (saved.term, saved.is_time_known, &saved.cause)
-                == (status.term, status.is_time_known, &status.cause)
+            let drift_ms = saved.clock_offset_ms.abs_diff(status.clock_offset_ms);
+            Duration::from_millis(drift_ms) < CLOCK_STEP_MIN
+                && (saved.term, saved.is_time_known, &saved.cause)
+                    == (status.term, status.is_time_known, &status.cause)
         });
         if has_stepped || !is_current {
             self.journal.status = Some(status);
@@ -446,6 +467,7 @@ impl Tracker {
             term: self.term,
             worked: now.time_at(worked),
             is_time_known: now.is_time_known,
+            clock_offset_ms: now.clock_offset_ms,
             cause,
         }
     }
