@@ -52,7 +52,11 @@ fn lost_quorum_names_its_hosts() {
     wait_for(&cluster.members[2], &["status"], &["No outage in"]);
 
     (0..2).for_each(|index| cluster.kill(index));
-    wait_for(&cluster.members[2], &["status"], &["still down"]);
+    wait_for(
+        &cluster.members[2],
+        &["status"],
+        &["this member has had no quorum"],
+    );
     (0..2).for_each(|index| cluster.spawn(index));
 
     // This member was not running, so it needs the record of the survivor.

@@ -37,6 +37,9 @@ pub struct Outage {
     pub is_upper_bound: bool,
     /// True if it has not ended.
     pub is_ongoing: bool,
+    /// True if it is ongoing and no majority of the voters has responded, so that the others may still be serving.
+    #[serde(default)]
+    pub is_unconfirmed: bool,
     /// What the members observed.
     pub cause: OutageCause,
 }
@@ -86,18 +89,31 @@ impl Availability {
     /// Returns one line such as "Down twice in 14 days, for 3 min 7 s".
     #[must_use]
     pub fn summary(&self) -> String {
+        let confirmed = self.summarize_confirmed();
+        match self.outages.iter().find(|outage| outage.is_unconfirmed) {
+            Some(outage) => format!(
+                "{confirmed}; this member has had no quorum for {}",
+                describe_duration(outage.duration_ms, outage.is_upper_bound)
+            ),
+            None => confirmed,
+        }
+    }
+
+    /// Summarizes the outages that are known to have affected the whole cluster.
+    fn summarize_confirmed(&self) -> String {
+        let outages = || self.outages.iter().filter(|outage| !outage.is_unconfirmed);
         let period = match self.until_unix_ms.saturating_sub(self.since_unix_ms) {
             ms if ms < 2 * DAY_MS => format::duration(ms),
             ms => format!("{} days", ms.saturating_add(DAY_MS / 2) / DAY_MS),
         };
-        let times = match self.outages.len() {
+        let times = match outages().count() {
+            0 if !self.outages.is_empty() => return format!("No confirmed outage in {period}"),
             0 => return format!("No outage in {period}"),
             1 => "once".to_owned(),
             2 => "twice".to_owned(),
             count => format!("{count} times"),
         };
 
-        let outages = || self.outages.iter();
         let known = || outages().filter_map(|outage| outage.duration_ms);
         let total_ms = known().reduce(u64::saturating_add);
         let is_upper_bound =
@@ -105,7 +121,7 @@ impl Availability {
         let total = describe_duration(total_ms, is_upper_bound);
 
         let mut text = format!("Down {times} in {period}, for {total}");
-        if total_ms.is_some() && known().count() < self.outages.len() {
+        if total_ms.is_some() && known().count() < outages().count() {
             text += " plus an unknown time";
         }
         if outages().any(|outage| outage.is_ongoing) {
@@ -119,8 +135,13 @@ impl Outage {
     /// Returns a line such as "Down for 2 min 14 s: no quorum, because b and c were unavailable".
     #[must_use]
     pub fn describe(&self) -> String {
+        let scope = if self.is_unconfirmed {
+            " on this member"
+        } else {
+            ""
+        };
         format!(
-            "Down for {}: {}",
+            "Down{scope} for {}: {}",
             self.describe_duration(),
             self.describe_cause()
         )
@@ -223,6 +244,7 @@ mod tests {
                 }
             ),
             is_ongoing: false,
+            is_unconfirmed: false,
             cause,
         }
     }
@@ -281,6 +303,29 @@ mod tests {
                 "Down for 2 min 14 s so far: no quorum, because b and c are unavailable",
                 "Down for an unknown time: all members were shut down; the clocks were not set, or had moved backward",
             ]
+        );
+    }
+
+    #[test]
+    fn minority_speaks_only_for_itself() {
+        let outage = Outage {
+            is_ongoing: true,
+            is_unconfirmed: true,
+            ..lost_quorum()
+        };
+        assert_eq!(
+            outage.describe(),
+            "Down on this member for 2 min 14 s so far: no quorum, because b and c are unavailable"
+        );
+
+        let availability = Availability {
+            until_unix_ms: 14 * DAY_MS,
+            outages: vec![outage],
+            ..Availability::default()
+        };
+        assert_eq!(
+            availability.summary(),
+            "No confirmed outage in 14 days; this member has had no quorum for 2 min 14 s"
         );
     }
 

@@ -155,6 +155,7 @@ pub(crate) mod tests {
             duration_ms,
             is_upper_bound: false,
             is_ongoing: false,
+            is_unconfirmed: false,
             cause: OutageCause::NoLeader,
         };
         Availability {

@@ -142,6 +142,12 @@ pub fn leader_event(change: &LeaderChange) -> ClusterEvent {
 
 fn outage_event(pause: &Pause) -> ClusterEvent {
     let outage = &pause.outage;
+    let scope = if outage.is_unconfirmed {
+        " on this member"
+    } else {
+        ""
+    };
+
     ClusterEvent {
         id: if outage.is_ongoing {
             "outage-ongoing".to_owned()
@@ -151,7 +157,7 @@ fn outage_event(pause: &Pause) -> ClusterEvent {
         unix_ms: outage.start_unix_ms,
         kind: EventKind::Outage,
         severity: outage.severity(),
-        title: format!("down for {}", outage.describe_duration()),
+        title: format!("down{scope} for {}", outage.describe_duration()),
         detail: outage.describe_cause(),
         ..ClusterEvent::default()
     }

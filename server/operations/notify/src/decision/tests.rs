@@ -123,6 +123,7 @@ impl Cluster {
                 duration_ms: Some(53_000),
                 is_upper_bound: false,
                 is_ongoing: false,
+                is_unconfirmed: false,
                 cause,
             },
             end: Timestamp::from_unsigned_ms(self.now_ms),

@@ -245,6 +245,7 @@ fn decode_pause(input: &mut &[u8]) -> Option<Pause> {
             duration_ms: get_optional(input),
             is_upper_bound: input.get_u8() != 0,
             is_ongoing: false,
+            is_unconfirmed: false,
             cause: get_cause(input)?,
         },
     })

@@ -351,6 +351,7 @@ impl Tracker {
                 duration_ms: duration.map(millis),
                 is_upper_bound: cause == CRASH,
                 is_ongoing: false,
+                is_unconfirmed: false,
                 cause,
             },
         })
