@@ -33,6 +33,7 @@ use parking_lot::Mutex;
 
 use availability::{AvailabilityRecord, ClusterView, Moment, PreviousRun, Tracker};
 use leader_changes::with_current_names;
+use peer_copies::PeerSelection;
 use recorder::Recorder;
 
 pub use interval::Gauges;
@@ -141,7 +142,9 @@ impl History {
     /// Returns the step in seconds, and the metrics of the `span_s` seconds before `end`, oldest first.
     #[must_use]
     pub fn points(&self, end: Timestamp, span_s: u64) -> (u32, Vec<HistoryPoint>) {
-        self.recorder.lock().history(end.unsigned_s(), span_s)
+        // Merging is slow, and the replica thread takes this lock, so it is released first.
+        let selection = self.recorder.lock().select(end.unsigned_s(), span_s);
+        selection.finish()
     }
 
     /// Returns the metrics of the last full second.
@@ -179,10 +182,15 @@ impl History {
         since: Timestamp,
         reachable: &[u64],
     ) -> Vec<PeerHistory> {
-        let recorder = self.recorder.lock();
-        recorder
+        let (end_s, since_s) = (end.unsigned_s(), since.unsigned_s());
+
+        // As in `points`, the lock is released before the merge.
+        let selections = self
+            .recorder
+            .lock()
             .peers
-            .histories(end.unsigned_s(), span_s, since.unsigned_s(), reachable)
+            .select(end_s, span_s, since_s, reachable);
+        selections.into_iter().map(PeerSelection::finish).collect()
     }
 
     /// Returns the requests, errors and watchers of all members, from the points that the peers have sent.

@@ -172,15 +172,15 @@ impl PeerCopies {
         }
     }
 
-    /// Returns the points of each peer in a span. Of the peers in `reachable`, which report their own history, returns
+    /// Selects the points of each peer in a span. Of the peers in `reachable`, which report their own history, returns
     /// only the preserved failures.
-    pub(crate) fn histories(
+    pub(super) fn select(
         &self,
         end_unix_s: u64,
         span_s: u64,
         since_unix_s: u64,
         reachable: &[u64],
-    ) -> Vec<PeerHistory> {
+    ) -> Vec<PeerSelection> {
         let history = |(peer, copy): (&MemberId, &PeerCopy)| {
             let mut selection = Selection::new(end_unix_s, span_s, since_unix_s);
             if !reachable.contains(&peer.0) {
@@ -191,14 +191,34 @@ impl PeerCopies {
                 selection.add_seconds(&failure.peer_points);
             }
 
-            PeerHistory {
+            PeerSelection {
                 id: peer.0,
                 name: copy.name.clone(),
                 last_unix_s: copy.last_unix_s,
-                points: selection.finish().1,
+                selection,
             }
         };
         self.copies.iter().map(history).collect()
+    }
+}
+
+/// A [`PeerHistory`] whose points are not merged yet.
+pub(super) struct PeerSelection {
+    id: u64,
+    name: String,
+    last_unix_s: u64,
+    selection: Selection,
+}
+
+impl PeerSelection {
+    /// Merges the points.
+    pub(super) fn finish(self) -> PeerHistory {
+        PeerHistory {
+            id: self.id,
+            name: self.name,
+            last_unix_s: self.last_unix_s,
+            points: self.selection.finish().1,
+        }
     }
 }
 

@@ -220,12 +220,12 @@ impl Recorder {
         point_slot::encode(&self.latest)
     }
 
-    /// Returns the step in seconds and the points of the `span_s` seconds before `end_unix_s`, oldest first.
-    pub(crate) fn history(&self, end_unix_s: u64, span_s: u64) -> (u32, Vec<HistoryPoint>) {
+    /// Selects the points of the `span_s` seconds before `end_unix_s`.
+    pub(super) fn select(&self, end_unix_s: u64, span_s: u64) -> Selection {
         let mut selection = Selection::new(end_unix_s, span_s, 0);
         selection.add_tiers(TIERS, &self.slots, self.pushed_unix_s);
         self.peers.select_own(&mut selection);
-        selection.finish()
+        selection
     }
 
     /// Takes the unwritten slots as runs of consecutive slots, each with the index of its first slot.

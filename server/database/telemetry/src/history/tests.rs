@@ -59,7 +59,7 @@ fn restart_loses_only_downtime() {
     let (mut recorder, _) = Recorder::open(&disk);
     record(&mut recorder, restarted + 1..end + 1);
     for span_s in [600, 3600, 6 * 3600, 24 * 3600] {
-        let (step_s, points) = recorder.history(end, span_s);
+        let (step_s, points) = recorder.select(end, span_s).finish();
         let step_s = u64::from(step_s);
         assert!(points.len() <= 361, "{span_s} s: {} points", points.len());
 
@@ -94,7 +94,7 @@ fn records_interval_interrupted_by_restart() {
 
     let (mut recorder, _) = Recorder::open(&disk);
     let minute = |recorder: &Recorder| {
-        let (step_s, points) = recorder.history(START + 60, 24 * 3600);
+        let (step_s, points) = recorder.select(START + 60, 24 * 3600).finish();
         assert_eq!((step_s, points.len()), (240, 1));
         points[0].puts_per_s
     };
@@ -289,7 +289,10 @@ fn merged_points_have_the_quantiles_of_their_samples_after_a_restart() {
         }
         write(&mut recorder, &file.expect("the disk works"));
 
-        let (_, points) = Recorder::open(&disk).0.history(START + 240, 24 * 3600);
+        let (_, points) = Recorder::open(&disk)
+            .0
+            .select(START + 240, 24 * 3600)
+            .finish();
         assert_eq!(points.len(), 1);
         let pressure = Pressure {
             cpu_percent: 80.0,
@@ -319,7 +322,7 @@ fn one_write_in_an_hour_has_a_rate() {
         recorder.push(unix_s, &second, &gauges(unix_s));
     }
 
-    let (step_s, points) = recorder.history(start + 3360, 14 * 86_400);
+    let (step_s, points) = recorder.select(start + 3360, 14 * 86_400).finish();
     assert_eq!((points[0].puts_per_s * f64::from(step_s)).round(), 1.0);
 }
 
@@ -346,18 +349,23 @@ fn minutes_before_a_failure_outlive_the_rings_and_a_crash_loop() {
             .collect()
     };
     let exact: Vec<_> = (failed - 60..=failed).map(|at| (at % 100, 1)).collect();
-    let copies = recorder.peers.histories(failed, 60, 0, &[2]);
-    assert_eq!(
-        (&*copies[0].name, rates(&copies[0].points)),
-        ("b", exact.clone())
-    );
-    assert_eq!(rates(&recorder.history(failed, 60).1), exact);
+    let copy = recorder
+        .peers
+        .select(failed, 60, 0, &[2])
+        .remove(0)
+        .finish();
+    assert_eq!((&*copy.name, rates(&copy.points)), ("b", exact.clone()));
+    assert_eq!(rates(&recorder.select(failed, 60).finish().1), exact);
 
     // Earlier times have only the coarser points, at the same step.
-    let copies = recorder.peers.histories(START + 220, 19, 0, &[]);
+    let copy = recorder
+        .peers
+        .select(START + 220, 19, 0, &[])
+        .remove(0)
+        .finish();
     let coarse = [[(5, 10); 10], [(15, 10); 10]].concat();
-    assert_eq!(rates(&copies[0].points), coarse);
-    assert_eq!(rates(&recorder.history(START + 220, 19).1), coarse);
+    assert_eq!(rates(&copy.points), coarse);
+    assert_eq!(rates(&recorder.select(START + 220, 19).finish().1), coarse);
 }
 
 #[test]
