@@ -33,6 +33,8 @@ pub struct ClusterTime {
 pub struct TimeEstimator {
     earliest: Timestamp,
     settled: Option<Timestamp>,
+    /// Current time of the last estimate, if it was known.
+    previous: Option<Timestamp>,
     monotonic_ms: u64,
 }
 
@@ -44,6 +46,7 @@ impl TimeEstimator {
         Self {
             earliest,
             settled,
+            previous: None,
             monotonic_ms: 0,
         }
     }
@@ -58,7 +61,10 @@ impl TimeEstimator {
         let elapsed = Duration::from_millis(monotonic_ms.saturating_sub(self.monotonic_ms));
         self.monotonic_ms = self.monotonic_ms.max(monotonic_ms);
 
-        let now = self.majority(own, peers);
+        let expected = self.previous.map_or(own, |previous| previous + elapsed);
+        let now = self.majority(own, peers, expected);
+        self.previous = now;
+
         let settled = match (now, self.settled) {
             (Some(now), None) => now,
             (Some(now), Some(before)) => now.min(before + elapsed * CATCH_UP_FACTOR),
@@ -75,15 +81,27 @@ impl TimeEstimator {
         }
     }
 
-    /// Returns the median of the plausible readings, or this member's own if that is close to it.
-    fn majority(&self, own: Timestamp, peers: &[Timestamp]) -> Option<Timestamp> {
+    /// Returns the median of the plausible readings, or this member's own if that is close to it. `expected` continues
+    /// the previous estimate.
+    fn majority(
+        &self,
+        own: Timestamp,
+        peers: &[Timestamp],
+        expected: Timestamp,
+    ) -> Option<Timestamp> {
         let mut readings = [peers, &[own]].concat();
         readings.retain(|reading| *reading >= self.earliest);
         readings.sort_unstable();
 
-        // Of two middle readings, the one that has not jumped is closer to the settled time.
+        // Of two middle readings, the one that has not jumped is closer to the settled time. However, that lags after a
+        // downtime, and would then favor the slower of two clocks that merely differ.
         let middle = readings.get(readings.len().checked_sub(1)? / 2..=readings.len() / 2)?;
-        let reference = self.settled.unwrap_or(own);
+        let spread = middle.first()?.distance(*middle.last()?);
+        let reference = if spread <= Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs()) {
+            expected
+        } else {
+            self.settled.unwrap_or(own)
+        };
         let median = *middle
             .iter()
             .min_by_key(|reading| reading.distance(reference))?;
@@ -144,6 +162,17 @@ mod tests {
         assert_eq!(now(0, 0), at(NOW - 50_000));
         assert_eq!(now(2, 10_000), at(NOW + 10_000));
         assert_eq!(now(1, 11_000), at(NOW + 11_000));
+    }
+
+    #[test]
+    fn slow_peer_does_not_win_after_a_downtime() {
+        let mut estimator = TimeEstimator::new(at(BUILT), Some(at(NOW - DAY)));
+        for elapsed in [0_i64, 1000] {
+            let own = at(NOW + elapsed);
+            let slow = at(NOW + elapsed - 30_000);
+            let time = estimator.estimate(own, &[slow], elapsed.unsigned_abs());
+            assert_eq!(time.now, own);
+        }
     }
 
     #[test]

@@ -32,6 +32,8 @@ const BACKOFF_MIN: Duration = Duration::from_millis(20);
 const PROBE_DELAY: Duration = Duration::from_millis(60);
 /// Time for which a peer may be disconnected before that is logged as a warning. A restart or a join takes less.
 const ROUTINE_ABSENCE: Duration = Duration::from_secs(15);
+/// Longest round trip with which a peer's clock reading is used. A later one could outvote a correct clock.
+const READING_DELAY_MAX: Duration = Duration::from_secs(1);
 
 /// Adds jitter to a delay, so that members that disconnected at the same time do not retry in lockstep.
 pub(crate) fn jittered(backoff: Duration) -> Duration {
@@ -73,7 +75,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         peer.status.lock().is_untrusted = call.as_ref().is_err_and(is_untrusted);
         let address = call.as_ref().ok().and_then(|call| call.address);
         let (failure, reason) = match call {
-            Ok(call) => match send(&state, &peer, channel, call, input).await {
+            Ok(call) => match send(&state, &peer, channel, call, input, start).await {
                 Ok(Some(next)) => {
                     messages = next;
                     continue;
@@ -170,13 +172,14 @@ async fn probe(state: Arc<TransportState>, peer: Arc<RemotePeer>, address: Optio
 }
 
 /// Sends messages until the stream ends and the peer has received all of it. Returns the next stream, or `None` if this
-/// member is stopping. After an error, messages may have been lost.
+/// member is stopping. After an error, messages may have been lost. `called` is when the call began.
 async fn send(
     state: &TransportState,
     peer: &RemotePeer,
     channel: PeerChannel,
     mut call: Call<Streaming<PeerPong>>,
     input: QueueInput,
+    called: Instant,
 ) -> Result<Option<(QueueInput, QueuedMessages)>, TransportError> {
     let queue = peer.queue(channel);
     let _open = state.streams.clone();
@@ -204,7 +207,10 @@ async fn send(
                 };
                 idle_ticks = 0;
                 if channel == PeerChannel::Control {
-                    state.options.clock.set_peer(peer.id, pong.unix_ms.map(Timestamp::from_unix_ms));
+                    let first = input.is_some().then_some(called);
+                    if is_prompt(&pong, first, ping.map(|(sent, _)| sent)) {
+                        state.options.clock.set_peer(peer.id, pong.unix_ms.map(Timestamp::from_unix_ms));
+                    }
                     state.history.receive(peer.id, &mut position, &pong.history);
                     peer.status.lock().record_leader(pong.leader, state.progress().leader);
                     peer.status.lock().record_log_wait(Duration::from_millis(pong.log_wait_ms));
@@ -248,6 +254,13 @@ async fn send(
     Err(TransportError::Unresponsive(state.idle_timeout()))
 }
 
+/// Returns `true` if a pong is known to be recent. The first one answers the call, which began at `called`, and an echo
+/// answers the ping sent at `pinged`. The delay of any other pong is unknown.
+fn is_prompt(pong: &PeerPong, called: Option<Instant>, pinged: Option<Instant>) -> bool {
+    let requested = if pong.is_echo { pinged } else { called };
+    requested.is_some_and(|time| time.elapsed() <= READING_DELAY_MAX)
+}
+
 /// Reports that the control stream to a peer is open, with the build from its first pong.
 fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) {
     let build = PeerBuild {
@@ -269,4 +282,26 @@ fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) 
         peer: peer.id,
         build,
     });
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_prompt_pongs_count_as_clock_readings() {
+        let pong = |is_echo| PeerPong {
+            is_echo,
+            ..PeerPong::default()
+        };
+        let late = Instant::now().checked_sub(READING_DELAY_MAX * 2);
+        // In the future, so that a pause of this test does not matter.
+        let recent = Some(Instant::now() + Duration::from_secs(600));
+
+        assert!(is_prompt(&pong(true), None, recent));
+        assert!(is_prompt(&pong(false), recent, None));
+        assert!(!is_prompt(&pong(true), None, late));
+        assert!(!is_prompt(&pong(false), late, None));
+        assert!(!is_prompt(&pong(false), None, recent));
+    }
 }
