@@ -8,6 +8,7 @@ use kvorum_admin_api::{
     StoreStatus,
 };
 use kvorum_core::MemberId;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::{MemberHandle, Offline};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_settings::CLUSTER_NAME;
@@ -128,11 +129,10 @@ impl OverviewReader {
         all
     }
 
-    /// Returns the checks, without those after 0.1.0 that have no result. Restarts make checks unknown, and the commands and
-    /// the console of 0.1.0 must be able to finish an upgrade or a rollback.
     fn listed_checks(&self) -> Vec<HealthCheck> {
         let mut checks = self.checks.borrow().clone();
-        checks.retain(|check| check.name.is_in_first_release() || check.known_severity().is_some());
+        let level = self.handle.feature_level().level;
+        checks.retain(|check| is_listed(check, level));
         checks
     }
 
@@ -189,6 +189,13 @@ impl OverviewReader {
     }
 }
 
+/// The commands of 0.1.0 cannot decode an overview with a check that they lack. Such a check is therefore listed only once a
+/// rollback is no longer possible, and only if it has a result.
+fn is_listed(check: &HealthCheck, level: FeatureLevel) -> bool {
+    check.name.is_in_first_release()
+        || (level >= FeatureLevel::V0_2 && check.known_severity().is_some())
+}
+
 fn alarm(raised: &pb::AlarmMember) -> Alarm {
     let kind = pb::AlarmType::try_from(raised.alarm);
     let kind = kind.map_or_else(
@@ -207,4 +214,21 @@ fn millis(duration: Duration) -> u64 {
 
 fn unsigned(n: i64) -> u64 {
     u64::try_from(n).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_admin_api::health::{CheckName, CheckSeverity};
+
+    use super::*;
+
+    #[test]
+    fn new_check_is_not_listed_while_a_rollback_is_possible() {
+        let failing = |name| HealthCheck::new(name, CheckSeverity::Warning, "", String::new());
+        let pruning = failing(CheckName::BackupPruning);
+
+        assert!(!is_listed(&pruning, FeatureLevel::BASE));
+        assert!(is_listed(&pruning, FeatureLevel::V0_2));
+        assert!(is_listed(&failing(CheckName::Quota), FeatureLevel::BASE));
+    }
 }
