@@ -16,7 +16,7 @@ use crate::rejection::Rejection;
 
 /// Lag in log entries above which the check fails (etcd: SnapshotCatchUpEntries), and above which it keeps failing.
 const LAG_FAIL: u64 = 5000;
-const LAG_CLEAR: u64 = 1000;
+pub(super) const LAG_CLEAR: u64 = 1000;
 /// Time for which mixed versions are only advice, so that scripts can wait for a healthy cluster during an upgrade.
 const UPGRADE_MS: u64 = 24 * 3600 * 1000;
 /// Time for which a connected voter may send no report, as during its start.
@@ -168,11 +168,11 @@ pub(super) fn silent_voters(
     checks
 }
 
-/// Reports the voters that lag. One that has just returned is still catching up, until `is_settled` holds for it.
+/// Reports the voters that lag. One counts as still catching up until `has_lasted` holds for its lag.
 pub(super) fn member_lag(
     overview: &Overview,
     tracker: &Tracker,
-    is_settled: impl Fn(&MemberStatus) -> bool,
+    has_lasted: impl Fn(&MemberStatus) -> bool,
 ) -> Vec<HealthCheck> {
     let name = CheckName::MemberLag;
     let check = |member: &MemberStatus| {
@@ -184,7 +184,7 @@ pub(super) fn member_lag(
         if behind <= tracker.threshold(name, &subject, LAG_FAIL, LAG_CLEAR) {
             return None;
         }
-        if !is_settled(member) {
+        if !has_lasted(member) {
             return Some(HealthCheck::unknown(name).about(&subject));
         }
 

@@ -12,7 +12,7 @@ use kvorum_types::Timestamp;
 use super::backups::BackupChecks;
 use super::cluster_input::ClusterInput;
 use super::member_checks::FAILOVER_WINDOW;
-use super::membership::{self, JOIN_GRACE, MembershipChecks, RESTART_GRACE};
+use super::membership::{self, MembershipChecks, RESTART_GRACE};
 use super::tracker::{Tracker, link};
 use super::{availability, space};
 use crate::process::member_health::MEMBER_CHECKS;
@@ -78,7 +78,7 @@ impl ClusterChecks {
             results.extend(availability::member_lag(
                 overview,
                 &self.tracker,
-                |member| self.membership.is_online_for(member, JOIN_GRACE),
+                |member| self.membership.has_lasting_lag(member),
             ));
             results.extend(availability::mixed_versions(overview, &self.tracker));
             results.extend(space::alarms(input));

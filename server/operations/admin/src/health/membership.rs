@@ -23,7 +23,9 @@ const ELECTION_GRACE: Duration = Duration::from_secs(3);
 /// Time for which a member may be offline, as during a restart.
 pub(super) const RESTART_GRACE: Duration = Duration::from_secs(15);
 /// Time for which a host that should vote may make no progress toward that.
-pub(super) const JOIN_GRACE: Duration = Duration::from_secs(60);
+const JOIN_GRACE: Duration = Duration::from_secs(60);
+/// Time for which a member may lag while it is online, as after its return.
+const LAG_GRACE: Duration = Duration::from_secs(60);
 /// Time without a chunk after which a snapshot transfer no longer counts as progress. Reports are seconds apart.
 const TRANSFER_IDLE: Duration = Duration::from_secs(5);
 /// Number of snapshot transfers after which a join is failing. Each attempt advances, so the grace period would not end.
@@ -48,6 +50,8 @@ impl GraceTimer {
 #[derive(Clone, Copy, Debug)]
 struct MemberRecord {
     offline: GraceTimer,
+    /// Stands still while the member is offline, so that an absence neither uses up the grace period nor renews it.
+    lagging: GraceTimer,
     /// When it was last offline, or else first seen.
     last_offline: Duration,
     /// When it last came closer to a vote, or else was first seen.
@@ -79,6 +83,7 @@ impl MembershipChecks {
         for member in &input.overview.members {
             let mut record = previous.get(&member.id).copied().unwrap_or(MemberRecord {
                 offline: GraceTimer::default(),
+                lagging: GraceTimer::default(),
                 last_offline: now,
                 last_progress: now,
                 least_behind: u64::MAX,
@@ -88,6 +93,9 @@ impl MembershipChecks {
             record.offline.advance(is_offline, step, RESTART_GRACE);
             if is_offline {
                 record.last_offline = now;
+            } else if let Some(behind) = member.entries_behind {
+                let is_lagging = behind > availability::LAG_CLEAR;
+                record.lagging.advance(is_lagging, step, LAG_GRACE);
             }
 
             let behind = member.entries_behind.unwrap_or(u64::MAX);
@@ -109,6 +117,12 @@ impl MembershipChecks {
     pub(super) fn is_online_for(&self, member: &MemberStatus, duration: Duration) -> bool {
         let record = self.members.get(&member.id);
         record.is_some_and(|record| self.now.saturating_sub(record.last_offline) >= duration)
+    }
+
+    /// Returns `true` if a member has lagged for longer than it may take to catch up.
+    pub(super) fn has_lasting_lag(&self, member: &MemberStatus) -> bool {
+        let record = self.members.get(&member.id);
+        record.is_some_and(|record| record.lagging.0 >= LAG_GRACE)
     }
 
     /// Returns the failing checks of a cluster that has a quorum.

@@ -671,6 +671,20 @@ fn restart_is_no_warning_but_a_crash_loop_is() {
 }
 
 #[test]
+fn brief_absence_does_not_renew_the_grace_period_of_a_lag() {
+    let mut cluster = Cluster::new();
+    cluster.overview.members[2].entries_behind = Some(9000);
+
+    for expected in [Unknown, Warning, Warning] {
+        cluster.set_reachable(2, false);
+        cluster.run(5);
+        cluster.set_reachable(2, true);
+        cluster.run(55);
+        assert_eq!(cluster.check(CheckName::MemberLag).severity, expected);
+    }
+}
+
+#[test]
 fn election_is_critical_only_if_it_lasts() {
     let mut cluster = Cluster::new();
     cluster.overview.raft.leader_id = None;
