@@ -58,6 +58,27 @@ struct MemberRecord {
     last_progress: Duration,
     /// Smallest lag so far, in log entries.
     least_behind: u64,
+    transfer: RunningTransfer,
+}
+
+/// Progress of the current snapshot transfer to a member.
+#[derive(Clone, Copy, Debug, Default)]
+struct RunningTransfer {
+    /// Number of transfers that have ended before it.
+    ended: u32,
+    /// Time for which it has advanced.
+    advanced: Duration,
+}
+
+impl RunningTransfer {
+    fn observe(&mut self, transfer: &TransferReport, step: Duration) {
+        let ended = count_ended(transfer);
+        if std::mem::replace(&mut self.ended, ended) != ended {
+            self.advanced = Duration::ZERO;
+        } else if is_advancing(transfer, TRANSFER_IDLE) {
+            self.advanced += step;
+        }
+    }
 }
 
 /// Evaluator of `no-leader`, and of `member-down` for members that are offline and hosts that do not vote.
@@ -87,6 +108,7 @@ impl MembershipChecks {
                 last_offline: now,
                 last_progress: now,
                 least_behind: u64::MAX,
+                transfer: RunningTransfer::default(),
             });
 
             let is_offline = member.unreachable_since_unix_ms.is_some();
@@ -96,6 +118,10 @@ impl MembershipChecks {
             } else if let Some(behind) = member.entries_behind {
                 let is_lagging = behind > availability::LAG_CLEAR;
                 record.lagging.advance(is_lagging, step, LAG_GRACE);
+            }
+
+            if let Some(transfer) = transfer_to(input, member) {
+                record.transfer.observe(transfer, step);
             }
 
             let behind = member.entries_behind.unwrap_or(u64::MAX);
@@ -146,7 +172,7 @@ impl MembershipChecks {
             };
             if should_vote(input, member) {
                 let stalled = self.now.saturating_sub(record.last_progress);
-                checks.push(join(input, member, stalled));
+                checks.push(join(input, member, stalled, record.transfer));
             } else if let Some(mut check) = down.remove(&member_label(member)) {
                 // No routine work stalls a disk.
                 if record.offline.0 < RESTART_GRACE && !member.is_disk_stalled {
@@ -167,7 +193,7 @@ impl MembershipChecks {
 pub(super) fn is_starting(input: &ClusterInput<'_>) -> bool {
     let mut transfers = input.own_transfers.iter();
     let is_receiving = input.overview.members.is_empty()
-        && transfers.any(|transfer| is_advancing(transfer, JOIN_GRACE));
+        && transfers.any(|transfer| !is_repeating(transfer) && is_advancing(transfer, JOIN_GRACE));
     input.overview.now.is_starting && (input.elapsed < START_GRACE || is_receiving)
 }
 
@@ -217,13 +243,17 @@ fn transfer_to<'a>(
     transfers.find(|transfer| transfer.peer == member.id)
 }
 
+fn count_ended(transfer: &TransferReport) -> u32 {
+    transfer.completed.saturating_add(transfer.failed)
+}
+
 fn is_repeating(transfer: &TransferReport) -> bool {
-    transfer.completed.saturating_add(transfer.failed) >= TRANSFERS_MAX
+    count_ended(transfer) >= TRANSFERS_MAX
 }
 
 fn is_advancing(transfer: &TransferReport, idle_max: Duration) -> bool {
     let is_recent = |idle_s: u64| idle_s < idle_max.as_secs();
-    !is_repeating(transfer) && transfer.idle_s.is_some_and(is_recent)
+    transfer.idle_s.is_some_and(is_recent)
 }
 
 fn is_copying_state(input: &ClusterInput<'_>, member: &MemberStatus) -> bool {
@@ -233,10 +263,16 @@ fn is_copying_state(input: &ClusterInput<'_>, member: &MemberStatus) -> bool {
 }
 
 /// Reports a learner that should vote, and has made no progress for `stalled`.
-fn join(input: &ClusterInput<'_>, member: &MemberStatus, stalled: Duration) -> HealthCheck {
+fn join(
+    input: &ClusterInput<'_>,
+    member: &MemberStatus,
+    stalled: Duration,
+    running: RunningTransfer,
+) -> HealthCheck {
     let subject = listed_name(input, member).unwrap_or_else(|| member_label(member));
 
-    let is_failing = transfer_to(input, member).is_some_and(is_repeating);
+    let is_failing =
+        transfer_to(input, member).is_some_and(is_repeating) && running.advanced < JOIN_GRACE;
     if stalled < JOIN_GRACE && !is_failing {
         let detail = format!("{subject} is joining, and has no vote until it has caught up.");
         return host_check(Advice, "Member joining", &subject, detail);

@@ -597,6 +597,21 @@ fn spare_that_fails_to_receive_its_snapshot_is_a_warning_with_the_cause() {
 }
 
 #[test]
+fn steady_transfer_ends_the_warning_about_earlier_ones() {
+    let mut cluster = Cluster::new();
+    cluster.swap_c();
+    for failed in [3, 4] {
+        cluster.reports[0].transfers = transfer(failed);
+        assert_eq!(cluster.run(60), "Join failing");
+        assert_eq!(cluster.run(1), WAITING);
+        assert_eq!(cluster.run(100), WAITING);
+    }
+
+    cluster.reports[0].transfers[0].idle_s = Some(5);
+    assert_eq!(cluster.run(60), "Join failing");
+}
+
+#[test]
 fn join_is_no_warning_while_it_makes_progress() {
     let mut cluster = Cluster::new();
     cluster.swap_c();
