@@ -1,12 +1,14 @@
 //! API of the backup service for the console.
 
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use kvorum_admin_api::BackupReport;
 use kvorum_admin_api::backups::{BackupInventory, BackupState};
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::SettingsView;
+use kvorum_settings::BACKUP_TARGET;
 use tokio::sync::watch;
 
 use super::archive::member_keys;
@@ -143,6 +145,12 @@ impl BackupService {
         let Some(config) = settings::check(handle, view, self.host())? else {
             return Ok(());
         };
+
+        // The host remembers only the folder in the saved target, and a test of another one must not replace that.
+        let saved = handle.settings().view().get(BACKUP_TARGET);
+        if saved.map(PathBuf::from) != view.get(BACKUP_TARGET).map(PathBuf::from) {
+            return Ok(());
+        }
 
         if let Some(folder) = SiteFolder::new(handle, &config.target, self.host().data_dir()) {
             let checked = tokio::task::spawn_blocking(move || folder.check());

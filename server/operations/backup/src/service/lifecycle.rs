@@ -1,5 +1,6 @@
 //! Starts, reconfigures and stops the backup task as the settings change.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -142,8 +143,12 @@ async fn run(
             let _ = tokio::time::timeout(SWITCH_TIMEOUT, task.finish()).await;
             if next.is_none() {
                 task.archive.discard_spool();
-                forget_folder(service.host().data_dir());
             }
+        }
+
+        let target = |config: &BackupConfig| PathBuf::from(&config.target);
+        if config.is_some() && next.as_ref().map(target) != config.as_ref().map(target) {
+            forget_folder(service.host().data_dir());
         }
         config = next;
     };
