@@ -93,6 +93,8 @@ struct BackupTask {
     snapshot: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
     /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
     uploaded: Option<UploadedSnapshot>,
+    /// Whether the last pruning has stopped at its time limit.
+    is_pruning: bool,
     /// Pending check for the site's folder, while another member is responsible.
     lookup: Option<JoinHandle<Result<bool, TargetError>>>,
     lookup_backoff: Backoff,
@@ -137,6 +139,7 @@ impl BackupTask {
             snapshot_backoff: Backoff::new(),
             snapshot: None,
             uploaded: None,
+            is_pruning: false,
             lookup: None,
             lookup_backoff: Backoff::new(),
             has_seen_folder: false,
@@ -221,6 +224,7 @@ impl BackupTask {
             }
         }
 
+        self.continue_pruning().await;
         self.collect_snapshot().await;
         if let Err(error) = self.write_snapshot().await {
             self.target_failed(BackupStep::Write, &error);

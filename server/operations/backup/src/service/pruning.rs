@@ -14,6 +14,8 @@ use super::BackupTask;
 const FAILURE_RECORD: &str = "backup-prune-failure";
 /// Time after the first failure from which another one counts as persistent.
 const GRACE: Duration = Duration::from_mins(5);
+/// Time after which pruning pauses until the next tick, because no changes are saved while it runs.
+const TIME_LIMIT: Duration = Duration::from_secs(5);
 
 /// Returns the state after a failed attempt at `now`.
 fn after_failure(earlier: Option<&PruneFailure>, error: String, now: Timestamp) -> PruneFailure {
@@ -41,7 +43,8 @@ impl BackupTask {
         };
         let time = self.handle.time();
         let since = time.settled - self.config.retention;
-        let result = timeline.writer.prune(since, time.now).await;
+        let result = timeline.writer.prune(since, time.now, TIME_LIMIT).await;
+        self.is_pruning = matches!(result, Ok(false));
 
         let recorded = self.recorded_prune_failure();
         let failure = result.err().map(|error| {
@@ -61,13 +64,27 @@ impl BackupTask {
     /// Prunes again if the last attempt of any member has failed.
     pub(super) async fn retry_pruning(&mut self) {
         let failure = self.recorded_prune_failure();
-        // A snapshot that has no entry yet would look abandoned if its upload has outlasted the retention.
-        let is_due = failure.is_some() && self.snapshot.is_none() && self.uploaded.is_none();
+        let is_due = failure.is_some() && self.can_prune();
 
         self.status.set_prune_failure(failure);
         if is_due {
             self.prune().await;
         }
+    }
+
+    /// Continues an attempt that has reached its time limit.
+    pub(super) async fn continue_pruning(&mut self) {
+        if self.is_pruning && self.can_prune() {
+            self.prune().await;
+            if !self.is_pruning {
+                self.publish_files().await;
+            }
+        }
+    }
+
+    /// A snapshot that has no entry yet would look abandoned if its upload has outlasted the retention.
+    fn can_prune(&self) -> bool {
+        self.snapshot.is_none() && self.uploaded.is_none()
     }
 }
 

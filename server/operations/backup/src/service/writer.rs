@@ -4,6 +4,8 @@
 //! position gives this member's position.** Otherwise a new timeline starts. That covers a reverted disk, a copy, a
 //! recovery, a restore, and changes that were compacted before they were archived.
 
+use std::time::{Duration, Instant};
+
 use bytes::Bytes;
 use kvorum_core::backend::Record;
 use kvorum_core::ca::{CaState, merge_timelines};
@@ -263,22 +265,30 @@ impl Writer {
         Ok(())
     }
 
-    /// Deletes the files that no restore of a point since `since` needs.
+    /// Deletes the files that no restore of a point since `since` needs. Returns `false` if some remain because
+    /// `time_limit` has passed. Each call makes progress.
     pub(super) async fn prune(
         &mut self,
         since: Timestamp,
         now: Timestamp,
-    ) -> Result<(), BackupError> {
+        time_limit: Duration,
+    ) -> Result<bool, BackupError> {
         let expired = self.site.catalog.expired(since, now);
+        let started = Instant::now();
 
         // A file that outlasts a later one would be cut off from its chain, so each deletion waits for the previous one.
-        for files in expired.chunks(self.site.folder.files_per_deletion()) {
+        let batches = expired.chunks(self.site.folder.files_per_deletion());
+        for (index, files) in batches.enumerate() {
+            if index > 0 && started.elapsed() >= time_limit {
+                return Ok(false);
+            }
+
             self.site.folder.delete(files).await?;
             for file in files {
                 self.site.catalog.remove(*file);
             }
         }
-        Ok(())
+        Ok(true)
     }
 
     fn next_entry(&self, history: &impl History, kind: EntryKind) -> Entry {

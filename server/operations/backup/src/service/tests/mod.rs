@@ -500,7 +500,15 @@ fn failed_pruning_leaves_no_gap() {
         let blocked = folder.location(expired[2]);
         fs::remove_file(&blocked).expect("exists");
         fs::create_dir(&blocked).expect("writes");
-        writer.prune(end, end).await.expect_err("is blocked");
+
+        // Reaching the time limit is no failure, and the next call continues.
+        let is_complete = writer.prune(end, end, Duration::ZERO).await;
+        assert!(!is_complete.expect("stops before the blocked file"));
+        assert_eq!(writer.site.catalog.expired(end, end), expired[1..]);
+        writer
+            .prune(end, end, Duration::MAX)
+            .await
+            .expect_err("is blocked");
 
         let mut remaining = expired.clone();
         remaining.retain(|file| Path::new(&folder.location(*file)).exists());

@@ -285,7 +285,9 @@ impl World {
         if let Some(snapshot) = process.uploaded {
             writer.append_snapshot(store, snapshot, b"").await?;
             process.uploaded = None;
-            writer.prune(store.now - RETENTION, store.now).await?;
+            writer
+                .prune(store.now - RETENTION, store.now, Duration::MAX)
+                .await?;
         }
         process.own_head = writer.head;
         process.writer = Some(writer);
