@@ -15,6 +15,9 @@ use crate::statements::rules::{
 use crate::statements::said::{Notification, items, name, now};
 use crate::statements::site::{Site, Step};
 
+/// A well-formed bootstrap secret that no site uses. A member rejects a repetitive one at startup.
+const WRONG_SECRET: &str = "c679992de2e22f973346b1d8ba781413e07bab364c3fdf468a8eb46fcd47694d";
+
 /// Returns the two other hosts of a site of three.
 fn others(host: HostId) -> [HostId; 2] {
     [host % 3 + 1, (host + 1) % 3 + 1]
@@ -171,7 +174,7 @@ pub(super) fn wrong_secret(site: &mut Site) -> Step {
     site.kill(&[host]);
     let key = site.hosts.data_dir(host).join("pki/member.key");
     fs::write(key, "").expect("failed to write a file");
-    site.set_secret(host, &"5a".repeat(32));
+    site.set_secret(host, WRONG_SECRET);
     site.spawn(host);
     site.hold(Condition::Down(host))?;
 
