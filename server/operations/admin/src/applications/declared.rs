@@ -118,8 +118,13 @@ async fn reconcile_all(member: &MemberHandle, applications: &[DeclaredApplicatio
         let (name, source) = (&application.access.name, &application.source);
         if let Err(error) = reconcile(member, application).await {
             round.has_failed = true;
+            let advice = if error.code == ErrorCode::Unavailable {
+                "kvorum retries automatically; if this lasts, check the other warnings and the log"
+            } else {
+                "Correct this, and reload the service"
+            };
             round.problems.push(format!(
-                "Failed to set up {name} ({source}): {error}. Correct this, and reload the service."
+                "Failed to set up {name} ({source}): {error}. {advice}."
             ));
         } else if let Some(dir) = &application.certificate_dir
             && member.is_self_arbiter() == Some(false)
