@@ -75,6 +75,11 @@ fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
 }
 
 impl BackupChecks {
+    /// Returns the time for which the backups were seen failing since they last worked.
+    pub(super) const fn failed_for(&self) -> Duration {
+        self.failed_for
+    }
+
     /// Records that the checks cannot be evaluated now.
     pub(super) fn suspend(&mut self) {
         self.last_failing = None;
@@ -151,7 +156,12 @@ impl BackupChecks {
             },
         };
 
-        self.failed_for += now.since(last_failing.unwrap_or(now));
+        // Without the others' counts, a member that has restarted would say "Healthy" while they warn.
+        let counts = input
+            .reporting()
+            .map(|(_, report)| Duration::from_secs(report.backups_failed_for_s));
+        let own = self.failed_for + now.since(last_failing.unwrap_or(now));
+        self.failed_for = counts.fold(own, Duration::max);
         self.last_failing = Some(now);
         if self.failed_for < GRACE {
             return Some(HealthCheck::unknown(name));

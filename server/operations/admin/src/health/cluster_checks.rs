@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kvorum_admin_api::MemberId;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
@@ -49,6 +50,11 @@ pub(super) struct ClusterChecks {
 }
 
 impl ClusterChecks {
+    /// Returns the time for which the backups were seen failing since they last worked.
+    pub(super) const fn backups_failed_for(&self) -> Duration {
+        self.backups.failed_for()
+    }
+
     /// Returns all checks that do not pass, most urgent first.
     pub(super) fn evaluate(&mut self, input: &ClusterInput<'_>) -> Vec<HealthCheck> {
         let overview = input.overview;

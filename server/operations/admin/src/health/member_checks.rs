@@ -129,7 +129,7 @@ impl MemberChecks {
     }
 
     /// Evaluates the checks and returns this member's report. The subjects of the checks are empty.
-    pub(super) async fn evaluate(&mut self) -> MemberHealth {
+    pub(super) async fn evaluate(&mut self, backups_failed_for: Duration) -> MemberHealth {
         let status = self.handle.status();
         let inspector = Inspector::new(&self.handle);
         let db_size = status.db_size.unsigned_abs();
@@ -187,6 +187,7 @@ impl MemberChecks {
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),
             backups: self.process.backups.borrow().clone(),
+            backups_failed_for_s: backups_failed_for.as_secs(),
         }
     }
 

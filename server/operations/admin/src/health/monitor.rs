@@ -40,16 +40,18 @@ pub async fn monitor(admin: Admin) {
     // Separate loops, so that an unresponsive member does not delay the checks that report it.
     let (sender, receiver) = watch::channel(Reports::default());
     let (absences_sender, absences) = watch::channel(Absences::new());
+    let (failed_for_sender, backups_failed_for) = watch::channel(Duration::ZERO);
     tokio::join!(
         declared_hosts::explain_absences(&admin.member, absences_sender),
-        collect_reports(&admin, absences, sender),
-        evaluate_cluster(&admin, receiver)
+        collect_reports(&admin, absences, backups_failed_for, sender),
+        evaluate_cluster(&admin, receiver, failed_for_sender)
     );
 }
 
 async fn collect_reports(
     admin: &Admin,
     absences: watch::Receiver<Absences>,
+    backups_failed_for: watch::Receiver<Duration>,
     reports: watch::Sender<Reports>,
 ) {
     let Admin {
@@ -62,7 +64,8 @@ async fn collect_reports(
     let mut requested = process.health.requested.subscribe();
     loop {
         let request = *requested.borrow_and_update();
-        let local = checks.evaluate().await;
+        let failed_for = *backups_failed_for.borrow();
+        let local = checks.evaluate(failed_for).await;
         process.health.local.send_replace(Some(local));
 
         let members = queries.query_all(MemberQuery::Health).await;
@@ -72,7 +75,11 @@ async fn collect_reports(
     }
 }
 
-async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) {
+async fn evaluate_cluster(
+    admin: &Admin,
+    mut reports: watch::Receiver<Reports>,
+    backups_failed_for: watch::Sender<Duration>,
+) {
     let (handle, process) = (&admin.member, &admin.process);
     let status = gauges(
         handle.registry(),
@@ -109,6 +116,7 @@ async fn evaluate_cluster(admin: &Admin, mut reports: watch::Receiver<Reports>) 
             let gauge = status.with_label_values(&[name.as_str()]);
             gauge.set(gauge_value(&checks, name));
         }
+        backups_failed_for.send_replace(cluster.backups_failed_for());
         process.health.cluster.send_replace(checks);
         process.health.completed.send_replace(request);
         let _ = timeout(EVALUATION_INTERVAL, reports.changed()).await;

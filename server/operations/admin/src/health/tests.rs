@@ -378,6 +378,27 @@ fn leader_change_does_not_end_a_backup_warning() {
 }
 
 #[test]
+fn restart_does_not_end_a_backup_warning() {
+    let mut cluster = cluster_with_backups(BackupReport {
+        last_error: Some("access denied".into()),
+        ..BackupReport::default()
+    });
+    cluster.evaluate();
+    cluster.overview.now.unix_ms += 5 * MINUTE_MS;
+    assert_eq!(cluster.evaluate(), ["Backups failing"]);
+    cluster.reports[1].backups_failed_for_s = cluster.checks.backups_failed_for().as_secs();
+
+    cluster.checks = ClusterChecks::default();
+    assert_eq!(cluster.evaluate(), ["Backups failing"]);
+
+    // The other member's count ends with its next report, and must not outweigh a success.
+    cluster.reports[0].backups = cluster_with_backups(BackupReport::default()).reports[0]
+        .backups
+        .take();
+    assert!(cluster.evaluate().is_empty());
+}
+
+#[test]
 fn persistent_prune_failure_warns_until_dismissed() {
     let name = CheckName::BackupPruning;
     let failing = |is_persistent| {

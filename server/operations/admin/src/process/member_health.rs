@@ -51,6 +51,9 @@ pub(crate) struct MemberHealth {
     pub(crate) is_restore_drill: bool,
     /// Backup status, if this member takes the backups.
     pub(crate) backups: Option<BackupReport>,
+    /// Time for which this member has seen the backups fail, in seconds. A member that has restarted continues from it.
+    #[serde(default)]
+    pub(crate) backups_failed_for_s: u64,
     /// Hosts in this member's `members` setting.
     #[serde(default)]
     pub(crate) listed_hosts: Vec<ListedHost>,
