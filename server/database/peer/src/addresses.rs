@@ -3,6 +3,10 @@
 //! The member list can only change with a quorum, and the quorum may depend on the member that has moved. An address
 //! that is learned in another way is therefore used immediately, as a *hint*. This is safe because peers are identified
 //! by their certificates: a wrong hint only fails a handshake.
+//!
+//! A hint is meant to be committed. With etcd's procedures, the operator changes the list instead, before or after the
+//! member restarts, and a member that was down has an outdated one. Each peer therefore *reports* its URLs when it connects.
+//! They are dialed only if the others fail, and are never committed.
 
 use kvorum_core::MemberId;
 use kvorum_core::membership::PeerUrl;
@@ -28,6 +32,8 @@ pub(crate) struct PeerAddresses {
     hint: Vec<PeerUrl>,
     /// The peer's last announcement, until the member list moves it to another address.
     announced: Vec<PeerUrl>,
+    /// The URLs in the peer's last handshake.
+    reported: Vec<PeerUrl>,
 }
 
 impl PeerAddresses {
@@ -72,6 +78,12 @@ impl PeerAddresses {
         self.announced = parse_hint(urls);
     }
 
+    /// Records the URLs in a handshake of the peer.
+    pub(crate) fn set_reported(&mut self, urls: &[String]) {
+        self.reported = parse_hint(urls);
+        self.reported.retain(|url| !is_placeholder(url));
+    }
+
     /// Returns the URLs that the peer has announced, if they differ from those in the member list.
     pub(crate) fn announced(&self) -> Option<Vec<String>> {
         let urls = self.hint.iter().map(ToString::to_string);
@@ -85,7 +97,25 @@ impl PeerAddresses {
     /// Returns the URLs in the order in which to try them.
     pub(crate) fn candidates(&self) -> Vec<PeerUrl> {
         let listed = self.listed.iter().filter(|url| !self.hint.contains(url));
-        self.hint.iter().chain(listed).cloned().collect()
+        let urls = self.hint.iter().chain(listed);
+        urls.filter(|url| !self.is_downgrade(url))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns the reported URLs that are not among the [`candidates`](Self::candidates).
+    pub(crate) fn fallbacks(&self) -> Vec<PeerUrl> {
+        let is_new = |url: &&PeerUrl| !self.listed.contains(url) && !self.hint.contains(url);
+        let urls = self.reported.iter().filter(is_new);
+        urls.filter(|url| !self.is_downgrade(url))
+            .cloned()
+            .collect()
+    }
+
+    /// Returns `true` for a plaintext URL of a peer that is listed only with TLS. Anyone could respond at such a URL, and
+    /// could cause its use by blocking the listed ones.
+    fn is_downgrade(&self, url: &PeerUrl) -> bool {
+        !url.is_https && !self.listed.is_empty() && self.listed.iter().all(|url| url.is_https)
     }
 }
 
@@ -129,5 +159,28 @@ mod tests {
 
         peer.set_listed(&url("newer"));
         assert_eq!(hosts(&peer), ["newer"]);
+    }
+
+    #[test]
+    fn peer_listed_with_tls_is_never_dialed_in_plaintext() {
+        let unlisted = ["http://new:1", "unix://new", "https://new:1"].map(String::from);
+        let dialed = |peer: &PeerAddresses| -> Vec<String> {
+            let urls = [peer.candidates(), peer.fallbacks()].concat();
+            urls.iter().map(ToString::to_string).collect()
+        };
+
+        let mut reporting = PeerAddresses::default();
+        reporting.set_listed(&["http://old:1".into()]);
+        reporting.set_reported(&unlisted);
+        assert_eq!(dialed(&reporting)[1..], unlisted);
+        assert_eq!(reporting.announced(), None);
+
+        reporting.set_listed(&["https://old:1".into()]);
+        assert_eq!(dialed(&reporting), ["https://old:1", "https://new:1"]);
+
+        let mut announcing = PeerAddresses::default();
+        announcing.set_listed(&["https://old:1".into()]);
+        announcing.set_hint(&unlisted);
+        assert_eq!(dialed(&announcing), ["https://new:1", "https://old:1"]);
     }
 }

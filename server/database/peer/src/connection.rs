@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tower::util::BoxService;
 
 use crate::codec::MESSAGE_BYTES_MAX;
-use crate::error::TransportError;
+use crate::error::{TransportError, describe};
 use crate::generated::peer_transport_client::PeerTransportClient;
 use crate::tls::{PresentedCertificate, dial_error, formation_error};
 use crate::transport_state::{RemotePeer, TransportState};
@@ -65,15 +65,58 @@ pub(crate) async fn call_peer<Q, R, F: Future<Output = Result<Response<R>, Statu
     let mut failure = Status::unavailable("the member has no valid peer URL");
     let urls = peer.addresses.lock().candidates();
     for url in &urls {
-        let calling = call(state, url, Some(peer.id), message(), &invoke);
-        match timeout(state.handshake_timeout(), calling).await {
-            Ok(Ok(call)) => return Ok(call),
-            Ok(Err(error)) => failure = error,
-            Err(_) => failure = Status::unavailable(format!("{url}: timed out")),
+        match call_in_time(state, url, peer.id, message(), &invoke).await {
+            Err(error) if !is_final(&error) => failure = error,
+            result => return result,
+        }
+    }
+
+    // A reported URL may be outdated and time out. While the peer is down, that would only delay the next attempt.
+    if !state.inbound.lock().has_stream_from(peer.id) {
+        return Err(failure);
+    }
+
+    // For the same reason, a refusal at such a URL says nothing about the peer, and is only logged.
+    let urls = peer.addresses.lock().fallbacks();
+    for url in &urls {
+        match call_in_time(state, url, peer.id, message(), &invoke).await {
+            Ok(call) => {
+                if state.should_log(format!("{} {url}", peer.id)) {
+                    tracing::warn!(peer = %peer.id, %url, "connected to peer at a URL that is not in the member list");
+                }
+                return Ok(call);
+            }
+            Err(error) if is_final(&error) => return Err(error),
+            Err(error) => {
+                let error = describe(&error);
+                if state.should_log(format!("{} {error}", peer.id)) {
+                    tracing::info!(peer = %peer.id, error, "failed to connect to peer at its reported URL");
+                }
+            }
         }
     }
 
     Err(failure)
+}
+
+/// Like [`call`], but fails unless the response starts within the handshake timeout.
+async fn call_in_time<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
+    state: &TransportState,
+    url: &PeerUrl,
+    to: MemberId,
+    message: Q,
+    invoke: impl FnOnce(PeerClient, Request<Q>) -> F,
+) -> Result<Call<R>, Status> {
+    let calling = call(state, url, Some(to), message, invoke);
+    let result = timeout(state.handshake_timeout(), calling).await;
+    result.unwrap_or_else(|_| Err(Status::unavailable(format!("{url}: timed out"))))
+}
+
+/// Returns `true` for a rejection on which this member must act, so that the failure of another URL must not hide it.
+fn is_final(status: &Status) -> bool {
+    use HandshakeRejection::{AwaitingReplacement, Duplicate, Removed};
+
+    matches!(rejection(status), Removed | Duplicate | AwaitingReplacement)
 }
 
 /// Connects to a member and makes a call. If `to` is `None`, any member at the URL is accepted.
@@ -215,6 +258,9 @@ async fn connect(
 > {
     if !url.is_https && !url.is_unix && !state.options.allow_plaintext {
         return Err(TransportError::PlaintextDisabled);
+    }
+    if url.is_https && state.options.tls.is_none() {
+        return Err(TransportError::TlsNotConfigured);
     }
 
     let socket = dial(state, url).await?;

@@ -37,6 +37,7 @@ impl TransportState {
 
         let mut peers = self.peers.write();
         if let Some(known) = peers.get(&id) {
+            known.addresses.lock().set_reported(&hello.peer_urls);
             return known.retry.notify_waiters();
         }
 

@@ -48,6 +48,10 @@ pub enum TransportError {
         "plain HTTP to peers is not allowed: use https:// peer URLs, or set peer-allow-plaintext on every member"
     )]
     PlaintextDisabled,
+    #[error(
+        "the peer uses TLS, but this member has no peer certificate: restart it with peer-cert-file, peer-key-file and peer-trusted-ca-file"
+    )]
+    TlsNotConfigured,
     #[error("received a TLS handshake on a plain HTTP peer address")]
     UnexpectedTls,
     #[error("unknown protocol: the remote side is not a member")]

@@ -84,11 +84,19 @@ impl InboundConnections {
 
     /// Returns `true` if a member has a message stream to this one.
     pub(crate) fn has_stream(&self) -> bool {
-        let mut open = self
-            .open
-            .iter()
-            .filter(|connection| !connection.task.is_finished());
-        open.any(|connection| matches!(connection.call, Some((_, CallKind::Control))))
+        self.calls().any(|(_, kind)| kind == CallKind::Control)
+    }
+
+    /// Returns `true` if the member `id` has a message stream to this one.
+    pub(crate) fn has_stream_from(&self, id: MemberId) -> bool {
+        self.calls().any(|call| call == (id, CallKind::Control))
+    }
+
+    /// Returns the calls in progress.
+    fn calls(&self) -> impl Iterator<Item = AcceptedCall> {
+        let open = self.open.iter();
+        open.filter(|connection| !connection.task.is_finished())
+            .filter_map(|connection| connection.call)
     }
 
     pub(crate) fn close_removed(&mut self, removed: &BTreeSet<MemberId>) {

@@ -108,7 +108,7 @@ pub struct PeerOptions {
     pub tls: Option<PeerTls>,
     /// Permits connections to `http://` URLs.
     pub allow_plaintext: bool,
-    /// URLs for members that do not know this one yet.
+    /// URLs for members that do not know this one yet, or fail to reach it at its listed URLs.
     pub advertise_urls: Vec<String>,
     /// Whether `advertise_urls` override and replace this member's URLs in the member list.
     pub announces_urls: bool,

@@ -294,6 +294,17 @@ impl TransportState {
     pub(crate) fn hello(&self, to: Option<MemberId>) -> HandshakeRequest {
         // On the wire, 0 stands for a host without a cluster, and for any member as the receiver.
         let identity = self.identity().unwrap_or_default();
+        let is_announcement = self.announces_urls.load(Ordering::SeqCst);
+
+        // `initial-advertise-peer-urls` may have remained as it was at the first start. A peer that has missed an update of
+        // the member list then needs the listed URLs.
+        let mut peer_urls = self.options.advertise_urls.clone();
+        if !is_announcement {
+            let mut listed = self.own_listed_urls.lock().clone();
+            listed.retain(|url| !peer_urls.contains(url));
+            peer_urls.append(&mut listed);
+        }
+
         HandshakeRequest {
             protocol: PROTOCOL,
             protocol_min: PROTOCOL_MIN,
@@ -302,8 +313,8 @@ impl TransportState {
             to: to.map_or(0, |to| to.0),
             run_id: identity.run_id,
             server_version: SERVER_VERSION.into(),
-            peer_urls: self.options.advertise_urls.clone(),
-            is_announcement: self.announces_urls.load(Ordering::SeqCst),
+            peer_urls,
+            is_announcement,
         }
     }
 

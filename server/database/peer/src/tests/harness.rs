@@ -58,6 +58,8 @@ pub(crate) struct TestMemberConfig {
     pub(crate) tls: Option<PeerTls>,
     pub(crate) staging: SnapshotStaging,
     pub(crate) election_timeout: Duration,
+    /// Whether its handshakes have its address. A peer would use that to bypass a faulty proxy or a wrong URL.
+    pub(crate) reports_url: bool,
 }
 
 impl TestMemberConfig {
@@ -69,7 +71,14 @@ impl TestMemberConfig {
             tls: None,
             staging: LocalMember::request_only(PeerIdentity::default()).staging,
             election_timeout: Duration::from_millis(100),
+            reports_url: true,
         }
+    }
+
+    /// Makes the member reachable only at the URLs in a member list.
+    pub(crate) fn without_reported_url(mut self) -> Self {
+        self.reports_url = false;
+        self
     }
 
     pub(crate) fn start(self) -> TestMember {
@@ -126,6 +135,7 @@ impl TestMemberConfig {
     pub(crate) fn open(&self, socket: TcpListener) -> (Peers, SocketAddr) {
         let address = socket.local_addr().expect("bound");
         let scheme = if self.tls.is_some() { "https" } else { "http" };
+        let url = self.reports_url.then(|| format!("{scheme}://{address}"));
         let options = PeerOptions {
             listeners: vec![PeerListener {
                 socket,
@@ -133,7 +143,7 @@ impl TestMemberConfig {
             }],
             tls: self.tls.clone(),
             allow_plaintext: self.tls.is_none(),
-            advertise_urls: vec![format!("{scheme}://{address}")],
+            advertise_urls: url.into_iter().collect(),
             election_timeout: self.election_timeout,
             ..PeerOptions::default()
         };

@@ -1,13 +1,16 @@
 //! Members that have changed addresses, with every order in which a member can learn of it.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use kvorum_core::MemberId;
+use kvorum_core::replica::PeerChannel;
 use kvorum_proto::kvorumpb::HandshakeRequest;
 use tokio::runtime::{Builder, Runtime};
 
 use super::super::transport_state::TransportState;
 use super::super::{LocalMember, PeerIdentity, PeerOptions, placeholder_url};
+use super::harness::{FaultyProxy, TestMemberConfig};
 
 /// The hosts of members 1 to 3. The member list has each member on the host with its own number.
 type Placement = [u64; 3];
@@ -140,4 +143,32 @@ fn announced_address_is_listed_or_awaits_its_commit() {
             assert_eq!(remote.addresses.lock().announced(), expected, "{steps:?}");
         }
     }
+}
+
+#[test]
+fn peer_with_wrong_listed_url_is_reached_once_it_connects() {
+    let one = TestMemberConfig::new(1).start();
+    let two = TestMemberConfig::new(2).start();
+    let dead = FaultyProxy::new(two.address);
+    dead.set_down(true);
+
+    one.set_members(&[(1, one.url()), (2, dead.url())]);
+    two.set_members(&[(1, one.url()), (2, dead.url())]);
+
+    for channel in [PeerChannel::Control, PeerChannel::Append] {
+        one.send_until_received(&two, channel, &mut 0);
+    }
+    assert_eq!(one.peers.moved_peers(), [], "a report is not committed");
+}
+
+#[test]
+fn handshake_has_listed_urls_unless_it_is_an_announcement() {
+    let runtime = Builder::new_current_thread().build().expect("builds");
+    assert_eq!(transport(&runtime, 1).hello(None).peer_urls, [url(1)]);
+
+    let state = transport(&runtime, 4);
+    assert_eq!(state.hello(None).peer_urls, [url(4), url(1)]);
+
+    state.announces_urls.store(true, Ordering::SeqCst);
+    assert_eq!(state.hello(None).peer_urls, [url(4)]);
 }

@@ -84,8 +84,8 @@ fn rejects_member_of_other_cluster() {
 #[test]
 fn detects_swapped_addresses() {
     let one = TestMemberConfig::new(1).start();
-    let two = TestMemberConfig::new(2).start();
-    let three = TestMemberConfig::new(3).start();
+    let two = TestMemberConfig::new(2).without_reported_url().start();
+    let three = TestMemberConfig::new(3).without_reported_url().start();
     one.set_members(&[(2, three.url()), (3, two.url())]);
     std::thread::sleep(Duration::from_millis(300));
     assert!(!one.is_connected(2) && !one.is_connected(3));

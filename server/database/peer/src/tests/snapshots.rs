@@ -101,7 +101,7 @@ impl Fixture {
         let mut config = TestMemberConfig::new(2);
         config.staging = storage.clone().staging();
         let sender = TestMemberConfig::new(1).start();
-        let receiver = config.start();
+        let receiver = config.without_reported_url().start();
         let proxy = FaultyProxy::new(receiver.address);
         sender.set_members(&[(2, proxy.url())]);
         receiver.set_members(&[(1, sender.url())]);

@@ -19,10 +19,10 @@ fn pair_with(
     second: TestMemberConfig,
 ) -> (TestMember, TestMember, FaultyProxy) {
     let one = first.start();
-    let two = second.start();
+    let two = second.without_reported_url().start();
     let proxy = FaultyProxy::new(two.address);
     one.set_members(&[(1, one.url()), (2, proxy.url())]);
-    two.set_members(&[(1, one.url()), (2, two.url())]);
+    two.set_members(&[(1, one.url()), (2, proxy.url())]);
     one.wait_connected(2);
     (one, two, proxy)
 }
