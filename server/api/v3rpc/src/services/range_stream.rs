@@ -75,9 +75,16 @@ pub(crate) async fn range_stream(
 /// Rejects ranges that cannot be streamed. As in etcd, general range errors take precedence.
 fn check_streamable(request: &RangeRequest) -> Result<(), Status> {
     kvorum_core::mvcc::validate::range(request)?;
-    let by_key = request.sort_target == SortTarget::Key as i32
-        && request.sort_order == SortOrder::Ascend as i32;
-    if request.sort_order != SortOrder::None as i32 && !by_key {
+
+    // A target without an order means ascending. etcd accepts that, but sorts each chunk by itself and continues after its
+    // last key, which repeats keys.
+    let by_key = request.sort_target == SortTarget::Key as i32;
+    let is_streamable = match request.sort_order() {
+        SortOrder::None => by_key || request.count_only,
+        SortOrder::Ascend => by_key,
+        SortOrder::Descend => false,
+    };
+    if !is_streamable {
         return Err(Status::unimplemented(
             "RangeStream does not support custom sort orders",
         ));
@@ -175,11 +182,12 @@ mod tests {
             };
             check_streamable(&request)
         };
-        assert_eq!(request(SortOrder::None, SortTarget::Value, 0), Ok(()));
+        assert_eq!(request(SortOrder::None, SortTarget::Key, 0), Ok(()));
         assert_eq!(request(SortOrder::Ascend, SortTarget::Key, 0), Ok(()));
 
         for (order, target, filter, text) in [
             (SortOrder::Descend, SortTarget::Key, 0, "custom sort orders"),
+            (SortOrder::None, SortTarget::Value, 0, "custom sort orders"),
             (SortOrder::Ascend, SortTarget::Mod, 1, "custom sort orders"),
             (SortOrder::None, SortTarget::Key, 1, "revision filters"),
         ] {
