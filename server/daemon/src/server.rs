@@ -312,6 +312,26 @@ fn announce(urls: &AdvertisedUrls) {
     systemd::notify(&[NotifyState::Ready]);
 }
 
+/// Logs etcd's messages, which scripts and Testcontainers wait for.
+fn announce_like_etcd(urls: &AdvertisedUrls) {
+    info!(
+        service = "",
+        status = "SERVING",
+        "grpc service status changed"
+    );
+
+    for address in &urls.clients {
+        if address.starts_with("https:") || address.starts_with("unixs:") {
+            info!(address, "serving client traffic securely");
+        } else {
+            info!(
+                address,
+                "serving client traffic insecurely; this is strongly discouraged!"
+            );
+        }
+    }
+}
+
 /// Running member with its listeners.
 struct RunningServer<'a> {
     member: Member,
@@ -355,16 +375,8 @@ impl RunningServer<'_> {
         }
 
         announce(urls);
-        // etcd's log messages, which scripts wait for.
-        for address in urls.clients.iter().filter(|_| settings.etcd.is_some()) {
-            if address.starts_with("https:") || address.starts_with("unixs:") {
-                info!(address, "serving client traffic securely")
-            } else {
-                info!(
-                    address,
-                    "serving client traffic insecurely; this is strongly discouraged!"
-                )
-            }
+        if settings.etcd.is_some() {
+            announce_like_etcd(urls);
         }
 
         let setup_link = self.console.take_setup_link();

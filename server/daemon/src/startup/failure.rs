@@ -58,7 +58,7 @@ pub(super) fn not_started(error: &RebuildError, settings: &HostSettings) -> Proc
         }
         StartError::Bootstrap(BootstrapError::Removed(reason)) => {
             error!(reason, "{REMOVED}");
-            ProcessExit::Removed
+            removed(settings)
         }
         StartError::Bootstrap(BootstrapError::AlreadyStarted(reason)) => {
             error!(reason, "member has already been bootstrapped");
@@ -100,7 +100,7 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
                 %data_dir,
                 "{REMOVED}; move its data directory aside before this host joins a cluster again"
             );
-            ProcessExit::Removed
+            removed(settings)
         }
         ExitReason::Fenced(reason) => {
             rejoin_if_listed(settings, &reason);
@@ -117,6 +117,15 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             ProcessExit::DataDirError
         }
         ExitReason::RebuildRequired(reason) => process::restart_for_rebuild(&reason),
+    }
+}
+
+/// Returns the exit status of a removed member. etcd exits with 0, so its units do not restart such a member.
+fn removed(settings: &HostSettings) -> ProcessExit {
+    if settings.etcd.is_some() {
+        ProcessExit::Success
+    } else {
+        ProcessExit::Removed
     }
 }
 

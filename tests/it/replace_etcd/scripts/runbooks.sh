@@ -20,6 +20,7 @@ start_all() {
 }
 
 start_all 0 1 2
+logged 0 '"status":"SERVING"'
 create 0 before 1
 eventually ctl 0 snapshot save snapshot.db
 create 0 after 2
@@ -41,6 +42,7 @@ show "replace a member" 0 1 3
 
 start 2
 logged 2 "the member has been permanently removed from the cluster"
+wait "${pid[2]}" && echo "a removed member exits with 0"
 stop 2
 
 create 0 wipe 4
