@@ -103,6 +103,7 @@ fn kvorum_ctl_output_matches_etcdctl() {
                 Shell {
                     prefix_args,
                     is_strict: true,
+                    moves_options: !prefix_args.is_empty(),
                     ..shell
                 },
                 script,
@@ -173,6 +174,31 @@ fn run(mut shell: Shell, script: &[Step]) -> Vec<String> {
     script.iter().map(|step| shell.step(step)).collect()
 }
 
+/// Splits a command line, and moves its options so that `position` other words precede them.
+fn with_options_at(line: &str, position: usize) -> Vec<&str> {
+    const WITH_SEPARATE_VALUE: [&str; 5] = ["-w", "--write-out", "--limit", "--user", "--password"];
+
+    let mut options = Vec::new();
+    let mut others = Vec::new();
+    let mut words = line.split(' ');
+    while let Some(word) = words.next() {
+        if word == "--" {
+            others.push(word);
+            others.extend(&mut words);
+        } else if word.starts_with('-') {
+            options.push(word);
+            if WITH_SEPARATE_VALUE.contains(&word) {
+                options.extend(words.next());
+            }
+        } else {
+            others.push(word);
+        }
+    }
+
+    others.splice(position..position, options);
+    others
+}
+
 struct Shell {
     etcdctl: PathBuf,
     /// Arguments that precede those of each step.
@@ -181,6 +207,10 @@ struct Shell {
     normalizer: Normalizer,
     /// Compare all errors and warnings, not only the last line.
     is_strict: bool,
+    /// Give the options of two in three commands at another position.
+    moves_options: bool,
+    /// Number of commands so far.
+    commands: usize,
 }
 
 impl Shell {
@@ -191,6 +221,8 @@ impl Shell {
             endpoint: server.address().to_string(),
             normalizer: Normalizer::default(),
             is_strict: false,
+            moves_options: false,
+            commands: 0,
         }
     }
 
@@ -211,13 +243,19 @@ impl Shell {
         }
     }
 
-    fn command(&self, args: &str) -> Command {
+    fn command(&mut self, args: &str) -> Command {
+        self.commands += 1;
+        let words = match self.commands % 3 {
+            position @ (0 | 1) if self.moves_options => with_options_at(args, position),
+            _ => args.split(' ').collect(),
+        };
+
         let mut command = Command::new(&self.etcdctl);
         command
             .args(self.prefix_args)
             .args(["--endpoints", &self.endpoint])
             .args(TIMEOUT_FLAGS);
-        command.args(args.split(' ').map(|word| self.normalizer.fill_in(word)));
+        command.args(words.iter().map(|word| self.normalizer.fill_in(word)));
         command
     }
 

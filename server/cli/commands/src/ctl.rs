@@ -9,6 +9,7 @@ use kvorum_daemon::error_chain::error_chain;
 use kvorum_shadow::ShadowCommand;
 
 use crate::client::find_endpoints;
+use crate::etcdutl::SnapshotFileCommand;
 
 /// When invoked under this name, the binary behaves as etcdctl.
 const ETCDCTL: &str = "etcdctl";
@@ -40,14 +41,14 @@ const COMPACT: &str = "compact";
 
 /// Returns the command line definitions, for help and completions.
 pub(crate) fn commands() -> Vec<Command> {
-    let all = kvorum_ctl::command::<ShadowCommand>();
+    let all = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>();
     let shortcuts = SHORTCUTS.map(|name| all.find_subcommand(name).cloned());
     shortcuts.into_iter().flatten().chain([all]).collect()
 }
 
 /// Returns the definition of `kvorum migrate shadow`, for help and completions.
 pub(crate) fn shadow_command() -> Option<Command> {
-    let all = kvorum_ctl::command::<ShadowCommand>();
+    let all = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>();
     all.find_subcommand(SHADOW).cloned()
 }
 
@@ -57,16 +58,17 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
 
     // This command is kvorum's own, and only shares etcdctl's connection flags.
     if args[0] == MIGRATE
-        && let Err(error) = kvorum_ctl::command::<ShadowCommand>()
+        && let Err(error) = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>()
             .bin_name(MIGRATE)
             .try_get_matches_from(&args)
     {
         error.exit();
     }
 
-    Some(kvorum_ctl::run::<ShadowCommand>(args, |access| {
-        find_endpoints(access).map_err(|error| error_chain(&error).into())
-    }))
+    Some(kvorum_ctl::run::<ShadowCommand, SnapshotFileCommand>(
+        args,
+        |access| find_endpoints(access).map_err(|error| error_chain(&error).into()),
+    ))
 }
 
 /// Returns the arguments for etcdctl's parser, starting with the program name.

@@ -3,17 +3,24 @@
 use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
-use clap::{Args, CommandFactory as _, Parser, Subcommand, value_parser};
+use anyhow::{Result, bail};
+use clap::{
+    Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand, ValueEnum as _,
+    value_parser,
+};
 use clap_complete::Shell;
 use kvorum_backup::{RestoreOptions, StoreHash, file_hash, parse_initial_cluster, snapshot_status};
+use kvorum_ctl::extension::SnapshotExtension;
+use kvorum_ctl::{Failure, like_cobra, subcommands_first};
 use kvorum_daemon::data_dir::etcd::EtcdDir;
+use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_v3rpc::SERVER_VERSION;
 
+use crate::output::escape::escape_lines;
 use crate::output::snapshot_format::{Field, OutputFormat, show, show_fields};
 use crate::snapshot::SaveArgs;
-use crate::{print, report};
+use crate::{UsageError, print, report};
 
 const NAME: &str = "etcdutl";
 
@@ -70,17 +77,41 @@ enum Command {
 enum SnapshotCommand {
     /// Save a snapshot of a running kvorum or etcd member
     Save(SaveArgs),
+    #[command(flatten)]
+    File(SnapshotFileCommand),
+}
+
+/// The subcommands of `snapshot` that etcdctl had too, up to 3.5.
+#[derive(Debug, Subcommand)]
+pub(crate) enum SnapshotFileCommand {
     /// Verify a snapshot file and print its summary
     Status {
         /// Snapshot file
         file: PathBuf,
     },
     /// Restore a snapshot into a new data directory
-    Restore(RestoreArgs),
+    Restore(Box<RestoreArgs>),
+}
+
+impl SnapshotFileCommand {
+    fn execute(self, format: OutputFormat) -> Result<String> {
+        match self {
+            Self::Status { file } => Ok(show(&snapshot_status(&file)?, format)),
+            Self::Restore(args) => restore(*args),
+        }
+    }
+}
+
+impl SnapshotExtension for SnapshotFileCommand {
+    fn run(self, format: &str) -> Result<String, Failure> {
+        let format = OutputFormat::from_str(format, false).map_err(Failure::bad_args)?;
+        self.execute(format)
+            .map_err(|error| Failure::error(escape_lines(&error_chain(&error))))
+    }
 }
 
 #[derive(Debug, Args)]
-struct RestoreArgs {
+pub(crate) struct RestoreArgs {
     /// Data directory [default: NAME.etcd]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -112,15 +143,11 @@ struct RestoreFlags {
     #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
     initial_cluster_token: String,
     /// Amount to add to the revision, so that clients never see a revision twice
-    #[arg(long, value_name = "N", requires = "mark_compacted", value_parser = value_parser!(i64).range(0..=i64::MAX))]
+    #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(0..=i64::MAX))]
     bump_revision: Option<i64>,
     /// Mark all history before the bumped revision as compacted, so that clients restart their watches
-    #[arg(
-        id = "mark_compacted",
-        long = "mark-compacted",
-        requires = "bump_revision"
-    )]
-    _mark_compacted: bool,
+    #[arg(long)]
+    mark_compacted: bool,
     /// Skip the SHA-256 integrity check (required for a db file copied from a data directory)
     #[arg(long)]
     skip_hash_check: bool,
@@ -128,6 +155,13 @@ struct RestoreFlags {
 
 impl RestoreFlags {
     fn into_options(self, name: String, data_dir: PathBuf) -> Result<RestoreOptions> {
+        let bump_revision = self.bump_revision.unwrap_or(0);
+        if self.mark_compacted != (bump_revision > 0) {
+            bail!(UsageError(
+                "--mark-compacted and a --bump-revision above 0 require each other"
+            ));
+        }
+
         let peer_urls: Vec<String> = self
             .initial_advertise_peer_urls
             .split(',')
@@ -146,7 +180,7 @@ impl RestoreFlags {
             peer_urls,
             token: self.initial_cluster_token,
             skip_hash_check: self.skip_hash_check,
-            bump_revision: self.bump_revision.unwrap_or(0),
+            bump_revision,
             pki_dir: None,
             site: None,
         })
@@ -163,12 +197,11 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
         return None;
     }
 
-    let cli = Etcdutl::parse_from(args);
+    let cli = parse(args.collect()).unwrap_or_else(|error| error.exit());
     let exit = match cli.command {
         Command::Snapshot(command) => report(match *command {
             SnapshotCommand::Save(args) => args.run(),
-            SnapshotCommand::Status { file } => status(&file, cli.write_out),
-            SnapshotCommand::Restore(args) => restore(args),
+            SnapshotCommand::File(command) => command.execute(cli.write_out),
         }),
         Command::Completion { shell } => print(&completion(shell)),
         Command::Hashkv { file, rev } => report(hash(&file, rev, cli.write_out)),
@@ -186,6 +219,12 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
         ProcessExit::CommandFailed => ProcessExit::CheckFailed,
         other => other,
     })
+}
+
+fn parse(args: Vec<OsString>) -> Result<Etcdutl, clap::Error> {
+    let command = like_cobra(Etcdutl::command());
+    let args = subcommands_first(&command, args);
+    Etcdutl::from_arg_matches(&command.try_get_matches_from(args)?)
 }
 
 /// Restores a snapshot in etcd's layout, so that scripts can move the `member` directory.
@@ -211,10 +250,6 @@ fn restore(args: RestoreArgs) -> Result<String> {
     Ok(String::new())
 }
 
-fn status(file: &Path, format: OutputFormat) -> Result<String> {
-    Ok(show(&snapshot_status(file)?, format))
-}
-
 fn completion(shell: Shell) -> String {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut Etcdutl::command(), NAME, &mut script);
@@ -235,4 +270,40 @@ fn hash(file: &Path, revision: Option<i64>, format: OutputFormat) -> Result<Stri
         Field::new("compactRevision", compact_revision),
     ];
     Ok(show_fields(&fields, format))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn options_may_stand_anywhere() {
+        let parsed = |words: &[&str]| {
+            let line = format!("{NAME} {}", words.join(" "));
+            let cli = parse(line.split(' ').map(OsString::from).collect());
+            format!(
+                "{:?}",
+                cli.unwrap_or_else(|error| panic!("{line}: {error}"))
+            )
+        };
+        let command = ["snapshot", "restore", "file"];
+
+        for option in [
+            "--data-dir restore",
+            "--name=snapshot",
+            "--skip-hash-check",
+            "--skip-hash-check=true",
+            "--name a --name b",
+            "--mark-compacted --bump-revision 5",
+            "-w json",
+        ] {
+            let at = |position| {
+                parsed(&[&command[..position], &[option], &command[position..]].concat())
+            };
+            assert_ne!(at(3), parsed(&command), "{option}");
+            for position in 0..3 {
+                assert_eq!(at(position), at(3), "{option} at {position}");
+            }
+        }
+    }
 }

@@ -1,5 +1,6 @@
 //! Global options, and etcdctl's rules for parsing options and environment variables.
 
+use std::convert::Infallible;
 use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,6 +9,7 @@ use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Command};
 use kvorum_proto::parse_duration;
 
+use crate::cobra::like_cobra;
 use crate::failure::Failure;
 
 const PREFIX: &str = "ETCDCTL_";
@@ -28,7 +30,7 @@ const OTHER_VARIABLES: [&str; 5] = [
 #[command(next_help_heading = "Global options")]
 pub struct GlobalFlags {
     /// Client URLs of members; the first reachable one is used [default: the member on this host]
-    #[arg(long, global = true, value_name = "URLS", value_delimiter = ',')]
+    #[arg(long, global = true, value_name = "URLS", value_delimiter = ',', value_parser = parse_list_item)]
     pub(crate) endpoints: Vec<String>,
     /// Data directory of the local member, which provides the default URLs and certificate [default: $KVORUM_DATA_DIR,
     /// ~/.local/state/kvorum or /var/lib/kvorum]
@@ -102,42 +104,23 @@ pub struct GlobalFlags {
     pub(crate) debug: bool,
 }
 
-/// Makes a command parse options as etcdctl does: boolean flags accept `=true` and `=false`, values may start with `-`,
-/// the last occurrence wins, and global options can be set by environment variables.
+/// Makes a command parse options as etcdctl does: [`like_cobra`], and with environment variables for the global options.
 pub(crate) fn like_etcdctl(command: Command) -> Command {
+    like_cobra(with_variables(command))
+}
+
+fn with_variables(command: Command) -> Command {
     command
-        .infer_subcommands(true)
-        .args_override_self(true)
         .mut_args(|arg| {
             let variable = variable(arg.get_id().as_str());
             let is_set = env::var_os(&variable).is_some_and(|value| !value.is_empty());
-            let arg = if arg.is_global_set() && is_set {
+            if arg.is_global_set() && is_set {
                 arg.env(variable).hide_env(true)
             } else {
                 arg
-            };
-            let is_on = arg.get_default_values() == ["true"];
-
-            match arg.get_action() {
-                ArgAction::Set | ArgAction::SetTrue
-                    if is_on || matches!(arg.get_action(), ArgAction::SetTrue) =>
-                {
-                    arg.action(ArgAction::Set)
-                        .value_name("BOOL")
-                        .num_args(0..=1)
-                        .require_equals(true)
-                        .default_missing_value("true")
-                        .default_value(if is_on { "true" } else { "false" })
-                        .hide_default_value(!is_on)
-                        .value_parser(parse_bool)
-                }
-                ArgAction::Set | ArgAction::Append if !arg.is_positional() => {
-                    arg.allow_hyphen_values(true)
-                }
-                _ => arg,
             }
         })
-        .mut_subcommands(like_etcdctl)
+        .mut_subcommands(with_variables)
 }
 
 /// Returns the name of an option's environment variable.
@@ -145,12 +128,13 @@ fn variable(id: &str) -> String {
     format!("{PREFIX}{}", id.to_uppercase())
 }
 
-fn parse_bool(text: &str) -> Result<bool, &'static str> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err("expected true or false"),
-    }
+/// Parses an item of a list. etcdctl reads lists as CSV, so an item may be in double quotes.
+fn parse_list_item(text: &str) -> Result<String, Infallible> {
+    let text = text.trim();
+    let unquoted = text
+        .strip_prefix('"')
+        .and_then(|rest| rest.strip_suffix('"'));
+    Ok(unquoted.unwrap_or(text).trim().to_owned())
 }
 
 /// Rejects options that are set both by flag and by variable, and warns about unknown variables. With `--debug`, prints

@@ -9,6 +9,7 @@
 extern crate anstream;
 
 mod client;
+mod cobra;
 mod commands;
 mod failure;
 mod flags;
@@ -35,6 +36,7 @@ mod generated {
 pub mod extension {
     pub use crate::commands::dispatch::Extension;
     pub use crate::commands::keys::ZERO;
+    pub use crate::commands::maintenance::SnapshotExtension;
     pub use crate::failure::describe_status;
     pub use crate::flags::{GlobalFlags, OTHER_PASSWORD, OTHER_USER};
     pub use crate::output::go_text::quote;
@@ -45,6 +47,7 @@ pub mod extension {
 pub use client::endpoint::Endpoint;
 pub use client::error::{CallError, ConnectError, TlsConfigError};
 pub use client::http::HttpConnection;
+pub use cobra::{like_cobra, subcommands_first};
 pub use commands::dispatch::{command, run};
 pub use commands::endpoints::print_status;
 pub use commands::snapshot::save_snapshot;

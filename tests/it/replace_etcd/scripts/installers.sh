@@ -21,7 +21,7 @@ for initial in "" "nonsense"; do
 done
 
 for snapshot in first second; do
-  etcdutl snapshot restore "$snapshot.db" > /dev/null 2>&1
+  etcdutl --name default snapshot --skip-hash-check=false restore "$snapshot.db" > /dev/null 2>&1
   rm -r m0/member
   mv default.etcd/member m0/
   start 0

@@ -89,7 +89,7 @@ impl Connection {
 
         let handshake = builder.handshake(TokioIo::new(stream)).await;
         let (sender, connection) =
-            handshake.map_err(|e| ConnectError::connection(authority, root_cause(&e, offered)))?;
+            handshake.map_err(|e| ConnectError::connection(&authority, root_cause(&e, offered)))?;
         let (close_sender, closed) = watch::channel(None);
         let was_greeted = greeted.clone();
         tokio::spawn(async move {
@@ -105,8 +105,8 @@ impl Connection {
         });
 
         let mut connection = Self {
-            authority: Authority::try_from(authority)
-                .map_err(|e| ConnectError::connection(authority, e))?,
+            authority: Authority::try_from(authority.as_str())
+                .map_err(|e| ConnectError::connection(&authority, e))?,
             sender,
             closed,
             greeted,
@@ -257,7 +257,7 @@ async fn connect_within(
 
     let silent = |_| {
         Err(ConnectError::connection(
-            endpoint.authority().1,
+            &endpoint.authority().1,
             "the member does not respond",
         ))
     };
@@ -281,7 +281,7 @@ impl Endpoint {
         let (use_tls, authority) = self.authority();
         let stream = self.dial().await?;
         if use_tls {
-            Connection::new(self.tls_handshake(authority, stream, b"h2").await?, self).await
+            Connection::new(self.tls_handshake(&authority, stream, b"h2").await?, self).await
         } else {
             Connection::new(stream, self).await
         }
@@ -290,7 +290,7 @@ impl Endpoint {
     pub(super) async fn dial(&self) -> Result<TcpStream, ConnectError> {
         let (_, authority) = self.authority();
         let connect = async {
-            let stream = kvorum_net::connect(authority).await?;
+            let stream = kvorum_net::connect(&authority).await?;
             stream.set_nodelay(true)?;
             io::Result::Ok(stream)
         };
@@ -298,12 +298,12 @@ impl Endpoint {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
                 Err(ConnectError::NotListening {
-                    authority: authority.to_owned(),
+                    authority,
                     reason: error.to_string(),
                 })
             }
-            Ok(Err(error)) => Err(ConnectError::connection(authority, error)),
-            Err(_) => Err(ConnectError::connection(authority, "connection timed out")),
+            Ok(Err(error)) => Err(ConnectError::connection(&authority, error)),
+            Err(_) => Err(ConnectError::connection(&authority, "connection timed out")),
         }
     }
 

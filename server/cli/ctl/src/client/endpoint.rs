@@ -35,10 +35,10 @@ impl Endpoint {
         }
     }
 
-    /// Returns whether the address uses TLS, and its `host:port`.
-    pub(crate) fn authority(&self) -> (bool, &str) {
+    /// Returns whether the address uses TLS, and its `host:port`. As in Go, an empty host is this host.
+    pub(crate) fn authority(&self) -> (bool, String) {
         let address = self.address.trim_end_matches('/');
-        match (
+        let (use_tls, authority) = match (
             address.strip_prefix("https://"),
             address.strip_prefix("http://"),
         ) {
@@ -49,7 +49,14 @@ impl Endpoint {
                 self.trusted_ca.is_some() || self.cert.is_some() || self.skip_verification,
                 address,
             ),
-        }
+        };
+
+        let default_host = if authority.starts_with(':') {
+            "localhost"
+        } else {
+            ""
+        };
+        (use_tls, format!("{default_host}{authority}"))
     }
 }
 
@@ -64,15 +71,16 @@ mod tests {
             trusted_ca: ca.map(PathBuf::from),
             ..Endpoint::default()
         };
-        assert_eq!(
-            endpoint("localhost:2379", None).authority(),
-            (false, "localhost:2379")
-        );
-        assert_eq!(
-            endpoint("http://[::1]:2379/", None).authority(),
-            (false, "[::1]:2379")
-        );
-        assert_eq!(endpoint("https://a:1", None).authority(), (true, "a:1"));
-        assert_eq!(endpoint("a:1", Some("ca.pem")).authority(), (true, "a:1"));
+        for (address, ca, use_tls, authority) in [
+            ("localhost:2379", None, false, "localhost:2379"),
+            ("http://[::1]:2379/", None, false, "[::1]:2379"),
+            ("https://a:1", None, true, "a:1"),
+            ("a:1", Some("ca.pem"), true, "a:1"),
+            (":1", None, false, "localhost:1"),
+            ("https://:1", None, true, "localhost:1"),
+        ] {
+            let expected = (use_tls, authority.to_owned());
+            assert_eq!(endpoint(address, ca).authority(), expected);
+        }
     }
 }

@@ -34,15 +34,15 @@ impl HttpConnection {
         let offered = endpoint.offered(use_tls);
         let stream = endpoint.dial().await?;
         if !use_tls {
-            return Self::new(stream, authority, offered).await;
+            return Self::new(stream, &authority, offered).await;
         }
 
         // The kernel accepts connections for a frozen process.
-        let handshake = endpoint.tls_handshake(authority, stream, b"http/1.1");
+        let handshake = endpoint.tls_handshake(&authority, stream, b"http/1.1");
         let stream = timeout(endpoint.dial_timeout, handshake).await;
         let stream = stream
-            .map_err(|_| ConnectError::connection(authority, "TLS handshake timed out"))??;
-        Self::new(stream, authority, offered).await
+            .map_err(|_| ConnectError::connection(&authority, "TLS handshake timed out"))??;
+        Self::new(stream, &authority, offered).await
     }
 
     /// Uses a connected Unix socket.

@@ -7,12 +7,13 @@ use clap::error::{ContextKind, ErrorKind};
 use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use clap_complete::{Shell, generate};
 
+use crate::cobra::subcommands_first;
 use crate::commands::check::Check;
 use crate::commands::endpoints::Endpoints;
 use crate::commands::keys::{Compaction, Del, Get, Put};
 use crate::commands::leases::Lease;
 use crate::commands::locks::{Elect, Lock};
-use crate::commands::maintenance::{Alarm, Downgrade, Snapshot, defragment};
+use crate::commands::maintenance::{Alarm, Downgrade, Snapshot, SnapshotExtension, defragment};
 use crate::commands::members::{Member, MoveLeader};
 use crate::commands::mirror::MakeMirror;
 use crate::commands::roles::Role;
@@ -47,15 +48,15 @@ pub trait Extension: Subcommand {
 /// Manage keys, leases, users and members; compatible with etcdctl 3.6
 #[derive(Debug, Parser)]
 #[command(name = "ctl", after_help = HELP)]
-struct Ctl<E: Extension> {
+struct Ctl<E: Extension, S: SnapshotExtension> {
     #[command(flatten)]
     flags: GlobalFlags,
     #[command(subcommand)]
-    verb: Verb<E>,
+    verb: Verb<E, S>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb<E: Extension> {
+enum Verb<E: Extension, S: SnapshotExtension> {
     /// Get a key or a range of keys
     Get(Get),
     /// Set the value of a key
@@ -91,9 +92,9 @@ enum Verb<E: Extension> {
     Compaction(Compaction),
     /// Transfer leadership to another member
     MoveLeader(MoveLeader),
-    /// Save a snapshot
+    /// Save, inspect and restore snapshots
     #[command(subcommand)]
-    Snapshot(Snapshot),
+    Snapshot(Snapshot<S>),
     /// Manage users
     #[command(subcommand)]
     User(User),
@@ -124,14 +125,17 @@ enum Verb<E: Extension> {
 
 /// Returns the command line definition, for help and completions.
 #[must_use]
-pub fn command<E: Extension>() -> Command {
-    like_etcdctl(Ctl::<E>::command())
+pub fn command<E: Extension, S: SnapshotExtension>() -> Command {
+    like_etcdctl(Ctl::<E, S>::command())
 }
 
 /// Runs a command line. The first argument is the command name shown in help output.
 #[must_use]
-pub fn run<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> ExitCode {
-    let result = guard::run_stage(&args).unwrap_or_else(|| execute::<E>(args, find).map(|()| 0));
+pub fn run<E: Extension, S: SnapshotExtension>(
+    args: Vec<OsString>,
+    find: FindEndpoints,
+) -> ExitCode {
+    let result = guard::run_stage(&args).unwrap_or_else(|| execute::<E, S>(args, find).map(|()| 0));
     let failure = match result {
         Ok(code) => return ExitCode::from(code),
         Err(failure) => failure,
@@ -142,11 +146,15 @@ pub fn run<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> ExitCode {
     ExitCode::from(failure.code)
 }
 
-fn execute<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
+fn execute<E: Extension, S: SnapshotExtension>(
+    args: Vec<OsString>,
+    find: FindEndpoints,
+) -> Result<(), Failure> {
     let name = args.first().map(|name| name.to_string_lossy().into_owned());
-    let mut command = command::<E>().bin_name(name.unwrap_or_default());
+    let mut command = command::<E, S>().bin_name(name.unwrap_or_default());
+    let args = subcommands_first(&command, args);
     let parsed = command.try_get_matches_from_mut(args).and_then(|matches| {
-        let ctl = Ctl::<E>::from_arg_matches(&matches)?;
+        let ctl = Ctl::<E, S>::from_arg_matches(&matches)?;
         Ok((ctl, matches))
     });
     let (ctl, matches) = match parsed {
@@ -159,7 +167,7 @@ fn execute<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> Result<(),
         Verb::Version => return print(VERSION),
         Verb::Completion { shell } => {
             let mut script = Vec::new();
-            generate(shell, &mut self::command::<E>(), "etcdctl", &mut script);
+            generate(shell, &mut self::command::<E, S>(), "etcdctl", &mut script);
             return print(script);
         }
         _ => {}
@@ -172,7 +180,10 @@ fn execute<E: Extension>(args: Vec<OsString>, find: FindEndpoints) -> Result<(),
     runtime?.block_on(dispatch(ctl.verb, session))
 }
 
-async fn dispatch<E: Extension>(verb: Verb<E>, session: Session) -> Result<(), Failure> {
+async fn dispatch<E: Extension, S: SnapshotExtension>(
+    verb: Verb<E, S>,
+    session: Session,
+) -> Result<(), Failure> {
     let session = match verb {
         Verb::Watch(watch) => return watch.run(session).await,
         _ => &session,
@@ -250,8 +261,14 @@ mod tests {
         }
     }
 
+    impl SnapshotExtension for NoExtension {
+        fn run(self, _: &str) -> Result<String, Failure> {
+            match self {}
+        }
+    }
+
     #[test]
     fn command_line_is_well_formed() {
-        command::<NoExtension>().debug_assert();
+        command::<NoExtension, NoExtension>().debug_assert();
     }
 }

@@ -169,18 +169,29 @@ impl Downgrade {
     }
 }
 
+/// Subcommands of `snapshot` that work on files, which this crate cannot read.
+pub trait SnapshotExtension: Subcommand {
+    /// Returns the text for standard output. `format` is the value of `--write-out`.
+    fn run(self, format: &str) -> Result<String, Failure>;
+}
+
 #[derive(Debug, Subcommand)]
-pub(crate) enum Snapshot {
+pub(crate) enum Snapshot<S: SnapshotExtension> {
     /// Save a snapshot of one member to a file; --command-timeout does not apply
     Save {
         #[arg(value_name = "FILE")]
         args: Vec<PathBuf>,
     },
+    #[command(flatten)]
+    Extension(S),
 }
 
-impl Snapshot {
+impl<S: SnapshotExtension> Snapshot<S> {
     pub(crate) async fn run(self, session: &Session) -> Result<(), Failure> {
-        let Self::Save { args } = self;
+        let args = match self {
+            Self::Save { args } => args,
+            Self::Extension(command) => return print(command.run(&session.flags.write_out)?),
+        };
         let [file] = args.as_slice() else {
             return Err(Failure::bad_args(
                 "snapshot save expects one argument <filename>",

@@ -82,11 +82,7 @@ impl Session {
     pub fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let flags = &self.flags;
         let options = EndpointOptions {
-            endpoints: flags
-                .endpoints
-                .iter()
-                .map(|url| url.trim().to_owned())
-                .collect(),
+            endpoints: flags.endpoints.clone(),
             data_dir: flags.data_dir.clone(),
             trusted_ca: flags.cacert.clone(),
             cert: flags.cert.clone(),
