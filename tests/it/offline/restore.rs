@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
@@ -99,13 +100,9 @@ async fn saved(dir: &TestDir) -> PathBuf {
     let rpc = member.rpc().await;
     write_mixed(&rpc).await;
     let file = dir.path().join("saved.db");
-    run_ok(&[
-        "snapshot",
-        "save",
-        path(&file),
-        "--endpoints",
-        &member.address().to_string(),
-    ]);
+    // etcdctl accepts an empty host, and quotes around an item of a list.
+    let endpoints = format!("--endpoints=\":{}\"", member.address().port());
+    run_ok(&["ctl", &endpoints, "snapshot", "save", path(&file)]);
     file
 }
 
@@ -124,6 +121,9 @@ async fn snapshot_status_matches_etcdutl() {
         table.contains("TOTAL KEYS") && table.contains(ours[0]),
         "{table}"
     );
+
+    let of_etcdctl = run_ok(&["ctl", "-w", "table", "snapshot", "status", path(&file)]);
+    assert_eq!(of_etcdctl, table);
 
     let json = run_etcdutl(0, &["snapshot", "status", path(&file), "--write-out=json"]);
     let json: serde_json::Value = serde_json::from_str(&json).expect("JSON");
@@ -178,19 +178,44 @@ async fn rejects_corrupt_snapshot_without_side_effects() {
         assert!(!data.exists(), "truncated to {length}");
     }
 
-    // Without the digest, it is a plain database file, which `--skip-hash-check` accepts.
+    // An import accepts a file without the digest, but not one that lacks a part of it, or a page.
+    let import = ["migrate", "import", path(&bad), "--data-dir", path(&data)];
+    for missing in [1, 32 + 4096] {
+        fs::write(&bad, &intact[..intact.len() - missing]).expect("a file");
+        let output = run_failing(&import);
+        assert!(output.contains("truncated"), "{missing}: {output}");
+    }
+
+    // Without the digest, it is a plain database file. A restore names the commands that accept one.
     fs::write(&bad, &intact[..intact.len() - 32]).expect("a file");
-    run_etcdutl(
-        0,
-        &[
-            "snapshot",
-            "restore",
-            path(&bad),
-            "--skip-hash-check",
-            "--data-dir",
-            path(&data),
-        ],
+    let output = run_failing(&restore_args(&bad, &data));
+    assert!(output.contains("--skip-hash-check"), "{output}");
+    let output = run_ok(&import);
+    assert!(
+        output.contains("note: the file has no checksum"),
+        "{output}"
     );
+
+    // The form of Kubernetes' manual for etcd 3.5, with connection options that a restore does not need.
+    let root = dir.path().join("by-etcdctl");
+    let options = ["ctl", "--endpoints=127.0.0.1:1", "--data-dir", path(&root)];
+    let command = ["snapshot", "restore", path(&bad), "--skip-hash-check"];
+    run_ok(&[options, command].concat());
+    assert!(root.join("member/kvorum").is_dir());
+
+    for program in ["gzip", "tar"] {
+        let mut pack = Command::new(program);
+        let packed = pack
+            .args(["-c", "saved.db"])
+            .current_dir(dir.path())
+            .output();
+        fs::write(&bad, packed.expect("the program starts").stdout).expect("a file");
+        let output = run_failing(&["snapshot", "status", path(&bad)]);
+        assert!(
+            output.contains(&format!("is a {program} archive")),
+            "{output}"
+        );
+    }
 }
 
 #[tokio::test]

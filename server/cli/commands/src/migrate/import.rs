@@ -7,7 +7,8 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
-    RestoreOptions, RestoredMember, SnapshotCopy, StoppedEtcd, check_empty, check_snapshot, restore,
+    RestoreOptions, RestoredMember, SnapshotCopy, StoppedEtcd, check_empty, check_snapshot,
+    is_database_copy, restore,
 };
 use kvorum_ctl::{Endpoint, save_snapshot};
 use kvorum_daemon::address_monitor;
@@ -24,6 +25,10 @@ use crate::setting_flags::SettingFlags;
 /// Keep-alive interval and timeout of the connection to etcd.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
+const COPY_NOTE: &str = "\
+the file has no checksum, like a copy of member/snap/db, so its values were not verified; unless etcd was stopped cleanly \
+before the copy, its last changes may be missing";
+
 const AFTER_HELP: &str = "\
 The source is not modified. Run as root on a host with the kvorum package to start the service with
 the imported data; otherwise, pass the settings that the new member will use. To add more members,
@@ -32,7 +37,7 @@ run `kvorum token create` on this host and `kvorum join` on the others.";
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct ImportArgs {
-    /// Data directory of a stopped etcd, snapshot file, or client URL of a running etcd
+    /// Data directory of a stopped etcd, snapshot file, copy of member/snap/db, or client URL of a running etcd
     source: String,
     /// etcd's WAL directory, if it is outside the data directory
     #[arg(long, value_name = "DIR")]
@@ -130,11 +135,16 @@ fn restore_directory(dir: &EtcdDir, settings: &HostSettings) -> Result<(Restored
 }
 
 fn restore_file(file: &Path, settings: &HostSettings) -> Result<RestoredMember> {
+    let is_copy = is_database_copy(file);
     let options = RestoreOptions {
         file: file.to_owned(),
+        skip_hash_check: is_copy,
         ..first_member(settings)
     };
-    Ok(restore(&options)?)
+
+    let mut restored = restore(&options)?;
+    restored.notes.extend(is_copy.then(|| COPY_NOTE.to_owned()));
+    Ok(restored)
 }
 
 fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy> {

@@ -25,8 +25,8 @@ pub use recover::{ForceNewClusterOptions, ForcedCluster, force_new_cluster, remo
 pub(crate) use replay::Replay;
 pub(crate) use snapshot_hash::canonical_record;
 pub use snapshot_hash::{file_hash, snapshot_hash};
-pub(crate) use status::open;
-pub use status::{PLACEHOLDER, check_snapshot, is_placeholder, snapshot_status};
+pub use status::{PLACEHOLDER, check_snapshot, is_database_copy, is_placeholder, snapshot_status};
+pub(crate) use status::{open, reject_database_copy};
 
 use kvorum_storage::{DataDirError, StorageError};
 

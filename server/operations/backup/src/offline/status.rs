@@ -1,6 +1,7 @@
 //! Opens and checks snapshot files.
 
 use std::fs::File;
+use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use kvorum_etcd_files::bbolt::{BoltFile, ChecksumPolicy};
@@ -16,12 +17,39 @@ pub const PLACEHOLDER: &str = "This is a kvorum placeholder, not etcd data. The 
 /// Length of the placeholder's first sentence, which must never change.
 const PLACEHOLDER_MARK_BYTES: usize = 44;
 
+/// Formats in which backups are commonly kept, with the offset and the content of their signature.
+const ARCHIVES: [(&str, u64, &[u8]); 7] = [
+    ("gzip", 0, b"\x1f\x8b"),
+    ("bzip2", 0, b"BZh"),
+    ("xz", 0, b"\xfd7zXZ\0"),
+    ("zstd", 0, b"\x28\xb5\x2f\xfd"),
+    ("lz4", 0, b"\x04\x22\x4d\x18"),
+    ("zip", 0, b"PK\x03\x04"),
+    ("tar", 257, b"ustar"),
+];
+/// The size of a database file is a multiple of this. A snapshot is longer by its SHA-256.
+const SECTOR_BYTES: u64 = 512;
+
 /// Returns `true` if a file starts like [`PLACEHOLDER`].
 #[must_use]
 pub fn is_placeholder(file: &File) -> bool {
-    let mut start = [0; PLACEHOLDER_MARK_BYTES];
-    let read = std::os::unix::fs::FileExt::read_exact_at(file, &mut start, 0);
-    read.is_ok() && PLACEHOLDER.as_bytes().starts_with(&start)
+    has_bytes_at(file, 0, &PLACEHOLDER.as_bytes()[..PLACEHOLDER_MARK_BYTES])
+}
+
+fn has_bytes_at(file: &File, offset: u64, expected: &[u8]) -> bool {
+    let mut found = vec![0; expected.len()];
+    file.read_exact_at(&mut found, offset).is_ok() && found == expected
+}
+
+/// Returns `true` if a file is an etcd database with all of its pages but no SHA-256, like a copy of `member/snap/db`.
+/// A file that cannot be read is none.
+#[must_use]
+pub fn is_database_copy(path: &Path) -> bool {
+    let has_no_checksum = path
+        .metadata()
+        .is_ok_and(|metadata| metadata.len().is_multiple_of(SECTOR_BYTES));
+    let is_database = |file| BoltFile::open(file, "", ChecksumPolicy::Ignored).is_ok();
+    has_no_checksum && File::open(path).is_ok_and(is_database)
 }
 
 /// Opens a snapshot file for reading.
@@ -36,7 +64,30 @@ pub(crate) fn open(path: &Path) -> Result<File, OfflineError> {
         )));
     }
 
+    let archive = ARCHIVES
+        .iter()
+        .find(|(_, offset, signature)| has_bytes_at(&file, *offset, signature));
+    if let Some((format, ..)) = archive {
+        return Err(rejected(format!(
+            "{} is a {format} archive: unpack it first",
+            path.display()
+        )));
+    }
+
     Ok(file)
+}
+
+/// Rejects a copy of a database file where a snapshot is required, with the commands that accept it.
+pub(crate) fn reject_database_copy(path: &Path) -> Result<(), OfflineError> {
+    if is_database_copy(path) {
+        return Err(rejected(format!(
+            "{} has no sha256 checksum, like a copy of etcd's member/snap/db: to use it unverified, run \
+             `kvorum migrate import`, or `etcdutl snapshot restore --skip-hash-check`",
+            path.display()
+        )));
+    }
+
+    Ok(())
 }
 
 /// Reads an entire snapshot and verifies its SHA-256, if present.

@@ -37,7 +37,9 @@ use super::access_control::LaterAccess;
 use super::initial_cluster::InitialMembers;
 use super::options::RestoreOptions;
 use super::site_state::restore_site;
-use crate::offline::{OfflineError, canonical_record, initial_metadata, open, rejected};
+use crate::offline::{
+    OfflineError, canonical_record, initial_metadata, open, reject_database_copy, rejected,
+};
 
 /// Bytes of records per transaction.
 const BATCH_BYTES: usize = 16 << 20;
@@ -259,6 +261,7 @@ impl RestoreJob {
         let checksum = if options.skip_hash_check {
             ChecksumPolicy::Ignored
         } else {
+            reject_database_copy(&options.file)?;
             ChecksumPolicy::Required
         };
         let mut summary = read_snapshot(source, &name, checksum, |item| job.add_item(item))?;
