@@ -166,11 +166,15 @@ fn copy_access(path: &Path, old: &Metadata, file: &File) -> std::io::Result<()> 
     const ACL: &str = "system.posix_acl_access";
     const GROUP: u32 = 0o070;
 
-    let group = (old.mode() & GROUP != 0).then_some(old.gid());
-    std::os::unix::fs::fchown(file, Some(old.uid()), group).map_err(|error| {
-        let owner = format!("{}:{}", old.uid(), old.gid());
-        std::io::Error::other(format!("failed to keep the owner {owner}: {error}"))
-    })?;
+    // The service's sandbox denies every `chown`, even one that changes nothing.
+    let new = file.metadata()?;
+    let group = Some(old.gid()).filter(|gid| old.mode() & GROUP != 0 && *gid != new.gid());
+    if old.uid() != new.uid() || group.is_some() {
+        std::os::unix::fs::fchown(file, Some(old.uid()), group).map_err(|error| {
+            let owner = format!("{}:{}", old.uid(), old.gid());
+            std::io::Error::other(format!("failed to keep the owner {owner}: {error}"))
+        })?;
+    }
     rustix::fs::fchmod(file, Mode::from_raw_mode(old.mode() & 0o666))?;
 
     let mut acl = [0; 4096];
