@@ -32,16 +32,19 @@ pub(crate) fn written_bytes() -> u64 {
 /// Returns the time in which tasks of the host have waited for a CPU and for I/O, in microseconds; `None` if the kernel
 /// has no pressure stall information.
 pub(crate) fn stalled_us() -> Option<[u64; 2]> {
-    // The systemd unit hides `/proc/pressure`. The root control group has the same numbers.
-    let read = |paths: [&str; 2]| {
+    // The systemd unit hides `/proc/pressure`. The root control group has the same numbers. It is in `unified` on hosts
+    // that also have cgroup v1.
+    let read = |resource: &str| {
+        let paths = [
+            format!("/proc/pressure/{resource}"),
+            format!("/sys/fs/cgroup/{resource}.pressure"),
+            format!("/sys/fs/cgroup/unified/{resource}.pressure"),
+        ];
         paths
             .into_iter()
             .find_map(|path| parse_stalled_us(&fs::read_to_string(path).ok()?))
     };
-    Some([
-        read(["/proc/pressure/cpu", "/sys/fs/cgroup/cpu.pressure"])?,
-        read(["/proc/pressure/io", "/sys/fs/cgroup/io.pressure"])?,
-    ])
+    Some([read("cpu")?, read("io")?])
 }
 
 /// Returns the total of the line `some`, which counts the time in which at least one task waited.
