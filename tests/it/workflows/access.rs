@@ -79,7 +79,7 @@ fn denials_are_logged_and_listed_until_the_access_is_granted() {
     let files = first.issue(&dir.path().join("shop"), "shop", &["--prefix=/shop/"]);
     // Also waits until the second member has applied the new user.
     run(second, "get any");
-    run_as(&files, second, "endpoint health").expect("a denial proves health");
+    assert_eq!(run_as(&files, second, "get health").as_deref(), Ok(""));
 
     for (member, line) in [
         (first, "get shop.config"),
@@ -102,6 +102,26 @@ fn denials_are_logged_and_listed_until_the_access_is_granted() {
         assert!(list.contains(row), "{row}: {list}");
     }
     assert!(!list.contains("health"), "{list}");
+
+    // The exception for connection tests reveals no more than whether the key exists now.
+    run(second, "put health secret");
+    for line in [
+        "get health",
+        "get health --min-mod-rev 9",
+        "get health --rev 1",
+    ] {
+        let error = run_as(&files, second, line).expect_err(line);
+        assert!(error.contains("permission denied"), "{error}");
+    }
+    run_as(&files, second, "endpoint health").expect("a denial proves health");
+    let list = run(first, "app list");
+    assert!(list.contains("shop Range read key health 4 "), "{list}");
+
+    run(second, "del health");
+    for line in ["get health --rev 2", "get health --prefix", "del health"] {
+        run_as(&files, second, line).expect_err(line);
+    }
+    run_as(&files, second, "get health").expect("the key is absent again");
 
     second.wait_log(|line| line.contains("permission denied") && line.contains("/watched/"));
     assert_eq!(

@@ -25,7 +25,7 @@ pub(crate) struct IdentifiedCall<'a> {
 }
 
 impl IdentifiedCall<'_> {
-    /// Records the call if `status` denies it, unless it is a health probe.
+    /// Records the call if `status` denies it.
     pub(crate) fn record_if_denied(&self, cx: &IoContext, status: &Status) {
         if status.code != Code::PermissionDenied {
             return;
@@ -39,10 +39,10 @@ impl IdentifiedCall<'_> {
         };
         let required = required_permissions::txn(&txn);
 
-        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health.
+        // `etcdctl endpoint health` reads this key, and takes a denial as proof of health. Other clients fail, so it is listed.
         if self.rpc == Unary::Range && required.contains(&RequiredPermission::read(b"health", &[]))
         {
-            return self.is_probe.set(true);
+            self.is_probe.set(true);
         }
 
         cx.handle.record_denial(

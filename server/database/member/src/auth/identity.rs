@@ -17,6 +17,11 @@ use crate::handle::AuthHandle;
 /// otherwise fail the requests of all others.
 const ANY_REVISION: u64 = u64::MAX;
 
+/// Returns `true` if the caller was identified by a [`Credential::ClusterCertificate`].
+pub(crate) const fn is_cluster_certificate(caller: &AuthInfo) -> bool {
+    caller.has_native_rules() && caller.auth_revision() == ANY_REVISION
+}
+
 /// What a listener has verified about a caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Credential {

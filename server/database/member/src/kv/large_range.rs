@@ -23,6 +23,7 @@ use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use tokio::task::coop::consume_budget;
 
 use crate::handle::MemberHandle;
+use crate::kv::health_key::is_connection_test;
 use crate::state::memory::budget::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
 
 /// Chunk size of a large response. A larger key-value pair gets its own chunk.
@@ -78,7 +79,14 @@ impl MemberHandle {
             self.read_barrier().await?;
         }
 
-        let permit = self.begin_read(caller, || required_permissions::range(&request))?;
+        let permit = match self.begin_read(caller, || required_permissions::range(&request)) {
+            Err(Error::PermissionDenied) if is_connection_test(caller, &request) => {
+                // Boxed to keep the futures of other reads small.
+                let result = Box::pin(self.read_absent_health_key()).await;
+                return result.map(RangeOutput::Small);
+            }
+            permit => permit?,
+        };
         let start = Instant::now();
         let mut result = self.range_once(&request, client).await;
         for _ in 0..RESTARTS_MAX {

@@ -4,6 +4,7 @@
 
 pub mod auto_compaction;
 pub(crate) mod hash;
+mod health_key;
 pub(crate) mod large_range;
 mod lease_report;
 pub(crate) mod proposals;

@@ -80,7 +80,10 @@ impl MemberHandle {
         result
     }
 
-    async fn read_range(&self, request: &pb::RangeRequest) -> Result<RangeResult, Error> {
+    pub(super) async fn read_range(
+        &self,
+        request: &pb::RangeRequest,
+    ) -> Result<RangeResult, Error> {
         let records = self.shared.store.cached_records();
         let mut scan = {
             let store = self.shared.store.read();
