@@ -15,7 +15,11 @@ for name in a b c; do boot $name; done
 start=$(date +%s)
 for name in a b c; do install $name "$package"; done
 on b '! systemctl start kvorum && systemctl status kvorum | grep "run .kvorum init"'
-on a 'kvorum init'
+# Behind NAT, both hosts have the same address. The join fails until its advice is followed.
+for name in a b; do on $name 'ip address add 10.0.2.15/32 dev host0'; done
+on a 'kvorum init --advertise 10.0.2.15'
+on b "timeout 3 $(on a 'kvorum token create') 2>&1 | grep 'address of this host.*advertise'"
+on a "echo 'advertise = \"$network.11\"' >>/etc/kvorum/kvorum.toml; systemctl restart kvorum"
 for name in b c; do on $name "$(on a 'kvorum token create')"; done
 on c 'kvorum status'
 took=$(($(date +%s) - start))

@@ -1,6 +1,7 @@
 //! Client side of joining. The joining host has a join token and trusts only the root that the token pins. The result
 //! is either a data directory for a new member or a client certificate.
 
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -65,7 +66,8 @@ pub enum JoinError {
     /// No member responds at the token's addresses.
     #[error(
         "failed to reach a member at the token's addresses ({0}): check that a member is running there and that the \
-         port is reachable from this host"
+         port is reachable from this host. If that member is in several networks, it may advertise the wrong address: set \
+         `advertise` in its configuration to one that this host reaches, restart it, and create a new token"
     )]
     Unreachable(String),
     /// The responding server does not belong to the cluster that created the token.
@@ -448,6 +450,15 @@ async fn dial(address: &str, config: ClientConfig) -> Result<TlsStream<TcpStream
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref());
     Err(match inner {
         Some(InvalidCertificate(_)) => JoinError::OtherCluster { address, reason },
+        _ if is_own_address(&address) => JoinError::Unreachable(format!(
+            "{address}, which is an address of this host too: {reason}"
+        )),
         _ => JoinError::Unreachable(format!("{address}: {reason}")),
     })
+}
+
+/// Returns `true` if `IP:PORT` is on a network interface of this host. Virtual machines behind NAT often share one address.
+fn is_own_address(address: &str) -> bool {
+    let ip = address.parse::<SocketAddr>().map(|address| address.ip());
+    ip.is_ok_and(|ip| !ip.is_loopback() && UdpSocket::bind((ip, 0)).is_ok())
 }
