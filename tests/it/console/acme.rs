@@ -12,7 +12,7 @@ use serde_json::json;
 
 use super::certificate_files::{address, member_with_files};
 use super::https::{Files, Https, certificates, presented_certificate};
-use super::{PASSWORD, setup_code};
+use super::{PASSWORD, create_link, setup_code};
 
 const NAME: &str = "console.kvorum.test";
 
@@ -237,6 +237,9 @@ fn starts_with_unreachable_acme_ca() {
     let line = server.wait_log(|line| line.contains("failed to order public console certificate"));
     assert!(line.contains(&format!("127.0.0.1:{closed_port}")), "{line}");
     server.wait_log(|line| line.contains("no valid public console certificate"));
+
+    let link = create_link(&server, &json!({})).text;
+    assert!(link.contains(&format!("\"https://{NAME}/setup#")), "{link}");
 
     // No HSTS without a public certificate.
     let head = response_for_public_name(&address(&server));

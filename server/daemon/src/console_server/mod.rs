@@ -141,9 +141,29 @@ pub(crate) fn console_url(
     urls: &AdvertisedUrls,
     certificate: Option<&ConsoleCertificate>,
 ) -> Option<String> {
-    let names = certificate.map_or(&[][..], |certificate| &certificate.names);
-    let direct = browser_url(urls.console.as_ref()?, names);
-    Some(settings.advertise_console_url.clone().unwrap_or(direct))
+    let listen_url = urls.console.as_ref()?;
+    if let Some(url) = &settings.advertise_console_url {
+        return Some(url.clone());
+    }
+
+    // The ACME CA validates a name on port 443, so the console is reachable there.
+    let acme = settings.console_acme.as_ref();
+    if let Some(name) = acme.and_then(|acme| acme.names.first()) {
+        return Some(format!("https://{name}"));
+    }
+
+    // Other hosts can reach an advertised address, but may not know this host's own name.
+    let advertised = settings
+        .advertise
+        .as_ref()
+        .map_or(&[][..], |own| &own.hosts);
+    let is_advertised = |name: &str| {
+        let mut hosts = advertised.iter();
+        hosts.any(|host| host.trim_matches(['[', ']']).eq_ignore_ascii_case(name))
+    };
+    let mut names = certificate.map_or_else(Vec::new, |certificate| certificate.names.clone());
+    names.sort_by_key(|name| !is_advertised(name));
+    Some(browser_url(listen_url, &names))
 }
 
 /// Replaces a wildcard address in the URL with a host name that browsers can open.
