@@ -70,7 +70,7 @@ pub(crate) fn already_member(flags: &Flags) -> Result<String> {
              kvorum`",
             current.name,
             transport::peer_urls(&current).join(","),
-            service::CONFIG_FILE
+            config::service::CONFIG_FILE
         );
     }
     Ok(format!(

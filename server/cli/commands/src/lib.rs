@@ -208,9 +208,16 @@ impl Command {
 #[error("{}", config::describe(.0))]
 struct InvalidSettings(Vec<ConfigError>);
 
-/// Reads a member's settings from the flags, the environment and the configuration file.
-fn read_settings(flags: &Flags) -> Result<HostSettings, InvalidSettings> {
-    config::read(flags.clone(), std::env::vars_os()).map_err(InvalidSettings)
+/// Reads a member's settings from the flags, the environment and the configuration file. If they refer to the installed
+/// service, its files take the place of the last two.
+fn read_settings(flags: &Flags) -> Result<HostSettings> {
+    let read = if service::can_manage() && service::is_targeted_by(flags) {
+        let environment = config::service::environment()?;
+        config::read(service::with_config_file(flags), environment.into_iter())
+    } else {
+        config::read(flags.clone(), std::env::vars_os())
+    };
+    Ok(read.map_err(InvalidSettings)?)
 }
 
 /// Asks a question on the terminal. Returns `false` without one.

@@ -9,7 +9,7 @@ use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, force_new_cluster,
     inspect,
 };
-use kvorum_daemon::config::DATA_DIR_DEFAULT;
+use kvorum_daemon::config;
 use kvorum_daemon::data_dir::owner;
 use serde_json::{Value, json};
 
@@ -222,7 +222,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
     let lost = describe_losses(recovered);
 
     let dir = data_dir.display();
-    let start = if data_dir == Path::new(DATA_DIR_DEFAULT) && service::is_installed() {
+    let start = if data_dir == config::service::data_dir() && service::is_installed() {
         "sudo systemctl start kvorum".to_owned()
     } else {
         format!("kvorum --data-dir {dir}")

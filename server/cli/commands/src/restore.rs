@@ -37,7 +37,8 @@ service; otherwise, pass the settings that the member will use. To add more memb
 `kvorum token create` on this host and `kvorum join` on the others.
 
 Keys, leases, users and roles are restored as of the restore point. The CA, revocations and settings
-are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables.";
+are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables, in the
+environment or in /etc/kvorum/kvorum.env.";
 
 const DRILL_NOTICE: &str = "Backups and notifications are paused. Once the original cluster is permanently gone, run:\n  \
                             kvorum config unset restore-drill\n";
@@ -82,6 +83,8 @@ pub(crate) struct RestoreArgs {
 
 impl RestoreArgs {
     pub(crate) fn run(self) -> Result<String> {
+        service::adopt_environment()?;
+
         let flags = &self.settings.flags;
         let is_service = service::can_manage() && service::is_targeted_by(flags);
         let current = if is_service {

@@ -1,9 +1,9 @@
 //! The systemd service installed by the packages: reads its settings, prepares its data directory and starts it.
 
-use std::ffi::OsString;
 use std::fs::{self, DirBuilder, Permissions};
 use std::io::ErrorKind;
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, PermissionsExt as _, lchown};
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -11,12 +11,13 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_admin_api::{StatusReport, endpoints};
 use kvorum_backup::check_empty;
+use kvorum_daemon::config::service::{CONFIG_FILE, ENVIRONMENT_FILE};
 use kvorum_daemon::config::{DATA_DIR, Flags, HostSettings};
 use kvorum_daemon::host::file_owner::{ids, user};
 use kvorum_daemon::startup::{bind, decide};
 use kvorum_daemon::{config, listeners};
 use kvorum_pki::{safe_path, shell_quote};
-use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
+use kvorum_settings::{CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
 
 use crate::client::AdminClient;
 use crate::output::progress::Progress;
@@ -27,8 +28,6 @@ const UNIT_DIRS: [&str; 3] = [
     "/usr/lib/systemd/system",
     "/lib/systemd/system",
 ];
-/// Configuration file that the unit passes to kvorum.
-pub(crate) const CONFIG_FILE: &str = "/etc/kvorum/kvorum.toml";
 /// User that the unit runs as.
 const USER: &str = "kvorum";
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -48,14 +47,14 @@ pub(crate) fn is_installed() -> bool {
 /// Returns `true` if the flags and environment refer to the service's member rather than a separately configured one.
 pub(crate) fn is_targeted_by(flags: &Flags) -> bool {
     let is_in_env = |option: &SettingDefinition| std::env::var_os(option.variable()).is_some();
-    let differs = |name, default| {
+    let differs = |name, own: &Path| {
         flags
             .iter()
-            .any(|(flag, value)| *flag == name && value != default)
+            .any(|(flag, value)| *flag == name && Path::new(value) != own)
     };
 
-    !differs(CONFIG.name, CONFIG_FILE)
-        && !differs(DATA_DIR, config::DATA_DIR_DEFAULT)
+    !differs(CONFIG.name, Path::new(CONFIG_FILE))
+        && !differs(DATA_DIR, &config::service::data_dir())
         && !is_in_env(&CONFIG)
         && !host_settings().any(is_in_env)
 }
@@ -70,13 +69,39 @@ pub(crate) fn settings(flags: &Flags) -> Result<HostSettings> {
         );
     }
 
+    let environment = config::service::environment()?;
+    config::read(with_config_file(flags), environment.into_iter())
+        .map_err(|problems| anyhow!(config::describe(&problems)))
+}
+
+/// Adds the service's configuration file to the flags.
+pub(crate) fn with_config_file(flags: &Flags) -> Flags {
     let mut flags = flags.clone();
     if !flags.iter().any(|(name, _)| *name == CONFIG.name) {
         flags.push((CONFIG.name, CONFIG_FILE.to_owned()));
     }
+    flags
+}
 
-    let no_env = std::iter::empty::<(OsString, OsString)>();
-    config::read(flags, no_env).map_err(|problems| anyhow!(config::describe(&problems)))
+/// Gives this process the service's S3 credentials and proxies. Variables that it has already keep their values.
+///
+/// The libraries read them from the environment, which cannot be changed safely. If one is missing, the process therefore
+/// executes itself again, so call this before anything else.
+pub(crate) fn adopt_environment() -> Result<()> {
+    let mut missing = config::service::environment()?;
+    missing.retain(|(name, _)| {
+        !name.to_string_lossy().starts_with(VARIABLE_PREFIX) && std::env::var_os(name).is_none()
+    });
+    if missing.is_empty() {
+        return Ok(());
+    }
+
+    let mut command = Command::new("/proc/self/exe");
+    let error = command
+        .args(std::env::args_os().skip(1))
+        .envs(missing)
+        .exec();
+    Err(error).with_context(|| format!("failed to apply the variables in {ENVIRONMENT_FILE}"))
 }
 
 /// Checks that the service's ports are available and creates its data directory.
@@ -129,7 +154,8 @@ fn create_data_dir(dir: &Path) -> Result<()> {
     safe_path::chown(dir, uid, Some(gid)).with_context(context)
 }
 
-fn service_user() -> Result<(u32, u32)> {
+/// Returns the user and group ID that the service runs with.
+pub(crate) fn service_user() -> Result<(u32, u32)> {
     ids(USER).context("user kvorum does not exist; reinstall the package")
 }
 

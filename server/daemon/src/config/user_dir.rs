@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use kvorum_settings::DATA_DIR_DEFAULT;
 use kvorum_storage::data_dir::IDENTITY;
 
+use super::service;
+
 /// Whether a user's data directory that does not exist yet may be selected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Selection {
@@ -18,7 +20,7 @@ pub(super) enum Selection {
 /// Returns the data directory that commands use if none is specified.
 pub fn default_data_dir() -> PathBuf {
     let environment: Vec<_> = std::env::vars_os().collect();
-    find(&environment, Selection::Existing).unwrap_or_else(|| DATA_DIR_DEFAULT.into())
+    find(&environment, Selection::Existing).unwrap_or_else(service::data_dir)
 }
 
 /// Returns the user's data directory, or `None` if the system's applies.

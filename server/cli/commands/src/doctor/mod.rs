@@ -72,9 +72,8 @@ pub(crate) struct DoctorArgs {
 impl DoctorArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
         let mut flags = self.settings.flags;
-        let has_config = flags.iter().any(|(name, _)| *name == CONFIG.name);
-        if !has_config && service::can_manage() && service::is_targeted_by(&flags) {
-            flags.push((CONFIG.name, service::CONFIG_FILE.to_owned()));
+        if service::can_manage() && service::is_targeted_by(&flags) {
+            flags = service::with_config_file(&flags);
         }
 
         let mut settings = read_settings(&flags)?;
