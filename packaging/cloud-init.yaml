@@ -12,6 +12,7 @@ write_files:
       [applications.shop]
       prefix = "/shop/"
       certificate-dir = "/var/lib/kvorum-clients/shop"
+      group = "shop"
   - path: /etc/kvorum/bootstrap-secret
     permissions: "0640"
     content: "BOOTSTRAP_SECRET"
@@ -24,9 +25,7 @@ runcmd:
     dpkg --force-confold --install /root/kvorum.deb
     chgrp kvorum /etc/kvorum/kvorum.toml /etc/kvorum/bootstrap-secret
 
-    # The application's user. The key inherits the group of this directory.
+    # The application's user.
     useradd --system --user-group shop
-    install -d -o kvorum -g kvorum /var/lib/kvorum-clients
-    install -d -o kvorum -g shop -m 2750 /var/lib/kvorum-clients/shop
 
     systemctl enable --now --no-block kvorum

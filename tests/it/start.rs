@@ -3,7 +3,10 @@
 use std::{
     fs,
     os::fd::AsRawFd as _,
-    os::unix::{fs::DirBuilderExt as _, net::UnixDatagram},
+    os::unix::{
+        fs::{DirBuilderExt as _, MetadataExt as _},
+        net::UnixDatagram,
+    },
     path::{Path, PathBuf},
     time::Instant,
 };
@@ -13,6 +16,7 @@ use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::skip::is_root_or_skip;
 use kvorum_tests::until::WAIT_TIMEOUT;
 use rustix::process::Signal;
 
@@ -207,6 +211,38 @@ fn unit_becomes_ready_without_quorum() {
 
     wait_for(&["READY=1", "STATUS=no leader until 2 voters are online"]);
     assert!(!member.log().contains("ready to serve"));
+}
+
+#[test]
+fn unit_becomes_ready_with_the_files_of_its_applications() {
+    if !is_root_or_skip() {
+        return;
+    }
+    let dir = TestDir::new("ready-with-files");
+    let (path, wait_for) = listen_as_systemd(&dir);
+
+    // A group that does not exist is only a warning.
+    let config = dir.path().join("kvorum.toml");
+    let tables = [("till", "no-such-group"), ("shop", "4242")].map(|(name, group)| {
+        let files = dir.path().join(name);
+        format!(
+            "[applications.{name}]\nprefix = '/'\ncertificate-dir = {files:?}\ngroup = {group:?}\n"
+        )
+    });
+    fs::write(&config, tables.concat()).expect("writable");
+
+    let mut member = Member::with_ca(&dir, "a")
+        .flag(format!("--config={}", config.display()))
+        .under(["env", &format!("NOTIFY_SOCKET={}", path.display())]);
+    member.spawn();
+    wait_for(&["READY=1"]);
+
+    let metadata = |file: &str| fs::metadata(dir.path().join(file)).expect(file);
+    for file in ["till/till.crt", "shop/shop.crt", "shop/ca.crt"] {
+        assert!(metadata(file).len() > 0, "{file}");
+    }
+    let key = metadata("shop/shop.key");
+    assert_eq!((key.gid(), key.mode() & 0o777), (4242, 0o640));
 }
 
 #[test]

@@ -299,7 +299,7 @@ fn warn_of_unused_initial_cluster(settings: &HostSettings, members: usize) {
     }
 }
 
-/// Logs that the member serves requests, and notifies systemd.
+/// Logs that the member serves requests.
 fn announce(urls: &AdvertisedUrls) {
     let console_url = urls.console.as_deref().unwrap_or_default();
     info!(
@@ -309,7 +309,6 @@ fn announce(urls: &AdvertisedUrls) {
         console_url,
         "ready to serve client requests"
     );
-    systemd::notify(&[NotifyState::Ready]);
 }
 
 /// Logs etcd's messages, which scripts and Testcontainers wait for.
@@ -375,6 +374,7 @@ impl RunningServer<'_> {
         }
 
         announce(urls);
+        tokio::spawn(systemd::report_ready(self.console.applications_attempted()));
         if settings.etcd.is_some() {
             announce_like_etcd(urls);
         }

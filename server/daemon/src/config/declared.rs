@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use kvorum_admin::DeclaredApplication;
+use kvorum_admin::{DeclaredApplication, KeyGroup};
 use kvorum_admin_api::Secret;
 use kvorum_admin_api::applications::{GrantAccessRequest, KeyScope, Prefixes};
 use kvorum_admin_api::notifications::{
@@ -18,6 +18,7 @@ use super::error::{ConfigError, InvalidValue};
 use super::formation::read_secret;
 use super::parser::ConfigParser;
 use super::sources::{APPLICATIONS, NOTIFICATIONS};
+use crate::host::file_owner::group_id;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
@@ -28,6 +29,7 @@ struct ApplicationTable {
     #[serde(default)]
     read_only: bool,
     certificate_dir: Option<String>,
+    group: Option<String>,
 }
 
 #[derive(Deserialize)]
@@ -82,14 +84,50 @@ pub(super) fn applications(
                     enable_auth: false,
                 },
                 certificate_dir: table.certificate_dir,
+                group: table.group.map(key_group),
                 source,
             };
             kvorum_admin::applications::check_declared(&application).map_err(InvalidValue::new)?;
+            check_group(&application, &applications)?;
             applications.push(application);
             Ok(())
         },
     );
     applications
+}
+
+/// Looks up a group. A missing one is no error, because the application may be installed later.
+fn key_group(name: String) -> KeyGroup {
+    // To `chown`, the highest number means "unchanged".
+    let number = || name.parse::<u32>().ok().filter(|id| *id != u32::MAX);
+    let id = group_id(&name).or_else(number);
+    KeyGroup { name, id }
+}
+
+/// Keys inherit the group of their directory, so one application's group could read the other keys there.
+fn check_group(
+    application: &DeclaredApplication,
+    earlier: &[DeclaredApplication],
+) -> Result<(), InvalidValue> {
+    let Some(dir) = application.certificate_dir.as_deref().map(Path::new) else {
+        return match application.group {
+            Some(_) => Err("group requires certificate-dir".into()),
+            None => Ok(()),
+        };
+    };
+
+    let conflicts = |other: &&DeclaredApplication| {
+        other.certificate_dir.as_deref().map(Path::new) == Some(dir)
+            && other.group != application.group
+    };
+    match earlier.iter().find(conflicts) {
+        Some(other) => Err(format!(
+            "{} has the same certificate-dir, but not the same group; give each application its own directory",
+            other.access.name
+        )
+        .into()),
+        None => Ok(()),
+    }
 }
 
 /// Returns the valid channels, with the credentials from their files, and the errors of files that cannot be read.

@@ -5,6 +5,7 @@ mod certificate;
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use kvorum_admin::applications::reconcile_declared;
 use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries};
 use kvorum_admin_http::{Console, ConsoleOptions, socket};
 use kvorum_member::{Member, MemberHandle};
@@ -34,6 +35,8 @@ pub(crate) struct ConsoleServer {
     task: Option<JoinHandle<()>>,
     /// Member handle and console URL for the link that creates the first administrator.
     setup_link: Option<(MemberHandle, String)>,
+    /// Set after the first attempt to set up the declared applications.
+    applications_attempted: watch::Receiver<bool>,
 }
 
 impl ConsoleServer {
@@ -59,9 +62,8 @@ impl ConsoleServer {
         let admin = Admin::new(handle.clone(), program, settings.cluster.chosen_token());
         tokio::spawn(queries::serve(admin.queries.clone()));
         tokio::spawn(health::monitor(admin.clone()));
-        tokio::spawn(kvorum_admin::applications::reconcile_declared(
-            admin.clone(),
-        ));
+        let (attempted, applications_attempted) = watch::channel(false);
+        tokio::spawn(reconcile_declared(admin.clone(), attempted));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));
         if let Some(heartbeat) = settings.health_ping.clone() {
             tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));
@@ -94,6 +96,7 @@ impl ConsoleServer {
                 stopping,
                 task: None,
                 setup_link,
+                applications_attempted,
             });
         };
 
@@ -119,7 +122,13 @@ impl ConsoleServer {
             stopping,
             task: Some(task),
             setup_link,
+            applications_attempted,
         })
+    }
+
+    /// Returns a flag that is set after the first attempt to set up the declared applications.
+    pub(crate) fn applications_attempted(&self) -> watch::Receiver<bool> {
+        self.applications_attempted.clone()
     }
 
     /// Takes the handle and URL for the setup link. Returns `None` if login is disabled or they were already taken.

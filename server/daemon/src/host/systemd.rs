@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use kvorum_member::{Liveness, MemberHandle};
 use rustix::time::{ClockId, clock_gettime};
 use sd_notify::NotifyState;
+use tokio::sync::watch;
 use tracing::warn;
 
 /// Election timeouts for which the unit's start waits for the member to serve clients.
@@ -45,6 +46,14 @@ pub(crate) fn limit_start(election_timeout: Duration) {
     };
     if let Err(error) = thread::Builder::new().name("ready".into()).spawn(wait) {
         warn!(%error, "failed to start the readiness timer; systemd may time out a slow start");
+    }
+}
+
+/// Reports readiness once the member has tried to write the files of its applications, whose units start next.
+pub(crate) async fn report_ready(mut attempted: watch::Receiver<bool>) {
+    // An error means that the member is stopping.
+    if attempted.wait_for(|is_set| *is_set).await.is_ok() {
+        notify(&[NotifyState::Ready]);
     }
 }
 

@@ -39,4 +39,4 @@ pub use process::executable::{BuildInfo, Executable};
 pub use process::health_results::HealthResults;
 pub use process::host::{ClientTls, HostInfo, Launch, Supervisor};
 pub use process::notifications::Notifications;
-pub use process::{DeclaredApplication, ProcessInfo};
+pub use process::{DeclaredApplication, KeyGroup, ProcessInfo};

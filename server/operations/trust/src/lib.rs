@@ -21,6 +21,7 @@ mod tests;
 
 pub use certificates::admin::CaChange;
 pub use certificates::client_auth::{ClientCertAuthenticator, ClientCertError, VerifiedClient};
+pub use certificates::declared::create_certificate_dir;
 pub use certificates::issue::KeyOrigin;
 pub use certificates::listener_tls::ListenerTlsConfigs;
 pub use certificates::member_certificate::has_certificate_for;

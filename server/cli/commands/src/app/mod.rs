@@ -3,6 +3,7 @@
 //! Certificates are the normal case, and are handled in [`crate::credentials`]. [`password`] is the fallback.
 
 mod access;
+mod groups;
 mod password;
 mod password_files;
 
@@ -56,6 +57,8 @@ pub(crate) enum AppCommand {
         #[command(flatten)]
         cluster: EndpointArgs,
     },
+    /// Give the certificate directories of declared applications to their groups; the service does this itself
+    SetGroups,
 }
 
 #[derive(Debug, Args)]
@@ -79,6 +82,7 @@ impl AppCommand {
             }
             Self::Update(args) => args.run(),
             Self::Renew(args) => renew(args),
+            Self::SetGroups => groups::set_all(),
             Self::Remove { name, cluster } => {
                 let request = DeleteApplicationRequest { name };
                 let Empty {} = cluster

@@ -115,3 +115,21 @@ fn advertise_derives_all_urls() {
     assert_eq!(named.listen.clients.len(), 1);
     assert_eq!(named.listen.peers[0].to_string(), "https://[::]:2380");
 }
+
+#[test]
+fn applications_share_a_directory_only_with_one_group() {
+    let dir = super::TempDir::new("groups");
+    let is_valid = |second: &str| {
+        let text = format!(
+            "[applications.a]\nall-keys = true\ncertificate-dir = '/srv/a'\ngroup = 'unknown'\n\
+             [applications.b]\nall-keys = true\n{second}"
+        );
+        super::parse(&[("config", &dir.write("kvorum.toml", &text))], &[]).is_ok()
+    };
+
+    assert!(is_valid("certificate-dir = '/srv/b'"));
+    assert!(is_valid("certificate-dir = '/srv/a'\ngroup = 'unknown'"));
+    assert!(!is_valid("certificate-dir = '/srv/a/'"));
+    assert!(!is_valid("certificate-dir = '/srv/a'\ngroup = 'other'"));
+    assert!(!is_valid("group = 'other'"));
+}

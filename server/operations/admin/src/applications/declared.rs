@@ -1,6 +1,7 @@
 //! Applications of the configuration file. Every member creates what is missing, one idempotent step at a time. Only the
 //! leader changes a permission, so that members whose files differ do not undo each other's work. Nothing is deleted.
 
+use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::ErrorCode;
@@ -13,8 +14,11 @@ use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{UserAdd, UserRole};
 use kvorum_telemetry::Condition;
 use kvorum_trust::MemberCa as _;
+use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 
 use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
+use super::key_group::share_key;
 use crate::audit::{Actor, AuditRecord};
 use crate::context::Admin;
 use crate::error::AdminError;
@@ -59,7 +63,9 @@ pub(super) fn source(admin: &Admin, name: &str) -> Option<String> {
 }
 
 /// Keeps the users, roles and certificate directories of the declared applications in place, while the member runs.
-pub async fn reconcile_declared(admin: Admin) {
+///
+/// Sets `attempted` once the applications of this host can start, or the first attempt to set them up has failed.
+pub async fn reconcile_declared(admin: Admin, attempted: watch::Sender<bool>) {
     let member = &admin.member;
     let mut declared = admin.process.applications.clone();
     let mut failed_rounds: u32 = 0;
@@ -69,7 +75,8 @@ pub async fn reconcile_declared(admin: Admin) {
 
     loop {
         let applications = declared.borrow_and_update().clone();
-        let can_change = member.leader() != 0 && !member.ca_state().is_locking_out();
+        let has_leader = member.leader() != 0;
+        let can_change = has_leader && !member.ca_state().is_locking_out();
 
         // While nothing can be changed, the last result stands.
         if can_change || applications.is_empty() {
@@ -93,6 +100,13 @@ pub async fn reconcile_declared(admin: Admin) {
             member.local_checks().set(DECLARED_DIFFERENTLY, difference);
         }
 
+        // A lost race does not end the first attempt. A learner's promotion is awaited too, because it rejects writes.
+        let may_have_lost_race = (1..FAILURES_MIN).contains(&failed_rounds);
+        let is_serving = has_leader && !awaits_promotion(member);
+        if applications.is_empty() || (is_serving && !may_have_lost_race) {
+            attempted.send_replace(true);
+        }
+
         let exponent = failed_rounds
             .saturating_sub(FAILURES_MIN)
             .min(BACKOFF_EXPONENT_MAX);
@@ -101,6 +115,11 @@ pub async fn reconcile_declared(admin: Admin) {
             () = tokio::time::sleep(INTERVAL * (1 << exponent)), if !applications.is_empty() => {}
         }
     }
+}
+
+fn awaits_promotion(member: &MemberHandle) -> bool {
+    let pending = member.cluster().pending_promotions();
+    pending.contains(&member.identity().member_id)
 }
 
 /// Result of one attempt to set up all applications.
@@ -128,14 +147,42 @@ async fn reconcile_all(member: &MemberHandle, applications: &[DeclaredApplicatio
             ));
         } else if let Some(dir) = &application.certificate_dir
             && member.is_self_arbiter() == Some(false)
-            && let Err(error) = member.ca().check_managed(dir, name).await
         {
-            round.problems.push(format!(
-                "The application {name} cannot connect, because {error}."
-            ));
+            if let Err(error) = member.ca().check_managed(dir, name).await {
+                round.problems.push(format!(
+                    "The application {name} cannot connect, because {error}."
+                ));
+            }
+            round.problems.extend(set_group(application, dir).await);
         }
     }
     round
+}
+
+/// Lets the application's group read the key in `dir`. Returns the problem if that fails.
+async fn set_group(application: &DeclaredApplication, dir: &str) -> Option<String> {
+    let group = application.group.as_ref()?;
+    let name = &application.access.name;
+
+    // The directory may be on a stalled disk.
+    let shared = spawn_blocking({
+        let (dir, name, group) = (PathBuf::from(dir), name.clone(), group.clone());
+        move || share_key(&dir, &name, &group, rustix::process::geteuid().as_raw())
+    });
+    let error = shared
+        .await
+        .unwrap_or_else(|error| Err(error.into()))
+        .err()?;
+
+    let advice = if group.id.is_some() {
+        "Run `systemctl reload kvorum`; without that service, add the member's user to the group"
+    } else {
+        "Create the group, or specify its number, and reload the service"
+    };
+    Some(format!(
+        "The group {} cannot read the key of the application {name} in {dir}: {error}. {advice}.",
+        group.name
+    ))
 }
 
 /// Describes the first application whose access would change if this member became the leader.

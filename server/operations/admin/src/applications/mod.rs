@@ -6,6 +6,7 @@ pub mod accounts;
 mod credentials;
 mod declared;
 mod endpoints;
+pub mod key_group;
 mod operations;
 mod snippets;
 

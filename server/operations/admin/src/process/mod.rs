@@ -25,8 +25,19 @@ pub struct DeclaredApplication {
     pub access: GrantAccessRequest,
     /// Absolute path of the directory in which this member keeps its key and certificate.
     pub certificate_dir: Option<String>,
+    /// Group that may read the key.
+    pub group: Option<KeyGroup>,
     /// File and line of the declarations.
     pub source: String,
+}
+
+/// Group of this host whose members may read an application's key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyGroup {
+    /// Name or number, as in the configuration file.
+    pub name: String,
+    /// `None` if the host had no such group when the file was read.
+    pub id: Option<u32>,
 }
 
 /// Settings, log and backup status of this process.

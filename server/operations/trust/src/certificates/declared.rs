@@ -117,7 +117,7 @@ fn prepare(
 
     // First, so that an interrupted attempt is repeated instead of renewing the certificate of the old key.
     wanted.forget(files)?;
-    create_dir(dir)
+    create_certificate_dir(dir)
         .map_err(|error| MemberCertError(format!("failed to create {}: {error}", dir.display())))?;
     wanted.install_roots(ca_state)?;
 
@@ -128,7 +128,7 @@ fn prepare(
 }
 
 /// Creates a directory and its parents, regardless of the service's umask. Existing ones keep their mode.
-fn create_dir(dir: &Path) -> std::io::Result<()> {
+pub fn create_certificate_dir(dir: &Path) -> std::io::Result<()> {
     let missing: Vec<_> = dir.ancestors().take_while(|path| !path.exists()).collect();
     for path in missing.into_iter().rev() {
         fs::create_dir(path)?;

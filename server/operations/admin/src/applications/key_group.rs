@@ -1,0 +1,92 @@
+//! Lets the group of a declared application read its key.
+//!
+//! A member that may change the key's group does so itself. The service's sandbox forbids that, so its unit calls
+//! [`share_dir`] as root beforehand, and new keys inherit the group of their directory.
+//!
+//! The member's user controls these paths, and could make them lead to any file. **Root therefore changes only what that
+//! user owns**, and checks and changes each file through one descriptor.
+
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
+use std::path::Path;
+
+use kvorum_pki::safe_path;
+use rustix::fs::OFlags;
+
+use crate::process::KeyGroup;
+
+const KEY_MODE: u32 = 0o640;
+const GROUP_BITS: u32 = 0o070;
+const GROUP_READ: u32 = 0o040;
+/// Set-group-ID, and read and search permission for the group.
+const DIR_GROUP_BITS: u32 = 0o2050;
+/// ID under which a user namespace shows the groups that it does not map (`user_namespaces(7)`).
+const OVERFLOW_GID: u32 = 65_534;
+
+/// Gives an existing directory and the key of the application `name` in it to `group`, also for later keys.
+///
+/// # Errors
+/// Fails if the group does not exist, or if the user `owner` does not own the directory or a key that needs a change.
+pub fn share_dir(dir: &Path, name: &str, group: &KeyGroup, owner: u32) -> io::Result<()> {
+    let gid = id_of(group)?;
+    let handle = safe_path::open(dir, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW)?;
+    let mode = handle.metadata()?.mode() & 0o777;
+    let mode = (mode & !GROUP_BITS) | DIR_GROUP_BITS;
+    change(&handle, owner, gid, mode)?;
+
+    match share_key(dir, name, group, owner) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        shared => shared,
+    }
+}
+
+/// Makes the key of the application `name` readable by `group`, unless it is already.
+pub(super) fn share_key(dir: &Path, name: &str, group: &KeyGroup, owner: u32) -> io::Result<()> {
+    let gid = id_of(group)?;
+    let path = dir.join(format!("{name}.key"));
+
+    // Not opened yet, because a key that belongs to the application may be unreadable for the member.
+    let current = safe_path::metadata(&path)?;
+    if current.gid() == visible_id(gid) && current.mode() & GROUP_READ != 0 {
+        return Ok(());
+    }
+
+    let key = safe_path::open(&path, OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOFOLLOW)?;
+    if !key.metadata()?.is_file() {
+        return Err(io::Error::other("the key is not a regular file"));
+    }
+    change(&key, owner, gid, KEY_MODE)
+}
+
+fn id_of(group: &KeyGroup) -> io::Result<u32> {
+    group
+        .id
+        .ok_or_else(|| io::Error::other("/etc/group has no such group"))
+}
+
+fn change(file: &File, owner: u32, gid: u32, mode: u32) -> io::Result<()> {
+    let uid = file.metadata()?.uid();
+    if uid != owner {
+        return Err(io::Error::other(format!(
+            "it belongs to user {uid}, not to the member's user {owner}"
+        )));
+    }
+
+    fchown(file, None, Some(gid))?;
+    file.set_permissions(Permissions::from_mode(mode))
+}
+
+/// Returns the ID under which this process sees a group. The service has a user namespace with only its own.
+fn visible_id(gid: u32) -> u32 {
+    // A kernel without user namespaces has no such file.
+    let Ok(map) = fs::read_to_string("/proc/self/gid_map") else {
+        return gid;
+    };
+
+    let is_mapped = map.lines().any(|line| {
+        let numbers: Vec<u64> = line.split_whitespace().flat_map(str::parse).collect();
+        matches!(numbers[..], [first, _, count] if (first..first + count).contains(&u64::from(gid)))
+    });
+    if is_mapped { gid } else { OVERFLOW_GID }
+}
