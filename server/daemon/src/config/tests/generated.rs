@@ -13,8 +13,8 @@ const CONFIG_HEADER: &str = "\
 # kvorum configuration. Every setting is shown with its default, or with an example if it has no fixed default.
 # Each is also available as a flag (--name) and an environment variable (KVORUM_NAME); conflicting values are an error.
 #
-# To move data-dir, also allow the service to write there: run `systemctl edit kvorum` and add ReadWritePaths=DIR under
-# [Service].
+# To move data-dir, also run `systemctl edit kvorum`, and add RequiresMountsFor=DIR under [Unit] and ReadWritePaths=DIR
+# under [Service].
 ";
 
 #[test]
