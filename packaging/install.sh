@@ -28,10 +28,10 @@ case "${1:-}" in
     install -m 644 -t "${unit%/*}" kvorum-cert-renew@.service kvorum-cert-renew@.timer
     install -D -m 644 kvorum.sysusers "$sysusers"
     install -D -m 644 -t "$man" man/*.1
-    install -D -m 644 -t "$doc" alerts.yaml grafana.json
+    install -D -m 644 -t "$doc" alerts.yaml grafana.json kvorum.toml
     install -D -m 644 -t "$licenses" licenses/*
     install -D -m 644 completions/kvorum "$completion"
-    [ -e "$config" ] || install -D -m 640 kvorum.toml "$config"
+    [ -e "$config" ] || install -D -m 640 conffile.toml "$config"
     [ -z "$root" ] || exit 0
     systemd-sysusers kvorum.conf
     chgrp kvorum "$config"
@@ -43,6 +43,7 @@ case "${1:-}" in
     fi
     ;;
 --uninstall)
+    [ -n "$root" ] || sh "$(dirname "$0")/kvorum-list-remains"
     if [ -d /run/systemd/system ] && [ -e "$unit" ]; then
         systemctl stop kvorum 'kvorum-cert-renew@*.timer'
         systemctl disable kvorum kvorum-cert-renew@.timer
@@ -50,7 +51,7 @@ case "${1:-}" in
     rm -f "$binary" "$unit" "${unit%/*}"/kvorum-cert-renew@.* "$sysusers" "$man"/kvorum*.1 "$completion"
     rm -rf "$doc" "$licenses"
     reload
-    echo 'kvorum is removed. Its configuration in /etc/kvorum and its data in /var/lib/kvorum are kept.'
+    echo 'kvorum is removed.'
     ;;
 *)
     echo "usage: sh install.sh [--uninstall]" >&2

@@ -9,7 +9,7 @@ use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::succeeded;
 use kvorum_tests::golden::assert_frozen;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, repo_path};
 use kvorum_tests::until::until;
 use prost_reflect::DescriptorPool;
 use serde_json::Value;
@@ -127,4 +127,23 @@ fn file_names() {
     let paths = tree(dir.path()).into_keys();
     let names = paths.map(|path| pattern(path.strip_prefix(dir.path()).expect("is below")));
     assert_frozen("files", names);
+}
+
+/// If the packaged file differed from that of an installed version, dpkg would ask whether to replace the site's file.
+#[test]
+fn conffile_has_the_bytes_of_the_first_release() {
+    let bytes = std::fs::read(repo_path("packaging/conffile.toml")).expect("is in the repository");
+    let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
+    assert_eq!(
+        data_encoding::HEXLOWER.encode(digest.as_ref()),
+        "52540e5c0fa1b5b2c5f68cc81ecd95281115f3510a5162c7d97181aa21f546d3"
+    );
+
+    let manifest = include_str!("../../../server/kvorum/Cargo.toml");
+    let installs_it = |line: &&str| line.contains("etc/kvorum/kvorum.toml");
+    let assets: Vec<_> = manifest.lines().filter(installs_it).collect();
+    assert!(
+        assets.len() == 2 && assets.iter().all(|line| line.contains("/conffile.toml")),
+        "{assets:?}"
+    );
 }

@@ -8,9 +8,11 @@ check() {
 
     on d "cd /root; $1"
     on d 'cd /usr/share/licenses/kvorum; test -s LICENSE; grep "^redb " THIRD-PARTY-NOTICES; grep "^leptos " THIRD-PARTY-NOTICES'
+    cmp packaging/conffile.toml "$dir/d/etc/kvorum/kvorum.toml"
     on d 'kvorum init; kvorum put greeting hello; systemctl enable --now kvorum-cert-renew@etc-app.timer'
 
-    on d "cd /root; $2"
+    on d "cd /root; $2" >"$dir/uninstall.log"
+    grep '/var/lib/kvorum: data' "$dir/uninstall.log"
     on d '! find /etc/systemd /usr ! -type d | grep kvorum && ! systemctl is-active kvorum kvorum-cert-renew@etc-app.timer'
     cut_power d
 }
