@@ -20,6 +20,7 @@ const PACKAGES: &str = "cloud-init,curl,dbus,dnsmasq-base,iproute2,rpm,sudo,syst
 const TOOLS: &[Tool] = &[
     Tool::debian("ip", "iproute2"),
     install::MMDEBSTRAP,
+    Tool::conda_forge("minio", "minio-server"),
     Tool::debian("nsenter", "util-linux"),
     Tool::debian("openssl", "openssl"),
     Tool::debian("python3", "python3"),
@@ -35,6 +36,8 @@ pub(crate) struct Options {
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Scenario {
+    /// The README's site from installation to purge, with the commands of the manual
+    Site,
     /// `init` and `join`, power loss, upgrade, purge, restore and recovery
     Interactive,
     /// Formation from identical user data, and the replacement of each host
@@ -46,6 +49,7 @@ enum Scenario {
 impl Scenario {
     fn run(self, repo: &Workspace, package: &Path, machines: &Path) -> Result<()> {
         let steps = match self {
+            Self::Site => include_str!("machines/site.sh"),
             Self::Interactive => include_str!("machines/interactive.sh"),
             Self::CloudInit => include_str!("machines/cloud_init.sh"),
             Self::OtherPackages => include_str!("machines/other_packages.sh"),

@@ -1,9 +1,7 @@
 # Boots three hosts with packaging/cloud-init.yaml, then replaces the disk of each in turn.
 
 # The site's name server, and a web server with the package.
-chroot "$base" dnsmasq --keep-in-foreground --pid-file= --no-resolv --no-hosts --local=/#/ \
-    --host-record=kv1.site,$network.11 --host-record=kv2.site,$network.12 --host-record=kv3.site,$network.13 &
-servers=$!
+serve_names
 python3 -m http.server --directory "$(dirname "$package")" 80 >/dev/null 2>&1 &
 servers="$servers $!"
 

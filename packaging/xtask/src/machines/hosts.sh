@@ -38,13 +38,22 @@ create() {
     cp -a "$base" "$root"
     rm -f "$root/etc/machine-id"
     echo "$1" >"$root/etc/hostname"
+    echo "127.0.1.1 $1" >>"$root/etc/hosts"
     echo "nameserver $network.1" >"$root/etc/resolv.conf"
     printf '[Match]\nName=host0\n[Network]\nAddress=%s/24\nGateway=%s\n' "$network.$2" $network.1 \
         >"$root/etc/systemd/network/10-host0.network"
     ln -s /lib/systemd/system/systemd-networkd.service "$root/etc/systemd/system/multi-user.target.wants/"
 }
 
-boot() {
+# Starts the name server of a site with the hosts kv1 to kv3.
+serve_names() {
+    chroot "$base" dnsmasq --keep-in-foreground --pid-file= --no-resolv --no-hosts --local=/#/ \
+        --host-record=kv1.site,$network.11 --host-record=kv2.site,$network.12 --host-record=kv3.site,$network.13 &
+    servers="$servers $!"
+}
+
+# Starts a host without waiting for it.
+power_on() {
     # In a shared cgroup, each systemd would take the services of the others for its own.
     mkdir -p "$cgroups/$1"
     (
@@ -53,13 +62,22 @@ boot() {
         exec systemd-nspawn --quiet --register=no --keep-unit --boot --directory="$dir/$1" --network-bridge=$bridge
     ) >"$dir/$1.console" 2>&1 </dev/null &
     echo $! >"$dir/$1.pid"
+}
+
+wait_booted() {
     retry_on "$1" 'ip route | grep -q default && systemctl is-active --quiet multi-user.target'
+}
+
+boot() {
+    power_on "$1"
+    wait_booted "$1"
 }
 
 # Killing a host's systemd kills all of its processes.
 cut_power() {
     kill -9 "$(init_of "$1")"
-    wait "$(cat "$dir/$1.pid")" || true
+    # Not `wait`, because another shell may have booted the host.
+    while grep -q 'populated 1' "$cgroups/$1/cgroup.events"; do sleep 0.1; done
     rm "$dir/$1.pid"
     find "$cgroups/$1" -type d -delete
 }
