@@ -13,6 +13,7 @@ use kvorum_pki::safe_path;
 use serde_json::json;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs};
+use crate::output::progress::{Progress, Unit};
 use crate::output::report::{JsonFlag, table};
 use crate::{UsageError, block_on};
 
@@ -76,12 +77,14 @@ impl SaveArgs {
 
         let start = Instant::now();
         let saved = block_on(async {
+            let mut progress = Progress::new();
             save_snapshot(
                 &endpoint,
                 user.as_deref(),
                 password.as_deref(),
                 &self.file,
                 check_snapshot,
+                |done, total| show_download(&mut progress, done, total),
             )
             .await
             .map_err(|error| anyhow!(error))
@@ -115,13 +118,27 @@ impl SaveArgs {
     }
 }
 
+/// Shows how many bytes of a snapshot have arrived. The complete one is then verified.
+pub(crate) fn show_download(progress: &mut Progress, done: u64, total: u64) {
+    if done < total {
+        progress.count("downloading the snapshot", Unit::Bytes, done, Some(total));
+    } else {
+        progress.wait("verifying the snapshot");
+    }
+}
+
 /// Saves a snapshot from the admin API. `path` is replaced only by a complete one.
 fn download(client: &AdminClient, path: &Path) -> Result<()> {
     let part = path.with_added_extension("part");
     let mut file = safe_path::create_new(&part)?;
 
+    let mut progress = Progress::new();
     let mut save = || {
-        client.download(endpoints::DownloadSnapshot, &Empty {}, &mut file)?;
+        let mut output = progress.writer("downloading the snapshot", None, &mut file);
+        client.download(endpoints::DownloadSnapshot, &Empty {}, &mut output)?;
+        drop(output);
+
+        progress.wait("verifying the snapshot");
         durable::sync_output(&file, &part)?;
         check_snapshot(&part).map_err(|error| anyhow!(error))?;
         Ok(durable::rename_output(&part, path)?)
@@ -131,6 +148,7 @@ fn download(client: &AdminClient, path: &Path) -> Result<()> {
 
 impl StatusArgs {
     fn run(self) -> Result<String> {
+        let _progress = Progress::of("verifying the snapshot");
         let status = snapshot_status(&self.file)?;
         // Always set: the CLI does not limit the number of keys it counts.
         let keys = status.total_keys.unwrap_or_default();

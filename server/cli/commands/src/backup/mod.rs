@@ -18,6 +18,7 @@ use kvorum_settings::BACKUP_TARGET;
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
+use crate::output::progress::Progress;
 use crate::output::report::{JsonFlag, table};
 
 pub(crate) use keys::RestoreKeysArgs;
@@ -158,6 +159,7 @@ pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
     let (_, before) = state(client)?;
     let Empty {} = client.call(endpoints::RequestBackup, &Empty {})?;
 
+    let _progress = Progress::of("taking and verifying a snapshot");
     let after = loop {
         let (_, state) = state(client)?;
         if !state.is_saving {
@@ -177,7 +179,9 @@ pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
 
 fn test(client: &AdminClient, json: JsonFlag) -> Result<String> {
     let request = BackupTestRequest::default();
+    let progress = Progress::of("testing the backup target");
     let results = client.call(endpoints::TestBackupTarget, &request)?;
+    drop(progress);
 
     let mut text = String::new();
     for result in &results {
@@ -217,13 +221,14 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
     let file = safe_path::create_new(path);
     let mut file = file.with_context(|| format!("failed to create {}", path.display()))?;
 
+    let mut progress = Progress::new();
     let mut copy = || {
         client.download(
             endpoints::DownloadBackup,
             &BackupFileQuery {
                 name: name.to_owned(),
             },
-            &mut file,
+            &mut progress.writer("downloading", Some(snapshot.bytes), &mut file),
         )?;
         let bytes = file.metadata()?.len();
         ensure!(snapshot.bytes == bytes, "the download was interrupted");

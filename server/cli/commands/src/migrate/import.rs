@@ -21,6 +21,7 @@ use crate::block_on;
 use crate::output::progress::Progress;
 use crate::restore::create_first_member;
 use crate::setting_flags::SettingFlags;
+use crate::snapshot::show_download;
 
 /// Keep-alive interval and timeout of the connection to etcd.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
@@ -78,7 +79,8 @@ fn import(args: &ImportArgs, settings: &HostSettings) -> Result<String> {
     let mut progress = Progress::new();
     let path = Path::new(&args.source);
     let (restored, members) = if args.source.contains("://") {
-        progress.show("downloading a snapshot");
+        // No spinner yet, because the download may ask for a password.
+        eprintln!("downloading a snapshot");
         let snapshot = download_snapshot(args, &settings.data_dir)?;
         progress.show("importing the snapshot");
         (restore_file(&snapshot.path, settings)?, 1)
@@ -160,6 +162,7 @@ fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy>
 
     let password = std::env::var("ETCDCTL_PASSWORD").ok();
     let snapshot = SnapshotCopy::new(data_dir)?;
+    let mut progress = Progress::new();
     block_on(async {
         save_snapshot(
             &endpoint,
@@ -167,6 +170,7 @@ fn download_snapshot(args: &ImportArgs, data_dir: &Path) -> Result<SnapshotCopy>
             password.as_deref(),
             &snapshot.path,
             check_snapshot,
+            |done, total| show_download(&mut progress, done, total),
         )
         .await
         .map_err(|error| anyhow!(error))

@@ -1,40 +1,108 @@
-//! Progress of a long-running command on standard error: updated in place on a terminal, one line per step otherwise.
+//! Progress of a long-running command, on standard error. A terminal shows one line that is updated in place, and is
+//! cleared at the end. Without a terminal, only [`Progress::show`] prints anything.
 
-use std::io::{IsTerminal as _, Write as _};
+use std::io::Write;
+use std::time::Duration;
 
+use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+
+use super::escape::escape_for_terminal;
+
+const REDRAW_INTERVAL: Duration = Duration::from_millis(100);
+
+const SPINNER: &str = "{spinner} {elapsed:>3} {wide_msg}";
+const ITEMS: &str = "{spinner} {elapsed:>3} {msg} {wide_bar} {human_pos} of {human_len}";
+const BYTES: &str = "{spinner} {elapsed:>3} {msg} {wide_bar} {bytes} of {total_bytes}";
+const ITEMS_WITHOUT_TOTAL: &str = "{spinner} {elapsed:>3} {msg}: {human_pos}";
+const BYTES_WITHOUT_TOTAL: &str = "{spinner} {elapsed:>3} {msg}: {bytes}";
+
+/// What a step counts.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Unit {
+    Items,
+    Bytes,
+}
+
+/// Appears with its first step, so that it does not overwrite a prompt before that. Drop it before printing.
 pub(crate) struct Progress {
-    is_terminal: bool,
-    current_step: String,
+    bar: ProgressBar,
+    /// The current step, and the template that shows it.
+    shown: Option<(String, &'static str)>,
 }
 
 impl Progress {
     pub(crate) fn new() -> Self {
+        let bar = ProgressBar::no_length().with_style(style(""));
         Self {
-            is_terminal: std::io::stderr().is_terminal(),
-            current_step: String::new(),
+            bar: bar.with_finish(ProgressFinish::AndClear),
+            shown: None,
         }
     }
 
-    /// Shows the current step.
+    /// Creates a progress line that shows this step until it is dropped.
+    pub(crate) fn of(step: &str) -> Self {
+        let mut progress = Self::new();
+        progress.wait(step);
+        progress
+    }
+
+    /// Shows the current step. Without a terminal, prints it as a line of its own.
     pub(crate) fn show(&mut self, step: &str) {
-        if step.is_empty() || step == self.current_step {
-            return;
+        if !step.is_empty() && self.switch(step, SPINNER) && self.bar.is_hidden() {
+            eprintln!("{step}");
+        }
+    }
+
+    /// Shows a step of unknown length.
+    pub(crate) fn wait(&mut self, step: &str) {
+        self.switch(step, SPINNER);
+    }
+
+    /// Shows how much of a step is done.
+    pub(crate) fn count(&mut self, step: &str, unit: Unit, done: u64, total: Option<u64>) {
+        let template = match (unit, total) {
+            (Unit::Items, Some(_)) => ITEMS,
+            (Unit::Items, None) => ITEMS_WITHOUT_TOTAL,
+            (Unit::Bytes, Some(_)) => BYTES,
+            (Unit::Bytes, None) => BYTES_WITHOUT_TOTAL,
+        };
+
+        if let Some(total) = total {
+            self.bar.set_length(total);
+        }
+        self.switch(step, template);
+        self.bar.set_position(done);
+    }
+
+    /// Returns a writer that counts the bytes of a step.
+    pub(crate) fn writer<W: Write + Send>(
+        &mut self,
+        step: &str,
+        total: Option<u64>,
+        output: W,
+    ) -> impl Write + Send + use<W> {
+        self.count(step, Unit::Bytes, 0, total);
+        self.bar.wrap_write(output)
+    }
+
+    /// Returns `true` if the step has changed.
+    fn switch(&mut self, step: &str, template: &'static str) -> bool {
+        let is_current = |shown: &(String, &str)| shown.0 == step && shown.1 == template;
+        if self.shown.as_ref().is_some_and(is_current) {
+            return false;
         }
 
-        step.clone_into(&mut self.current_step);
-        if self.is_terminal {
-            eprint!("\r\x1b[K{step} …");
-            let _ = std::io::stderr().flush();
-        } else {
-            eprintln!("{step}")
+        self.bar.set_style(style(template));
+        self.bar.set_message(escape_for_terminal(step));
+        if self.shown.is_none() && !self.bar.is_hidden() {
+            self.bar.enable_steady_tick(REDRAW_INTERVAL);
         }
+
+        self.shown = Some((step.to_owned(), template));
+        true
     }
 }
 
-impl Drop for Progress {
-    fn drop(&mut self) {
-        if self.is_terminal && !self.current_step.is_empty() {
-            eprint!("\r\x1b[K");
-        }
-    }
+fn style(template: &str) -> ProgressStyle {
+    ProgressStyle::with_template(template).expect("the templates are valid")
 }

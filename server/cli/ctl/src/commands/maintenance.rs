@@ -208,7 +208,7 @@ impl<S: SnapshotExtension> Snapshot<S> {
         }
 
         let client = session.connect().await?;
-        let saved = snapshot::save(&client, file, has_checksum).await;
+        let saved = snapshot::save(&client, file, has_checksum, |_, _| {}).await;
         let version = saved.map_err(|failure| failure.with_code(INTERRUPTED))?;
         let path = file.display();
         match version.as_str() {

@@ -1,4 +1,4 @@
-//! Saves snapshots atomically: the file is complete and synced before it gets its final name.
+//! Saves snapshots atomically: the file is complete and synced before it gets its final name. `on_progress` gets the bytes received so far, and their total.
 
 use std::fmt::Display;
 use std::io::{self, Write as _};
@@ -22,11 +22,12 @@ pub async fn save_snapshot<E: Display>(
     password: Option<&str>,
     file: &Path,
     check: impl FnOnce(&Path) -> Result<(), E>,
+    on_progress: impl FnMut(u64, u64),
 ) -> Result<String, Failure> {
     let connection = endpoint.connect().await.map_err(Failure::error)?;
     let user = credentials(user, password, "Password: ")?;
     let client = Client::new(connection).log_in(user).await?;
-    save(&client, file, check).await
+    save(&client, file, check, on_progress).await
 }
 
 /// Saves a snapshot of the connected member.
@@ -34,12 +35,13 @@ pub(crate) async fn save<E: Display>(
     client: &Client,
     file: &Path,
     check: impl FnOnce(&Path) -> Result<(), E>,
+    on_progress: impl FnMut(u64, u64),
 ) -> Result<String, Failure> {
     let mut part = file.to_owned().into_os_string();
     part.push(".part");
     let part = PathBuf::from(part);
     let saved = async {
-        let version = receive(client, &part).await?;
+        let version = receive(client, &part, on_progress).await?;
         check(&part).map_err(Failure::error)?;
         durable::rename_output(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
         Ok(version)
@@ -57,7 +59,11 @@ fn io_failure(action: &str, file: &Path, error: &io::Error) -> Failure {
     Failure::error(format!("failed to {action} {}: {error}", file.display()))
 }
 
-async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
+async fn receive(
+    client: &Client,
+    part: &Path,
+    mut on_progress: impl FnMut(u64, u64),
+) -> Result<String, Failure> {
     // As in etcdctl, only the owner may read the file, because a snapshot contains all data. A file left by an
     // earlier attempt could have a wider mode, or be a link.
     let _ = safe_path::remove_file(part);
@@ -67,11 +73,15 @@ async fn receive(client: &Client, part: &Path) -> Result<String, Failure> {
     let mut chunks = client.wait(client.maintenance().snapshot(request)).await?;
     let mut version = String::new();
     let mut remaining = None;
+    let mut received = 0;
     while let Some(chunk) = client.next(&mut chunks).await? {
         let written = out.write_all(&chunk.blob);
         written.map_err(|e| io_failure("write", part, &e))?;
         remaining = Some(chunk.remaining_bytes);
         version = chunk.version;
+
+        received += chunk.blob.len() as u64;
+        on_progress(received, received.saturating_add(chunk.remaining_bytes));
     }
 
     if remaining != Some(0) {
