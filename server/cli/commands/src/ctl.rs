@@ -13,8 +13,14 @@ use crate::etcdutl::SnapshotFileCommand;
 
 /// When invoked under this name, the binary behaves as etcdctl.
 const ETCDCTL: &str = "etcdctl";
-/// Commands that are also available without the `ctl` prefix, and have their own completions and man pages.
-const SHORTCUTS: [&str; 4] = ["get", "put", "del", "watch"];
+/// Commands that are also available without the `ctl` prefix, and have their own completions and man pages. Each has its
+/// description in kvorum's help.
+const SHORTCUTS: [(&str, &str); 4] = [
+    ("get", "Print a key, or a range of keys"),
+    ("put", "Set the value of a key"),
+    ("del", "Delete a key, or a range of keys"),
+    ("watch", "Print the changes of keys as they happen"),
+];
 /// Like [`SHORTCUTS`], but without those.
 pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
     "alarm",
@@ -42,7 +48,8 @@ const COMPACT: &str = "compact";
 /// Returns the command line definitions, for help and completions.
 pub(crate) fn commands() -> Vec<Command> {
     let all = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>();
-    let shortcuts = SHORTCUTS.map(|name| all.find_subcommand(name).cloned());
+    let shortcuts =
+        SHORTCUTS.map(|(name, about)| Some(all.find_subcommand(name)?.clone().about(about)));
     shortcuts.into_iter().flatten().chain([all]).collect()
 }
 
@@ -86,7 +93,7 @@ fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
         args.splice(..2, ["kvorum ctl".into()]);
     } else if command == "migrate" && args.get(2)? == SHADOW {
         args.splice(..2, [MIGRATE.into()]);
-    } else if SHORTCUTS.contains(&command)
+    } else if SHORTCUTS.iter().any(|(name, _)| *name == command)
         || UNLISTED_SHORTCUTS.contains(&command)
         || command == COMPACT
     {

@@ -86,7 +86,10 @@ pub fn run() -> Outcome {
             requires_existing: false,
         },
         Some(Err(exit)) => Outcome::Exit(exit.into()),
-        None => run_own(cli::parse()),
+        None => {
+            output::terminal::enable();
+            run_own(cli::parse())
+        }
     }
 }
 

@@ -16,7 +16,9 @@ use kvorum_proto::etcdserverpb::StatusRequest;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
-use crate::output::report::{JsonFlag, columns};
+use crate::output::report::JsonFlag;
+use crate::output::table::columns;
+use crate::output::terminal::{self, Tone, fit};
 use crate::{print, service};
 
 /// Number of outages that are listed. `kvorum events` has the earlier ones.
@@ -175,10 +177,8 @@ fn describe(report: &StatusReport) -> String {
             .map(|member| row(member, now_ms)),
     );
 
-    format!(
-        "{}\n{}\nCluster name {}\n{}{}\n{}{}\n{}",
-        describe_health(report),
-        columns(&rows),
+    let details = format!(
+        "Cluster name {}\n{}{}\n{}{}\n{}",
         escape_for_terminal(&report.overview.identity.cluster_name),
         report
             .availability
@@ -193,7 +193,9 @@ fn describe(report: &StatusReport) -> String {
             .as_ref()
             .map(describe_backups)
             .unwrap_or_default()
-    )
+    );
+    let health = fit(&describe_health(report), 2);
+    format!("{health}\n{}\n{}", columns(&rows), fit(&details, 4))
 }
 
 /// Returns one line for each check that needs attention, and the number of failures that are tolerated.
@@ -207,15 +209,27 @@ fn describe_health(report: &StatusReport) -> String {
         .iter()
         .any(|check| check.severity != CheckSeverity::Advice);
     if !has_alert {
+        let tone = match health.severity {
+            Severity::Good => Tone::Good,
+            Severity::Warning => Tone::Warning,
+            Severity::Critical => Tone::Critical,
+        };
         text = format!(
             "{}: {}\n",
-            health.title,
+            tone.paint(&escape_for_terminal(&health.title)),
             escape_for_terminal(&health.reason)
         );
     }
     for check in checks {
-        let line = describe_check(check, report.overview.now.unix_ms);
-        text += &format!("{line} [{}]\n", check.name.as_str());
+        let tone = match check.severity {
+            CheckSeverity::Unknown => Tone::Muted,
+            CheckSeverity::Advice => Tone::Note,
+            CheckSeverity::Warning => Tone::Warning,
+            CheckSeverity::Critical => Tone::Critical,
+        };
+        let heading = tone.paint(&check_heading(check, report.overview.now.unix_ms));
+        let name = Tone::Muted.paint(&format!("[{}]", check.name.as_str()));
+        text += &format!("{heading}: {} {name}\n", escape_for_terminal(&check.detail));
     }
     if has_alert && !report.overview.members.is_empty() {
         text += &format!("Quorum: {}\n", describe_tolerance(&report.overview));
@@ -226,6 +240,11 @@ fn describe_health(report: &StatusReport) -> String {
 
 /// Describes a check, such as "Slow disk (warning, b): …".
 pub(crate) fn describe_check(check: &HealthCheck, now_ms: u64) -> String {
+    let detail = escape_for_terminal(&check.detail);
+    format!("{}: {detail}", check_heading(check, now_ms))
+}
+
+fn check_heading(check: &HealthCheck, now_ms: u64) -> String {
     let mut labels = vec![check.severity.as_str().to_owned()];
     if let Some((severity, evaluated_ms)) = check.last_severity.zip(check.evaluated_unix_ms) {
         let age = format::duration(now_ms.saturating_sub(evaluated_ms));
@@ -235,8 +254,7 @@ pub(crate) fn describe_check(check: &HealthCheck, now_ms: u64) -> String {
         labels.push(check.subject.clone());
     }
 
-    let line = format!("{} ({}): {}", check.title, labels.join(", "), check.detail);
-    escape_for_terminal(&line)
+    escape_for_terminal(&format!("{} ({})", check.title, labels.join(", ")))
 }
 
 /// Returns the summary, and a line for each of the latest outages, oldest first.
@@ -367,13 +385,15 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
     let behind = member
         .entries_behind
         .filter(|_| member.unreachable_since_unix_ms.is_none());
+    // A script splits the line at spaces, and a terminal wraps it there.
+    let separator = terminal::width().map_or(",", |_| " ");
     [
         escape_for_terminal(&member_label(member)),
         role(member).to_owned(),
         state,
         behind.map_or_else(|| "-".to_owned(), format::count),
         escape_for_terminal(member.version.as_deref().unwrap_or("-")),
-        escape_for_terminal(&member.client_urls.join(",")),
+        escape_for_terminal(&member.client_urls.join(separator)),
     ]
 }
 

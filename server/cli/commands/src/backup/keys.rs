@@ -21,7 +21,8 @@ use serde::Serialize;
 use super::POLL_INTERVAL;
 use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
-use crate::output::report::{JsonFlag, columns};
+use crate::output::report::JsonFlag;
+use crate::output::table::columns;
 use crate::output::time::parse_time;
 use crate::print;
 

@@ -1,18 +1,24 @@
 //! Top-level help, which lists the commands by task on one screen. clap itself supports only one list.
 
 use clap::Command;
+use console::{measure_text_width, strip_ansi_codes};
+
+use crate::output::terminal::wrap;
 
 /// Omits the options, which are the server's: `kvorum serve --help` lists them.
 const TEMPLATE: &str = "{about-with-newline}\n{usage-heading} {usage}\n\n{before-help}";
 
 const FOOTER: &str = "\
-Also: version, completions, man. Most commands of ctl work without it: kvorum get KEY
-Run `kvorum COMMAND --help` for its options, and `kvorum serve --help` for the settings.";
+Also: version, completions, man. Most other commands of ctl work without it too.
+Run `kvorum COMMAND --help` for options, and `kvorum serve --help` for settings.";
+
+/// Width below which the description of an option starts on a line of its own.
+const WIDE_COLUMNS: u16 = 120;
 
 /// Headings and the names of their commands. The descriptions come from the command definitions.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Get started", &["init", "join", "demo", "serve"]),
-    ("Use", &["app", "keys", "ctl"]),
+    ("Use", &["put", "get", "del", "watch", "keys", "app", "ctl"]),
     (
         "Monitor",
         &["status", "top", "events", "logs", "doctor", "notify"],
@@ -61,4 +67,42 @@ fn list_commands(command: &Command) -> String {
     }
 
     text + FOOTER
+}
+
+/// Leaves space for the descriptions of options on a narrow terminal.
+pub(super) fn arrange(command: Command, width: u16) -> Command {
+    let has_options = !command.is_subcommand_required_set();
+    let command = command.mut_subcommands(|child| arrange(child, width));
+    if has_options && width < WIDE_COLUMNS {
+        command.mut_args(|arg| arg.next_line_help(true))
+    } else {
+        command
+    }
+}
+
+/// Wraps rendered help, which may have colors. clap's own wrapping would leave the lines of our paragraphs ragged.
+pub(super) fn fit(help: &str, width: u16) -> String {
+    let is_prose = |line: &str| strip_ansi_codes(line).starts_with(|first| first != ' ');
+
+    let mut text = String::new();
+    let mut lines = help.lines().peekable();
+    while let Some(line) = lines.next() {
+        let mut line = line.to_owned();
+        while is_prose(&line) && measure_text_width(&line) > width.into() {
+            match lines.next_if(|next| is_prose(next)) {
+                Some(next) => line = format!("{line} {next}"),
+                None => break,
+            }
+        }
+
+        // A description follows the last gap of its line. An example has only its indentation, and is not wrapped.
+        let plain = strip_ansi_codes(&line);
+        match plain.rfind("  ") {
+            Some(0) => text += &line,
+            gap => text += &wrap(&line, width, gap.map_or(0, |gap| gap + 2)),
+        }
+        text.push('\n');
+    }
+
+    text
 }

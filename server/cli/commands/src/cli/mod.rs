@@ -12,6 +12,7 @@ use clap_complete::{Shell, generate};
 use kvorum_settings::host_settings;
 use kvorum_v3rpc::SERVER_VERSION;
 
+use crate::output::terminal;
 use crate::setting_flags::{HELP_ALL, SettingFlags, show_all};
 
 const AFTER_HELP: &str = "\
@@ -72,7 +73,19 @@ pub(crate) struct ServeArgs {
 
 /// Parses the command line. Exits the process after printing help or a usage error.
 pub(crate) fn parse() -> CliCommand {
-    try_parse(std::env::args_os()).unwrap_or_else(|error| error.exit())
+    try_parse(std::env::args_os()).unwrap_or_else(|error| {
+        let Some(width) = terminal::width() else {
+            error.exit();
+        };
+
+        let text = help::fit(&error.render().ansi().to_string(), width);
+        if error.use_stderr() {
+            anstream::eprint!("{text}");
+        } else {
+            anstream::print!("{text}");
+        }
+        std::process::exit(error.exit_code());
+    })
 }
 
 fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::Error> {
@@ -86,6 +99,10 @@ fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::E
         if args.len() == 2 {
             args.insert(1, "serve".into());
         }
+    }
+
+    if let Some(width) = terminal::width() {
+        command = help::arrange(command, width);
     }
 
     let cli = Cli::from_arg_matches(&command.try_get_matches_from(args)?)?;

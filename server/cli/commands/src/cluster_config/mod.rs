@@ -14,7 +14,8 @@ use kvorum_member::settings::SettingsError;
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
-use crate::output::report::{JsonFlag, columns};
+use crate::output::report::JsonFlag;
+use crate::output::table::columns;
 
 /// Longer values are shortened in the list.
 const LISTED_CHARS_MAX: usize = 48;

@@ -4,6 +4,8 @@ use std::fmt;
 
 use kvorum_daemon::error_chain::error_chain;
 
+use crate::output::terminal::Tone;
+
 /// What a passed check found, or the problem and its remedy, or [`Skipped`].
 pub(super) type Verdict = anyhow::Result<String>;
 
@@ -49,6 +51,15 @@ impl Outcome {
             Self::Fail => "FAIL",
             Self::Skip => "SKIP",
             Self::Note => "NOTE",
+        }
+    }
+
+    pub(super) const fn tone(self) -> Tone {
+        match self {
+            Self::Pass => Tone::Good,
+            Self::Fail => Tone::Critical,
+            Self::Skip => Tone::Muted,
+            Self::Note => Tone::Note,
         }
     }
 }

@@ -23,7 +23,9 @@ use kvorum_storage::data_dir::{IDENTITY, Marker};
 use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
+use crate::output::escape::escape_lines;
 use crate::output::report::JsonFlag;
+use crate::output::terminal::{self, Tone, fit};
 use crate::setting_flags::SettingFlags;
 use crate::{print, read_settings, service};
 
@@ -121,7 +123,11 @@ impl DoctorArgs {
         };
         let lines = format_lines(Finding::to_string);
         let findings: Vec<_> = lines.iter().map(finding_json).collect();
-        print(&self.json.render(&findings, |_| report(&lines))?);
+        let describe = |_: &Vec<Value>| match terminal::width() {
+            Some(_) => report_for_terminal(&lines),
+            None => report(&lines),
+        };
+        print(&self.json.render(&findings, describe)?);
 
         if let Some(path) = &self.bundle {
             let missing = bundle::write(
@@ -153,15 +159,38 @@ fn finding_json((line, outcome): &(String, Outcome)) -> Value {
 
 /// Formats the report from pairs of a line and the outcome of its check.
 fn report(lines: &[(String, Outcome)]) -> String {
+    let body: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
+    format!("{HEADER}\n{body}{}\n", summary(lines))
+}
+
+/// Like [`report`], but in color, and with each finding wrapped beside its outcome.
+fn report_for_terminal(lines: &[(String, Outcome)]) -> String {
+    let mut text = fit(&Tone::Muted.paint(HEADER), 0) + "\n";
+    for (line, outcome) in lines {
+        let label = outcome.label();
+        let finding = escape_lines(line.strip_prefix(label).unwrap_or(line));
+        let line = format!("{}{finding}\n", outcome.tone().paint(label));
+        text += &fit(&line, label.len() + 1);
+    }
+
+    let has_failed = lines.iter().any(|(_, outcome)| *outcome == Outcome::Fail);
+    let tone = if has_failed {
+        Tone::Critical
+    } else {
+        Tone::Good
+    };
+    text + &tone.paint(&summary(lines)) + "\n"
+}
+
+fn summary(lines: &[(String, Outcome)]) -> String {
     let count = |wanted: Outcome| {
         lines
             .iter()
             .filter(|(_, outcome)| *outcome == wanted)
             .count()
     };
-    let body: String = lines.iter().map(|(line, _)| format!("{line}\n")).collect();
     let passed = count(Outcome::Pass);
-    let summary = match (count(Outcome::Fail), count(Outcome::Skip)) {
+    match (count(Outcome::Fail), count(Outcome::Skip)) {
         (0, 0) => format!("all {passed} checks passed"),
         (0, skipped) => format!("{passed} checks passed, {skipped} skipped"),
         (failed, 0) => format!("{failed} of {} checks failed", passed + failed),
@@ -169,6 +198,5 @@ fn report(lines: &[(String, Outcome)]) -> String {
             "{failed} of {} checks failed, {skipped} skipped",
             passed + failed
         ),
-    };
-    format!("{HEADER}\n{body}{summary}\n")
+    }
 }

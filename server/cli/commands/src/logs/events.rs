@@ -10,7 +10,10 @@ use kvorum_types::Timestamp;
 
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
-use crate::output::time;
+use crate::output::{terminal, time};
+
+/// Width of a terminal that leaves enough space for the text of an event beside all other columns.
+const WIDE_COLUMNS: u16 = 120;
 
 #[derive(Debug, Args)]
 pub(crate) struct EventsArgs {
@@ -54,8 +57,11 @@ impl EventsArgs {
 
         list.events.reverse();
         self.json.render(&list.events, |events| {
-            let header = ["TIME", "TYPE", "USER", "SOURCE", "RESULT", "EVENT"];
-            table(header, events.iter().cloned().map(row))
+            let rows = events.iter().cloned().map(row);
+            if terminal::width().is_some_and(|width| width < WIDE_COLUMNS) {
+                return table(["TIME", "USER", "EVENT"], rows.map(narrow_row));
+            }
+            table(["TIME", "TYPE", "USER", "SOURCE", "RESULT", "EVENT"], rows)
         })
     }
 }
@@ -77,4 +83,9 @@ fn row(event: ClusterEvent) -> [String; 6] {
         result.to_owned(),
         parts.join(": "),
     ]
+}
+
+/// The text of a failed event ends with its error, so a narrow terminal can do without the result.
+fn narrow_row([time, _, user, _, _, event]: [String; 6]) -> [String; 3] {
+    [time, user, event]
 }

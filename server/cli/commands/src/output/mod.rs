@@ -4,4 +4,6 @@ pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod report;
 pub(crate) mod snapshot_format;
+pub(crate) mod table;
+pub(crate) mod terminal;
 pub(crate) mod time;

@@ -4,6 +4,8 @@ use anyhow::Result;
 use clap::Args;
 use serde::Serialize;
 
+use super::table::columns;
+
 /// The `--json` flag of the commands that report something.
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct JsonFlag {
@@ -42,20 +44,4 @@ pub(crate) fn table<const N: usize>(
         .chain(rows)
         .collect();
     columns(&all)
-}
-
-/// Aligns cells that are already escaped.
-pub(crate) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
-    let widths: [usize; N] = std::array::from_fn(|column| {
-        let widths = rows.iter().map(|row| row[column].chars().count());
-        widths.max().unwrap_or_default()
-    });
-    let line = |row: &[String; N]| {
-        let cells = row
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"));
-        cells.collect::<Vec<_>>().join("  ").trim_end().to_owned() + "\n"
-    };
-    rows.iter().map(line).collect()
 }

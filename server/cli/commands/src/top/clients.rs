@@ -3,7 +3,7 @@
 use kvorum_admin_api::{TrafficEntry, TrafficReport, format};
 
 use crate::output::escape::escape_for_terminal;
-use crate::output::report::columns;
+use crate::output::table::{columns, fits, select};
 
 /// Number of rows of each table, so that both fit on a screen.
 const ROWS: usize = 10;
@@ -56,7 +56,12 @@ fn table(
     let rows: Vec<_> = std::iter::once(header.map(str::to_owned))
         .chain(rows)
         .collect();
-    columns(&rows)
+    if fits(&rows) {
+        return columns(&rows);
+    }
+
+    // A narrow terminal leaves out the largest call.
+    columns(&select(&rows, [0, 1, 2, 3, 4]))
 }
 
 fn client(entry: &TrafficEntry) -> String {

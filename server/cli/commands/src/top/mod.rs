@@ -1,6 +1,7 @@
 //! `kvorum top`: live metrics of each member, refreshed every second.
 
 mod clients;
+mod screen;
 
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _};
@@ -16,12 +17,11 @@ use serde::Serialize;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
-use crate::output::report::{JsonFlag, columns};
+use crate::output::report::JsonFlag;
+use crate::output::table::{columns, fits, select};
 use crate::status::role;
 
 const INTERVAL: Duration = Duration::from_secs(1);
-/// ANSI sequence that moves the cursor home and clears the screen.
-const CLEAR: &str = "\x1b[H\x1b[2J";
 const HEADER: [&str; COLUMNS] = [
     "NAME",
     "ROLE",
@@ -39,6 +39,9 @@ const HEADER: [&str; COLUMNS] = [
     "WATCHERS",
 ];
 const COLUMNS: usize = 14;
+/// The columns of the two tables into which a narrow terminal splits that one.
+const REQUEST_COLUMNS: [usize; 8] = [0, 1, 2, 3, 4, 5, 6, 7];
+const RESOURCE_COLUMNS: [usize; 7] = [0, 8, 9, 10, 11, 12, 13];
 
 /// Seconds that the table covers on a busy cluster, and on a quiet one.
 const BUSY_WINDOW_S: u64 = 5;
@@ -52,7 +55,9 @@ const AFTER_HELP: &str = "\
 Rates, latencies and CPU cover the last 5 seconds, or the last minute if there are few requests.
 Rates are the successful requests that each member served; OTHER includes leases and watches.
 Failed requests count only as errors, and their status codes are listed below the table.
-Latency is the time from receiving a request to responding to it. CPU is in percent of one core.";
+Latency is the time from receiving a request to responding to it. CPU is in percent of one core.
+
+Press q to quit.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -72,12 +77,13 @@ pub(crate) struct TopArgs {
 impl TopArgs {
     pub(crate) fn run(self) -> Result<ProcessExit> {
         let client = self.cluster.client()?;
-        let clear = if io::stdout().is_terminal() && !self.json.is_set {
-            CLEAR
-        } else {
-            ""
-        };
+        let is_screen = io::stdout().is_terminal() && !self.json.is_set;
+        if is_screen && self.count.is_none() && io::stdin().is_terminal() {
+            screen::show_until_quit(INTERVAL, move || self.update(&client))?;
+            return Ok(ProcessExit::Success);
+        }
 
+        let clear = if is_screen { screen::CLEAR } else { "" };
         for iteration in 0..self.count.unwrap_or(u64::MAX) {
             if iteration > 0 {
                 std::thread::sleep(INTERVAL);
@@ -182,9 +188,14 @@ fn table(samples: &[Sample]) -> String {
         errors.extend(error_line(&sample.member, points));
     }
 
+    let tables = if fits(&rows) {
+        columns(&rows)
+    } else {
+        let requests = columns(&select(&rows, REQUEST_COLUMNS));
+        requests + "\n" + &columns(&select(&rows, RESOURCE_COLUMNS))
+    };
     format!(
-        "{}Rates, latencies and CPU of the last {}.\n{errors}",
-        columns(&rows),
+        "{tables}Rates, latencies and CPU of the last {}.\n{errors}",
         format::duration(window_s * 1000)
     )
 }
