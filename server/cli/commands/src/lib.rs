@@ -52,6 +52,7 @@ use kvorum_daemon::config::{ConfigError, Flags, HostSettings};
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::exit::ProcessExit;
 use kvorum_daemon::{config, report_invalid_settings};
+use output::confirm::confirm;
 use output::escape::escape_lines;
 
 use crate::cli::{CliCommand, ServeArgs};
@@ -221,18 +222,6 @@ fn read_settings(flags: &Flags) -> Result<HostSettings> {
         config::read(flags.clone(), std::env::vars_os())
     };
     Ok(read.map_err(InvalidSettings)?)
-}
-
-/// Asks a question on the terminal. Returns `false` without one.
-fn confirm(question: &str) -> Result<bool> {
-    if !io::stdin().is_terminal() {
-        return Ok(false);
-    }
-
-    eprint!("{question} [y/N] ");
-    let mut answer = String::new();
-    io::stdin().read_line(&mut answer)?;
-    Ok(matches!(answer.trim(), "y" | "Y" | "yes"))
 }
 
 /// Writes to standard output, ignoring errors such as a closed pipe.

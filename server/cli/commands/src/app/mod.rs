@@ -16,6 +16,7 @@ use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
+use crate::output::confirm::YesFlag;
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::{JsonFlag, table};
 
@@ -55,6 +56,8 @@ pub(crate) enum AppCommand {
         /// Name of the application
         name: String,
         #[command(flatten)]
+        yes: YesFlag,
+        #[command(flatten)]
         cluster: EndpointArgs,
     },
     /// Give the certificate directories of declared applications to their groups; the service does this itself
@@ -83,7 +86,10 @@ impl AppCommand {
             Self::Update(args) => args.run(),
             Self::Renew(args) => renew(args),
             Self::SetGroups => groups::set_all(),
-            Self::Remove { name, cluster } => {
+            Self::Remove { name, yes, cluster } => {
+                yes.ask(&format!(
+                    "Remove application {name}, and revoke its credentials permanently?"
+                ))?;
                 let request = DeleteApplicationRequest { name };
                 let Empty {} = cluster
                     .client()?

@@ -22,6 +22,7 @@ unless the review rejects their managed key: their member then replaces it, and 
 Administrators' keys that were generated on the stolen host are locked out unless you --keep them.";
 
 #[derive(Debug, Args)]
+#[command(next_help_heading = "Stolen host")]
 pub(crate) struct LockoutArgs {
     /// The host was stolen or breached: also replace all keys that it had. It may have been removed earlier
     #[arg(long)]

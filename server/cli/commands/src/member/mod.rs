@@ -7,6 +7,7 @@ mod verify;
 use anyhow::{Context as _, Result, bail};
 use can_restart::CanRestartArgs;
 use clap::{Args, Subcommand};
+use kvorum_admin_api::health::member_label;
 use kvorum_admin_api::members::{
     AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
     NewMemberRole, RelocateRequest,
@@ -24,6 +25,7 @@ use verify::VerifyArgs;
 
 use crate::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
 use crate::join::{JoinArgs, REJOIN_HELP};
+use crate::output::confirm::YesFlag;
 use crate::output::report::{JsonFlag, table};
 
 const REPLACE_HELP: &str = "\
@@ -69,6 +71,8 @@ pub(crate) enum MembershipCommand {
         target: Target,
         #[command(flatten)]
         lockout: LockoutArgs,
+        #[command(flatten)]
+        yes: YesFlag,
     },
     /// Let a host in the members setting join again after its removal
     Admit {
@@ -127,6 +131,8 @@ pub(crate) struct ReplaceArgs {
     peer_urls: String,
     #[command(flatten)]
     json: JsonFlag,
+    #[command(flatten)]
+    yes: YesFlag,
     #[command(flatten)]
     old: Target,
 }
@@ -201,10 +207,10 @@ impl MembershipCommand {
             }
             Self::Add(args) => add(&args),
             Self::Replace(args) => replace(&args),
-            Self::Remove { target, lockout } if lockout.compromised => {
-                lockout.run(&target.cluster.client()?, &target.member)
-            }
-            Self::Remove { target, .. } => remove(&target),
+            Self::Remove {
+                target, lockout, ..
+            } if lockout.compromised => lockout.run(&target.cluster.client()?, &target.member),
+            Self::Remove { target, yes, .. } => remove(&target, yes),
             Self::Admit { name, cluster } => {
                 let request = AdmitHostRequest { name };
                 let Empty {} = cluster.client()?.call(endpoints::AdmitHost, &request)?;
@@ -243,6 +249,19 @@ impl MembershipCommand {
 }
 
 impl Target {
+    /// Returns the question before a removal. It names the member and the cluster, either of which may be the wrong one.
+    fn removal_question(&self) -> Result<String> {
+        let overview = self.cluster.client()?.get(endpoints::GetOverview)?;
+        let id = find_id(&overview.members, &self.member)?;
+
+        let member = overview.members.iter().find(|member| member.id == id);
+        Ok(format!(
+            "Remove member {} from {} permanently?",
+            member.map_or_else(|| id.to_string(), member_label),
+            overview.identity.cluster_name
+        ))
+    }
+
     /// Sends the member's ID, and returns it.
     fn change(
         &self,
@@ -272,7 +291,7 @@ impl Target {
     }
 }
 
-fn remove(target: &Target) -> Result<String> {
+fn remove(target: &Target, yes: YesFlag) -> Result<String> {
     // Requested first, because the member may be removing itself.
     let ca = target.cluster.client()?.get(endpoints::GetCa)?;
     let backups = target.cluster.client()?.get(endpoints::GetBackupOverview)?;
@@ -281,6 +300,8 @@ fn remove(target: &Target) -> Result<String> {
         .filter(|_| backups.setting(BACKUP_TARGET).is_some());
     let backup_member =
         backup_member.and_then(|name| resolve_id(&target.cluster.client().ok()?, &name.value).ok());
+
+    yes.ask(&target.removal_question()?)?;
     let id = target.change(endpoints::RemoveMember)?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
@@ -320,6 +341,7 @@ fn add(args: &AddArgs) -> Result<String> {
 }
 
 fn replace(args: &ReplaceArgs) -> Result<String> {
+    args.yes.ask(&args.old.removal_question()?)?;
     let (old, added): (_, AddedMember) = args
         .old
         .set_urls(endpoints::ReplaceMember, &args.peer_urls)?;

@@ -1,5 +1,6 @@
 //! Output formatting shared by several commands.
 
+pub(crate) mod confirm;
 pub(crate) mod escape;
 pub(crate) mod progress;
 pub(crate) mod report;
