@@ -29,6 +29,7 @@ mod snapshot;
 mod start;
 mod storage;
 mod support;
+mod terminal;
 mod traces;
 mod unattended;
 mod upgrade;
