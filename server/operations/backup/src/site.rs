@@ -1,18 +1,19 @@
 //! Reads the folder of one site, and trusts only what its key authenticates.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
+use std::ops::{ControlFlow, Range};
 use std::path::Path;
 
 use bytes::Bytes;
 use kvorum_member::StateRows;
 use kvorum_pki::recovery_key::BackupKey;
 
-use crate::catalog::{Catalog, RestorablePoint, Timeline};
+use crate::catalog::{Catalog, Outline, RestorablePoint, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, TimelineId,
     decode_rows, decrypt, encode_rows,
 };
-use crate::target::{BackupTarget, SITE_PREFIX, TargetError};
+use crate::target::{BackupTarget, NameRange, SITE_PREFIX, TargetError};
 
 /// Rows of a handover: the digests of the listed names, and the keys that decrypt those files.
 const FILES_ROW: &str = "files";
@@ -37,47 +38,100 @@ impl Site {
         key: &BackupKey,
         readers: DecryptionKeys,
     ) -> Result<Self, TargetError> {
-        let files = folder.list().await?;
-        let mut site = Self {
+        let mut site = Self::unlisted(folder, readers);
+        site.catalog = site.list(key, &NameRange::default(), true).await?;
+        Ok(site)
+    }
+
+    /// Lists only the files that are newer than `outline`, unless they do not fit it. The result serves the writer and
+    /// the inventory, but no restore.
+    pub(crate) async fn open_recent(
+        folder: BackupTarget,
+        key: &BackupKey,
+        readers: DecryptionKeys,
+        outline: Option<&Outline>,
+    ) -> Result<Self, TargetError> {
+        if let Some(outline) = outline {
+            let mut site = Self::unlisted(folder.clone(), readers.clone());
+            let range = NameRange::starting_at(outline.recent_from);
+            if let Some(catalog) = outline.complete(site.list(key, &range, false).await?) {
+                return Ok(Self { catalog, ..site });
+            }
+        }
+        Self::open(folder, key, readers).await
+    }
+
+    /// Replaces the landmarks with these orders by the files that are there.
+    pub(crate) async fn expand(
+        &mut self,
+        key: &BackupKey,
+        orders: &Range<i64>,
+    ) -> Result<(), TargetError> {
+        let listed = self.list(key, &NameRange::orders(orders), false).await?;
+        self.catalog.expand(orders, listed);
+        Ok(())
+    }
+
+    fn unlisted(folder: BackupTarget, readers: DecryptionKeys) -> Self {
+        Self {
             folder,
             catalog: Catalog::default(),
             readers,
             rejected: Vec::new(),
-        };
-        let mut unsigned = Vec::new();
-        for (name, bytes) in files {
-            match BackupFile::parse(&name) {
-                Some(BackupFile::Snapshot(file)) => site.catalog.add_snapshot_file(file, bytes),
-                Some(BackupFile::Entry(entry))
-                    if entry.signed(key, site.folder.name()) == entry =>
-                {
-                    site.catalog.add(entry)
-                }
-                Some(BackupFile::Entry(entry)) => unsigned.push(entry),
-                None => site.rejected.push(name),
-            }
         }
-
-        let listed = site.read_handovers().await?;
-        for entry in unsigned {
-            if listed.contains(&entry.name_digest()) {
-                site.catalog.add(entry);
-            } else {
-                site.rejected.push(entry.to_string());
-            }
-        }
-        site.rejected.sort();
-        Ok(site)
     }
 
-    /// Adds the keys of all handovers, and returns the digests of the names that they list.
-    async fn read_handovers(&mut self) -> Result<HashSet<u128>, TargetError> {
-        let handovers = self
-            .catalog
-            .entries()
-            .filter(|entry| entry.kind == EntryKind::Handover);
+    /// Returns the trusted files in a range, and records the others as rejected. `needs_readers` adds the keys of the
+    /// earlier recovery keys even if no listed entry was written with them.
+    async fn list(
+        &mut self,
+        key: &BackupKey,
+        range: &NameRange,
+        needs_readers: bool,
+    ) -> Result<Catalog, TargetError> {
+        let site = self.folder.name().to_owned();
+        let is_signed = |entry: &Entry| entry.signed(key, &site) == *entry;
+
+        let mut catalog = Catalog::default();
+        let mut unsigned = Vec::new();
+        for (name, bytes) in self.folder.list(range).await? {
+            match BackupFile::parse(&name) {
+                Some(BackupFile::Snapshot(file)) => catalog.add_snapshot_file(file, bytes),
+                Some(BackupFile::Entry(entry)) if is_signed(&entry) => catalog.add(entry),
+                Some(BackupFile::Entry(entry)) => unsigned.push(entry),
+                None => self.rejected.push(name),
+            }
+        }
+
+        // A handover lists the whole history, so it is downloaded only if it can matter.
+        let mut handovers = BTreeSet::new();
+        if needs_readers || !unsigned.is_empty() {
+            for entry in catalog.entries().chain(self.catalog.entries()) {
+                if entry.kind == EntryKind::Handover && is_signed(entry) {
+                    handovers.insert(*entry);
+                }
+            }
+        }
+
+        let listed = self.read_handovers(handovers).await?;
+        for entry in unsigned {
+            if listed.contains(&entry.name_digest()) {
+                catalog.add(entry);
+            } else {
+                self.rejected.push(entry.to_string());
+            }
+        }
+        self.rejected.sort();
+        Ok(catalog)
+    }
+
+    /// Adds the keys of handovers, and returns the digests of the names that they list.
+    async fn read_handovers(
+        &mut self,
+        handovers: BTreeSet<Entry>,
+    ) -> Result<HashSet<u128>, TargetError> {
         let mut listed = HashSet::new();
-        for entry in handovers.copied().collect::<Vec<_>>() {
+        for entry in handovers {
             let rows = match self.rows(entry).await {
                 // The backups after a handover are signed with the current key and do not depend on it. If it is
                 // altered or cannot be decrypted, skip it instead of failing.
@@ -204,15 +258,28 @@ pub async fn find_backups(
         .filter(|name| name.starts_with(SITE_PREFIX) && Some(name.as_str()) != except)
     {
         let folder = target.folder(name);
-        let is_own = |(file, _): &(String, u64)| match BackupFile::parse(file) {
-            Some(BackupFile::Entry(entry)) => {
-                key.is_none_or(|key| entry.signed(key, name) == entry)
-            }
-            _ => false,
-        };
-        if folder.list().await?.iter().any(is_own) {
+        if has_backups(&folder, key).await? {
             return Ok(Some(folder));
         }
     }
     Ok(None)
+}
+
+/// Returns `true` if a site's folder has a backup that `key` has signed; without a key, any backup.
+pub(crate) async fn has_backups(
+    folder: &BackupTarget,
+    key: Option<&BackupKey>,
+) -> Result<bool, TargetError> {
+    let mut is_found = false;
+    let check = |name: String, _| match BackupFile::parse(&name) {
+        Some(BackupFile::Entry(entry))
+            if key.is_none_or(|key| entry.signed(key, folder.name()) == entry) =>
+        {
+            is_found = true;
+            ControlFlow::Break(())
+        }
+        _ => ControlFlow::Continue(()),
+    };
+    folder.scan(&NameRange::default(), check).await?;
+    Ok(is_found)
 }

@@ -119,6 +119,21 @@ impl Entry {
         (self.tag >> 64) as u64
     }
 
+    /// Returns the start of the names of the entries with this order. Names sort by it.
+    pub(crate) fn name_prefix(order: i64) -> String {
+        format!("{order:013}")
+    }
+
+    /// Returns the entry as a child of `parent`, without the random bits that only reading the file needs.
+    pub(crate) fn as_landmark(&self, parent: u64) -> Self {
+        Self {
+            parent,
+            digest: 0,
+            tag: u128::from(self.link()) << 64,
+            ..*self
+        }
+    }
+
     /// Returns the digest by which a handover lists this entry.
     pub(crate) fn name_digest(&self) -> u128 {
         Digest::of(self.to_string().as_bytes())

@@ -18,7 +18,7 @@ use super::{
 };
 use crate::format::{BackupFile, TimelineId};
 use crate::keys::{KEY_RECORD, MemberKeys};
-use crate::site::find_backups;
+use crate::site::{find_backups, has_backups};
 use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 
 /// Task record with the last known inventory, for members that cannot read the target.
@@ -50,6 +50,18 @@ async fn access_target<T: Send + 'static>(
 pub(super) async fn open_target(config: TargetConfig) -> Result<BackupTarget, BackupError> {
     let location = config.location.clone();
     access_target(location, move || BackupTarget::open_with(&config)).await
+}
+
+/// Deletes what interrupted uploads have left in a directory.
+pub(super) async fn remove_partial_files(folder: BackupTarget) {
+    let location = folder.to_string();
+    let remove = move || {
+        folder.remove_partial_files();
+        Ok(())
+    };
+    if let Err(error) = access_target(location, remove).await {
+        warn!(%error, "failed to remove partial backup files");
+    }
 }
 
 impl BackupTask {
@@ -166,10 +178,12 @@ impl BackupTask {
         }
 
         let new_timeline = TimelineId((random()? >> 32) as u32);
+        let outline = self.latest_outline();
         let mut writer = Writer::open(
             folder,
             &*self.archive,
             self.own_head,
+            outline.as_ref(),
             previous_key,
             new_timeline,
         )
@@ -201,7 +215,6 @@ impl BackupTask {
             let folder = BackupTarget::open_with(&config)?.create_folder(&name)?;
             site_folder.as_ref().map(SiteFolder::check).transpose()?;
 
-            folder.remove_partial_files();
             let is_on_data_disk = folder.shares_disk_with(&data_dir);
             Ok((folder, is_on_data_disk))
         };
@@ -266,16 +279,24 @@ impl BackupTask {
             return Ok(());
         }
 
+        // A search lists the whole folder of each site that has another key.
+        if let Some(folder) = self.earlier_folder.as_ref().filter(|_| is_reported)
+            && has_backups(folder, Some(&self.key)).await?
+        {
+            return Ok(());
+        }
+
         let target = open_target(self.config.target_config()).await?;
         let own = site_name(&self.handle);
         let found = find_backups(&target, Some(&self.key), own.as_deref()).await?;
-        let problem = found.map(|folder| {
+        let problem = found.as_ref().map(|folder| {
             format!(
                 "this cluster started empty, but {folder} has backups of an earlier one; restore from that folder, or move \
                  it out of the target"
             )
         });
         settings.report_failure(MEMBERS, problem);
+        self.earlier_folder = found;
         Ok(())
     }
 
@@ -296,6 +317,10 @@ impl BackupTask {
         self.status
             .set_files(Some(site.folder.clone()), inventory.clone());
 
+        let writer = &mut timeline.writer;
+        self.outline = writer.site.catalog.condense(writer.head);
+        self.replicate_outline().await;
+
         inventory.is_last_known = true;
         inventory.ranges.truncate(RECORDED_MAX);
         inventory.snapshots.truncate(RECORDED_MAX);
@@ -303,7 +328,7 @@ impl BackupTask {
         self.replicate(INVENTORY_RECORD, value).await;
     }
 
-    /// Replaces a record that only serves reports. After a failure, the next snapshot writes it again.
+    /// Replaces a record that no backup depends on. After a failure, the next snapshot writes it again.
     pub(super) async fn replicate(&self, name: &str, value: Vec<u8>) {
         let records = self.handle.settings();
         let version = records.record(name).map_or(0, |(version, _)| version);

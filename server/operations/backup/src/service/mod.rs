@@ -9,6 +9,7 @@
 //! | `config`, `settings`, `error` | the configuration, its derivation from the settings, and errors |
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
+//! | `outline_record` | replicates what a member needs to list only the recent files |
 //! | `paused` | status reporting while no member can save backups |
 //! | `pruning` | deletes expired backups, and keeps track of a failure to do so |
 //! | `saved_snapshot` | uploads a snapshot, reads it back and compares its hash with the store's |
@@ -23,6 +24,7 @@ mod connect;
 mod error;
 mod handle;
 mod lifecycle;
+mod outline_record;
 mod paused;
 mod pruning;
 mod saved_snapshot;
@@ -42,8 +44,9 @@ use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+use crate::catalog::Outline;
 use crate::format::{BackupFile, Entry, EntryKind, encode_rows};
-use crate::target::TargetError;
+use crate::target::{BackupTarget, TargetError};
 use archive::Archive;
 use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};
@@ -59,7 +62,7 @@ const CHANGES_INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before the first check that `backup-member` names an existing member, as that member may still be joining.
 const FIRST_NAME_CHECK: Duration = Duration::from_secs(60);
 const NAME_CHECK_INTERVAL: Duration = Duration::from_secs(3600);
-/// Interval between listings of the target, which detect deleted files and other writers.
+/// Interval between listings of the recent files, which detect deleted files and other writers.
 const LISTING_INTERVAL: Duration = Duration::from_secs(3600);
 /// No changes are archived during a listing, so on a slow link the interval grows to this multiple of its duration.
 const LISTING_SPACING: u32 = 200;
@@ -85,6 +88,10 @@ struct BackupTask {
     timeline: Option<OpenTimeline>,
     /// Last entry that this member has written. It outlives a failure of the target.
     own_head: Option<Entry>,
+    /// Outline of the files that this member has listed last.
+    outline: Option<Outline>,
+    /// Folder with the backups of an earlier cluster, while this member warns of it.
+    earlier_folder: Option<BackupTarget>,
     /// Whether the cluster key has been replaced for this task's recovery key.
     has_own_generation: bool,
     target_backoff: Backoff,
@@ -102,8 +109,8 @@ struct BackupTask {
     has_seen_folder: bool,
     /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
-    /// Time of the last target listing while backups are paused.
-    paused_listing: Option<Instant>,
+    /// Start of the pause and time of the next listing, while backups are paused.
+    paused_listing: Option<(Instant, Instant)>,
     next_changes: Instant,
     next_name_check: Instant,
 }
@@ -134,6 +141,8 @@ impl BackupTask {
             key,
             timeline: None,
             own_head: None,
+            outline: None,
+            earlier_folder: None,
             has_own_generation: false,
             target_backoff: Backoff::new(),
             snapshot_backoff: Backoff::new(),
@@ -388,6 +397,7 @@ impl BackupTask {
             .folder
             .location(BackupFile::Snapshot(snapshot.file));
 
+        connect::remove_partial_files(writer.site.folder.clone()).await;
         self.prune().await;
         self.publish_files().await;
         info!(

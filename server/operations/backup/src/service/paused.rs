@@ -3,15 +3,16 @@
 
 use std::time::{Duration, Instant};
 
-use super::BackupTask;
 use super::connect::{last_known_inventory, open_target};
 use super::error::BackupError;
 use super::site_folder::site_name;
 use super::status::BackupStep;
 use super::writer::History as _;
+use super::{BackupTask, LISTING_INTERVAL};
 use crate::site::Site;
 
-const LISTING_INTERVAL: Duration = Duration::from_secs(60);
+/// A restore drill is paused for as long as it runs, so the interval grows with the pause, from this one to the usual one.
+const LISTING_INTERVAL_MIN: Duration = Duration::from_secs(60);
 
 impl BackupTask {
     /// Returns the reason why backups are paused, if this member knows of one.
@@ -40,11 +41,12 @@ impl BackupTask {
 
     /// Reports the pause, with the files that this member finds in the target.
     pub(super) async fn report_pause(&mut self, reason: String) {
-        if self
-            .paused_listing
-            .is_none_or(|at| at.elapsed() >= LISTING_INTERVAL)
-        {
-            let is_first = self.paused_listing.replace(Instant::now()).is_none();
+        let now = Instant::now();
+        let (start, next_listing) = self.paused_listing.unwrap_or((now, now));
+        if next_listing <= now {
+            let is_first = self.paused_listing.is_none();
+            let interval = (now - start).clamp(LISTING_INTERVAL_MIN, LISTING_INTERVAL);
+            self.paused_listing = Some((start, now + interval));
             self.status.failed(BackupStep::Cluster, reason.clone());
             let last_known = last_known_inventory(&self.handle);
             if let Some(inventory) = last_known.clone().filter(|_| is_first) {
@@ -52,17 +54,19 @@ impl BackupTask {
             }
 
             match self.list_target().await {
-                Ok(site) => {
+                Ok(mut site) => {
                     // A directory that is not shared has the files on the backup member's host only.
                     let listed = site
                         .catalog
                         .inventory(site.folder.to_string(), self.archive.now());
+                    self.outline = site.catalog.condense(None);
                     match last_known.filter(|_| listed.ranges.is_empty()) {
                         Some(inventory) => self.status.set_files(None, inventory),
                         None => self.status.set_files(Some(site.folder), listed),
                     }
                 }
                 Err(error) => {
+                    self.paused_listing = Some((start, now + LISTING_INTERVAL_MIN));
                     let problem = format!("{reason}; failed to read the backup target: {error}");
                     self.status.failed(BackupStep::Cluster, problem);
                 }
@@ -72,13 +76,15 @@ impl BackupTask {
             .update(self.archive.spool_status(), self.config.interval);
     }
 
-    async fn list_target(&self) -> Result<Site, BackupError> {
+    pub(super) async fn list_target(&self) -> Result<Site, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
         let target = open_target(self.config.target_config()).await?;
-        Ok(Site::open(
+        let outline = self.latest_outline();
+        Ok(Site::open_recent(
             target.folder(&name),
             &self.key,
             self.archive.keys()?.readers(),
+            outline.as_ref(),
         )
         .await?)
     }

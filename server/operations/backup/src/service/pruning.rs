@@ -43,7 +43,10 @@ impl BackupTask {
         };
         let time = self.handle.time();
         let since = time.settled - self.config.retention;
-        let result = timeline.writer.prune(since, time.now, TIME_LIMIT).await;
+        let pruning = timeline
+            .writer
+            .prune(&self.key, since, time.now, TIME_LIMIT);
+        let result = pruning.await;
         self.is_pruning = matches!(result, Ok(false));
 
         let recorded = self.recorded_prune_failure();

@@ -15,7 +15,7 @@ use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
-use crate::catalog::Timeline;
+use crate::catalog::{Catalog, Outline, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, Digest, Entry, EntryKind, SnapshotFile, TimelineId, encrypt,
 };
@@ -89,21 +89,43 @@ fn salted(position: HistoryPosition, history: &impl History) -> HistoryPosition 
     }
 }
 
+/// Returns the longest branch of the chain that has `own_head`, or else of the newest one.
+fn branch_to_continue(catalog: &Catalog, own_head: Option<Entry>) -> Option<Timeline> {
+    // The head may have become a landmark, which keeps only its link.
+    let timelines = catalog.timelines();
+    let own = timelines
+        .iter()
+        .find(|timeline| own_head.is_some_and(|own| own.link() == timeline.head().link()));
+    let recent = own.or(timelines.first())?;
+
+    // Two writers can fork a chain. The longest branch keeps the timeline ID that is in the file names, and the
+    // catalog derives new IDs for the others. Comparing the two IDs therefore finds the longest branch.
+    let mut branches = timelines
+        .iter()
+        .filter(|other| other.shares_start_with(recent));
+    branches
+        .find(|branch| branch.id == branch.head().timeline)
+        .cloned()
+}
+
 impl Writer {
     /// Continues the longest branch of the chain that has `own_head`, or else of the newest one. If this history does not
-    /// pass through its end, starts `new_timeline`.
+    /// pass through its end, starts `new_timeline`. With an `outline`, usually only the recent files are listed.
     ///
     /// If the last backups were written with `previous_key`, a new timeline starts with a handover of those files.
     pub(super) async fn open(
         folder: BackupTarget,
         history: &impl History,
         own_head: Option<Entry>,
+        outline: Option<&Outline>,
         previous_key: Option<&BackupKey>,
         new_timeline: TimelineId,
     ) -> Result<Self, BackupError> {
         let keys = history.keys()?;
+        let outline = outline.filter(|_| previous_key.is_none());
+        let site = Site::open_recent(folder.clone(), &keys.backup_key, keys.readers(), outline);
         let mut writer = Self {
-            site: Site::open(folder.clone(), &keys.backup_key, keys.readers()).await?,
+            site: site.await?,
             timeline: new_timeline,
             position: history.position(),
             head: None,
@@ -125,19 +147,18 @@ impl Writer {
             return Ok(writer);
         }
 
-        // Two writers can fork a chain. The longest branch keeps the timeline ID that is in the file names, and the
-        // catalog derives new IDs for the others. Comparing the two IDs therefore finds the longest branch.
-        let timelines = writer.site.catalog.timelines();
-        let own = timelines
-            .iter()
-            .find(|timeline| Some(timeline.head()) == own_head);
-        let candidate = own.or(timelines.first()).and_then(|recent| {
-            let mut branches = timelines
-                .iter()
-                .filter(|other| other.shares_start_with(recent));
-            branches.find(|branch| branch.id == branch.head().timeline)
-        });
-        if let Some(head) = candidate.map(Timeline::head)
+        let catalog = &writer.site.catalog;
+        let mut branch = branch_to_continue(catalog, own_head);
+        if branch
+            .as_ref()
+            .is_some_and(|branch| !catalog.has_recent_entries_of(branch))
+        {
+            // The outline was made for another timeline, or the last snapshot is gone.
+            writer.site = Site::open(folder, &keys.backup_key, keys.readers()).await?;
+            branch = branch_to_continue(&writer.site.catalog, own_head);
+        }
+
+        if let Some(head) = branch.as_ref().map(Timeline::head)
             && history.continues(salted(head.end, history)).await?
         {
             writer.timeline = head.timeline;
@@ -269,26 +290,39 @@ impl Writer {
     /// `time_limit` has passed. Each call makes progress.
     pub(super) async fn prune(
         &mut self,
+        key: &BackupKey,
         since: Timestamp,
         now: Timestamp,
         time_limit: Duration,
     ) -> Result<bool, BackupError> {
-        let expired = self.site.catalog.expired(since, now);
         let started = Instant::now();
+        let mut has_progress = false;
+        let mut should_pause =
+            || std::mem::replace(&mut has_progress, true) && started.elapsed() >= time_limit;
 
-        // A file that outlasts a later one would be cut off from its chain, so each deletion waits for the previous one.
-        let batches = expired.chunks(self.site.folder.files_per_deletion());
-        for (index, files) in batches.enumerate() {
-            if index > 0 && started.elapsed() >= time_limit {
-                return Ok(false);
+        loop {
+            let mut expired = self.site.catalog.expired(since, now);
+            let unlisted = self.site.catalog.keep_listed(&mut expired);
+
+            // A file that outlasts a later one would be cut off from its chain, so each deletion waits for the previous
+            // one.
+            for files in expired.chunks(self.site.folder.files_per_deletion()) {
+                if should_pause() {
+                    return Ok(false);
+                }
+
+                self.site.folder.delete(files).await?;
+                for file in files {
+                    self.site.catalog.remove(*file);
+                }
             }
 
-            self.site.folder.delete(files).await?;
-            for file in files {
-                self.site.catalog.remove(*file);
+            match unlisted {
+                None => return Ok(true),
+                Some(_) if should_pause() => return Ok(false),
+                Some(orders) => self.site.expand(key, &orders).await?,
             }
         }
-        Ok(true)
     }
 
     fn next_entry(&self, history: &impl History, kind: EntryKind) -> Entry {

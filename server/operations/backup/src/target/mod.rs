@@ -1,10 +1,11 @@
 //! Backup targets: a directory or an S3 bucket.
 //!
 //! Each site has its own folder in the target. Nothing here authenticates a name; see `site`. Start reading at
-//! [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, `transfer` streams snapshots,
-//! and `spool` keeps change logs locally while the target is unavailable.
+//! [`BackupTarget`]. `config` says where a target is, `probe` tests the connection to it, `listing` lists its files,
+//! `transfer` streams snapshots, and `spool` keeps change logs locally while the target is unavailable.
 
 mod config;
+mod listing;
 mod probe;
 mod s3_connector;
 pub(crate) mod spool;
@@ -30,6 +31,7 @@ use object_store::{GetOptions, ObjectStore, ObjectStoreExt as _, RetryConfig};
 use crate::format::{BackupFile, ChangeLogError, EncryptionError};
 pub(crate) use config::S3Account;
 pub use config::{AllowedPaths, S3Config, TargetConfig};
+pub(crate) use listing::NameRange;
 use s3_connector::{S3ConnectError, S3Connector};
 pub(crate) use transfer::Upload;
 
@@ -42,6 +44,8 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 const MAX_UPLOAD_AGE: Duration = Duration::from_secs(24 * 3600);
 /// Maximum number of files that S3 deletes in one request.
 const S3_DELETIONS_MAX: usize = 1000;
+/// End of the name of an S3 directory bucket, whose listings are not sorted.
+const DIRECTORY_BUCKET_SUFFIX: &str = "--x-s3";
 
 /// Maximum length of an error message from an S3 server, in characters.
 const MESSAGE_CHARS_MAX: usize = 400;
@@ -175,6 +179,8 @@ pub struct BackupTarget {
     folder: Path,
     /// Local path of the folder; `None` for S3.
     directory: Option<PathBuf>,
+    /// Whether the store lists files in the order of their names.
+    is_sorted: bool,
     display_name: String,
 }
 
@@ -214,6 +220,7 @@ impl BackupTarget {
                 store: Arc::new(store),
                 folder: Path::from(prefix),
                 directory: None,
+                is_sorted: !bucket.ends_with(DIRECTORY_BUCKET_SUFFIX),
                 display_name,
             });
         }
@@ -232,17 +239,19 @@ impl BackupTarget {
             store: Arc::new(store.with_fsync(true)),
             folder: Path::default(),
             directory: Some(directory),
+            is_sorted: false,
             display_name,
         })
     }
 
-    /// Returns a target in memory.
+    /// Returns a target that behaves like a bucket.
     #[cfg(test)]
-    pub(crate) fn in_memory() -> Self {
+    pub(crate) fn in_memory(store: impl ObjectStore) -> Self {
         Self {
-            store: Arc::new(object_store::memory::InMemory::new()),
+            store: Arc::new(store),
             folder: Path::default(),
             directory: None,
+            is_sorted: true,
             display_name: "memory".to_owned(),
         }
     }
@@ -272,6 +281,7 @@ impl BackupTarget {
             store: Arc::clone(&self.store),
             folder: self.folder.clone().join(name),
             directory: self.directory.as_ref().map(|dir| dir.join(name)),
+            is_sorted: self.is_sorted,
             display_name: format!("{}/{name}", self.display_name),
         }
     }
@@ -296,11 +306,14 @@ impl BackupTarget {
         for entry in entries.flatten() {
             let name = entry.file_name();
             let partial = name.to_str().and_then(|name| name.split_once('#'));
-            let is_partial = partial.is_some_and(|(name, _)| BackupFile::parse(name).is_some());
+            if partial.is_none_or(|(name, _)| BackupFile::parse(name).is_none()) {
+                continue;
+            }
+
             let written = entry.metadata().and_then(|metadata| metadata.modified());
             let age = written.ok().and_then(|written| written.elapsed().ok());
-            if is_partial && age.is_some_and(|age| age > MAX_UPLOAD_AGE) {
-                // Retried on the next connection.
+            if age.is_some_and(|age| age > MAX_UPLOAD_AGE) {
+                // Retried after the next snapshot.
                 let _ = fs::remove_file(entry.path());
             }
         }
@@ -332,20 +345,6 @@ impl BackupTarget {
         Ok(names
             .filter_map(|folder| folder.filename().map(str::to_owned))
             .collect())
-    }
-
-    /// Lists the names and sizes of the files in this folder.
-    pub(crate) async fn list(&self) -> Result<Vec<(String, u64)>, TargetError> {
-        let mut files = Vec::new();
-        let mut listing = self.store.list(Some(&self.folder));
-
-        while let Some(listed) = self.unless_stalled(STALL_TIMEOUT, listing.next()).await? {
-            let listed = listed.map_err(|cause| self.store_error(cause))?;
-            let is_own = listed.location.parts_count() == self.folder.parts_count() + 1;
-            let name = listed.location.filename().filter(|_| is_own);
-            files.extend(name.map(|name| (name.to_owned(), listed.size)));
-        }
-        Ok(files)
     }
 
     /// Writes a small file.

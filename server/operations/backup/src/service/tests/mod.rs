@@ -1,6 +1,7 @@
 //! Backs up a running member under random writes, and restores it from intact and from manipulated files.
 
 mod reports;
+mod routine_work;
 mod simulation;
 
 use std::collections::BTreeMap;
@@ -236,7 +237,15 @@ async fn write_and_back_up(
     let mut contents = BTreeMap::from([(1, Vec::new())]);
 
     for round in 0..12 {
-        let writer = Writer::open(folder.clone(), &*archive, None, None, TimelineId(round)).await;
+        let writer = Writer::open(
+            folder.clone(),
+            &*archive,
+            None,
+            None,
+            None,
+            TimelineId(round),
+        )
+        .await;
         let mut writer = writer.expect("lists the folder");
         assert_eq!(writer.timeline_id(), TimelineId(0));
 
@@ -446,7 +455,16 @@ fn restore_keeps_the_revocation_of_an_abandoned_branch() {
         let (member, handle) = start(&data_dir).await;
         let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
         let target = BackupTarget::open(&fixture.dir.location()).expect("exists");
-        let open = || Writer::open(target.folder(SITE), &archive, None, None, TimelineId(1));
+        let open = || {
+            Writer::open(
+                target.folder(SITE),
+                &archive,
+                None,
+                None,
+                None,
+                TimelineId(1),
+            )
+        };
         let mut original = open().await.expect("lists the folder");
         let mut copy = open().await.expect("lists the folder");
 
@@ -491,22 +509,22 @@ fn failed_pruning_leaves_no_gap() {
         let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
         let target = BackupTarget::open(&fixture.dir.location()).expect("exists");
         let folder = target.folder(SITE);
-        let writer = Writer::open(folder.clone(), &archive, None, None, TimelineId(1)).await;
+        let writer = Writer::open(folder.clone(), &archive, None, None, None, TimelineId(1)).await;
         let mut writer = writer.expect("lists the folder");
 
         // Not even root can delete a directory as a file.
-        let end = Timestamp::MAX;
+        let (key, end) = (fixture.key.backup_key(), Timestamp::MAX);
         let expired = writer.site.catalog.expired(end, end);
         let blocked = folder.location(expired[2]);
         fs::remove_file(&blocked).expect("exists");
         fs::create_dir(&blocked).expect("writes");
 
         // Reaching the time limit is no failure, and the next call continues.
-        let is_complete = writer.prune(end, end, Duration::ZERO).await;
+        let is_complete = writer.prune(&key, end, end, Duration::ZERO).await;
         assert!(!is_complete.expect("stops before the blocked file"));
         assert_eq!(writer.site.catalog.expired(end, end), expired[1..]);
         writer
-            .prune(end, end, Duration::MAX)
+            .prune(&key, end, end, Duration::MAX)
             .await
             .expect_err("is blocked");
 

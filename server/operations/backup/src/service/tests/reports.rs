@@ -79,7 +79,7 @@ impl Host {
     }
 
     /// Ticks until the report meets a condition.
-    async fn tick_until(&self, task: &mut BackupTask, condition: fn(&BackupReport) -> bool) {
+    async fn tick_until(&self, task: &mut BackupTask, condition: impl Fn(&BackupReport) -> bool) {
         for _ in 0..3000 {
             task.tick().await;
             if condition(&self.report()) {
@@ -174,5 +174,34 @@ async fn failed_pruning_is_reported_until_a_retry_succeeds() {
         .await;
     assert!(fs::metadata(&path).is_err());
     assert_eq!(task.recorded_prune_failure(), None);
+    host.member.stop();
+}
+
+#[tokio::test]
+async fn takeover_and_pause_list_only_the_recent_files() {
+    let dir = TempDir::new();
+    let host = Host::start(&dir).await;
+    let mut task = host.back_up().await;
+    assert!(host.service.request_snapshot());
+    let inventory = || host.service.state().and_then(|state| state.inventory);
+    let has_both = || inventory().is_some_and(|inventory| inventory.snapshot_count == 2);
+    host.tick_until(&mut task, |_| has_both()).await;
+    let before = inventory().expect("is listed");
+    drop(task);
+
+    // A listing that passes this name rejects it.
+    fs::write(format!("{}/0-foreign", before.folder), "").expect("writes");
+    let mut task = host.new_task();
+    let paused = task.list_target().await.expect("is readable");
+    assert_eq!(paused.rejected, [""; 0]);
+
+    host.tick_until(&mut task, |report| report.recovery_public_key.is_some())
+        .await;
+    let site = &task.timeline.as_ref().expect("is open").writer.site;
+    assert_eq!(site.rejected, [""; 0]);
+    assert_eq!(inventory().expect("is listed").snapshots, before.snapshots);
+
+    let full = host.service.open_site(&host.handle, site.folder.clone());
+    assert_eq!(full.await.expect("is readable").rejected, ["0-foreign"]);
     host.member.stop();
 }

@@ -16,8 +16,9 @@ use kvorum_member::Error;
 use kvorum_pki::recovery_key::{BackupKey, RecoveryKey};
 use kvorum_tests::scale::{scaled, seed_or};
 use kvorum_types::Timestamp;
+use object_store::memory::InMemory;
 
-use crate::catalog::{RestorePlan, RestorePoint};
+use crate::catalog::{Outline, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, SnapshotFile, TimelineId,
 };
@@ -25,7 +26,7 @@ use crate::keys::MemberKeys;
 use crate::service::error::BackupError;
 use crate::service::writer::{History, UploadedSnapshot, Writer};
 use crate::site::Site;
-use crate::target::BackupTarget;
+use crate::target::{BackupTarget, NameRange};
 
 const RETENTION: Duration = Duration::from_secs(600);
 /// Maximum error of a clock in either direction, in milliseconds: three times the retention.
@@ -35,16 +36,26 @@ type Change = [u8; 8];
 
 /// A member's data.
 #[derive(Clone)]
-struct Store {
+pub(super) struct Store {
     cluster_id: u64,
     /// The change of revision `r` has the index `r - 2`.
-    changes: Vec<Change>,
+    pub(super) changes: Vec<Change>,
     compacted: i64,
-    key: BackupKey,
-    now: Timestamp,
+    pub(super) key: BackupKey,
+    pub(super) now: Timestamp,
 }
 
 impl Store {
+    pub(super) const fn new(key: BackupKey) -> Self {
+        Self {
+            cluster_id: 1,
+            changes: Vec::new(),
+            compacted: 0,
+            key,
+            now: Timestamp::EPOCH,
+        }
+    }
+
     fn records_from(&self, from: i64) -> impl Iterator<Item = Record> {
         let all = (2..).zip(&self.changes).map(|(revision, change)| Record {
             revision: Revision::first_of(revision),
@@ -150,12 +161,22 @@ impl Process {
     }
 }
 
+async fn files_in(folder: &BackupTarget) -> BTreeSet<BackupFile> {
+    let names = folder.list(&NameRange::default()).await;
+    let names = names.expect("is in memory").into_iter();
+    names
+        .filter_map(|(name, _)| BackupFile::parse(&name))
+        .collect()
+}
+
 struct World {
     random: Rng,
     is_mutant: bool,
     now: Timestamp,
     folder: BackupTarget,
     recovery_key: RecoveryKey,
+    /// Outline of the process that has listed the target last, whichever history it has.
+    outline: Option<Outline>,
     /// The first process is the site's own. The others run on copies of its disk.
     processes: Vec<Process>,
     images: Vec<Store>,
@@ -171,18 +192,13 @@ struct World {
 impl World {
     fn new(seed: u64, is_mutant: bool) -> Self {
         let recovery_key = RecoveryKey::generate();
-        let store = Store {
-            cluster_id: 1,
-            changes: Vec::new(),
-            compacted: 0,
-            key: recovery_key.backup_key(),
-            now: Timestamp::EPOCH,
-        };
+        let store = Store::new(recovery_key.backup_key());
         Self {
             random: Rng::with_seed(seed),
             is_mutant,
             now: Timestamp::from_unix_s(1_800_000_000),
-            folder: BackupTarget::in_memory().folder("site-1"),
+            folder: BackupTarget::in_memory(InMemory::new()).folder("site-1"),
+            outline: None,
             recovery_key,
             images: vec![store.clone()],
             processes: vec![Process::new(store)],
@@ -202,11 +218,7 @@ impl World {
     }
 
     async fn files(&self) -> BTreeSet<BackupFile> {
-        let names = self.folder.list().await.expect("is in memory");
-        names
-            .iter()
-            .filter_map(|(name, _)| BackupFile::parse(name))
-            .collect()
+        files_in(&self.folder).await
     }
 
     fn put(&mut self, index: usize) {
@@ -244,17 +256,19 @@ impl World {
         let Process {
             store, own_head, ..
         } = &self.processes[index];
+        let outline = self.outline.as_ref();
         if self.is_mutant {
             Writer::open(
                 folder,
                 &ComparesRevisions(store),
                 *own_head,
+                outline,
                 previous_key,
                 timeline,
             )
             .await
         } else {
-            Writer::open(folder, store, *own_head, previous_key, timeline).await
+            Writer::open(folder, store, *own_head, outline, previous_key, timeline).await
         }
     }
 
@@ -286,9 +300,10 @@ impl World {
             writer.append_snapshot(store, snapshot, b"").await?;
             process.uploaded = None;
             writer
-                .prune(store.now - RETENTION, store.now, Duration::MAX)
+                .prune(&store.key, store.now - RETENTION, store.now, Duration::MAX)
                 .await?;
         }
+        self.outline = writer.site.catalog.condense(writer.head);
         process.own_head = writer.head;
         process.writer = Some(writer);
         Ok(())
@@ -441,6 +456,47 @@ impl World {
         Ok(())
     }
 
+    /// A writer that has only an outline must report and delete what one with all names would.
+    async fn check_outline(&mut self) -> Result<(), String> {
+        let full = self.site().await.catalog;
+        let outline = full.clone().condense(None);
+        let outline = outline.and_then(|outline| Outline::decode(&outline.encode()));
+
+        let copy = BackupTarget::in_memory(InMemory::new()).folder("site-1");
+        let mut expected = self.files().await;
+        for file in &expected {
+            let content = self.folder.get(*file).await.expect("exists");
+            copy.put(*file, content).await.expect("is in memory");
+        }
+
+        let store = Store::new(self.recovery_key.backup_key());
+        let opening = Writer::open(
+            copy.clone(),
+            &store,
+            None,
+            outline.as_ref(),
+            None,
+            TimelineId(0),
+        );
+        let mut writer = opening.await.expect("is in memory");
+        let [listed, outlined] =
+            [&full, &writer.site.catalog].map(|catalog| catalog.inventory(String::new(), self.now));
+        if listed != outlined {
+            return Err(format!("the outline shows {outlined:?} for {listed:?}"));
+        }
+
+        let since = self.now - Duration::from_secs(self.random.u64(..RETENTION.as_secs()));
+        let pruning = writer.prune(&store.key, since, self.now, Duration::MAX);
+        pruning.await.expect("is in memory");
+        for file in full.expired(since, self.now) {
+            expected.remove(&file);
+        }
+        match files_in(&copy).await.symmetric_difference(&expected).next() {
+            Some(file) => Err(format!("the outline changes whether {file} is deleted")),
+            None => Ok(()),
+        }
+    }
+
     /// Once only the site's own process runs, the latest restore point becomes its state.
     async fn check_progress(&mut self) -> Result<(), String> {
         self.processes.truncate(1);
@@ -475,6 +531,7 @@ fn simulate(seed: u64, is_mutant: bool) -> Result<usize, String> {
             world.step().await;
             if step % 20 == 0 {
                 world.check().await?;
+                world.check_outline().await?;
             }
         }
         world.check_progress().await?;
