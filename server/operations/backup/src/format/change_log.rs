@@ -8,6 +8,8 @@ use kvorum_proto::leasepb::Lease;
 use kvorum_types::Timestamp;
 use prost::Message;
 
+use super::lease_update::LeaseUpdate;
+
 const MAGIC: &[u8; 8] = b"kvorumC1";
 const HEADER_BYTES: usize = MAGIC.len() + 4;
 
@@ -20,6 +22,8 @@ pub(crate) struct ChangeLog {
     pub leases: Vec<Lease>,
     /// Changes in revision order.
     pub records: Vec<Record>,
+    /// Changes of all leases; `None` if they are unknown.
+    pub lease_update: Option<LeaseUpdate>,
 }
 
 /// The store revision observed at a given time.
@@ -52,6 +56,8 @@ struct Body {
     leases: Vec<Lease>,
     #[prost(message, repeated, tag = "3")]
     changes: Vec<Change>,
+    #[prost(message, optional, tag = "4")]
+    lease_update: Option<LeaseUpdate>,
 }
 
 /// Change to one key. Its sub-revision is implied by its position among the changes of the same revision.
@@ -93,6 +99,7 @@ impl ChangeLog {
             marks: self.marks.clone(),
             leases: self.leases.clone(),
             changes: changes.collect(),
+            lease_update: self.lease_update.clone(),
         };
         let mut file = BytesMut::with_capacity(HEADER_BYTES + body.encoded_len());
         file.put_slice(MAGIC);
@@ -149,6 +156,7 @@ impl ChangeLog {
             marks: body.marks,
             leases: body.leases,
             records,
+            lease_update: body.lease_update,
         })
     }
 
@@ -190,6 +198,7 @@ mod tests {
                 remaining_ttl: 0,
             }],
             records: vec![record(5, 0, b"a"), record(6, 0, b"b"), record(6, 1, b"c")],
+            lease_update: Some(LeaseUpdate::new(None, &[(7, 60)].into())),
         };
 
         (log, (5, 6))

@@ -4,6 +4,7 @@
 
 mod access_control;
 mod initial_cluster;
+mod live_leases;
 mod options;
 mod point_in_time;
 mod site_state;

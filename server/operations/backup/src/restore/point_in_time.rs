@@ -11,6 +11,7 @@ use kvorum_proto::kvorumpb::cluster_setting::Value;
 use tokio::runtime::{Builder, Runtime};
 
 use super::access_control::LaterAccess;
+use super::live_leases::{LiveLeases, state_after};
 use super::options::RestoreOptions;
 use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
@@ -74,6 +75,8 @@ pub struct PreparedRestore {
     site: Site,
     plan: RestorePlan,
     access: LaterAccess,
+    /// Rows of the first state after the restore point, if it tells which leases had ended by then.
+    next_state: Option<StateRows>,
     /// The point that the restore reaches.
     pub reached: RestorablePoint,
     /// The last point in the backups, if the restore leaves out changes up to it.
@@ -110,6 +113,8 @@ impl PreparedRestore {
             latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
         };
         let reached = runtime.block_on(reached_point(&site, &plan))?;
+        let next_state = state_after(&site.catalog, &plan, reached.revision);
+        let next_state = next_state.map(rows).transpose()?;
         let later = site
             .catalog
             .last_restorable()
@@ -137,6 +142,7 @@ impl PreparedRestore {
             site,
             plan,
             access,
+            next_state,
             reached,
             later,
             warnings,
@@ -191,11 +197,13 @@ impl PreparedRestore {
         options.file = download.path.clone();
 
         let mut files = plan.changes.iter();
-        let mut access = Some(self.access.clone());
+        let state = self.access.at_restore_point.as_ref();
+        let mut leases = Some(LiveLeases::new(plan, reached.revision, state));
         let mut next = || {
             let Some(file) = files.next() else {
-                return Ok(access.take().map(|access| LaterChanges {
-                    access: Some(access),
+                return Ok(leases.take().map(|leases| LaterChanges {
+                    access: Some(self.access.clone()),
+                    live_leases: leases.finish(self.next_state.as_ref()),
                     ..LaterChanges::default()
                 }));
             };
@@ -203,13 +211,17 @@ impl PreparedRestore {
             let mut log = runtime
                 .block_on(site.changes(*file))
                 .map_err(|error| explain(site, *file, error))?;
+            if let Some(leases) = &mut leases {
+                leases.add_changes(*file, log.lease_update.as_ref());
+            }
+
             let revisions = plan.snapshot.revision + 1..=reached.revision;
             log.records
                 .retain(|record| revisions.contains(&record.revision.main));
             Ok(Some(LaterChanges {
                 records: log.records,
                 leases: log.leases,
-                access: None,
+                ..LaterChanges::default()
             }))
         };
 

@@ -3,7 +3,7 @@
 //! Each member is restored separately from the same file, so the result must be deterministic. The identity is written
 //! last, which prevents a member from starting on a partial restore.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ffi::OsStr;
 use std::fs::{self, DirBuilder, File};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -37,6 +37,7 @@ use super::access_control::LaterAccess;
 use super::initial_cluster::InitialMembers;
 use super::options::RestoreOptions;
 use super::site_state::restore_site;
+use crate::format::{LeaseTable, full_lease};
 use crate::offline::{
     OfflineError, canonical_record, initial_metadata, open, reject_database_copy, rejected,
 };
@@ -74,6 +75,8 @@ pub(super) struct LaterChanges {
     pub(super) records: Vec<Record>,
     /// Leases of the changed keys.
     pub(super) leases: Vec<Lease>,
+    /// Leases that are known to exist after these changes. If set, any other lease without keys has ended.
+    pub(super) live_leases: Option<LeaseTable>,
     /// Users, roles and CA state, if they were backed up after the snapshot.
     pub(super) access: Option<LaterAccess>,
 }
@@ -230,7 +233,9 @@ struct RestoreJob {
     last_record_revision: i64,
     /// Last revision of the latest gap in the records. Gaps result from compaction or from a revision bump.
     gap_to: i64,
-    leases: BTreeSet<i64>,
+    leases: BTreeMap<i64, Lease>,
+    /// Lease of each key that has one, after the records so far.
+    leased_keys: HashMap<Vec<u8>, i64>,
 }
 
 impl RestoreJob {
@@ -245,7 +250,8 @@ impl RestoreJob {
             bumped_revision: 0,
             last_record_revision: 0,
             gap_to: 0,
-            leases: BTreeSet::new(),
+            leases: BTreeMap::new(),
+            leased_keys: HashMap::new(),
         }
     }
 
@@ -344,7 +350,7 @@ impl RestoreJob {
                 Ok(())
             }
             SnapshotItem::Lease(lease) => {
-                self.lease(&lease);
+                self.leases.insert(lease.id, lease);
                 Ok(())
             }
             SnapshotItem::User(user) => {
@@ -358,10 +364,17 @@ impl RestoreJob {
         }
     }
 
-    fn lease(&mut self, lease: &Lease) {
-        self.leases.insert(lease.id);
-        let change = MetadataWrite::LeasePut(LeaseId(lease.id), lease.encode_to_vec().into());
-        self.metadata_writes.push(change);
+    /// Keeps the leases that have keys, and those in `live`. All get their full TTL, because a checkpoint in the
+    /// snapshot may have been renewed since.
+    fn remove_ended_leases(&mut self, live: LeaseTable) {
+        let attached: HashSet<i64> = self.leased_keys.values().copied().collect();
+        let with_keys = self
+            .leases
+            .values()
+            .filter(|lease| attached.contains(&lease.id));
+
+        let kept = with_keys.map(|lease| (lease.id, lease.ttl)).chain(live);
+        self.leases = kept.map(|lease| (lease.0, full_lease(lease))).collect();
     }
 
     fn add_changes(
@@ -369,7 +382,8 @@ impl RestoreJob {
         changes: LaterChanges,
         summary: &mut SnapshotSummary,
     ) -> Result<(), OfflineError> {
-        changes.leases.iter().for_each(|lease| self.lease(lease));
+        let leases = changes.leases.into_iter();
+        self.leases.extend(leases.map(|lease| (lease.id, lease)));
         for record in changes.records {
             let main = record.revision.main;
             if main != summary.revision && main != summary.revision + 1 {
@@ -380,13 +394,10 @@ impl RestoreJob {
             }
 
             let lease = decode_meta(&record.kv).map_or(0, |meta| meta.lease);
-            if lease != 0 && !self.leases.contains(&lease) {
-                // The lease ended before its TTL was archived, so its keys were about to be deleted.
-                self.lease(&Lease {
-                    id: lease,
-                    ttl: EXPIRED_LEASE_TTL_S,
-                    remaining_ttl: 0,
-                });
+            if lease != 0 {
+                // If the lease ended before its TTL was archived, its keys were about to be deleted.
+                let expired = full_lease((lease, EXPIRED_LEASE_TTL_S));
+                self.leases.entry(lease).or_insert(expired);
             }
 
             summary.revision = main;
@@ -394,6 +405,9 @@ impl RestoreJob {
             self.push(record)?;
         }
 
+        if let Some(live) = changes.live_leases {
+            self.remove_ended_leases(live);
+        }
         summary.leases = self.leases.len() as u64;
         Ok(())
     }
@@ -402,6 +416,14 @@ impl RestoreJob {
         let revision = record.revision;
         if revision.main > self.last_record_revision + 1 {
             self.gap_to = revision.main - 1;
+        }
+
+        match decode_meta(&record.kv) {
+            Some(meta) if meta.lease != 0 && !record.tombstone => {
+                self.leased_keys.insert(meta.key.to_vec(), meta.lease);
+            }
+            Some(meta) => drop(self.leased_keys.remove(meta.key)),
+            None => {}
         }
 
         self.last_record_revision = revision.main;
@@ -464,6 +486,10 @@ impl RestoreJob {
 
     /// Writes the last batch with this metadata, which makes the state the base of the log.
     fn finish(mut self, mut metadata: FlushMetadata) -> Result<StateStore, StorageError> {
+        let leases = self.leases.values();
+        let leases = leases
+            .map(|lease| MetadataWrite::LeasePut(LeaseId(lease.id), lease.encode_to_vec().into()));
+        metadata.writes.extend(leases);
         metadata.writes.append(&mut self.metadata_writes);
         metadata.writes.extend(self.auth.to_metadata_writes());
         self.state.flush_base(self.batch.drain(..), &metadata)?;

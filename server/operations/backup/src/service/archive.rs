@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
+use futures_util::future::try_join_all;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
@@ -17,11 +18,11 @@ use kvorum_proto::etcdserverpb::LeaseTimeToLiveRequest;
 use kvorum_proto::leasepb::Lease;
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
-use tracing::warn;
+use tracing::{debug, warn};
 
 use super::error::BackupError;
 use super::writer::History;
-use crate::format::{ChangeLog, Mark};
+use crate::format::{ChangeLog, LeaseTable, Mark, full_lease};
 use crate::keys::MemberKeys;
 use crate::target::spool::Spool;
 
@@ -37,6 +38,8 @@ const PAGE_RECORDS: usize = 16;
 const ARCHIVED_AFTER: Duration = Duration::from_secs(60);
 /// Maximum number of marks. One accumulates per second while changes cannot be saved.
 const MAX_MARKS: usize = 4096;
+/// Maximum number of concurrent queries for the TTL of a lease.
+const TTL_QUERIES_MAX: usize = 64;
 
 /// The history of a member, including the part that only its spool still has.
 #[derive(Debug)]
@@ -55,6 +58,8 @@ struct Local {
     spool: Spool,
     /// Why the spool accepts no more changes.
     problem: Option<String>,
+    /// Leases as last listed. Each TTL takes a query to the leader.
+    leases: LeaseTable,
 }
 
 /// Returns the keys of a member.
@@ -93,6 +98,7 @@ impl Archive {
             marks,
             spool,
             problem: None,
+            leases: LeaseTable::new(),
         });
         Self {
             handle,
@@ -291,7 +297,7 @@ impl History for Archive {
         let Some(last) = log.records.last().map(|record| record.revision.main) else {
             return Ok(log);
         };
-        log.leases = leases(&self.handle, &log).await?;
+        log.leases = attached_leases(&self.handle, &log).await?;
 
         let marks = &self.local.lock().marks;
         let reached = marks.iter().find(|mark| mark.revision >= last);
@@ -303,6 +309,27 @@ impl History for Archive {
         let time = reached.map_or_else(|| self.now(), |mark| mark.time());
         log.marks.push(Mark::new(last, time));
         Ok(log)
+    }
+
+    async fn leases(&self) -> Option<LeaseTable> {
+        let listed = self.handle.lease_leases(&AuthInfo::internal()).await;
+        let listed = listed.inspect_err(|error| debug!(%error, "failed to list leases"));
+        let ids: BTreeSet<i64> = listed.ok()?.leases.iter().map(|lease| lease.id).collect();
+
+        let mut table = self.local.lock().leases.clone();
+        table.retain(|id, _| ids.contains(id));
+        let new = ids
+            .into_iter()
+            .filter(|id| !table.contains_key(id))
+            .collect();
+
+        // The last changes are saved even without a quorum, when only the new leases are unknown.
+        match granted_ttls(&self.handle, new).await {
+            Ok(granted) => table.extend(granted),
+            Err(error) => debug!(%error, "failed to query the TTLs of new leases"),
+        }
+        self.local.lock().leases.clone_from(&table);
+        Some(table)
     }
 
     fn keys(&self) -> Result<MemberKeys, BackupError> {
@@ -319,23 +346,33 @@ impl History for Archive {
 }
 
 /// Returns the unexpired leases attached to the changed keys.
-async fn leases(handle: &MemberHandle, log: &ChangeLog) -> Result<Vec<Lease>, Error> {
+async fn attached_leases(handle: &MemberHandle, log: &ChangeLog) -> Result<Vec<Lease>, Error> {
     let lease = |kv| decode_meta(kv).map_or(0, |meta| meta.lease);
-    let ids: BTreeSet<i64> = log.records.iter().map(|record| lease(&record.kv)).collect();
+    let mut ids: BTreeSet<i64> = log.records.iter().map(|record| lease(&record.kv)).collect();
+    ids.remove(&0);
+
+    let table = granted_ttls(handle, ids.into_iter().collect()).await?;
+    Ok(table.into_iter().map(full_lease).collect())
+}
+
+/// Returns those of the leases that still exist.
+async fn granted_ttls(handle: &MemberHandle, ids: Vec<i64>) -> Result<LeaseTable, Error> {
     let caller = AuthInfo::internal();
-    let mut leases = Vec::new();
-    for id in ids.into_iter().filter(|id| *id != 0) {
-        let request = LeaseTimeToLiveRequest { id, keys: false };
-        let response = handle.lease_time_to_live(&caller, request).await?;
-        let ttl = response.granted_ttl;
-        if ttl > 0 {
-            leases.push(Lease {
-                id,
-                ttl,
-                remaining_ttl: 0,
-            });
+    let mut table = LeaseTable::new();
+    for batch in ids.chunks(TTL_QUERIES_MAX) {
+        let requests = batch.iter().map(|id| LeaseTimeToLiveRequest {
+            id: *id,
+            keys: false,
+        });
+        let queries: Vec<_> = requests
+            .map(|request| handle.lease_time_to_live(&caller, request))
+            .collect();
+
+        for response in try_join_all(queries).await? {
+            if response.granted_ttl > 0 {
+                table.insert(response.id, response.granted_ttl);
+            }
         }
     }
-
-    Ok(leases)
+    Ok(table)
 }

@@ -36,7 +36,6 @@ mod writer;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Error, MemberHandle, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
@@ -45,7 +44,7 @@ use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
 use crate::catalog::Outline;
-use crate::format::{BackupFile, Entry, EntryKind, encode_rows};
+use crate::format::{BackupFile, Entry};
 use crate::target::{BackupTarget, TargetError};
 use archive::Archive;
 use backoff::Backoff;
@@ -302,10 +301,10 @@ impl BackupTask {
         );
     }
 
-    /// Returns the content of a state file.
-    fn state_file(handle: &MemberHandle, mut rows: StateRows) -> Bytes {
+    /// Adds the cluster key to the rows of a state.
+    fn with_envelope(handle: &MemberHandle, mut rows: StateRows) -> StateRows {
         rows.extend(handle.maintenance().envelope_row());
-        encode_rows(rows)
+        rows
     }
 
     /// Appends the changes up to the current revision, and the state if it has changed.
@@ -328,15 +327,12 @@ impl BackupTask {
             archive.set_archived(writer.revision());
         }
 
+        // A change log also records the leases. If no key has changed, that takes a state.
+        let has_lease_changes = writer.head == before && writer.has_lease_changes(archive).await;
         let rows = self.handle.maintenance().state_rows();
-        if may_save_state && saved_state.as_ref() != Some(&rows) {
-            writer
-                .append_file(
-                    archive,
-                    EntryKind::State,
-                    &Self::state_file(&self.handle, rows.clone()),
-                )
-                .await?;
+        if may_save_state && (has_lease_changes || saved_state.as_ref() != Some(&rows)) {
+            let state = Self::with_envelope(&self.handle, rows.clone());
+            writer.append_state(archive, state).await?;
             *saved_state = Some(rows);
         }
 
@@ -383,7 +379,7 @@ impl BackupTask {
             .append_snapshot(
                 archive,
                 snapshot,
-                &Self::state_file(&self.handle, rows.clone()),
+                Self::with_envelope(&self.handle, rows.clone()),
             )
             .await?;
         archive.set_archived(writer.revision());

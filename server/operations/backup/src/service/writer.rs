@@ -10,14 +10,15 @@ use bytes::Bytes;
 use kvorum_core::backend::Record;
 use kvorum_core::ca::{CaState, merge_timelines};
 use kvorum_core::mvcc::HistoryPosition;
-use kvorum_member::{Error, SiteState};
+use kvorum_member::{Error, SiteState, StateRows};
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
 use crate::catalog::{Catalog, Outline, Timeline};
 use crate::format::{
-    BackupFile, ChangeLog, Digest, Entry, EntryKind, SnapshotFile, TimelineId, encrypt,
+    BackupFile, ChangeLog, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, SnapshotFile,
+    TimelineId, encode_rows, encrypt,
 };
 use crate::keys::MemberKeys;
 use crate::site::Site;
@@ -33,6 +34,9 @@ pub(super) trait History {
 
     /// Like [`records`](Self::records), with their times and leases.
     async fn changes(&self, from: i64) -> Result<ChangeLog, Error>;
+
+    /// Returns the leases that exist now, or `None` if they cannot be listed. It may lack some, but has no ended one.
+    async fn leases(&self) -> Option<LeaseTable>;
 
     /// Returns the current keys. Called after the data was read, so that they are never older than the data.
     fn keys(&self) -> Result<MemberKeys, BackupError>;
@@ -80,6 +84,23 @@ pub(super) struct Writer {
     position: HistoryPosition,
     /// Last entry; `None` until a new timeline has one.
     pub(super) head: Option<Entry>,
+    /// Leases as of `head`; `None` if this writer has not recorded them.
+    leases: Option<SeenLeases>,
+}
+
+#[derive(Debug)]
+struct SeenLeases {
+    table: LeaseTable,
+    /// Last time at which the member had exactly these leases.
+    time: Timestamp,
+}
+
+impl SeenLeases {
+    async fn read(history: &impl History) -> Option<Self> {
+        let time = history.now();
+        let table = history.leases().await?;
+        Some(Self { table, time })
+    }
 }
 
 fn salted(position: HistoryPosition, history: &impl History) -> HistoryPosition {
@@ -129,6 +150,7 @@ impl Writer {
             timeline: new_timeline,
             position: history.position(),
             head: None,
+            leases: None,
         };
 
         if let Some(key) = previous_key {
@@ -227,7 +249,8 @@ impl Writer {
         &mut self,
         history: &impl History,
     ) -> Result<bool, BackupError> {
-        let log = history.changes(self.position.revision + 1).await?;
+        let current = history.position().revision;
+        let mut log = history.changes(self.position.revision + 1).await?;
         if log.records.is_empty() {
             return Ok(false);
         }
@@ -236,6 +259,18 @@ impl Writer {
             .records
             .iter()
             .fold(self.position, HistoryPosition::after);
+
+        // The current leases say nothing about the earlier files of a backlog.
+        let leases = if end.revision >= current {
+            SeenLeases::read(history).await
+        } else {
+            None
+        };
+        let earlier = self.leases.as_ref().map(|earlier| &earlier.table);
+        log.lease_update = leases
+            .as_ref()
+            .map(|leases| self.lease_update(earlier, leases));
+
         let entry = Entry {
             revision: self.position.revision + 1,
             time: log.time_of(end.revision).unwrap_or_else(|| history.now()),
@@ -244,11 +279,49 @@ impl Writer {
         };
         self.append_encrypted(history, entry, &log.encode()).await?;
         self.position = end;
+        self.leases = leases;
         Ok(true)
     }
 
+    /// Appends a state with `rows` and all leases.
+    pub(super) async fn append_state(
+        &mut self,
+        history: &impl History,
+        mut rows: StateRows,
+    ) -> Result<(), BackupError> {
+        let leases = SeenLeases::read(history).await;
+        rows.extend(
+            leases
+                .as_ref()
+                .map(|leases| self.lease_update(None, leases).to_row()),
+        );
+
+        self.append_file(history, EntryKind::State, &encode_rows(rows))
+            .await?;
+        self.leases = leases;
+        Ok(())
+    }
+
+    /// Returns `true` if the leases differ from those in the timeline.
+    pub(super) async fn has_lease_changes(&mut self, history: &impl History) -> bool {
+        match (SeenLeases::read(history).await, &mut self.leases) {
+            (Some(current), Some(saved)) if current.table == saved.table => {
+                saved.time = current.time;
+                false
+            }
+            (current, _) => current.is_some(),
+        }
+    }
+
+    fn lease_update(&self, earlier: Option<&LeaseTable>, current: &SeenLeases) -> LeaseUpdate {
+        LeaseUpdate {
+            since_unix_ms: self.leases.as_ref().map_or(0, |saved| saved.time.unix_ms()),
+            ..LeaseUpdate::new(earlier, &current.table)
+        }
+    }
+
     /// Appends a state or a handover.
-    pub(super) async fn append_file(
+    async fn append_file(
         &mut self,
         history: &impl History,
         kind: EntryKind,
@@ -264,14 +337,14 @@ impl Writer {
         &mut self,
         history: &impl History,
         snapshot: UploadedSnapshot,
-        state: &[u8],
+        state: StateRows,
     ) -> Result<(), BackupError> {
         while self.position.revision < snapshot.file.revision {
             if !self.append_changes(history).await? {
                 return Err(Error::Timeout.into());
             }
         }
-        self.append_file(history, EntryKind::State, state).await?;
+        self.append_state(history, state).await?;
 
         let entry = Entry {
             revision: snapshot.file.revision,

@@ -1,5 +1,6 @@
 //! Backs up a running member under random writes, and restores it from intact and from manipulated files.
 
+mod leases;
 mod reports;
 mod routine_work;
 mod simulation;
@@ -9,6 +10,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU32, Ordering};
 
+use bytes::Bytes;
 use fastrand::Rng;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Member, MemberOptions};
@@ -138,6 +140,21 @@ fn change(prefix: &str, random: &mut Rng) -> RequestOp {
     change
 }
 
+fn restore_options(data_dir: &Path) -> RestoreOptions {
+    RestoreOptions {
+        file: PathBuf::new(),
+        data_dir: data_dir.to_owned(),
+        name: "default".into(),
+        initial_cluster: [("default".into(), vec![PEER_URL.into()])].into(),
+        peer_urls: vec![PEER_URL.into()],
+        token: "again".into(),
+        skip_hash_check: false,
+        bump_revision: 0,
+        pki_dir: None,
+        site: None,
+    }
+}
+
 /// The backups of a stopped member.
 struct Fixture {
     dir: TempDir,
@@ -176,18 +193,7 @@ impl Fixture {
         let data_dir = self.dir.0.join("restored");
         let prepared = PreparedRestore::open(&self.dir.location(), &self.key, None, point)?;
         let revision = prepared.reached.revision;
-        let restored = prepared.run(RestoreOptions {
-            file: PathBuf::new(),
-            data_dir: data_dir.clone(),
-            name: "default".into(),
-            initial_cluster: [("default".into(), vec![PEER_URL.into()])].into(),
-            peer_urls: vec![PEER_URL.into()],
-            token: "again".into(),
-            skip_hash_check: false,
-            bump_revision: 0,
-            pki_dir: None,
-            site: None,
-        });
+        let restored = prepared.run(restore_options(&data_dir));
         restored.inspect_err(|error| assert!(!data_dir.exists(), "files remain after: {error}"))?;
 
         self.runtime.block_on(async {
@@ -197,8 +203,6 @@ impl Fixture {
                 content(&handle).await == self.contents[&revision],
                 "revision {revision} differs"
             );
-            let leases = handle.lease_leases(&AuthInfo::internal()).await;
-            assert_eq!(leases.expect("lists leases").leases.len(), 1);
             member.stop();
         });
         fs::remove_dir_all(data_dir).expect("exists");
@@ -273,9 +277,9 @@ async fn write_and_back_up(
 
         while writer.append_changes(&*archive).await.expect("writes") {}
         if let Some(snapshot) = snapshot {
-            let state = BackupTask::state_file(&handle, handle.maintenance().state_rows());
+            let state = BackupTask::with_envelope(&handle, handle.maintenance().state_rows());
             writer
-                .append_snapshot(&*archive, snapshot, &state)
+                .append_snapshot(&*archive, snapshot, state)
                 .await
                 .expect("writes");
         }
@@ -468,14 +472,10 @@ fn restore_keeps_the_revocation_of_an_abandoned_branch() {
         let mut original = open().await.expect("lists the folder");
         let mut copy = open().await.expect("lists the folder");
 
-        let written = original
-            .append_file(&archive, EntryKind::State, &encode_rows(revoked))
-            .await;
+        let written = original.append_state(&archive, revoked).await;
         written.expect("writes");
         for _ in 0..2 {
-            let written = copy
-                .append_file(&archive, EntryKind::State, &encode_rows(Vec::new()))
-                .await;
+            let written = copy.append_state(&archive, Vec::new()).await;
             written.expect("writes");
         }
         assert_eq!(

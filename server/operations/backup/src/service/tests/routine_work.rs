@@ -188,7 +188,7 @@ impl BusySite {
             bytes: 0,
         };
         let Store { key, now, .. } = &self.store;
-        let appending = writer.append_snapshot(&self.store, snapshot, b"");
+        let appending = writer.append_snapshot(&self.store, snapshot, Vec::new());
         appending.await.expect("writes");
 
         let pruning = writer.prune(key, *now - self.retention, *now, Duration::MAX);

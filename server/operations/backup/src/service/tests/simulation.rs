@@ -20,7 +20,7 @@ use object_store::memory::InMemory;
 
 use crate::catalog::{Outline, RestorePlan, RestorePoint};
 use crate::format::{
-    BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, SnapshotFile, TimelineId,
+    BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, LeaseTable, SnapshotFile, TimelineId,
 };
 use crate::keys::MemberKeys;
 use crate::service::error::BackupError;
@@ -91,6 +91,10 @@ impl History for Store {
         })
     }
 
+    async fn leases(&self) -> Option<LeaseTable> {
+        None
+    }
+
     fn keys(&self) -> Result<MemberKeys, BackupError> {
         Ok(MemberKeys {
             backup_key: self.key.clone(),
@@ -125,6 +129,10 @@ impl History for ComparesRevisions<'_> {
 
     async fn changes(&self, from: i64) -> Result<ChangeLog, Error> {
         self.0.changes(from).await
+    }
+
+    async fn leases(&self) -> Option<LeaseTable> {
+        self.0.leases().await
     }
 
     fn keys(&self) -> Result<MemberKeys, BackupError> {
@@ -297,7 +305,7 @@ impl World {
 
         while writer.append_changes(store).await? {}
         if let Some(snapshot) = process.uploaded {
-            writer.append_snapshot(store, snapshot, b"").await?;
+            writer.append_snapshot(store, snapshot, Vec::new()).await?;
             process.uploaded = None;
             writer
                 .prune(&store.key, store.now - RETENTION, store.now, Duration::MAX)
