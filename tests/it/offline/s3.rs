@@ -27,6 +27,17 @@ fn serve(authority: &CertifiedIssuer<'_, KeyPair>, name: &str) -> u16 {
     )
 }
 
+/// Lists the bucket `b`, which only the domain `s3.invalid` takes from the host name.
+fn respond(request: &str) -> (&'static str, &'static str) {
+    let is_in_host = request.contains("host: b.s3.invalid");
+    let listing = if is_in_host { "GET /?" } else { "GET /b?" };
+    if request.starts_with(listing) {
+        ("200 OK", EMPTY_BUCKET)
+    } else {
+        ("404 Not Found", "")
+    }
+}
+
 /// The server runs until the process exits.
 fn serve_with(certificate: &rcgen::Certificate, key: &KeyPair) -> u16 {
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
@@ -49,9 +60,12 @@ fn serve_with(certificate: &rcgen::Certificate, key: &KeyPair) -> u16 {
 
             // A client that rejects the certificate sends no request.
             if stream.read(&mut request).is_ok_and(|length| length > 0) {
-                let length = EMPTY_BUCKET.len();
-                let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {length}\r\n\r\n");
-                let sent = stream.write_all((head + EMPTY_BUCKET).as_bytes());
+                let (status, body) = respond(&String::from_utf8_lossy(&request));
+                let length = body.len();
+                let head = format!(
+                    "HTTP/1.1 {status}\r\nConnection: close\r\nContent-Length: {length}\r\n\r\n"
+                );
+                let sent = stream.write_all((head + body).as_bytes());
                 sent.expect("the client reads the response");
             }
         }
@@ -69,10 +83,8 @@ fn serve_proxy(port: u16) -> String {
                 .lines()
                 .map_while(Result::ok)
                 .take_while(|line| !line.is_empty());
-            assert!(
-                head.collect::<String>()
-                    .starts_with("CONNECT s3.invalid:443 ")
-            );
+            let head: String = head.collect();
+            assert!(head.starts_with("CONNECT ") && head.contains(".invalid:443 "));
             client
                 .write_all(b"HTTP/1.1 200 OK\r\n\r\n")
                 .expect("the client waits");
@@ -112,23 +124,25 @@ fn restore_command(dir: &TestDir, endpoint: &str, ca_file: Option<&Path>) -> Com
 }
 
 #[test]
-fn reaches_self_signed_server_through_proxy() {
+fn reaches_self_signed_server_through_proxy_in_either_style() {
     let dir = TestDir::new("s3-proxy");
     BackupKeys::new(&dir);
 
     // As `openssl req -x509` creates it.
-    let mut params = CertificateParams::new(["s3.invalid".to_owned()]).expect("a name");
+    let hosts = ["s3.invalid", "b.s3.invalid", "b.example.invalid"];
+    let mut params = CertificateParams::new(hosts.map(str::to_owned)).expect("are names");
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let key = KeyPair::generate().expect("a key");
     let certificate = params.self_signed(&key).expect("signs");
     let ca_file = dir.path().join("server.pem");
     fs::write(&ca_file, certificate.pem()).expect("writes");
 
-    let mut command = restore_command(&dir, "https://s3.invalid", Some(&ca_file));
-    let error = text(&output(
-        command.env("HTTPS_PROXY", serve_proxy(serve_with(&certificate, &key))),
-    ));
-    assert!(error.contains("no kvorum backups found"), "{error}");
+    let proxy = serve_proxy(serve_with(&certificate, &key));
+    for host in hosts {
+        let mut command = restore_command(&dir, &format!("https://{host}/"), Some(&ca_file));
+        let error = text(&output(command.env("HTTPS_PROXY", &proxy)));
+        assert!(error.contains("no kvorum backups found"), "{host}: {error}");
+    }
 }
 
 #[test]

@@ -8,6 +8,7 @@ mod config;
 mod listing;
 mod probe;
 mod s3_connector;
+mod s3_endpoint;
 pub(crate) mod spool;
 mod transfer;
 
@@ -190,7 +191,7 @@ impl BackupTarget {
         Self::open_with(&TargetConfig::from_host(location))
     }
 
-    /// Opens an existing directory or a bucket.
+    /// Opens an existing directory or a bucket. Blocks.
     pub fn open_with(config: &TargetConfig) -> Result<Self, TargetError> {
         let location = config.location.as_str();
         let display_name = location.trim_end_matches('/').to_owned();
@@ -211,14 +212,16 @@ impl BackupTarget {
                 retry_timeout: Duration::from_secs(24 * 3600),
                 ..RetryConfig::default()
             };
-            let store = s3_builder(config.s3.as_ref())
+            let folder = Path::from(prefix);
+            let builder = s3_builder(config.s3.as_ref())
                 .with_bucket_name(bucket)
-                .with_retry(retry)
-                .build()
+                .with_retry(retry);
+            let store = s3_endpoint::with_addressing_style(builder, bucket, &folder)
+                .and_then(AmazonS3Builder::build)
                 .map_err(invalid)?;
             return Ok(Self {
                 store: Arc::new(store),
-                folder: Path::from(prefix),
+                folder,
                 directory: None,
                 is_sorted: !bucket.ends_with(DIRECTORY_BUCKET_SUFFIX),
                 display_name,
