@@ -104,6 +104,11 @@ impl BackupTask {
             Err(error) => return self.target_failed(BackupStep::Connect, &error),
         };
 
+        // A snapshot in progress may precede a new timeline, or be on a disk that has been swapped since.
+        if writer.head.is_none() {
+            self.cancel_snapshot();
+        }
+
         let timeline = writer.timeline_id().to_string();
         if writer.head.is_none() && writer.site.catalog.entries().next().is_some() {
             warn!(

@@ -205,3 +205,32 @@ async fn takeover_and_pause_list_only_the_recent_files() {
     assert_eq!(full.await.expect("is readable").rejected, ["0-foreign"]);
     host.member.stop();
 }
+
+#[tokio::test]
+async fn new_timeline_gets_a_snapshot_of_its_own() {
+    let dir = TempDir::new();
+    let host = Host::start(&dir).await;
+    let mut task = host.back_up().await;
+    let folder = host.service.folder().expect("is open");
+
+    // The disk is swapped for an empty one after an upload, but before its entry is written.
+    task.start_snapshot(true);
+    let upload = task.snapshot.take().expect("has started").await;
+    task.uploaded = Some(upload.expect("runs").expect("saves and verifies"));
+    fs::remove_dir_all(folder.to_string()).expect("exists");
+    fs::create_dir(folder.to_string()).expect("writes");
+
+    task.check_head().await;
+    task.connect().await;
+    assert_eq!(host.report().verified_unix_ms, None);
+    host.tick_until(&mut task, |report| report.verified_unix_ms.is_some())
+        .await;
+    let site = host.service.open_site(&host.handle, folder).await;
+    assert!(
+        site.expect("is readable")
+            .catalog
+            .last_restorable()
+            .is_some()
+    );
+    host.member.stop();
+}
