@@ -184,7 +184,9 @@ fn setup_seals_the_backup_key_or_generates_none() {
 
     let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
-    member.run_ok(&setup);
+    let printed = member.run_cli(&["backup", "setup", "--recovery-key", "-"]);
+    assert!(printed.status.success(), "{}", text(&printed));
+    std::fs::write(&file, printed.stdout).expect("writes");
     assert!(member.run_ok(&setup).contains("nothing changed"));
     assert!(!is_stored(&member.data_dir, "kvorum-backup-key:"));
     assert!(!member.log().contains("kvorum-backup-key:"));

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{Empty, endpoints};
@@ -22,12 +22,18 @@ The recovery key is all that `kvorum restore` needs besides the backups. Members
 replace a lost or stolen key, run this command with a new file; the new key also restores the
 earlier backups in the same target.";
 
+const KEY_ADVICE: &str = "Without it, the backups cannot be restored.\nMove it to a safe place outside of the cluster's \
+                          hosts and the backup target, such as a password manager.";
+
+/// Value of `--recovery-key` that stands for standard output.
+const STDOUT: &str = "-";
+
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct SetupArgs {
     /// Backup target: a directory or s3://BUCKET/PREFIX [default: unchanged]
     target: Option<String>,
-    /// File with the recovery key; a new key is generated if it does not exist
+    /// File with the recovery key; a new key is generated if it does not exist, and - prints a new one
     #[arg(long, value_name = "FILE")]
     recovery_key: PathBuf,
     /// Member that takes the backups, if the directory is not shared [default: unchanged]
@@ -55,6 +61,19 @@ fn write_new(path: &Path, text: &str) -> Result<()> {
     written.with_context(|| format!("failed to write {}", path.display()))
 }
 
+/// Generates a recovery key. Fails unless standard output has accepted it, as it is stored nowhere else.
+fn print_new_key() -> Result<RecoveryKey> {
+    let key = RecoveryKey::generate();
+    let mut stdout = io::stdout();
+    let printed = stdout.write_all(key.to_text().as_bytes());
+    printed
+        .and_then(|()| stdout.flush())
+        .context("failed to print the recovery key")?;
+
+    eprintln!("Printed a new recovery key. {KEY_ADVICE}");
+    Ok(key)
+}
+
 /// Waits up to 20 s for a member to open the target with the key. Returns the reason if none has.
 fn wait_for_start(client: &AdminClient, public_key: &str) -> Result<Option<String>> {
     let mut reason = None;
@@ -78,6 +97,20 @@ fn wait_for_start(client: &AdminClient, public_key: &str) -> Result<Option<Strin
 
 impl SetupArgs {
     pub(super) fn run(self) -> Result<String> {
+        let outcome = self.set_up()?;
+        if self.prints_key() {
+            // Standard output is the key file.
+            eprintln!("{}", outcome.trim_end());
+            return Ok(String::new());
+        }
+        Ok(outcome)
+    }
+
+    fn prints_key(&self) -> bool {
+        self.recovery_key == Path::new(STDOUT)
+    }
+
+    fn set_up(&self) -> Result<String> {
         if let Some(path) = &self.backup_key_file {
             let (key, _) = self.key()?;
             write_new(path, &format!("{}\n", *key.backup_key().to_text()))?;
@@ -92,7 +125,8 @@ impl SetupArgs {
         let client = self.cluster.client()?;
         let overview = client.get(endpoints::GetBackupOverview)?;
         let config = client.get(endpoints::GetConfig)?;
-        let has_key = overview.recovery_public_key.is_some() && self.recovery_key.exists();
+        let has_file = !self.prints_key() && self.recovery_key.exists();
+        let has_key = overview.recovery_public_key.is_some() && has_file;
         ensure!(
             config.can_store_secrets || has_key,
             "a cluster without kvorum's own CA cannot store the backup key\nRun this command with --backup-key-file \
@@ -148,13 +182,18 @@ impl SetupArgs {
 
     /// Returns the key from its file, and whether it was generated now.
     fn key(&self) -> Result<(RecoveryKey, bool)> {
+        if self.prints_key() {
+            return Ok((print_new_key()?, true));
+        }
+
         let path = &self.recovery_key;
         let is_new = path.symlink_metadata().is_err();
         if is_new {
-            write_new(path, &RecoveryKey::generate().to_text())?;
+            write_new(path, &RecoveryKey::generate().to_text()).map_err(|error| {
+                anyhow!("{error:#}\nChoose another file, or print the new key with --recovery-key {STDOUT}")
+            })?;
             print(&format!(
-                "Wrote a new recovery key to {}. Without it, the backups cannot be restored.\nMove it to a safe place \
-                 outside of the cluster's hosts and the backup target, such as a password manager.\n",
+                "Wrote a new recovery key to {}. {KEY_ADVICE}\n",
                 path.display()
             ));
         }
