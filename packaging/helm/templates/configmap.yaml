@@ -10,5 +10,7 @@ data:
       "{{ $.Release.Name }}-{{ . }}.{{ $.Release.Name }}.{{ $.Release.Namespace }}.svc.{{ $.Values.clusterDomain }}",
     {{- end }}
     ]
-    bootstrap-secret-file = "/etc/kvorum/bootstrap-secret"
-    {{- .Values.config | nindent 4 }}
+    {{- include "kvorum.config" . | nindent 4 }}
+  {{- with (.Values.backup).ca }}
+  s3-ca.crt: {{ quote . }}
+  {{- end }}
