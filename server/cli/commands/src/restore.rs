@@ -8,8 +8,8 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
-    PreparedRestore, RestoreOptions, RestorePoint, RestoredMember, SiteOptions, TimelineId,
-    check_empty, restore_snapshot_file,
+    PreparedRestore, RestoreOptions, RestorePoint, RestoreStep, RestoredMember, SiteOptions,
+    TimelineId, check_empty, restore_snapshot_file,
 };
 use kvorum_core::formation::HostList;
 use kvorum_daemon::address_monitor;
@@ -22,6 +22,7 @@ use kvorum_types::Timestamp;
 
 use crate::backup::setup::read_recovery_key;
 use crate::output::escape::escape_for_terminal;
+use crate::output::progress::{Progress, Unit};
 use crate::output::time::parse_time;
 use crate::setting_flags::SettingFlags;
 use crate::{confirm, init, print, read_settings, service};
@@ -200,12 +201,26 @@ impl RestoreArgs {
             pki_dir: self.pki_dir.clone(),
             ..first_member(settings)
         };
+
+        let mut progress = Progress::of("importing the snapshot");
         let restored = match prepared {
-            Some(prepared) => prepared.run(options)?,
+            Some(prepared) => prepared.run(options, |step| show_step(&mut progress, step))?,
             None => restore_snapshot_file(options)?,
         };
+        drop(progress);
+
         address_monitor::save_address(settings);
         Ok(restored)
+    }
+}
+
+fn show_step(progress: &mut Progress, step: RestoreStep) {
+    match step {
+        RestoreStep::Download => progress.wait("downloading the snapshot"),
+        RestoreStep::Snapshot => progress.wait("importing the snapshot"),
+        RestoreStep::Changes { done, total } => {
+            progress.count("applying change files", Unit::Items, done, Some(total));
+        }
     }
 }
 

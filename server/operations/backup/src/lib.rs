@@ -42,8 +42,8 @@ pub use offline::{
     snapshot_hash, snapshot_status, temp_file, verify,
 };
 pub use restore::{
-    InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoredMember, SiteOptions,
-    SnapshotCopy, check_empty, parse_initial_cluster, restore, restore_snapshot_file,
+    InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoreStep, RestoredMember,
+    SiteOptions, SnapshotCopy, check_empty, parse_initial_cluster, restore, restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

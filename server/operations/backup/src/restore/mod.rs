@@ -13,7 +13,7 @@ mod snapshot_copy;
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};
-pub use point_in_time::{PreparedRestore, RestoreError, restore_snapshot_file};
+pub use point_in_time::{PreparedRestore, RestoreError, RestoreStep, restore_snapshot_file};
 pub(crate) use snapshot::import_database;
 pub use snapshot::{RestoredMember, check_empty, restore};
 pub use snapshot_copy::SnapshotCopy;

@@ -85,6 +85,22 @@ pub struct PreparedRestore {
     pub warnings: Vec<String>,
 }
 
+/// What a restore from backups is doing, in the order of the variants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RestoreStep {
+    /// Copies the snapshot from the backup target.
+    Download,
+    /// Imports that snapshot.
+    Snapshot,
+    /// Applies the later change files.
+    Changes {
+        /// Number of files that are applied.
+        done: u64,
+        /// Number of files up to the restore point.
+        total: u64,
+    },
+}
+
 impl PreparedRestore {
     /// Selects the files for `point` from the backups at `location`. Must not be called in an async context.
     pub fn open(
@@ -183,7 +199,11 @@ impl PreparedRestore {
     }
 
     /// Writes the data directory. `options.file` is ignored.
-    pub fn run(self, mut options: RestoreOptions) -> Result<RestoredMember, RestoreError> {
+    pub fn run(
+        self,
+        mut options: RestoreOptions,
+        mut on_step: impl FnMut(RestoreStep),
+    ) -> Result<RestoredMember, RestoreError> {
         let Self {
             runtime,
             site,
@@ -191,15 +211,21 @@ impl PreparedRestore {
             reached,
             ..
         } = &self;
+        on_step(RestoreStep::Download);
         let download = SnapshotCopy::new(&options.data_dir)?;
         let copied = runtime.block_on(site.snapshot(plan.snapshot, &download.path));
         copied.map_err(|error| explain(site, plan.snapshot, error))?;
         options.file = download.path.clone();
 
+        on_step(RestoreStep::Snapshot);
         let mut files = plan.changes.iter();
         let state = self.access.at_restore_point.as_ref();
         let mut leases = Some(LiveLeases::new(plan, reached.revision, state));
         let mut next = || {
+            let total = plan.changes.len() as u64;
+            let done = total - files.len() as u64;
+            on_step(RestoreStep::Changes { done, total });
+
             let Some(file) = files.next() else {
                 return Ok(leases.take().map(|leases| LaterChanges {
                     access: Some(self.access.clone()),

@@ -193,7 +193,7 @@ impl Fixture {
         let data_dir = self.dir.0.join("restored");
         let prepared = PreparedRestore::open(&self.dir.location(), &self.key, None, point)?;
         let revision = prepared.reached.revision;
-        let restored = prepared.run(restore_options(&data_dir));
+        let restored = prepared.run(restore_options(&data_dir), |_| {});
         restored.inspect_err(|error| assert!(!data_dir.exists(), "files remain after: {error}"))?;
 
         self.runtime.block_on(async {
