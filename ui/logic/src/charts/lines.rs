@@ -39,13 +39,8 @@ pub struct Line {
 
 impl Line {
     /// Returns the values, oldest first, without the gaps.
-    pub fn values(&self) -> impl DoubleEndedIterator<Item = f64> {
+    pub fn values(&self) -> impl Iterator<Item = f64> {
         self.points.iter().filter_map(|(_, value)| *value)
-    }
-
-    /// Returns the newest value.
-    pub fn latest(&self) -> Option<f64> {
-        self.values().next_back()
     }
 
     /// Returns the mean over the time that the line covers. A value stands for the time since the previous one.
