@@ -100,6 +100,7 @@ async function open(query = "") {
 }
 
 async function screenshot(name) {
+  await page.locator(".skeleton").first().waitFor({ state: "detached" });
   await page.screenshot({ path: join(out, `site-${name}.png`), fullPage: true });
 }
 
@@ -221,6 +222,7 @@ await browser.expectingErrors(async () => {
     await page.locator(".availability").getByText(/^Down /).waitFor();
     await page.locator(".plot .outage").first().waitFor();
     await memberRow(page, "c").locator('[data-phase="down"]').first().waitFor();
+    await page.locator(".feed li", { hasText: /^Down for / }).first().waitFor();
     await screenshot("after-outage");
 
     await page.getByRole("button", { name: "Outages" }).click();

@@ -12,7 +12,7 @@ use leptos::prelude::*;
 use crate::api;
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
-use crate::components::{RelativeTime, author_badge};
+use crate::components::{RelativeTime, Skeleton, author_badge};
 use crate::last_response::{self, use_polled_value};
 
 const CHANGES_SHOWN: usize = 3;
@@ -123,10 +123,23 @@ fn events(refresh: RwSignal<u32>) -> AnyView {
         }
     };
 
+    // The response waits for slow members, so an empty list must not be the only sign that it is pending.
+    let status = last_response::status(state);
+    let placeholder = move || {
+        let text = match (response.with(Option::is_some), status.get().failure) {
+            (false, None) => return view! { <Skeleton lines=3/> }.into_any(),
+            (false, Some(failure)) => sentence(&failure.message),
+            (true, _) => "No recent events.".to_owned(),
+        };
+        view! { <p class="empty-text muted">{text}</p> }.into_any()
+    };
+
     view! {
         <section class="feed">
             <header><h2>"Events"</h2><a href="/events">"All events"</a></header>
-            <ul>{move || events.get().into_iter().map(row).collect_view()}</ul>
+            <Show when=move || !events.with(Vec::is_empty) fallback=placeholder>
+                <ul>{move || events.get().into_iter().map(row).collect_view()}</ul>
+            </Show>
         </section>
     }
     .into_any()
