@@ -20,7 +20,7 @@ use crate::pages::{
     SnapshotPage, StoragePage, UndeletePage, UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
-use crate::shell::{CommandPalette, Nav, OtherConsoles, ShortcutDialog, TopBar};
+use crate::shell::{CommandPalette, IdleTopBar, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::shortcuts::{self, EscapeTarget};
 
 /// Replaces the loading screen with the app.
@@ -44,14 +44,15 @@ fn App() -> impl IntoView {
     provide_context(context);
     provide_context(EscapeTarget(RwSignal::new(None)));
 
-    let authorized = AuthContext::provide().can_view();
-    // Subscribe only while authorized, and discard the data when the session ends.
+    let auth = AuthContext::provide();
+    let (authorized, is_idle) = (auth.can_view(), auth.is_idle());
+    // The state includes checks that only root may see, so it is discarded when the session ends or becomes idle.
     Effect::new(move || {
-        if authorized.get() {
+        let (authorized, is_idle) = (authorized.get(), is_idle.get());
+        api::unsubscribe();
+        context.live.set(LiveState::default());
+        if authorized || is_idle {
             api::subscribe(context.live);
-        } else {
-            api::unsubscribe();
-            context.live.set(LiveState::default());
         }
     });
     set_interval(
@@ -66,16 +67,52 @@ fn App() -> impl IntoView {
     }
 }
 
-/// Shows the setup page, the login page or the app.
+/// Shows the screen for the path and the state of the session.
 #[component]
 fn RootView() -> impl IntoView {
-    let authorized = use_auth().can_view();
+    let auth = use_auth();
+    let (authorized, is_idle) = (auth.can_view(), auth.is_idle());
     let path = use_location().pathname;
-    let is_setup = Memo::new(move |_| path.with(|path| path == "/setup"));
-    move || match (is_setup.get(), authorized.get()) {
-        (true, _) => view! { <SetupPage/> }.into_any(),
-        (false, true) => view! { <Shell/> }.into_any(),
-        (false, false) => view! { <LoginPage/> }.into_any(),
+    let screen = Memo::new(move |_| match path.get().as_str() {
+        "/setup" => Screen::Setup,
+        _ if authorized.get() => Screen::App,
+        "/" if is_idle.get() && !auth.wants_sign_in.get() => Screen::Dashboard,
+        _ => Screen::Login,
+    });
+
+    // The router updates the address bar only after it is notified that the page has rendered.
+    let router: BrowserUrl = expect_context();
+    Effect::new(move || {
+        path.track();
+        router.ready_to_complete();
+    });
+
+    // Keyed, so that nothing of the app stays on the screen of an idle session.
+    let render = |screen| match screen {
+        Screen::Setup => view! { <SetupPage/> }.into_any(),
+        Screen::App => view! { <Shell/> }.into_any(),
+        Screen::Dashboard => view! { <Dashboard/> }.into_any(),
+        Screen::Login => view! { <LoginPage/> }.into_any(),
+    };
+    view! { <For each=move || [screen.get()] key=|screen| *screen children=render/> }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Screen {
+    Setup,
+    App,
+    /// The Overview of an idle session.
+    Dashboard,
+    Login,
+}
+
+/// The Overview without the navigation, as it stays on a wall. Its links lead to the login page.
+#[component]
+fn Dashboard() -> impl IntoView {
+    update_title();
+    view! {
+        <IdleTopBar/>
+        <main id="main" tabindex="-1"><OverviewPage/></main>
     }
 }
 
@@ -97,13 +134,6 @@ fn Shell() -> impl IntoView {
             page(&path)
         }
     };
-
-    // The router updates the address bar only after it is notified that the page has rendered.
-    let router: BrowserUrl = expect_context();
-    Effect::new(move || {
-        path.track();
-        router.ready_to_complete();
-    });
 
     view! {
         <a class="skip" href="#main">"Skip to content"</a>

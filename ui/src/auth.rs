@@ -1,13 +1,14 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
+use kvorum_admin_api::queries::SessionQuery;
 use kvorum_admin_api::{ByteString, ErrorCode, KeyRange, SessionState, endpoints};
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::auth::{AuthStatus, is_authorized, user_of};
+use kvorum_ui_logic::auth::{AuthStatus, is_authorized, is_idle, user_of};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::api;
+use crate::api::{self, SessionDoubt};
 use crate::{settings, tab_storage};
 
 /// Minimum interval between session keep-alives, which are triggered by user input.
@@ -22,6 +23,8 @@ pub(crate) struct AuthContext {
     pub(crate) status: RwSignal<AuthStatus>,
     /// Whether the session expired while this tab was open.
     pub(crate) expired: RwSignal<bool>,
+    /// Whether the user of an idle session has left the Overview to sign in.
+    pub(crate) wants_sign_in: RwSignal<bool>,
     /// Whether this tab has not had a session yet.
     fresh: StoredValue<bool>,
 }
@@ -33,10 +36,11 @@ impl AuthContext {
         let auth = Self {
             status: RwSignal::default(),
             expired: RwSignal::new(false),
+            wants_sign_in: RwSignal::new(false),
             fresh: StoredValue::new(true),
         };
         provide_context(auth);
-        api::on_signed_out(move || auth.on_session_lost());
+        api::on_session_doubt(move |doubt| auth.on_session_doubt(doubt));
         auth.refresh();
         auth.keep_alive_on_input();
         auth.watch_other_tabs();
@@ -59,7 +63,7 @@ impl AuthContext {
     /// Refetches the session state.
     pub(crate) fn refresh(self) {
         spawn_local(async move {
-            let status = match api::get(endpoints::GetSession).await {
+            let status = match api::call(endpoints::GetSession, &SessionQuery::default()).await {
                 Ok(state) => AuthStatus::Known(state),
                 Err(failure) => AuthStatus::Failed(failure),
             };
@@ -78,6 +82,7 @@ impl AuthContext {
             tab_storage::set_owner(user);
             settings::save(USER, user);
             self.expired.set(false);
+            self.wants_sign_in.set(false);
             self.fresh.set_value(false);
         }
 
@@ -99,10 +104,28 @@ impl AuthContext {
         });
     }
 
-    /// Handles a request that was rejected for lack of a session.
-    fn on_session_lost(self) {
-        if self.is_authorized_untracked() {
-            self.refresh();
+    fn on_session_doubt(self, doubt: SessionDoubt) {
+        let has_session = |status: &AuthStatus| is_authorized(status) || is_idle(status);
+        if !self.status.with_untracked(has_session) {
+            return;
+        }
+
+        match doubt {
+            SessionDoubt::Rejected => self.refresh(),
+            SessionDoubt::MayBeIdle => spawn_local(self.check_idle()),
+        }
+    }
+
+    /// Finds out whether the session has become idle, or another tab has signed in again, without renewing it.
+    async fn check_idle(self) {
+        // A failure says nothing about the session, and the Overview reports an unreachable member.
+        let query = SessionQuery { passive: true };
+        if let Ok(state) = api::call(endpoints::GetSession, &query).await {
+            let status = AuthStatus::Known(state);
+            let was_idle = self.status.with_untracked(is_idle);
+            if is_idle(&status) != was_idle {
+                self.set_status(status);
+            }
         }
     }
 
@@ -116,8 +139,9 @@ impl AuthContext {
         Memo::new(move |_| self.status.with(is_authorized))
     }
 
-    fn is_authorized_untracked(self) -> bool {
-        self.status.with_untracked(is_authorized)
+    /// Returns `true` if the session has timed out, and can read only the Overview's charts and health.
+    pub(crate) fn is_idle(self) -> Memo<bool> {
+        Memo::new(move |_| self.status.with(is_idle))
     }
 
     fn user(self) -> Option<String> {
@@ -156,7 +180,7 @@ impl AuthContext {
                         .iter()
                         .any(|allowed| prefix.starts_with(&allowed.bytes()))
             }
-            _ => true,
+            status => is_authorized(status),
         })
     }
 

@@ -24,6 +24,14 @@ pub fn is_authorized(status: &AuthStatus) -> bool {
     )
 }
 
+/// Returns `true` if the session has timed out, and can read only the Overview's charts and health.
+pub fn is_idle(status: &AuthStatus) -> bool {
+    matches!(
+        status,
+        AuthStatus::Known(SessionState::SignedOut { is_idle: true, .. })
+    )
+}
+
 /// Returns the name of the signed-in user.
 pub fn user_of(status: &AuthStatus) -> Option<String> {
     match status {
@@ -50,6 +58,7 @@ mod tests {
         let signed_out = SessionState::SignedOut {
             first_run: false,
             certificate: None,
+            is_idle: true,
         };
         assert!(!is_authorized(&AuthStatus::Loading));
         assert!(!is_authorized(&AuthStatus::Known(signed_out)));

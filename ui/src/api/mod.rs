@@ -180,9 +180,19 @@ async fn end_session<E: Endpoint<Response = SessionState>>(
     response
 }
 
+/// Reason to check the state of the session.
+#[derive(Clone, Copy)]
+pub(crate) enum SessionDoubt {
+    /// A request was rejected because it needs an active session.
+    Rejected,
+    /// The state of the cluster has arrived on a new request, which also succeeds for an idle session.
+    MayBeIdle,
+}
+
+type DoubtHandler = Box<dyn Fn(SessionDoubt)>;
+
 thread_local! {
-    /// Called when a request is rejected because it needs a session.
-    static SIGNED_OUT: RefCell<Option<Box<dyn Fn()>>> = const { RefCell::new(None) };
+    static ON_DOUBT: RefCell<Option<DoubtHandler>> = const { RefCell::new(None) };
     /// Open event stream.
     static STREAM: RefCell<Option<EventSource>> = const { RefCell::new(None) };
     /// Whether the event stream should be open.
@@ -191,9 +201,13 @@ thread_local! {
     static PAUSED: ArcRwSignal<bool> = ArcRwSignal::new(false);
 }
 
-/// Registers a callback for requests that are rejected because there is no valid session.
-pub(crate) fn on_signed_out(callback: impl Fn() + 'static) {
-    SIGNED_OUT.with_borrow_mut(|slot| *slot = Some(Box::new(callback)));
+/// Registers a callback for signs that the state of the session may have changed.
+pub(crate) fn on_session_doubt(callback: impl Fn(SessionDoubt) + 'static) {
+    ON_DOUBT.with_borrow_mut(|slot| *slot = Some(Box::new(callback)));
+}
+
+fn report_doubt(doubt: SessionDoubt) {
+    ON_DOUBT.with_borrow(|callback| callback.iter().for_each(|callback| callback(doubt)));
 }
 
 /// Sends a request.
@@ -271,7 +285,7 @@ async fn read_body(response: Response) -> Result<String, ApiError> {
     let body: Option<ErrorBody> = text.ok().and_then(|text| serde_json::from_str(&text).ok());
     let code = body.as_ref().map(|body| body.code);
     if code == Some(ErrorCode::SignInRequired) {
-        SIGNED_OUT.with_borrow(|callback| callback.iter().for_each(|callback| callback()));
+        report_doubt(SessionDoubt::Rejected);
     }
 
     Err(match body {
@@ -345,6 +359,7 @@ async fn refresh_hidden(live: RwSignal<LiveState>) {
             live.apply(OverviewEvent::Full { overview }, now_ms());
             live.reset_stale_deadline(true, now_ms());
         });
+        report_doubt(SessionDoubt::MayBeIdle);
     }
 }
 
@@ -377,10 +392,16 @@ fn open(live: RwSignal<LiveState>) {
             set_timeout(move || open(live), REOPEN_AFTER);
         }
     });
+
+    // The server closes the stream when the session times out, and the browser then reconnects.
+    let on_open = Closure::<dyn FnMut()>::new(|| report_doubt(SessionDoubt::MayBeIdle));
+
+    source.set_onopen(Some(on_open.as_ref().unchecked_ref()));
     source.set_onmessage(Some(on_message.as_ref().unchecked_ref()));
     source.set_onerror(Some(on_error.as_ref().unchecked_ref()));
 
-    // Leak the callbacks so that they outlive this function: one pair per opened stream.
+    // Leak the callbacks so that they outlive this function: one set per opened stream.
+    on_open.forget();
     on_message.forget();
     on_error.forget();
     if let Some(previous) = STREAM.replace(Some(source)) {

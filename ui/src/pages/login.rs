@@ -26,6 +26,7 @@ pub(crate) fn LoginPage() -> impl IntoView {
         AuthStatus::Known(SessionState::SignedOut {
             first_run,
             certificate,
+            ..
         }) => LoginView::Login {
             first_run,
             certificate,
@@ -104,6 +105,7 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
             view! { <p class="callout" role="status">"Your session has expired. Sign in to continue."</p> }
         })
     };
+    let is_idle = auth.is_idle();
     view! {
         {notice}
         <form class="form" on:submit=submit>
@@ -113,6 +115,11 @@ fn SignIn(certificate: Option<String>) -> impl IntoView {
             <SubmitButton label="Sign in" busy/>
         </form>
         <CertificateSignIn certificate/>
+        <Show when=move || is_idle.get()>
+            <p class="auth-alternative">
+                <a class="button" href="/" on:click=move |_| auth.wants_sign_in.set(false)>"Back to Overview"</a>
+            </p>
+        </Show>
         <details class="auth-help">
             <summary>"Forgot password?"</summary>
             <p>"Run this command on a member's host to get a password reset link:"</p>

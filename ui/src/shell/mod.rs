@@ -12,4 +12,4 @@ pub(crate) use nav::Nav;
 pub(crate) use other_consoles::OtherConsoles;
 pub(crate) use shortcut_dialog::ShortcutDialog;
 pub(crate) use signed_out_layout::SignedOutLayout;
-pub(crate) use top_bar::{ThemeSwitch, TopBar};
+pub(crate) use top_bar::{IdleTopBar, ThemeSwitch, TopBar};

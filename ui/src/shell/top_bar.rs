@@ -33,6 +33,29 @@ pub(crate) fn TopBar(help: RwSignal<bool>, palette: RwSignal<bool>) -> impl Into
     }
 }
 
+/// Top bar of an idle session.
+#[component]
+pub(crate) fn IdleTopBar() -> impl IntoView {
+    let auth = use_auth();
+    let cluster = use_live().select(|overview| overview.identity.cluster_name.clone());
+
+    view! {
+        <header class="top">
+            <strong class="cluster">{cluster}</strong>
+            <Health/>
+            <Connection/>
+            <span class="spacer"></span>
+            <span class="idle-note muted small">"Your session has timed out. Keys and changes are hidden."</span>
+            <button class="primary" on:click=move |_| auth.wants_sign_in.set(true)>"Sign in"</button>
+            <Menu label="Account menu">
+                <div>"Theme"<ThemeSwitch/></div>
+                <div>"Time zone"<TimeZoneSwitch/></div>
+                <button on:click=move |_| auth.sign_out()>"Sign out"<Icon shape=IconName::Leave/></button>
+            </Menu>
+        </header>
+    }
+}
+
 /// Menu with the user's preferences and, unless login is disabled, their account.
 #[component]
 fn AccountMenu(help: RwSignal<bool>) -> impl IntoView {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::http::{HeaderMap, HeaderValue, header};
 use kvorum_admin::{Actor, Admin, setup_links};
+use kvorum_admin_api::queries::SessionQuery;
 use kvorum_admin_api::{
     ByteString, ChangePasswordRequest, CreateSetupLinkRequest, Empty, ErrorCode, KeyRange,
     LoginRequest, SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse,
@@ -21,7 +22,7 @@ use crate::login::{ConsoleCaller, Gate, Login, Session};
 /// Login state, with the headers that set or clear the cookie.
 type SessionReply = (HeaderMap, SessionState);
 
-/// Returns the login state and counts as session activity. Public, because the page requests it before signing in.
+/// Returns the login state, and renews an active session. Public, because the page requests it before signing in.
 pub(crate) async fn session(
     Call {
         console,
@@ -29,9 +30,10 @@ pub(crate) async fn session(
         peer,
         ..
     }: Call,
-    _: Empty,
+    query: SessionQuery,
 ) -> Result<SessionReply, ApiError> {
-    let headers = set_cookie(console.gate.renew(&caller));
+    let renewed = console.gate.renew(&caller).filter(|_| !query.passive);
+    let headers = set_cookie(renewed);
     Ok((headers, state(&console.gate, &caller, &peer)))
 }
 
@@ -41,7 +43,8 @@ fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionS
         ConsoleCaller::AuthDisabled | ConsoleCaller::Administrator(..) => {
             SessionState::LoginDisabled
         }
-        ConsoleCaller::Anonymous => SessionState::SignedOut {
+        ConsoleCaller::Anonymous | ConsoleCaller::Idle(_) => SessionState::SignedOut {
+            is_idle: matches!(caller, ConsoleCaller::Idle(_)),
             first_run: users.users().all(|user| user.password.is_empty()),
             certificate: peer.admin.as_ref().map(|admin| admin.user.clone()),
         },

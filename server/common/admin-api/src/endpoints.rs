@@ -22,8 +22,8 @@ use crate::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest
 use crate::queries::{
     AccessQuery, AuditQuery, BackupFileQuery, BackupKeysQuery, BackupViewQuery, CompactionQuery,
     CrlQuery, EventsQuery, ExportQuery, HistoryQuery, ImportQuery, KeyQuery, KeysQuery,
-    LeasesQuery, LogQuery, PrefixQuery, ReviewQuery, RevisionQuery, SearchQuery, TailQuery,
-    TrafficQuery, ValueQuery,
+    LeasesQuery, LogQuery, PrefixQuery, ReviewQuery, RevisionQuery, SearchQuery, SessionQuery,
+    TailQuery, TrafficQuery, ValueQuery,
 };
 use crate::recovery::RecoveryPlan;
 use crate::settings::{ClusterConfig, UpdateConfigRequest};
@@ -52,8 +52,8 @@ endpoints! {
     // Sessions
     /// OpenAPI description of this API
     GetOpenApiDocument: Get "/openapi.json" (Empty) -> Download, media_type("application/json"), compressed;
-    /// Login state of the browser. Counts as session activity
-    GetSession: Get "/session" (Empty) -> SessionState;
+    /// Login state of the browser. Counts as session activity, unless it is passive
+    GetSession: Get "/session" (SessionQuery) -> SessionState;
     /// Signs in with name and password
     SignIn: Post "/login" (LoginRequest) -> SessionState;
     /// Signs in as the user of the client certificate

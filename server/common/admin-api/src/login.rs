@@ -40,6 +40,9 @@ pub enum SessionState {
         first_run: bool,
         /// User of this connection's client certificate, if it can be used to sign in.
         certificate: Option<String>,
+        /// True if the browser has a session that has timed out, and can still read the charts and health of the Overview.
+        #[serde(default)]
+        is_idle: bool,
     },
     /// Signed in.
     SignedIn {

@@ -69,6 +69,16 @@ pub struct BackupFileQuery {
     pub name: String,
 }
 
+/// Parameters of [`GetSession`](crate::endpoints::GetSession).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct SessionQuery {
+    /// True if the request does not count as session activity.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub passive: bool,
+}
+
 /// Parameters of [`GetRevocationList`](crate::endpoints::GetRevocationList).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]

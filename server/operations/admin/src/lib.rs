@@ -25,6 +25,7 @@ mod process;
 pub mod queries;
 pub mod recovery;
 mod rejection;
+pub mod session_epoch;
 pub mod settings;
 pub mod setup_links;
 pub mod status;

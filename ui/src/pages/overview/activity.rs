@@ -86,7 +86,7 @@ fn parent(key: &[u8]) -> &[u8] {
     &key[..end.map_or(0, |end| end + 1)]
 }
 
-fn events(refresh: RwSignal<u32>) -> AnyView {
+pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {
     let state = use_polled_value(Memo::new(|_| ()), refresh, |()| async {
         let query = EventsQuery {
             except: Some(EventKind::Audit),

@@ -6,8 +6,9 @@ use kvorum_ui_logic::charts::plot::Unit;
 use kvorum_ui_logic::pages::overview::tiles::writes_per_s;
 use leptos::prelude::*;
 
-use super::activity::Activity;
+use super::activity::{Activity, events};
 use super::next_steps::NextSteps;
+use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{Chart, HistoryCharts};
 
@@ -28,11 +29,20 @@ pub(super) fn Charts() -> impl IntoView {
         ])
     });
 
+    let is_idle = use_auth().is_idle().get_untracked();
+    let feeds = move || {
+        if is_idle {
+            events(history.refresh)
+        } else {
+            view! { <NextSteps/><Activity/> }.into_any()
+        }
+    };
+
     view! {
         <HistoryCharts label="Activity" is_quiet=true>
             <div class="third"><Chart title="Commit latency" lines=latency unit=Unit::Millis/></div>
             <div class="third"><Chart title="Requests" lines=requests unit=Unit::Frequency/></div>
-            <div class="third card feeds"><div><NextSteps/><Activity/></div></div>
+            <div class="third card feeds"><div>{feeds()}</div></div>
         </HistoryCharts>
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
-use kvorum_admin::password;
+use kvorum_admin::{password, session_epoch};
 use kvorum_admin_api::{
     ChangePasswordRequest, ErrorCode, Secret, SetupLinkCheckResponse, SetupRequest,
 };
@@ -152,7 +152,8 @@ impl Gate {
             LoginMethod::Certificate(_) => "by certificate",
         };
         let signer = self.get_or_create_signer().await?;
-        let session = signer.open(user.to_owned(), password_hash, via, self.now())?;
+        let epoch = session_epoch::current(&self.member, user);
+        let session = signer.open(user.to_owned(), password_hash, via, epoch, self.now())?;
         self.sign_out(headers, peer).await;
         self.replicate(Op::Audit(AuditEvent {
             actor: user.to_owned(),
@@ -325,13 +326,16 @@ impl Gate {
     /// Ends the request's session on the server, which also invalidates any copy of the cookie.
     pub(crate) async fn sign_out(&self, headers: &HeaderMap, peer: &ConnectionInfo) {
         let session = self.session_of(headers);
-        let Some(session) = session.filter(|session| self.is_valid(session, peer)) else {
+        let is_usable =
+            |session: &Session| self.is_valid(session, peer) || self.may_idle(session, peer);
+        let Some(session) = session.filter(is_usable) else {
             return;
         };
 
         self.remember_ended(&session.id);
         let end = SessionEnd {
-            // The cookie can no longer be renewed, so every copy expires within the idle timeout.
+            // The cookie can no longer be renewed, so every copy is idle within the timeout. An idle session is rejected
+            // once its entry may have been evicted.
             expires_unix_ms: (self.now() + IDLE_TIMEOUT).unix_ms(),
             id: session.id.into(),
             user: session.user,

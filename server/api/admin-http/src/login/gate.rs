@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use axum::http::{HeaderMap, HeaderValue};
-use kvorum_admin::Actor;
+use kvorum_admin::{Actor, session_epoch};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{
     Administrator, CallerIdentity, ConnectionInfo, Credential, Error, MemberHandle,
@@ -39,6 +39,8 @@ pub(crate) enum ConsoleCaller {
     Anonymous,
     /// Signed in.
     SignedIn(SignedIn),
+    /// Has a session that is no longer active. It has no user's rights, and may use only the `Dashboard` routes.
+    Idle(Arc<Session>),
     /// Client of the admin socket or the client port. It has no session, and all rights.
     Administrator(Administrator, AuthInfo),
 }
@@ -57,7 +59,7 @@ impl ConsoleCaller {
         match self {
             Self::SignedIn(user) => Some(&user.session.user),
             Self::Administrator(administrator, _) => Some(administrator.name()),
-            Self::AuthDisabled | Self::Anonymous => None,
+            Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => None,
         }
     }
 
@@ -74,7 +76,7 @@ impl ConsoleCaller {
         match self {
             Self::SignedIn(user) => user.is_root.then_some(&user.session.user),
             Self::Administrator(administrator, _) => administrator.root_user(),
-            Self::AuthDisabled | Self::Anonymous => None,
+            Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => None,
         }
     }
 
@@ -93,12 +95,13 @@ impl ConsoleCaller {
         })
     }
 
-    /// Returns the identity for the store's permission checks.
+    /// Returns the identity for the store's permission checks. While authentication is disabled, an anonymous one may read
+    /// all keys, so a `Dashboard` route must not rely on it.
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
             Self::SignedIn(user) => user.auth_info.clone(),
             Self::Administrator(_, auth_info) => auth_info.clone(),
-            Self::AuthDisabled | Self::Anonymous => AuthInfo::anonymous(),
+            Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => AuthInfo::anonymous(),
         }
     }
 }
@@ -166,9 +169,14 @@ impl Gate {
         if self.login == Login::Off {
             return ConsoleCaller::AuthDisabled;
         }
-        let session = self.session_of(headers);
-        let session = session.filter(|session| self.is_live(session, peer));
-        session.map_or(ConsoleCaller::Anonymous, |session| self.signed_in(session))
+
+        match self.session_of(headers) {
+            Some(session) if self.is_live(&session, peer) => self.signed_in(session),
+            Some(session) if self.may_idle(&session, peer) => {
+                ConsoleCaller::Idle(Arc::new(session))
+            }
+            _ => ConsoleCaller::Anonymous,
+        }
     }
 
     /// Returns the caller for an administrator whom a listener has verified; anonymous if it no longer is one.
@@ -219,6 +227,17 @@ impl Gate {
 
     /// Returns `true` if a session is valid, ignoring the idle timeout.
     pub(crate) fn is_valid(&self, session: &Session, peer: &ConnectionInfo) -> bool {
+        session.is_within_lifetime(self.now()) && self.is_accepted(session, peer)
+    }
+
+    /// Returns `true` if a session may read the Overview, whether or not it is active.
+    pub(super) fn may_idle(&self, session: &Session, peer: &ConnectionInfo) -> bool {
+        let horizon_ms = self.member.console().ended_sessions_horizon_ms();
+        session.may_idle(self.now(), horizon_ms) && self.is_accepted(session, peer)
+    }
+
+    /// Returns `true` unless something other than time has ended a session.
+    fn is_accepted(&self, session: &Session, peer: &ConnectionInfo) -> bool {
         let users = self.member.auth().store();
         let (Some(signer), Some(user)) = (self.signer(), users.user(&session.user)) else {
             return false;
@@ -231,15 +250,16 @@ impl Gate {
                 .is_some_and(|admin| admin.user == session.user && admin.serial == *serial),
             LoginMethod::Password | LoginMethod::SetupLink => true,
         };
+        let epoch = session_epoch::current(&self.member, &session.user);
         matches_connection
-            && session.is_within_lifetime(self.now())
+            && session.epoch.is_none_or(|opened_in| opened_in == epoch)
             && signer.has_password(session, &user.password)
             && !self.has_ended(&session.id)
             && self.identify(&session.user).is_ok()
     }
 
     /// Returns `true` while an event stream may continue. A browser that is still in use reconnects with its renewed
-    /// cookie.
+    /// cookie, and any other one as idle.
     pub(crate) fn may_stream(&self, caller: &ConsoleCaller, peer: &ConnectionInfo) -> bool {
         match caller {
             ConsoleCaller::AuthDisabled => self.login == Login::Off,
@@ -249,6 +269,7 @@ impl Gate {
                 self.administrator(administrator.clone()).is_root()
             }
             ConsoleCaller::SignedIn(user) => self.is_live(&user.session, peer),
+            ConsoleCaller::Idle(session) => self.may_idle(session, peer),
         }
     }
 
@@ -258,6 +279,7 @@ impl Gate {
             ConsoleCaller::SignedIn(user) => self.is_valid(&user.session, peer),
             ConsoleCaller::AuthDisabled
             | ConsoleCaller::Anonymous
+            | ConsoleCaller::Idle(_)
             | ConsoleCaller::Administrator(..) => self.may_stream(caller, peer),
         }
     }

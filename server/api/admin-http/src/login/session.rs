@@ -1,5 +1,8 @@
 //! Stateless sessions. The cookie holds the whole session, signed with a replicated key, so every member accepts it and
 //! none has to store it.
+//!
+//! After its idle timeout or its lifetime, a session is *idle*: it can still read the Overview, and never becomes active
+//! again. Its cookie does not change, so a member of 0.1.0 rejects it.
 
 use std::time::Duration;
 
@@ -13,8 +16,10 @@ use crate::error::ApiError;
 
 /// Idle timeout of a session.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
-/// Maximum lifetime of a session.
+/// Maximum time for which a session is active.
 const LIFETIME: Duration = Duration::from_hours(12);
+/// Time after the sign-in until which an idle session can read the Overview.
+const IDLE_LIFETIME: Duration = Duration::from_hours(30 * 24);
 /// Minimum interval between cookie renewals.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
 const ID_BYTES: usize = 16;
@@ -40,6 +45,9 @@ pub(crate) struct Session {
     used_unix_ms: i64,
     /// Fingerprint of the user's password hash: a new password ends the session.
     password: String,
+    /// The user's session epoch at the sign-in. `None` in a cookie that 0.1.0 has written.
+    #[serde(default)]
+    pub(crate) epoch: Option<u64>,
 }
 
 impl Session {
@@ -57,6 +65,15 @@ impl Session {
     /// Returns `true` if the idle timeout has not elapsed.
     pub(crate) fn is_active(&self, now: Timestamp) -> bool {
         now.since(Timestamp::from_unix_ms(self.used_unix_ms)) < IDLE_TIMEOUT
+    }
+
+    /// Returns `true` if the session may still read the Overview once it is no longer active. `horizon_ms` is the time up
+    /// to which sign-outs may have been forgotten.
+    pub(crate) fn may_idle(&self, now: Timestamp, horizon_ms: Option<i64>) -> bool {
+        // A session of 0.1.0 has ended with its timeout, and a later sign-out was not recorded.
+        self.epoch.is_some()
+            && now.distance(Timestamp::from_unix_ms(self.opened_unix_ms)) < IDLE_LIFETIME
+            && horizon_ms.is_none_or(|horizon_ms| self.opened_unix_ms > horizon_ms)
     }
 
     /// Returns the session with its last use set to now, if a renewal is due.
@@ -83,6 +100,7 @@ impl SessionSigner {
         user: String,
         password_hash: &[u8],
         via: LoginMethod,
+        epoch: u64,
         now: Timestamp,
     ) -> Result<Session, ApiError> {
         let mut id = [0; ID_BYTES];
@@ -98,6 +116,7 @@ impl SessionSigner {
             via,
             opened_unix_ms: now.unix_ms(),
             used_unix_ms: now.unix_ms(),
+            epoch: Some(epoch),
         })
     }
 
@@ -148,12 +167,23 @@ mod tests {
     use super::*;
 
     #[test]
+    fn session_of_first_release_is_accepted_but_does_not_idle() {
+        let cookie = r#"{"user":"ada","id":"0a","via":"password","opened_unix_ms":1000,"used_unix_ms":1000,"password":""}"#;
+        let session: Session = serde_json::from_str(cookie).expect("the format of 0.1.0");
+        let now = Timestamp::from_unix_s(2);
+
+        assert!(session.is_active(now));
+        assert!(!session.may_idle(now, None));
+    }
+
+    #[test]
     fn rejects_tampered_or_foreign_cookie() {
         let signer = SessionSigner::new(&[1; 32]);
         let session = signer.open(
             "ada".into(),
             b"$2a$",
             LoginMethod::Password,
+            0,
             Timestamp::from_unix_s(1),
         );
         let session = session.expect("random numbers");

@@ -87,7 +87,8 @@ pub(crate) async fn availability(
 /// Only users who may read all keys see who requested a transfer.
 async fn visible_changes(console: &ConsoleState, caller: &ConsoleCaller) -> Vec<LeaderChange> {
     let mut changes = events::leader_changes(&console.admin).await;
-    if console.store.check_read_all(caller.auth_info()).is_err() {
+    let is_idle = matches!(caller, ConsoleCaller::Idle(_));
+    if is_idle || console.store.check_read_all(caller.auth_info()).is_err() {
         for change in &mut changes {
             if let LeaderChangeCause::Requested { by } = &mut change.cause {
                 by.clear();

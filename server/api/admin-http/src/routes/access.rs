@@ -3,7 +3,7 @@
 use axum::http::{HeaderValue, Method, header};
 use kvorum_admin_api::ErrorCode;
 
-use super::rule::RouteAccess::{Administrator, Public, Root, Session, SignedIn, User};
+use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::table::RULES;
 use crate::error::ApiError;
 use crate::login::ConsoleCaller;
@@ -27,7 +27,13 @@ pub(crate) fn authorize(
     };
 
     // An anonymous client does not learn which routes exist.
-    if matches!(caller, ConsoleCaller::Anonymous) && required.or(get).or(post) != Some(Public) {
+    let is_public = required.or(get).or(post) == Some(Public);
+    let needs_sign_in = match caller {
+        ConsoleCaller::Anonymous => !is_public,
+        ConsoleCaller::Idle(_) => !is_public && required != Some(Dashboard),
+        _ => false,
+    };
+    if needs_sign_in {
         return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
     }
     let Some(required) = required else {
@@ -46,9 +52,9 @@ pub(crate) fn authorize(
         (Public | Session, ConsoleCaller::Administrator(..)) => {
             "sessions exist only on the console's port"
         }
-        (_, ConsoleCaller::Administrator(..)) | (Public | SignedIn, _) => return Ok(()),
+        (_, ConsoleCaller::Administrator(..)) | (Public | Dashboard | SignedIn, _) => return Ok(()),
         (Administrator, _) => "this is not available in the console: use the kvorum command",
-        (_, ConsoleCaller::AuthDisabled | ConsoleCaller::Anonymous) => {
+        (_, ConsoleCaller::AuthDisabled | ConsoleCaller::Anonymous | ConsoleCaller::Idle(_)) => {
             "this requires a user, but the console has no login: enable it (--console-login required), or use \
              the kvorum or etcdctl command"
         }

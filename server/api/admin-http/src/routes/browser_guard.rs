@@ -185,7 +185,7 @@ impl RequestGuard {
         }
         if matches!(
             caller,
-            ConsoleCaller::SignedIn(_) | ConsoleCaller::Administrator(..)
+            ConsoleCaller::SignedIn(_) | ConsoleCaller::Idle(_) | ConsoleCaller::Administrator(..)
         ) && let Some(slot) = request.extensions().get::<ConnectionSlot>()
         {
             slot.authenticate();

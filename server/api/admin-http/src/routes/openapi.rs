@@ -157,7 +157,8 @@ fn csrf_headers() -> [Parameter; 2] {
 /// Returns the ways to authenticate, of which a request needs one.
 const fn security_schemes(access: RouteAccess, has_login: bool) -> &'static [&'static str] {
     match (access, has_login) {
-        (RouteAccess::Public, _) | (RouteAccess::Session | RouteAccess::SignedIn, false) => &[],
+        (RouteAccess::Public, _)
+        | (RouteAccess::Session | RouteAccess::Dashboard | RouteAccess::SignedIn, false) => &[],
         (RouteAccess::Session, true) => &[SESSION],
         (RouteAccess::Administrator, _) | (_, false) => &[CERTIFICATE, TOKEN],
         (_, true) => &[SESSION, CERTIFICATE, TOKEN],
@@ -169,6 +170,9 @@ fn operation(rule: &RouteRule, mut docs: RouteDocs, has_login: bool) -> PathItem
         RouteAccess::Public => "Only on the console's port. No login required.",
         RouteAccess::Session => "Only on the console's port. Requires a session.",
         RouteAccess::Administrator => "Only on the Unix socket and the client port.",
+        RouteAccess::Dashboard => {
+            "Requires a session, which may be idle, unless login is disabled."
+        }
         RouteAccess::SignedIn => {
             "Requires a session if login is enabled. Responses that contain keys require read permission for them."
         }

@@ -32,6 +32,9 @@ pub(crate) enum RouteAccess {
     Public,
     /// Signed-in clients of the console, for their own session.
     Session,
+    /// Like `SignedIn`, and also idle sessions. The response must have no key names, values or user names for them.
+    #[serde(rename = "signed_in")]
+    Dashboard,
     /// Signed-in clients, or any client if login is disabled.
     SignedIn,
     /// Signed-in users. The handler passes `ConsoleCaller::auth_info` to the store, which checks their permissions. Rejected
@@ -116,7 +119,8 @@ async fn confirm(
     let confirmed = gate.member.confirm_admission(input != Input::Get).await;
     confirmed.map_err(AdminError::from)?;
 
-    if matches!(caller, ConsoleCaller::SignedIn(_)) && !gate.should_continue(caller, peer) {
+    let has_session = matches!(caller, ConsoleCaller::SignedIn(_) | ConsoleCaller::Idle(_));
+    if has_session && !gate.should_continue(caller, peer) {
         return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
     }
     Ok(())

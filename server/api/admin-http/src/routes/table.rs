@@ -12,7 +12,7 @@ use kvorum_admin_api::{Empty, Input};
 
 use super::handler::Reply;
 use super::openapi;
-use super::rule::RouteAccess::{Administrator, Public, Root, Session, SignedIn, User};
+use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::rule::{RouteRule, with_body, with_query};
 use crate::call::Call;
 use crate::error::ApiError;
@@ -75,14 +75,14 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
 
     // Health and metrics
     with_query(GetStatus, Root, health::status),
-    with_query(GetOverview, SignedIn, overview::overview),
-    with_query(ListHealthChecks, SignedIn, health::list),
+    with_query(GetOverview, Dashboard, overview::overview),
+    with_query(ListHealthChecks, Dashboard, health::list),
     with_body(DismissAdvice, Root, health::dismiss),
-    with_query(StreamOverview, SignedIn, overview::events),
-    with_query(GetMetricsHistory, SignedIn, history::history),
-    with_query(ListEvents, SignedIn, timeline::list),
-    with_query(ListLeaderChanges, SignedIn, timeline::leaders),
-    with_query(GetAvailability, SignedIn, timeline::availability),
+    with_query(StreamOverview, Dashboard, overview::events),
+    with_query(GetMetricsHistory, Dashboard, history::history),
+    with_query(ListEvents, Dashboard, timeline::list),
+    with_query(ListLeaderChanges, Dashboard, timeline::leaders),
+    with_query(GetAvailability, Dashboard, timeline::availability),
     with_query(GetStorageUsage, SignedIn, history::prefixes),
     with_query(ListSlowRequests, SignedIn, history::slow),
     with_query(GetTraffic, SignedIn, traffic::traffic),

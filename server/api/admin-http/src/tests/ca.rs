@@ -20,7 +20,7 @@ use crate::ConsoleOptions;
 const ROTATE: &str = "/admin/v1/ca/rotate";
 
 /// Starts a single-member cluster with its own CA.
-async fn member_with_ca() -> TestMember {
+pub(super) async fn member_with_ca() -> TestMember {
     let socket = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("https://{}", socket.local_addr().expect("a bound socket"));
     let options = MemberOptions {

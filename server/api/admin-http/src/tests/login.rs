@@ -16,7 +16,7 @@ use super::harness::{PASSWORD, TestConsole};
 use super::{TestResponse, next_event};
 
 pub(super) const CODE: &str = "00112233445566778899aabbccddeeff";
-const HOST: &str = "console.example:2382";
+pub(super) const HOST: &str = "console.example:2382";
 const ORIGIN: &str = "https://console.example:2382";
 
 /// Browser that stores its cookie and sends a browser's headers.
@@ -160,6 +160,7 @@ async fn first_run_creates_root_and_signs_in() {
     let first_run = SessionState::SignedOut {
         first_run: true,
         certificate: None,
+        is_idle: false,
     };
     assert_eq!(state, first_run);
     assert!(!browser.may_read().await);
@@ -255,7 +256,9 @@ async fn session_expires_without_replicated_writes() {
 
     for minute in 1..=30 {
         console.advance_clock(MINUTE);
-        let is_open = browser.may_read().await;
+        let passive = browser.get("/admin/v1/session?passive=true").await;
+        assert_eq!(passive.header("set-cookie"), "");
+        let is_open = browser.signed_in_as().await.is_some();
         assert_eq!(is_open, minute < 30, "after {minute} min of reads only");
     }
 
@@ -267,7 +270,7 @@ async fn session_expires_without_replicated_writes() {
     }
 
     assert!(
-        !browser.may_read().await,
+        browser.signed_in_as().await.is_none(),
         "an active session expires after twelve hours"
     );
 }
@@ -294,6 +297,7 @@ async fn certificate_session_requires_same_certificate() {
     let expected = SessionState::SignedOut {
         first_run: false,
         certificate: Some("root".into()),
+        is_idle: false,
     };
     assert_eq!(state, expected);
 

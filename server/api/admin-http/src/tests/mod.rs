@@ -8,6 +8,7 @@ mod bulk_changes;
 mod ca;
 mod harness;
 mod health;
+mod idle_sessions;
 mod key_changes;
 mod key_search;
 mod leases;

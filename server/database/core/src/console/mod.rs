@@ -112,6 +112,18 @@ impl ConsoleStore {
         self.ended_sessions.contains_key(session)
     }
 
+    /// Returns a time in Unix milliseconds up to which [`Self::has_ended`] may have forgotten terminated sessions, because
+    /// only the latest ones are stored. `None` if it has forgotten none.
+    #[must_use]
+    pub fn ended_sessions_horizon_ms(&self) -> Option<i64> {
+        if self.ended_sessions.len() < ENDED_MAX {
+            return None;
+        }
+
+        let ended = self.ended_sessions.values();
+        ended.map(|end| end.expires_unix_ms).min()
+    }
+
     /// Returns the cluster settings. The pointer changes only if a setting does.
     #[must_use]
     pub fn settings(&self) -> &Arc<SettingsTable> {

@@ -22,6 +22,7 @@ use kvorum_trust::{CaChange, CaRequestError, KeyOrigin, MemberCa as _};
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
+use crate::session_epoch;
 
 pub use status::status;
 pub(crate) use status::{issuer, origin};
@@ -98,12 +99,19 @@ async fn check_not_renewed(admin: &Admin, serial: &str) -> Result<(), AdminError
     Err(AdminError::new(ErrorCode::Conflict, message))
 }
 
-/// Undoes a revocation. That of a user frees the name, and leaves the keys revoked.
+/// Undoes a revocation. That of a user frees the name, and leaves the keys revoked and the sessions ended.
 pub async fn unrevoke(
     admin: Admin,
     actor: Actor,
     target: RevocationTarget,
 ) -> Result<(), AdminError> {
+    if let RevocationTarget::User(user) = &target {
+        let is_current = admin.catch_up().await;
+        if !is_current || admin.member.ca_state().is_user_revoked(user) {
+            session_epoch::advance(&admin.member, user).await?;
+        }
+    }
+
     change(admin, actor, CaChange::Unrevoke(subject(target)?))
         .await
         .map(drop)
