@@ -199,6 +199,10 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
     hosts[1].process().signal(Signal::HUP);
     wait_status(&hosts[2], &["3 of 3 voters online"]);
 
+    // No spare could replace a host that is not listed.
+    let token = text(&hosts[0].run_cli(&["token", "create"]));
+    assert!(token.contains("add the host to `members`"), "{token}");
+
     // The thief has the file, and poses as a host that is running.
     let mut thief = new_host(&TestDir::new("formation-thief"), "b");
     configure(&thief, &hosts, "/", "");

@@ -1,11 +1,13 @@
-//! Adding a member: a single join command with a token, or etcd's manual steps if the cluster has no CA of its own.
+//! Adding a member: a line of a fleet's configuration, a join command with a token, or etcd's manual steps if the cluster has
+//! no CA of its own.
 
 use kvorum_admin_api::members::describe_addition;
 use kvorum_admin_api::{
     CreateJoinTokenRequest, CreateJoinTokenResponse, JoinTokenRole, MemberId, MemberStatus,
     endpoints,
 };
-use kvorum_ui_logic::pages::members::join::{manual_commands, peer_addresses};
+use kvorum_settings::{ARBITERS, MEMBERS};
+use kvorum_ui_logic::pages::members::join::{fleet_lines, manual_commands, peer_addresses};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -14,7 +16,7 @@ use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{
-    CommandLine, ErrorView, Field, FormError, Skeleton, SubmitButton, Timestamp,
+    CodeBlock, CommandLine, ErrorView, Field, FormError, Skeleton, SubmitButton, Timestamp,
 };
 use crate::live_context::use_live;
 
@@ -26,11 +28,15 @@ pub(super) fn NewMemberEffect() -> impl IntoView {
     view! { <p>{effect}</p> }.into_any()
 }
 
-/// Shows the join command or the manual steps, depending on whether the cluster has its own CA. `is_arbiter`
-/// preselects the role.
+/// Shows the steps for this kind of cluster. `is_arbiter` preselects the role.
 #[component]
 pub(super) fn JoinSteps(#[prop(optional)] is_arbiter: bool) -> impl IntoView {
     let is_arbiter = RwSignal::new(is_arbiter);
+    let is_in_fleet = use_live().select(|overview| overview.identity.is_in_fleet);
+    if is_in_fleet.get_untracked() {
+        return view! { <FleetSteps is_arbiter/> }.into_any();
+    }
+
     let refresh = RwSignal::new(0);
     let state = use_async_value(Memo::new(|_| ()), refresh, |()| api::get(endpoints::GetCa));
     (move || {
@@ -72,6 +78,63 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
             members.collect()
         })
     })
+}
+
+/// Shows the line of a fleet's configuration that lists another host.
+#[component]
+fn FleetSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
+    let refresh = RwSignal::new(0);
+    let state = use_async_value(Memo::new(|_| ()), refresh, |()| {
+        api::get(endpoints::ListSettings)
+    });
+    let setting = move |name: &str| {
+        state.with(|state| {
+            let own = state.value.iter().flatten().find(|member| member.is_self)?;
+            own.report()?
+                .iter()
+                .find(|setting| setting.name == name)
+                .cloned()
+        })
+    };
+
+    let host = RwSignal::new(String::new());
+    let lines = move || {
+        if let Some(failure) = state.with(|state| state.failure.clone()) {
+            return view! { <ErrorView failure refresh latest=""/> }.into_any();
+        }
+        let Some(members) = setting(MEMBERS) else {
+            return view! { <Skeleton lines=1/> }.into_any();
+        };
+
+        let arbiters = setting(ARBITERS).and_then(|arbiters| arbiters.value);
+        let host = host.get();
+        let text = fleet_lines(
+            &members.value.unwrap_or_default(),
+            &arbiters.unwrap_or_default(),
+            Some(host.trim())
+                .filter(|host| !host.is_empty())
+                .unwrap_or("NEW-HOST"),
+            is_arbiter.get(),
+        );
+        view! {
+            <CodeBlock text subject="configuration"/>
+            <p class="muted small">"This member has the setting from: "{members.source}</p>
+        }
+        .into_any()
+    };
+
+    view! {
+        <div class="form guide-fields">
+            <Field id="new-host" label="New host" value=host autocomplete="off" hint="Its DNS name, or NAME=ADDRESS."/>
+        </div>
+        <ArbiterChoice is_arbiter/>
+        <ol class="guide-steps">
+            <li><p>"This cluster is a fleet, so it needs no token. Change the configuration on all hosts and spares:"</p>{lines}</li>
+            <li><p>"Run this on each member's host:"</p><CommandLine text="sudo systemctl reload kvorum"/></li>
+            <li><p>"Start the new host with the same configuration and bootstrap secret. It appears here automatically."</p></li>
+        </ol>
+    }
+    .into_any()
 }
 
 /// Creates a join token and shows the command to run on the new host.

@@ -5,8 +5,8 @@ mod status;
 use bytes::Bytes;
 use kvorum_admin_api::{
     BrowserCertificate, CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode,
-    IssueCertificateRequest, IssuedCertificate, RevocationList, RevocationScopes, RevocationTarget,
-    RevokeRequest, RotateCaRequest, Secret, base64,
+    IssueCertificateRequest, IssuedCertificate, JoinTokenRole, RevocationList, RevocationScopes,
+    RevocationTarget, RevokeRequest, RotateCaRequest, Secret, base64,
 };
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
@@ -33,6 +33,8 @@ pub async fn create_token(
     actor: Actor,
     request: CreateJoinTokenRequest,
 ) -> Result<CreateJoinTokenResponse, AdminError> {
+    check_listed(&admin, &request)?;
+
     let request = TokenCreateRequest {
         role: status::token_role(request.role).into(),
         name: request.name,
@@ -47,6 +49,19 @@ pub async fn create_token(
         id: created.id,
         expires_unix_s: created.expires_unix_s,
     })
+}
+
+/// Rejects a token that would give a fleet a voter that is not in its list, because no spare could ever replace that host.
+fn check_listed(admin: &Admin, request: &CreateJoinTokenRequest) -> Result<(), AdminError> {
+    let is_for_voter = matches!(request.role, JoinTokenRole::Voter | JoinTokenRole::Arbiter);
+    let formation = admin.member.transport().formation();
+    if !is_for_voter || formation.is_none_or(|fleet| fleet.hosts.get(&request.name).is_some()) {
+        return Ok(());
+    }
+
+    let message = "this cluster is a fleet, whose hosts join without a token: add the host to `members` on all hosts, \
+        run `systemctl reload kvorum` on the members, and start it with the same configuration and bootstrap secret";
+    Err(AdminError::new(ErrorCode::Conflict, message))
 }
 
 /// Revokes the join token with this public ID, or with this whole text.

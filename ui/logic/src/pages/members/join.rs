@@ -1,4 +1,4 @@
-//! Peer addresses and etcd's manual commands for adding a member.
+//! What adding a member takes: peer addresses, the lines of a fleet's configuration, or etcd's manual commands.
 
 use kvorum_admin_api::MemberStatus;
 
@@ -12,6 +12,26 @@ pub fn peer_addresses(members: &[MemberStatus]) -> String {
             .map_or(url.as_str(), |(_, address)| address)
     });
     addresses.collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the lines of `kvorum.toml` that add the entry `host` to a fleet. `members` and `arbiters` are the present values
+/// of those settings, separated by commas.
+pub fn fleet_lines(members: &str, arbiters: &str, host: &str, is_arbiter: bool) -> String {
+    let line = |name: &str, present: &str| {
+        let entries = present.split(',').map(str::trim);
+        let entries = entries
+            .filter(|entry| !entry.is_empty() && *entry != host)
+            .chain([host]);
+        let quoted: Vec<_> = entries.map(|entry| format!("{entry:?}")).collect();
+        format!("{name} = [{}]", quoted.join(", "))
+    };
+
+    let members = line("members", members);
+    if is_arbiter {
+        format!("{members}\n{}", line("arbiters", arbiters))
+    } else {
+        members
+    }
 }
 
 /// Returns the command that adds a member, and the one that starts it.
@@ -50,6 +70,19 @@ pub fn manual_commands(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn fleet_lines_keep_the_present_entries() {
+        assert_eq!(
+            fleet_lines("kv1.site, b=10.0.0.2:7000", "", "kv3.site", false),
+            r#"members = ["kv1.site", "b=10.0.0.2:7000", "kv3.site"]"#
+        );
+
+        assert_eq!(
+            fleet_lines("a,b", "", "c=10.0.0.3", true),
+            "members = [\"a\", \"b\", \"c=10.0.0.3\"]\narbiters = [\"c=10.0.0.3\"]"
+        );
+    }
 
     #[test]
     fn manual_commands_include_all_members() {
