@@ -38,6 +38,9 @@ pub struct Membership {
     pub members: Vec<MemberStatus>,
     /// True if the member has no quorum, and reports its last known state.
     pub is_stale: bool,
+    /// Hosts in the `members` setting whose member was removed, and that cannot join until they are admitted.
+    #[serde(default)]
+    pub barred_hosts: Vec<String>,
 }
 
 /// Request body of `AddMember`.

@@ -21,9 +21,18 @@ use crate::queries::MemberQuery;
 
 /// Returns the members. Without a quorum, they are the last known ones.
 pub async fn list(admin: &Admin) -> Membership {
+    let is_stale = !admin.catch_up().await;
+    let (formation, ca_state) = (
+        admin.member.transport().formation(),
+        admin.member.ca_state(),
+    );
+    let listed = formation.iter().flat_map(|fleet| fleet.hosts.iter());
+    let barred = listed.filter(|host| ca_state.is_barred(&host.name));
+
     Membership {
-        is_stale: !admin.catch_up().await,
+        is_stale,
         members: admin.overview().members,
+        barred_hosts: barred.map(|host| host.name.clone()).collect(),
     }
 }
 

@@ -1,6 +1,7 @@
 //! Members page: member status and membership changes, each with its effect on the quorum.
 
 mod actions;
+mod admit;
 mod card;
 mod join;
 mod lockout;
@@ -41,6 +42,9 @@ pub(crate) fn MembersPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
     let refresh = RwSignal::new(0);
     let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
+    // The table is fetched again when a member joins or leaves.
+    let member_count = context.select(|overview| overview.members.len().to_string());
+    let is_in_fleet = context.select(|overview| overview.identity.is_in_fleet);
     let open_guide = move || {
         guide
             .get()
@@ -55,6 +59,9 @@ pub(crate) fn MembersPage() -> impl IntoView {
             <ReadOnlyNotice/>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 {open_guide}
+                <Show when=move || is_root.get() && is_in_fleet.get()>
+                    <DataTables params=member_count fetch=admit::fetch refresh_ms=REFRESH_MS refresh confirm/>
+                </Show>
                 <MemberList refresh confirm/>
             </Show>
             <Show when=move || is_root.get() && guide.with(Option::is_none)>

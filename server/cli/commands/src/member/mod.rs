@@ -196,8 +196,9 @@ impl MembershipCommand {
     fn run(self) -> Result<String> {
         match self {
             Self::List { json, cluster } => {
-                let Membership { members, is_stale } =
-                    cluster.client()?.get(endpoints::ListMembers)?;
+                let Membership {
+                    members, is_stale, ..
+                } = cluster.client()?.get(endpoints::ListMembers)?;
                 warn_if_stale(is_stale);
                 Ok(if json.is_set {
                     format_json(&members)
