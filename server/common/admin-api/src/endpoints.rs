@@ -154,7 +154,7 @@ endpoints! {
     TransferLeadership: Post "/members/transfer-leadership" (ChangeMemberRequest) -> Empty;
     /// Installed binary and health of each member, in restart order
     GetUpgradePlan: Get "/upgrade" (Empty) -> UpgradePlan;
-    /// Restarts the next member of a rolling upgrade
+    /// Restarts the next member of a rolling upgrade, or any member with the same binary
     RestartMember: Post "/upgrade/restart" (RestartMemberRequest) -> Empty;
     /// Raises the feature level, which prevents a rollback
     FinalizeUpgrade: Post "/upgrade/finalize" (Empty) -> FinalizedUpgrade;

@@ -14,7 +14,7 @@ use kvorum_proto::AuditOperation;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::process::executable::UpgradeReport;
+use crate::process::executable::{OTHER_BINARY, UpgradeReport};
 use crate::queries::MemberQuery;
 
 /// Restarts a member if a fresh plan allows it, and records the attempt.
@@ -37,14 +37,19 @@ pub async fn restart(
         };
 
         // Record first: the restart may stop this member, or pause the cluster.
-        let allowed = check(&plan, id, request.allow_downtime);
+        let (allowed, query) = if request.same_binary {
+            let allowed = check_same_binary(&plan, member, request.allow_downtime);
+            (allowed, MemberQuery::RestartSameBinary)
+        } else {
+            (
+                check(&plan, id, request.allow_downtime),
+                MemberQuery::Restart,
+            )
+        };
         actor.record(&admin.member, attempt.clone(), &allowed).await;
         allowed?;
 
-        let sent = admin
-            .queries
-            .query_one::<()>(id, MemberQuery::Restart)
-            .await;
+        let sent = admin.queries.query_one::<()>(id, query).await;
         if sent.is_err() {
             actor.record(&admin.member, attempt, &sent).await;
         }
@@ -90,6 +95,35 @@ fn check(plan: &UpgradePlan, id: MemberId, allow_downtime: bool) -> Result<(), A
             "this member is not the next one in the upgrade plan",
         )),
     }
+}
+
+/// Allows any member that the quorum can spare, and that would come back as it is.
+fn check_same_binary(
+    plan: &UpgradePlan,
+    member: Option<&UpgradeMember>,
+    allow_downtime: bool,
+) -> Result<(), AdminError> {
+    let member = member.ok_or_else(|| {
+        AdminError::new(
+            ErrorCode::NotFound,
+            "this member is no longer in the cluster",
+        )
+    })?;
+
+    let blocker = match member.binary {
+        BinaryState::Replaced { .. } | BinaryState::Unusable { .. } => {
+            Some(OTHER_BINARY.to_owned())
+        }
+        BinaryState::Unknown => {
+            Some("the member does not respond: restart it on its host".to_owned())
+        }
+        BinaryState::Current | BinaryState::Restarting => {
+            plan.restart_blocker(member, allow_downtime)
+        }
+    };
+    blocker.map_or(Ok(()), |blocker| {
+        Err(AdminError::new(ErrorCode::Conflict, blocker))
+    })
 }
 
 /// Returns the installed binary and the health of each member, in restart order.

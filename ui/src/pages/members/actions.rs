@@ -1,11 +1,12 @@
 //! Member actions: their buttons, and the reasons why they are disabled.
 
 use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::upgrade::RestartMemberRequest;
 use kvorum_admin_api::{MemberAction, MemberId, MemberRole, endpoints};
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
 use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::pages::members::Guide;
-use kvorum_ui_logic::pages::members::actions::{confirm_action, label};
+use kvorum_ui_logic::pages::members::actions::{confirm_action, confirm_restart, label};
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
@@ -118,6 +119,7 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
             {replace}
             <span class="spacer"></span>
             <Menu label=Signal::derive(move || format!("More actions: {}", name().unwrap_or_default()))>
+                <Show when=move || !is_unreachable.get()><RestartButton id name=Signal::derive(name) confirm/></Show>
                 {button(MemberAction::Remove)}
                 {lock_out}
             </Menu>
@@ -128,6 +130,33 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
         }}
     }
     .into_any()
+}
+
+#[component]
+fn RestartButton(
+    id: MemberId,
+    name: Signal<Option<String>>,
+    confirm: ConfirmContext,
+) -> impl IntoView {
+    let live = use_live().live;
+    let open = move |_| {
+        let confirmation =
+            live.with_untracked(|live| confirm_restart(live.overview.as_ref()?, id, send_restart));
+        if let Some(confirmation) = confirmation {
+            confirm.open(confirmation);
+        }
+    };
+
+    let label = move || name.get().map(|name| format!("Restart: {name}"));
+    view! { <button aria-label=label on:click=open>"Restart"</button> }
+}
+
+fn send_restart(request: RestartMemberRequest) -> ChangeFuture {
+    Box::pin(async move {
+        api::call(endpoints::RestartMember, &request)
+            .await
+            .map(drop)
+    })
 }
 
 async fn is_backup_member(name: &str) -> bool {

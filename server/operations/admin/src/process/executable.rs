@@ -25,6 +25,9 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lets the response to a restart request leave before the member drains.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
+/// Why a member is not restarted outside of an upgrade.
+pub(crate) const OTHER_BINARY: &str = "another binary is installed on its host, so a restart would be an upgrade: start the upgrade instead";
+
 /// Output of `kvorum upgrade --describe-binary`. Other versions parse it, so the field names must stay stable.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BuildInfo {
@@ -117,6 +120,28 @@ impl Executable {
             _ => return Err("the member already runs the installed binary".to_owned()),
         };
 
+        self.schedule_restart(&version);
+        Ok(())
+    }
+
+    /// Schedules a restart, unless that would start another binary. The error is sent to the requesting member.
+    pub(crate) async fn request_same_binary(
+        self: &Arc<Self>,
+        handle: &MemberHandle,
+    ) -> Result<(), String> {
+        match self.state(handle).await {
+            BinaryState::Current if self.path.is_none() => {
+                Err("the member cannot locate its binary".to_owned())
+            }
+            BinaryState::Current | BinaryState::Restarting => {
+                self.schedule_restart(env!("CARGO_PKG_VERSION"));
+                Ok(())
+            }
+            _ => Err(OTHER_BINARY.to_owned()),
+        }
+    }
+
+    fn schedule_restart(self: &Arc<Self>, version: &str) {
         if !self.is_restarting.swap(true, Ordering::SeqCst) {
             tracing::info!(version, "restarting to run the installed binary");
             let this = Arc::clone(self);
@@ -125,7 +150,6 @@ impl Executable {
                 this.restart.notify_one();
             });
         }
-        Ok(())
     }
 
     async fn state(self: &Arc<Self>, handle: &MemberHandle) -> BinaryState {

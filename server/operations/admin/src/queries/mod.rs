@@ -111,6 +111,8 @@ pub enum MemberQuery {
     Upgrade,
     /// Drains the member and executes the installed binary. The sender has checked the quorum.
     Restart,
+    /// Like `Restart`, for a member that already runs the installed binary. 0.1.0 rejects it as unknown.
+    RestartSameBinary,
     /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
     TransferLeadership {
         /// ID of the new leader.
@@ -240,6 +242,10 @@ async fn serve_locally(
             process.executable.request_restart(handle).await?;
             json(())
         }
+        MemberQuery::RestartSameBinary => {
+            process.executable.request_same_binary(handle).await?;
+            json(())
+        }
         MemberQuery::TransferLeadership { to, by } => {
             let moved = handle
                 .cluster()
@@ -322,7 +328,9 @@ impl ClusterQueries {
             MemberQuery::Availability => AVAILABILITY_TIMEOUT,
             MemberQuery::Backup(request) => request.timeout() + QUERY_TIMEOUT,
             MemberQuery::CheckConfig { .. } => CHECK_SETTINGS_TIMEOUT,
-            MemberQuery::Upgrade | MemberQuery::Restart => PROBE_TIMEOUT + QUERY_TIMEOUT,
+            MemberQuery::Upgrade | MemberQuery::Restart | MemberQuery::RestartSameBinary => {
+                PROBE_TIMEOUT + QUERY_TIMEOUT
+            }
             _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;

@@ -1,6 +1,8 @@
 //! Confirmations of member actions, with their effect on the quorum.
 
 use kvorum_admin_api::health::member_label;
+use kvorum_admin_api::quorum::Quorum;
+use kvorum_admin_api::upgrade::RestartMemberRequest;
 use kvorum_admin_api::{MemberAction, MemberId, MemberRole, Overview};
 
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
@@ -60,6 +62,40 @@ pub fn confirm_action(
         MemberAction::Remove => confirmation,
         MemberAction::TransferLeadership | MemberAction::Promote => confirmation.non_destructive(),
     })
+}
+
+/// Builds the confirmation for restarting a member. Returns `None` for an unknown member.
+pub fn confirm_restart(
+    overview: &Overview,
+    id: MemberId,
+    send: SendChange<RestartMemberRequest>,
+) -> Option<Confirmation> {
+    let member = overview.members.iter().find(|member| member.id == id)?;
+    let quorum = Quorum::of(&overview.members);
+    let allow_downtime = member.role != MemberRole::Learner && quorum.voters == quorum.needed();
+
+    let effect = match member.role {
+        _ if allow_downtime => {
+            "With fewer than three voters, the cluster is unavailable until it is back."
+        }
+        MemberRole::Leader => "It transfers leadership first, and its clients reconnect.",
+        MemberRole::Follower | MemberRole::Learner => "Its clients reconnect.",
+    };
+    let text = format!(
+        "{effect} It reads its configuration again, and stays down if that is invalid. The restart is rejected while \
+         another member is down or behind."
+    );
+
+    let request = RestartMemberRequest {
+        member_id: id,
+        allow_downtime,
+        same_binary: true,
+    };
+    let title = format!("Restart {}?", member_label(member));
+    let run = move || send(request.clone());
+    let mut confirmation = Confirmation::new(title, text, "Restart", String::new(), run);
+    confirmation.is_destructive = allow_downtime;
+    Some(confirmation)
 }
 
 /// Returns the `move-leader` command, which must be sent to the current leader.

@@ -192,11 +192,14 @@ impl UpgradePlan {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct RestartMemberRequest {
-    /// ID of the plan's next member.
+    /// ID of the plan's next member or, with `same_binary`, of any member.
     pub member_id: MemberId,
     /// Accepts that a cluster of one or two voters is unavailable during the restart.
     #[serde(default)]
     pub allow_downtime: bool,
+    /// True to restart a member that already runs the installed binary, outside of an upgrade.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub same_binary: bool,
 }
 
 /// Response of `FinalizeUpgrade`.

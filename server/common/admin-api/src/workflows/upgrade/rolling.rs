@@ -143,6 +143,7 @@ impl RollingUpgrade {
         let request = RestartMemberRequest {
             member_id: member.id,
             allow_downtime: self.allow_downtime,
+            same_binary: false,
         };
         let mut attempts = 1;
         while let Err(error) = client.restart(request.clone()).await {
