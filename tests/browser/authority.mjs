@@ -5,7 +5,8 @@
 // Requires a fresh member with the cluster CA enabled and `--console-login required`. Takes the setup link from its
 // log and the directory that contains its administrator certificate.
 
-import { mkdirSync } from "node:fs";
+import { X509Certificate } from "node:crypto";
+import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { Browser, chooseFromMenu, chooseRowAction } from "./browser.mjs";
 import { audit } from "./audit.mjs";
@@ -58,6 +59,22 @@ await check("lists certificates", async () => {
   await certificates.getByRole("row", { name: /^\S+ member/ }).waitFor();
   await certificates.getByRole("row", { name: /root administrator/ }).waitFor({ timeout: 30_000 });
   return capture("authority");
+});
+
+await check("downloads the certificates for clients and for browsers", async () => {
+  const download = async (name) => {
+    const [file] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name }).click()]);
+    return new X509Certificate(readFileSync(await file.path()));
+  };
+  const root = new X509Certificate(readFileSync(join(pki, "ca.pem")));
+  expect((await download("Download CA certificate")).fingerprint256 === root.fingerprint256, "not the member's root");
+
+  await button("Get browser certificate").click();
+  const forBrowsers = await download("Download kvorum-console.crt");
+  expect(forBrowsers.ca && forBrowsers.fingerprint256 !== root.fingerprint256, "browsers get the unconstrained root");
+  const notes = await capture("browser-certificate", false);
+  await button("Done").click();
+  return notes;
 });
 
 await check("creates and revokes a join token", async () => {

@@ -1,13 +1,17 @@
 //! Root CA and the progress of its rotation.
 
-use kvorum_admin_api::{RootCertificate, RootState, RotationStage, RotationStatus};
+use kvorum_admin_api::{
+    BrowserCertificate, RootCertificate, RootState, RotationStage, RotationStatus, base64,
+    endpoints,
+};
 use kvorum_ui_logic::pages::certificates::root_ca::STAGES;
 use leptos::prelude::*;
+use leptos::task::spawn_local;
 
 use super::confirm::CaAction;
 use super::issued::ExpiryTime;
-use crate::components::RelativeTime;
-use crate::components::{ConfirmContext, CopyButton};
+use crate::api;
+use crate::components::{ConfirmContext, CopyButton, FormError, RelativeTime, result_view};
 
 /// Number of fingerprint digits displayed.
 const FINGERPRINT_DIGITS: usize = 16;
@@ -21,6 +25,10 @@ pub(super) fn RootCaCard(
     note: Option<String>,
     confirm: ConfirmContext,
 ) -> impl IntoView {
+    let trusted = roots
+        .iter()
+        .filter(|root| root.state != RootState::Compromised);
+    let pem: String = trusted.map(|root| root.pem.as_str()).collect();
     let copied = domain.clone();
     let rotation_domain = domain.clone();
     let rotation_view = match rotation {
@@ -46,9 +54,56 @@ pub(super) fn RootCaCard(
                 {roots.into_iter().map(root).collect_view()}
             </dl>
             {note.map(|note| view! { <p class="muted small">{note}</p> })}
+            <Downloads pem confirm/>
             {rotation_view}
         </section>
     }
+}
+
+/// The certificates with which clients and browsers verify the members. `pem` has the trusted roots.
+#[component]
+fn Downloads(pem: String, confirm: ConfirmContext) -> impl IntoView {
+    let failure = RwSignal::new(None);
+    let open = move |_| {
+        spawn_local(async move {
+            let result = api::get(endpoints::GetBrowserCertificate).await;
+            let _ = failure.try_set(result.as_ref().err().cloned());
+            if let Ok(certificate) = result {
+                let view = result_view(move || browser_certificate(&certificate));
+                confirm.show_result("Browser certificate".to_owned(), view);
+            }
+        });
+    };
+
+    view! {
+        <p class="pager">
+            <a class="button" href=pem_href(&pem) download="ca.crt">"Download CA certificate"</a>
+            <button on:click=open>"Get browser certificate"</button>
+        </p>
+        <FormError failure/>
+        <p class="muted small download-note">
+            "The CA certificate is for clients. Do not import it into a browser: it can vouch for any website."
+        </p>
+    }
+}
+
+fn browser_certificate(certificate: &BrowserCertificate) -> AnyView {
+    let text = format!(
+        "Import this file into the browser as an authority, and its certificate warning ends. It is valid only for {}.",
+        certificate.names.join(", ")
+    );
+    view! {
+        <p>{text}</p>
+        <p><a class="button" href=pem_href(&certificate.pem) download="kvorum-console.crt">"Download kvorum-console.crt"</a></p>
+    }
+    .into_any()
+}
+
+fn pem_href(pem: &str) -> String {
+    format!(
+        "data:application/x-pem-file;base64,{}",
+        base64::encode(pem.as_bytes())
+    )
 }
 
 fn root(row: RootCertificate) -> impl IntoView {
