@@ -81,7 +81,12 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
     );
     until(|| fs::metadata(managed.join("till.crt")));
     assert!(keys() == before, "an application's key was replaced");
-    assert!(b.run_ok(&["events"]).contains("member replaced"));
+    let events = b.run_ok(&["events", "--json", "--type", "membership"]);
+    let events: Vec<serde_json::Value> = serde_json::from_str(&events).expect("a JSON array");
+    let replaced = events
+        .iter()
+        .find(|event| event["title"] == "member replaced");
+    assert_eq!(replaced.expect("it is recorded")["detail"], "c");
 }
 
 #[test]

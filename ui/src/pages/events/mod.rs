@@ -172,7 +172,8 @@ fn row(event: ClusterEvent, sources: &UndeleteSources) -> TableRow {
 
     let level = event.severity.map_or("neutral", Severity::word);
     let detail = match event.error {
-        Some(error) => format!("Failed: {error}. {}", event.detail),
+        Some(error) if event.detail.is_empty() => format!("Failed: {error}"),
+        Some(error) => format!("{} · Failed: {error}", event.detail),
         None => event.detail,
     };
     TableRow {

@@ -1,6 +1,7 @@
 //! The timeline of events. It is not stored: it merges the leader changes, the outages, the alerts and the audit log.
 
 mod attempts;
+mod names;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +20,7 @@ use crate::audit::api_event;
 use crate::availability;
 use crate::context::Admin;
 use crate::queries::MemberQuery;
+use names::Names;
 
 /// Returns all events, newest first. Needs no quorum.
 pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
@@ -28,15 +30,17 @@ pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
     events.extend(outages.map(outage_event));
 
     let console = admin.member.console();
+    let names = Names::new(&admin.member);
     let mut deletions = deletions(&console);
     events.extend(
         console
             .events(u64::MAX)
-            .map(|event| audit_event(api_event(event), deletions.remove(&event.number))),
+            .map(|event| audit_event(api_event(event), &names, deletions.remove(&event.number))),
     );
 
     let notifier = admin.process.notifications.notifier();
-    events.extend(notifier.view().notifications().rev().flat_map(alert_events));
+    let alerts = |notification| alert_events(notification, &names);
+    events.extend(notifier.view().notifications().rev().flat_map(alerts));
     drop(notifier);
 
     events.sort_by_key(|event| Reverse(event.unix_ms));
@@ -163,7 +167,7 @@ fn outage_event(pause: &Pause) -> ClusterEvent {
     }
 }
 
-fn audit_event(event: AuditEvent, deletion: Option<PrefixDeletion>) -> ClusterEvent {
+fn audit_event(event: AuditEvent, names: &Names, deletion: Option<PrefixDeletion>) -> ClusterEvent {
     let user = if event.actor.is_empty() {
         ""
     } else {
@@ -183,7 +187,11 @@ fn audit_event(event: AuditEvent, deletion: Option<PrefixDeletion>) -> ClusterEv
         severity: has_failed.then_some(Severity::Warning),
         user: user.to_owned(),
         title,
-        detail: event.detail,
+        detail: if operation.is_some_and(names::has_ids) {
+            names.apply(&event.detail)
+        } else {
+            event.detail
+        },
         source: event.source,
         error: has_failed.then_some(event.result),
         deletion,
@@ -218,7 +226,7 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
 }
 
 /// Returns one event for each check of a notification, with the results of its deliveries.
-fn alert_events(notification: &Notification) -> Vec<ClusterEvent> {
+fn alert_events(notification: &Notification, names: &Names) -> Vec<ClusterEvent> {
     let mut states = String::new();
     let mut errors = Vec::new();
     for delivery in &notification.deliveries {
@@ -242,7 +250,7 @@ fn alert_events(notification: &Notification) -> Vec<ClusterEvent> {
             (_, CheckSeverity::Warning) => Some(Severity::Warning),
             (_, CheckSeverity::Advice | CheckSeverity::Unknown) => None,
         },
-        title: format!("{}: {}", change.label(), change.headline()),
+        title: format!("{}: {}", change.label(), names.apply(&change.headline())),
         detail: format!("{}{states}", change.detail).trim().to_owned(),
         error: (!errors.is_empty()).then(|| errors.join("; ")),
         ..ClusterEvent::default()
