@@ -6,7 +6,7 @@
 
 import { execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { homedir, tmpdir } from "node:os";
 import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -18,7 +18,6 @@ const TRAFFIC_MS = 150_000;
 const SPARKLINE_MS = 40_000;
 /** Limit for all images together, because the binary embeds them. */
 const BYTES_MAX = 600_000;
-const PASSWORD = "a password for the tour";
 
 const [binary, out] = process.argv.slice(2);
 if (!binary || !out) {
@@ -28,24 +27,17 @@ if (!binary || !out) {
 const hostPaths = [tmpdir(), homedir(), dirname(resolve(binary))].map((dir) => `${dir}/`);
 const images = new Map();
 
-/** Returns the setup link that the demo prints. */
-function setupLink(demo) {
+/** Returns the URL and the password that the demo prints. */
+function login(demo) {
   return new Promise((found, failed) => {
     let output = "";
     demo.stdout.on("data", (chunk) => {
       output += chunk;
-      const link = output.match(/(http:\S+#\S+)\n/)?.[1];
-      if (link) found(link);
+      const [, link, password] = output.match(/(http:\S+)\n.*Password: (\S+)\n/s) ?? [];
+      if (link) found({ link, password });
     });
     demo.on("exit", () => failed(new Error("the demo exited before it printed a link")));
   });
-}
-
-/** Kills one of the demo's child processes. */
-function killMember(demo, name) {
-  const children = readFileSync(`/proc/${demo.pid}/task/${demo.pid}/children`, "utf8").trim().split(" ");
-  const pid = children.find((pid) => readFileSync(`/proc/${pid}/cmdline`, "utf8").includes(`--name=${name}\0`));
-  process.kill(Number(pid), "SIGKILL");
 }
 
 /** Captures the top of the page, `height` pixels high. Fails if the page shows a path of this host. */
@@ -67,16 +59,16 @@ async function capture(page, file, height = 800) {
   images.set(file, execFileSync("pngquant", ["--nofs", "--strip", "-"], { input }));
 }
 
-async function tour(page, link, demo) {
+async function tour(page, { link, password }, demo) {
   const trafficDone = sleep(TRAFFIC_MS, undefined, { ref: false });
   const field = (name) => page.getByLabel(name, { exact: true });
   const button = (name) => page.getByRole("button", { name, exact: true });
   const open = (path) => page.goto(new URL(path, link).href);
 
   await page.goto(link);
-  await field("New password").fill(PASSWORD);
-  await field("Confirm password").fill(PASSWORD);
-  await button("Save and sign in").click();
+  await field("User").fill("root");
+  await field("Password").fill(password);
+  await button("Sign in").click();
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
 
   await open("/keys?prefix=/config/&key=/config/checkout");
@@ -113,7 +105,7 @@ async function tour(page, link, demo) {
   await page.locator(".plot .stroke").first().waitFor({ state: "attached" });
   await capture(page, "console.png", 800);
 
-  killMember(demo, "demo-2");
+  demo.stdin.write("\n");
   await page.getByText(/Unreachable for [2-5]\d s/).first().waitFor();
   await capture(page, "images/member-down.png");
 
@@ -122,13 +114,13 @@ async function tour(page, link, demo) {
   await capture(page, "images/leader-changes.png", 700);
 }
 
-const demo = spawn(binary, ["demo"], { stdio: ["ignore", "pipe", "inherit"] });
+const demo = spawn(binary, ["demo"], { stdio: ["pipe", "pipe", "inherit"] });
 const exited = once(demo, "exit");
 let browser;
 try {
-  const link = await setupLink(demo);
-  browser = await Browser.launch(new URL(link).origin);
-  await tour(browser.page, link, demo);
+  const printed = await login(demo);
+  browser = await Browser.launch(new URL(printed.link).origin);
+  await tour(browser.page, printed, demo);
 } finally {
   demo.kill("SIGINT");
   await browser?.close();

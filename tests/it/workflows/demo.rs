@@ -1,22 +1,27 @@
 //! `kvorum demo`: the printed example works, and nothing is left running.
 
 use std::fs;
+use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
 use kvorum_pki::local_socket;
-use kvorum_tests::cli::{run_cli, text};
+use kvorum_tests::cli::{output, run_cli, succeeded, text};
+use kvorum_tests::http;
 use kvorum_tests::process::{Process, TestDir, kvorum_bin, send_signal};
 use kvorum_tests::until::until;
 use rustix::process::Signal;
 
 /// Starts the demo with a variable that would break a member. Returns it with the members' data directories.
-fn start(dir: &TestDir) -> (Process, [PathBuf; 3]) {
-    let mut command = Command::new("env");
+fn start(dir: &TestDir, input: &Path) -> (Process, [PathBuf; 3]) {
+    let mut command = Command::new("sh");
     command.env("TMPDIR", dir.path());
-    command.arg("KVORUM_CONFIG=/nonexistent");
-    command.arg(kvorum_bin()).arg("demo");
+    command.args([
+        "-c",
+        r#"exec env KVORUM_CONFIG=/nonexistent "$0" demo <>"$1""#,
+    ]);
+    command.arg(kvorum_bin()).arg(input);
     let demo = Process::spawn(command, "kvorum demo");
     demo.wait_log(|line| line.contains("Press Ctrl-C"));
 
@@ -36,11 +41,47 @@ fn stop(demo: &mut Process, signal: Signal) -> ExitStatus {
     demo.wait_exit()
 }
 
+/// Signs in to the console with what the demo has printed.
+fn sign_in(demo: &Process) {
+    let printed = |label: &str| {
+        let line = demo.wait_log(|line| line.contains(label));
+        let (_, value) = line.split_once(label).expect("the line has the label");
+        value.trim().to_owned()
+    };
+    let address = printed("http://");
+    let address = address.trim_end_matches('/');
+    let login = serde_json::json!({"user": printed("User:"), "password": printed("Password:")});
+
+    let (host, origin) = (
+        format!("Host: {address}"),
+        format!("Origin: http://{address}"),
+    );
+    let headers = [
+        &*host,
+        &*origin,
+        "Content-Type: application/json",
+        "X-Kvorum: 1",
+    ];
+    let console = TcpStream::connect(address).expect("the console listens");
+    let response = http::request(
+        console,
+        "POST /admin/v1/login",
+        &headers,
+        &login.to_string(),
+    );
+    assert_eq!(
+        response.expect("the console responds").body["signed_in"]["is_root"],
+        true
+    );
+}
+
 #[test]
 fn serves_sample_data_and_cleans_up() {
-    let dir = TestDir::new("demo");
-    let (mut demo, members) = start(&dir);
-    demo.wait_log(|line| line.contains("http://127.0.0.1:") && line.contains("/setup#"));
+    let [dir, input_dir] = ["demo", "demo-input"].map(TestDir::new);
+    let keyboard = input_dir.path().join("keyboard");
+    succeeded(&output(Command::new("mkfifo").arg(&keyboard))).expect("the pipe is created");
+    let (mut demo, members) = start(&dir, &keyboard);
+    sign_in(&demo);
 
     let example = demo.wait_log(|line| line.contains(" get "));
     let output = Command::new("sh").args(["-c", &example]).output();
@@ -56,6 +97,13 @@ fn serves_sample_data_and_cleans_up() {
         }
     });
 
+    let is_running = || local_socket::connect(&members[1], "admin.sock").is_ok();
+    fs::write(&keyboard, "\n").expect("the demo reads");
+    demo.wait_log(|line| line.contains("Killed demo-2"));
+    assert!(!is_running());
+    fs::write(&keyboard, "\n").expect("the demo reads");
+    until(|| is_running().then_some(()).ok_or("demo-2 is down"));
+
     assert!(stop(&mut demo, Signal::TERM).success(), "{}", demo.log());
     assert_eq!(fs::read_dir(dir.path()).expect("exists").count(), 0);
 }
@@ -63,7 +111,7 @@ fn serves_sample_data_and_cleans_up() {
 #[test]
 fn members_exit_when_demo_is_killed() {
     let dir = TestDir::new("demo-killed");
-    let (mut demo, members) = start(&dir);
+    let (mut demo, members) = start(&dir, Path::new("/dev/null"));
     let running = || {
         let sockets = members
             .iter()

@@ -1,10 +1,26 @@
-//! Length limits for new passwords.
+//! New passwords: their length limits, and generated ones.
+
+use data_encoding::HEXLOWER;
+use kvorum_admin_api::ErrorCode;
 
 use crate::error::AdminError;
 
 const BYTES_MIN: usize = 12;
 /// bcrypt ignores the rest.
 const BYTES_MAX: usize = 72;
+/// Random bytes in a generated password.
+const RANDOM_BYTES: usize = 24;
+
+/// Returns a random password in hexadecimal, which needs no quoting and can be selected with a double click.
+///
+/// # Errors
+/// Fails if the system's random number generator does.
+pub fn generate() -> Result<String, AdminError> {
+    let mut random = [0; RANDOM_BYTES];
+    getrandom::fill(&mut random)
+        .map_err(|error| AdminError::new(ErrorCode::Internal, error.to_string()))?;
+    Ok(HEXLOWER.encode(&random))
+}
 
 /// Checks the length of a new password.
 pub fn check(password: &str) -> Result<(), AdminError> {

@@ -19,6 +19,8 @@ use tokio::io::AsyncWriteExt as _;
 use crate::client::AdminClient;
 
 const NAMES: [&str; 3] = ["demo-1", "demo-2", "demo-3"];
+/// Index of the member that the user can crash. It leads after the transfer, and does not serve the console.
+const CRASHED: usize = 1;
 /// Directory of the backups, beside the data directories.
 const BACKUPS: &str = "backups";
 /// Timeout for each step of the startup.
@@ -30,6 +32,8 @@ pub(super) struct Cluster {
     dir: PathBuf,
     /// In the order of [`NAMES`].
     members: Vec<Child>,
+    /// Settings of each member, in the same order.
+    flags: Vec<Vec<OsString>>,
 }
 
 impl Cluster {
@@ -45,6 +49,7 @@ impl Cluster {
         Ok(Self {
             dir,
             members: Vec::new(),
+            flags: Vec::new(),
         })
     }
 
@@ -60,7 +65,9 @@ impl Cluster {
                 self.retry(async || join(&token, &flags).await).await?;
             }
 
-            self.spawn(name, &flags)?;
+            let member = self.spawn(name, &flags)?;
+            self.members.push(member);
+            self.flags.push(flags);
             self.retry(async || {
                 let raft = AdminClient::local(data_dir)
                     .get(endpoints::GetStatus)?
@@ -76,6 +83,19 @@ impl Cluster {
         }
 
         Ok(data_dirs)
+    }
+
+    /// Kills one member, or starts it if it has exited. Returns a message for the user.
+    pub(super) fn crash_or_start(&mut self) -> Result<String> {
+        let (name, member) = (NAMES[CRASHED], &mut self.members[CRASHED]);
+        if member.try_wait()?.is_none() {
+            member.kill()?;
+            member.wait()?;
+            return Ok(format!("Killed {name}. Press Enter to start it again.\n"));
+        }
+
+        self.members[CRASHED] = self.spawn(name, &self.flags[CRASHED])?;
+        Ok(format!("Started {name}. Press Enter to crash it again.\n"))
     }
 
     /// Waits until no member is left. A user may stop some of them to watch a failover.
@@ -109,17 +129,15 @@ impl Cluster {
     }
 
     /// Must run on the main thread: the parent-death signal is sent when the spawning thread exits.
-    fn spawn(&mut self, name: &str, flags: &[OsString]) -> Result<()> {
+    fn spawn(&self, name: &str, flags: &[OsString]) -> Result<Child> {
         let log = File::create(self.log_path(name)).context("failed to create a log file")?;
-        let member = kvorum()?
+        kvorum()?
             .args(["demo", "--member-of", &std::process::id().to_string(), "--"])
             .args(flags)
             .stdout(Stdio::null())
             .stderr(log)
             .spawn()
-            .with_context(|| format!("failed to start {name}"))?;
-        self.members.push(member);
-        Ok(())
+            .with_context(|| format!("failed to start {name}"))
     }
 
     /// Repeats a step until it succeeds, it times out, or a member exits.

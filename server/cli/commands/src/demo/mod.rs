@@ -4,6 +4,7 @@
 //! real clients, so all metrics in the console are measured.
 
 mod cluster;
+mod keyboard;
 mod sample_data;
 mod site;
 mod traffic;
@@ -16,14 +17,14 @@ use anyhow::{Context as _, Result};
 use clap::Args;
 use cluster::Cluster;
 use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
-use kvorum_admin_api::{ChangeMemberRequest, CreateSetupLinkRequest, MemberRole, endpoints};
+use kvorum_admin_api::{ChangeMemberRequest, MemberRole, Secret, UserChange, endpoints};
+use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 use kvorum_daemon::welcome;
 use kvorum_pki::shell_quote;
 use site::Service;
 use tokio::signal::unix::{SignalKind, signal};
 use traffic::Application;
 
-use crate::admin::setup_link;
 use crate::client::AdminClient;
 use crate::{block_on, print};
 
@@ -95,18 +96,16 @@ async fn serve(cluster: &mut Cluster) -> Result<()> {
         .context("failed to set up backups")?;
     dismiss_advice(first)?;
 
-    let link = setup_link(
-        &AdminClient::local(first),
-        &CreateSetupLinkRequest::default(),
-    )?
-    .url
-    .0;
+    let url = console_url(first)?;
+    let password = create_administrator(first).context("failed to create the user root")?;
     let program = welcome::program();
     let data_dir = shell_quote(&first.to_string_lossy());
     print(&format!(
         "
-Open the console and choose a password (single-use link, valid for 15 minutes):
-  {link}
+Open the console and sign in:
+  {url}
+  User:     {ROOT_USER}
+  Password: {password}
 
 Read the sample data from another terminal:
   {program} get --prefix /config/ --data-dir {data_dir}
@@ -114,26 +113,62 @@ Read the sample data from another terminal:
 Check the cluster status:
   {program} status --data-dir {data_dir}
 
-Print a new console link:
-  {program} admin login-link --data-dir {data_dir}
-
-The demo is running. Press Ctrl-C to stop it and delete its data.
+The demo is running. Press Enter to crash a member. Press Ctrl-C to stop the demo.
 "
     ));
 
     let simulations = applications.into_iter().map(Application::simulate);
     let traffic = futures_util::future::join_all(simulations);
-    let exited = async {
+    let transfer = async {
         tokio::time::sleep(TRANSFER_AFTER).await;
         // The user may have stopped a member by now, which is a leader change of their own or prevents this one.
         let _ = transfer_leadership(first);
-        cluster.all_exited().await
+        std::future::pending().await
     };
 
     tokio::select! {
             _ = traffic => unreachable!("a simulation never ends"),
-            error = exited => Err(error),
+            result = transfer => result,
+            result = crash_on_enter(cluster) => result,
     }
+}
+
+/// Crashes a member or starts it again whenever the user presses Enter. Returns only on an error.
+async fn crash_on_enter(cluster: &mut Cluster) -> Result<()> {
+    let mut presses = keyboard::enter_presses();
+    loop {
+        tokio::select! {
+            Some(()) = presses.recv() => {
+                print(&cluster.crash_or_start()?);
+            }
+            error = cluster.all_exited() => return Err(error),
+        }
+    }
+}
+
+fn console_url(data_dir: &Path) -> Result<String> {
+    let processes = AdminClient::local(data_dir).get(endpoints::ListProcesses)?;
+    let own = processes.iter().find(|process| process.is_self);
+    let url = own.and_then(|process| process.report()?.console_url.clone());
+    url.context("the first member has no console")
+}
+
+/// Creates the user root, and returns its password. Other users of this host can reach the console, so it is random.
+fn create_administrator(data_dir: &Path) -> Result<String> {
+    let password = kvorum_admin::password::generate()?;
+    let add = UserChange::AddUser {
+        name: ROOT_USER.to_owned(),
+        password: Some(Secret(password.clone())),
+    };
+    let grant = UserChange::GrantRole {
+        user: ROOT_USER.to_owned(),
+        role: ROOT_ROLE.to_owned(),
+    };
+
+    for change in [add, grant] {
+        AdminClient::local(data_dir).call(endpoints::ChangeUsers, &change)?;
+    }
+    Ok(password)
 }
 
 /// Dismisses the advice that applies to a real site only: to back up to another disk, and to send notifications.

@@ -1,7 +1,6 @@
 //! Generates an application's key or password and packs its files. Neither is stored or logged.
 
 use bytes::Bytes;
-use data_encoding::HEXLOWER;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
 use kvorum_admin_api::{ErrorCode, Secret, Timestamp, base64};
 use kvorum_member::MemberHandle;
@@ -14,8 +13,7 @@ use rustls::pki_types::CertificateDer;
 
 use super::snippets::{self, Connection};
 use crate::error::AdminError;
-
-const PASSWORD_BYTES: usize = 24;
+use crate::password;
 
 /// Files that authenticate an application, and how to renew them.
 pub(super) struct Issued {
@@ -82,9 +80,7 @@ pub(super) async fn generate_password(
     member: &MemberHandle,
     name: &str,
 ) -> Result<(Issued, Bytes), AdminError> {
-    let mut random = [0; PASSWORD_BYTES];
-    getrandom::fill(&mut random).map_err(internal)?;
-    let password = HEXLOWER.encode(&random);
+    let password = password::generate()?;
     let hash = member.auth().hash_password(password.clone().into()).await;
     let hash = hash.map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
 
