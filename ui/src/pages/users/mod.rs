@@ -1,20 +1,23 @@
 //! Users page: users, roles, permissions, and an access check.
 
 mod access;
+mod passwords;
 mod tables;
 
 use kvorum_admin_api::{UserChange, endpoints};
 use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::pages::users::url::{self, ACCESS_HREF, ROLES_HREF, USERS_HREF, UsersView};
-use kvorum_ui_logic::pages::users::{changes, forms};
+use kvorum_ui_logic::pages::users::{changes, forms, new_user};
 use leptos::prelude::*;
 
 use crate::api;
 use crate::async_value::use_async_value;
+use crate::auth::use_auth;
 use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
 use crate::query::use_query;
 use crate::shortcuts::EscapeTarget;
 use access::AccessCard;
+use passwords::PASSWORDS;
 
 const REFRESH_MS: u32 = 10_000;
 
@@ -42,7 +45,9 @@ pub(crate) fn UsersPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
     confirm.open_on_query("add", move || {
         let form = match view.get() {
-            UsersView::Users | UsersView::Access => forms::add_user(&store.get()?, send_change),
+            UsersView::Users | UsersView::Access => {
+                new_user::form(&store.get()?, send_change, PASSWORDS)
+            }
             UsersView::Roles => forms::add_role(send_change),
             UsersView::Role(role) => forms::grant_permission(&role, send_change),
         };
@@ -61,9 +66,13 @@ pub(crate) fn UsersPage() -> impl IntoView {
         view! { <PrimaryLink label href/> }
     };
 
+    let own_name = use_auth().current_user();
     let body = move |view: UsersView| {
         let (fetch, name): (fn(String) -> _, _) = match view {
-            UsersView::Users => (tables::fetch_users, String::new()),
+            UsersView::Users => (
+                tables::fetch_users,
+                own_name.get_untracked().unwrap_or_default(),
+            ),
             UsersView::Roles => (tables::fetch_roles, String::new()),
             UsersView::Role(role) => (tables::fetch_role, role),
             UsersView::Access => return view! { <AccessCard store refresh confirm/> }.into_any(),

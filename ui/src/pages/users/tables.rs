@@ -5,13 +5,14 @@ use kvorum_ui_logic::pages::users::tables::{
     authentication, find_unknown_clients, list_roles, list_users, permissions_of,
 };
 
+use super::passwords::PASSWORDS;
 use super::send_change;
 use crate::api;
 use crate::components::TablesFuture;
 
-/// Fetches the users and the authentication status.
-pub(super) fn fetch_users(_: String) -> TablesFuture {
-    Box::pin(async {
+/// Fetches the users and the authentication status. `own_name` is the signed-in user's.
+pub(super) fn fetch_users(own_name: String) -> TablesFuture {
+    Box::pin(async move {
         let store = api::get(endpoints::ListUsers).await?;
         // The clients that would lose access matter only while roles are not enforced.
         let watching = if store.is_enforced {
@@ -22,7 +23,7 @@ pub(super) fn fetch_users(_: String) -> TablesFuture {
         let clients = watching.map(|reports| find_unknown_clients(&store, &reports));
 
         Ok(vec![
-            list_users(&store, send_change),
+            list_users(&store, &own_name, send_change, PASSWORDS),
             authentication(&store, clients, send_change),
         ])
     })

@@ -6,6 +6,7 @@ use kvorum_admin_api::{
 };
 
 use super::changes::{ROOT, command, is_last_root, revoke_last_root};
+use super::new_user::Passwords;
 use super::roles::{role_names, summarize_role};
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;
@@ -33,14 +34,8 @@ const ACCESSES: [(&str, &str); 3] = [
     (WRITE, "Write only"),
 ];
 
-const PASSWORD: &str = "password";
-const METHODS: [(&str, &str); 2] = [
-    (PASSWORD, "Password or certificate"),
-    ("certificate", "Certificate only"),
-];
-
 /// Applies changes in order, and stops at the first failure.
-async fn apply_all(
+pub(super) async fn apply_all(
     changes: Vec<UserChange>,
     send: SendChange<UserChange>,
 ) -> Result<FormOutcome, ApiError> {
@@ -58,7 +53,7 @@ async fn apply_all(
 }
 
 /// Returns the equivalent commands, or an empty string while a name is missing.
-fn commands(changes: &[UserChange]) -> String {
+pub(super) fn commands(changes: &[UserChange]) -> String {
     let lines: Vec<String> = changes.iter().map(command).collect();
     if lines.iter().any(String::is_empty) {
         return String::new();
@@ -83,7 +78,7 @@ fn form(
     .keep_draft()
 }
 
-fn role_picker(store: &UsersResponse, selected: &[String]) -> FormField {
+pub(super) fn role_picker(store: &UsersResponse, selected: &[String]) -> FormField {
     let names = role_names(store);
     let label = |name: &&str| format!("{name}: {}", summarize_role(store, name));
     let labels: Vec<String> = names.iter().map(label).collect();
@@ -94,50 +89,38 @@ fn role_picker(store: &UsersResponse, selected: &[String]) -> FormField {
     FormField::picker("roles", "Roles", &options, selected)
 }
 
-/// Returns the form that adds a user and grants its roles.
-pub fn add_user(store: &UsersResponse, send: SendChange<UserChange>) -> Form {
-    let fields = vec![
-        FormField::text("name", "Username"),
-        FormField::select("method", "Authentication", &METHODS)
-            .hint("A certificate authenticates the user whose name is its subject."),
-        FormField::password("password", "Password").shown_if("method", &[PASSWORD]),
-        role_picker(store, &[]),
-    ];
-    form(
-        "Add user",
-        "Add user",
-        fields,
-        "",
-        |_, values| {
-            let name = values.get("name");
-            let add = UserChange::AddUser {
-                name: name.to_owned(),
-                password: (values.get("method") == PASSWORD)
-                    .then(|| Secret(values.get("password").to_owned())),
-            };
-            let grants = role_changes(name, &[], &values.selected("roles"));
-            [vec![add], grants].concat()
-        },
-        send,
-    )
-}
+/// Returns the form that sets a user's password, or generates one.
+pub(super) fn set_password(user: &str, send: SendChange<UserChange>, passwords: Passwords) -> Form {
+    let field = FormField::password("password", "New password")
+        .hint("Leave it empty to generate one. Ends the user's sessions and tokens.")
+        .optional();
+    let change = |name: &str, password: &str| UserChange::SetPassword {
+        name: name.to_owned(),
+        password: Secret(password.to_owned()),
+    };
 
-pub(super) fn set_password(user: &str, send: SendChange<UserChange>) -> Form {
-    let password = FormField::password("password", "New password")
-        .hint("Invalidates the user's sessions and tokens.");
-    form(
+    let name = user.to_owned();
+    let submit = move |values: FormValues| {
+        let name = name.clone();
+        async move {
+            if !values.get("password").is_empty() {
+                return apply_all(vec![change(&name, values.get("password"))], send).await;
+            }
+
+            let password = passwords.generate()?;
+            send(change(&name, &password)).await?;
+            Ok((passwords.show)(name, password))
+        }
+    };
+
+    let line = command(&change(user, ""));
+    Form::new(
         &format!("Set password of {user}"),
         "Set password",
-        vec![password],
-        user,
-        |user, values| {
-            vec![UserChange::SetPassword {
-                name: user.to_owned(),
-                password: Secret(values.get("password").to_owned()),
-            }]
-        },
-        send,
+        vec![field],
+        submit,
     )
+    .command(move |_| line.clone())
 }
 
 /// Returns the form for a user's roles. Revoking the root role from the last administrator needs a confirmation.
@@ -171,7 +154,7 @@ pub(super) fn edit_roles(
 
 /// Returns the grants and revocations that turn `held` into `wanted`. The root role is revoked last, because users who
 /// revoke their own can make no further changes.
-fn role_changes(user: &str, held: &[String], wanted: &[String]) -> Vec<UserChange> {
+pub(super) fn role_changes(user: &str, held: &[String], wanted: &[String]) -> Vec<UserChange> {
     let added = wanted.iter().filter(|role| !held.contains(role));
     let grants = added.map(|role| UserChange::GrantRole {
         user: user.to_owned(),
@@ -240,32 +223,47 @@ pub fn grant_permission(role: &str, send: SendChange<UserChange>) -> Form {
     )
 }
 
+/// Returns the permission for the keys with a prefix; for all keys if it is empty.
+pub(super) fn prefix_permission(prefix: &[u8], access: GrantedAccess) -> KeyPermission {
+    // Keys cannot be empty, so the range of all keys starts at the smallest possible key.
+    let (key, end) = match prefix {
+        [] => (&[0][..], vec![0]),
+        _ => (prefix, prefix_end(prefix)),
+    };
+    let keys = KeyRange {
+        key: ByteString::new(key),
+        range_end: Some(ByteString::new(&end)),
+    };
+    KeyPermission { keys, access }
+}
+
 /// Builds the grant from the form values. Returns `None` while a required key is empty.
 fn grant(role: &str, values: &FormValues) -> Option<UserChange> {
     let key = values.get("key").as_bytes();
-    let (key, end) = match (values.get("scope"), values.get("end")) {
-        // Keys cannot be empty, so the range of all keys starts at the smallest possible key.
-        (ALL, _) => (&[0][..], Some(vec![0])),
-        _ if key.is_empty() => return None,
-        (PREFIX, _) => (key, Some(prefix_end(key))),
-        (RANGE, "") => (key, Some(vec![0])),
-        (RANGE, end) => (key, Some(end.as_bytes().to_vec())),
-        _ => (key, None),
+    let access = match values.get("access") {
+        READ => GrantedAccess::Read,
+        WRITE => GrantedAccess::Write,
+        _ => GrantedAccess::ReadWrite,
+    };
+    let until = |end: Option<&[u8]>| KeyPermission {
+        keys: KeyRange {
+            key: ByteString::new(key),
+            range_end: end.map(ByteString::new),
+        },
+        access,
     };
 
+    let permission = match (values.get("scope"), values.get("end")) {
+        (ALL, _) => prefix_permission(b"", access),
+        _ if key.is_empty() => return None,
+        (PREFIX, _) => prefix_permission(key, access),
+        (RANGE, "") => until(Some(&[0])),
+        (RANGE, end) => until(Some(end.as_bytes())),
+        _ => until(None),
+    };
     Some(UserChange::GrantPermission {
         role: role.to_owned(),
-        permission: KeyPermission {
-            keys: KeyRange {
-                key: ByteString::new(key),
-                range_end: end.as_deref().map(ByteString::new),
-            },
-            access: match values.get("access") {
-                READ => GrantedAccess::Read,
-                WRITE => GrantedAccess::Write,
-                _ => GrantedAccess::ReadWrite,
-            },
-        },
+        permission,
     })
 }
 

@@ -6,6 +6,7 @@ use kvorum_admin_api::{
 
 use super::changes::{ROOT, action, guard_last_root, is_last_root, is_root};
 use super::forms;
+use super::new_user::Passwords;
 use super::roles::{access, format_range, role_names, summarize_role};
 use super::url::role_href;
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
@@ -13,15 +14,24 @@ use crate::components::tables::data_tables::{Cell, DataTable, TableRow};
 use crate::text::bytes::escaped;
 use crate::text::client_name::describe_client;
 
-/// Builds the table of users.
-pub fn list_users(store: &UsersResponse, send: SendChange<UserChange>) -> DataTable {
+/// Builds the table of users. `own_name` is the signed-in user's.
+pub fn list_users(
+    store: &UsersResponse,
+    own_name: &str,
+    send: SendChange<UserChange>,
+    passwords: Passwords,
+) -> DataTable {
     let row = |user: &UserSummary| {
         let link = |role: &String| (escaped(role.as_bytes()), role_href(role));
         let no_roles = if user.roles.is_empty() { "none" } else { "" };
 
         let mut actions = vec![("Edit roles", forms::edit_roles(store, user, send).into())];
-        if user.has_password {
-            actions.push(("Set password", forms::set_password(&user.name, send).into()));
+        // A new password ends the session before it could be shown, so users change their own under Account.
+        if user.has_password && user.name != own_name {
+            actions.push((
+                "Set password",
+                forms::set_password(&user.name, send, passwords).into(),
+            ));
         }
         actions.push(delete_user(store, &user.name, send));
 

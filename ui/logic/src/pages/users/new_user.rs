@@ -1,0 +1,211 @@
+//! The form that gives a colleague access: a user, a role for a prefix, and a generated password.
+
+use kvorum_admin_api::{GrantedAccess, RoleSummary, Secret, UserChange, UsersResponse};
+
+use super::changes::ROOT;
+use super::forms::{apply_all, commands, prefix_permission, role_changes, role_picker};
+use crate::api::ApiError;
+use crate::components::dialogs::confirm::SendChange;
+use crate::components::dialogs::confirm::form::{Form, FormField, FormOutcome, FormValues};
+
+const VIEWER: &str = "viewer";
+const EDITOR: &str = "editor";
+const ADMINISTRATOR: &str = "administrator";
+const CUSTOM: &str = "custom";
+const KINDS: [(&str, &str); 4] = [
+    (VIEWER, "Viewer: reads keys"),
+    (EDITOR, "Editor: reads and writes keys"),
+    (ADMINISTRATOR, "Administrator: full access"),
+    (CUSTOM, "Existing roles"),
+];
+
+/// What the user enters as the prefix to mean all keys. An empty field is too easily an oversight.
+const ALL_KEYS: &str = "*";
+
+/// 32 characters, without those that look alike.
+const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
+
+/// Random bytes for one password, of which 100 bits are used.
+pub type PasswordSeed = [u8; 20];
+
+/// The parts of handling a generated password that need a browser.
+#[derive(Clone, Copy)]
+pub struct Passwords {
+    /// Returns bytes from a cryptographically secure generator.
+    pub seed: fn() -> Result<PasswordSeed, ApiError>,
+    /// Returns the outcome that shows a user's name and password.
+    pub show: fn(String, String) -> FormOutcome,
+}
+
+impl Passwords {
+    /// Returns a password such as `k7mqx-2pdwa-h4zte-9cbvn`, which can be read out and typed.
+    pub(super) fn generate(self) -> Result<String, ApiError> {
+        let letter = |byte: &u8| char::from(ALPHABET[usize::from(*byte) % ALPHABET.len()]);
+        let seed = (self.seed)()?;
+        let groups = seed
+            .chunks(5)
+            .map(|group| group.iter().map(letter).collect());
+        Ok(groups.collect::<Vec<String>>().join("-"))
+    }
+}
+
+/// Returns the form that adds a user.
+pub fn form(store: &UsersResponse, send: SendChange<UserChange>, passwords: Passwords) -> Form {
+    let fields = vec![
+        FormField::text("name", "Username")
+            .hint("A client certificate with this name gets the same access."),
+        FormField::select("kind", "Access", &KINDS),
+        FormField::text("prefix", "Prefix")
+            .placeholder("/config/")
+            .hint("Enter * for all keys.")
+            .shown_if("kind", &[VIEWER, EDITOR]),
+        role_picker(store, &[]).shown_if("kind", &[CUSTOM]),
+        FormField::checkbox("certificate", "Certificate only, without a password", false)
+            .shown_if("kind", &[ADMINISTRATOR, CUSTOM]),
+    ];
+
+    let (for_submit, for_command) = (store.clone(), store.clone());
+    let submit = move |values: FormValues| {
+        let store = for_submit.clone();
+        async move {
+            let password = passwords.generate()?;
+            let outcome = apply_all(changes(&store, &values, &password)?, send).await?;
+            Ok(if values.is_checked("certificate") {
+                outcome
+            } else {
+                (passwords.show)(values.get("name").trim().to_owned(), password)
+            })
+        }
+    };
+    let command = move |values: &FormValues| {
+        let changes = changes(&for_command, values, "");
+        changes
+            .map(|changes| commands(&changes))
+            .unwrap_or_default()
+    };
+
+    Form::new("Add user", "Add user", fields, submit)
+        .text("The password is generated, and shown once.")
+        .command(command)
+        .keep_draft()
+}
+
+/// Returns the changes for the form's values. The role comes first, so that a failure leaves no user without access.
+fn changes(
+    store: &UsersResponse,
+    values: &FormValues,
+    password: &str,
+) -> Result<Vec<UserChange>, ApiError> {
+    let name = values.get("name").trim();
+    if name.is_empty() {
+        return Err(ApiError::invalid_input("enter a username"));
+    }
+    if store.users.iter().any(|user| user.name == name) {
+        return Err(ApiError::invalid_input(
+            "a user or an application has this name: choose another one",
+        ));
+    }
+
+    let (mut changes, roles) = match values.get("kind") {
+        ADMINISTRATOR => (Vec::new(), vec![ROOT.to_owned()]),
+        CUSTOM => (Vec::new(), values.selected("roles")),
+        kind => {
+            let prefix = values.get("prefix").trim();
+            let role = format!("{kind}:{prefix}");
+            (prepare_role(store, &role, kind, prefix)?, vec![role])
+        }
+    };
+
+    changes.push(UserChange::AddUser {
+        name: name.to_owned(),
+        password: (!values.is_checked("certificate")).then(|| Secret(password.to_owned())),
+    });
+    changes.extend(role_changes(name, &[], &roles));
+    Ok(changes)
+}
+
+/// Returns the changes that create the role for this kind of access to a prefix. All users with that access share it.
+fn prepare_role(
+    store: &UsersResponse,
+    role: &str,
+    kind: &str,
+    prefix: &str,
+) -> Result<Vec<UserChange>, ApiError> {
+    let access = if kind == EDITOR {
+        GrantedAccess::ReadWrite
+    } else {
+        GrantedAccess::Read
+    };
+    let permission = match prefix {
+        ALL_KEYS => prefix_permission(b"", access),
+        _ if prefix.is_empty() || prefix.ends_with('*') => {
+            return Err(ApiError::invalid_input(
+                "enter a prefix without a wildcard, such as /config/, or * for all keys",
+            ));
+        }
+        _ => prefix_permission(prefix.as_bytes(), access),
+    };
+
+    let add = UserChange::AddRole {
+        name: role.to_owned(),
+    };
+    let grant = UserChange::GrantPermission {
+        role: role.to_owned(),
+        permission: permission.clone(),
+    };
+    match store.roles.iter().find(|existing| existing.name == role) {
+        None => Ok(vec![add, grant]),
+        Some(RoleSummary { permissions, .. }) if *permissions == [permission] => Ok(Vec::new()),
+        Some(_) => Err(ApiError::invalid_input(&format!(
+            "the role {role} has other permissions than its name says: delete it, or choose it under Existing roles"
+        ))),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn line(store: &UsersResponse, kind: &str, prefix: &str) -> Option<String> {
+        let values = FormValues::of(&[("name", " eve "), ("kind", kind), ("prefix", prefix)]);
+        let changes = changes(store, &values, "secret").ok()?;
+        Some(commands(&changes).replace("etcdctl ", "").replace('\'', ""))
+    }
+
+    #[test]
+    fn grants_exactly_the_chosen_access() {
+        let mut store = UsersResponse::default();
+        let user = "user add eve && user grant-role eve";
+        let new_role = |role: &str, permission: &str| {
+            Some(format!(
+                "role add {role} && role grant-permission {role} {permission} --prefix && {user} {role}"
+            ))
+        };
+        assert_eq!(
+            line(&store, VIEWER, "/a/"),
+            new_role("viewer:/a/", "read /a/")
+        );
+        assert_eq!(
+            line(&store, EDITOR, "*"),
+            new_role("editor:*", "readwrite ")
+        );
+        assert_eq!(
+            line(&store, ADMINISTRATOR, ""),
+            Some(format!("{user} root"))
+        );
+        assert_eq!(line(&store, VIEWER, " "), None);
+        assert_eq!(line(&store, VIEWER, "/a/*"), None);
+
+        store.roles.push(RoleSummary {
+            name: "viewer:/a/".to_owned(),
+            permissions: vec![prefix_permission(b"/a/", GrantedAccess::Read)],
+        });
+        assert_eq!(
+            line(&store, VIEWER, "/a/"),
+            Some(format!("{user} viewer:/a/"))
+        );
+
+        store.roles[0].permissions[0].access = GrantedAccess::ReadWrite;
+        assert_eq!(line(&store, VIEWER, "/a/"), None, "a viewer could write");
+    }
+}
