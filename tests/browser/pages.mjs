@@ -41,7 +41,7 @@ const ROOT_PAGES = {
   Recovery: "/recovery",
   Backups: "/backups",
   Applications: "/applications",
-  Users: "/users",
+  "Users and roles": "/users",
   Certificates: "/certificates",
   Settings: "/settings",
   Notifications: "/notifications",
@@ -270,7 +270,7 @@ await check("restricts a user with one prefix", async () => {
     await audit(page);
     await page.screenshot({ path: join(out, `bob-${name.toLowerCase()}.png`), fullPage: true });
   }
-  await page.goto(base + ROOT_PAGES.Users);
+  await page.goto(base + ROOT_PAGES["Users and roles"]);
   await heading("Access denied").waitFor();
   await page.goto(`${base}/leases?view=locks`);
   await page.getByText("Leases and locks on keys that you may not read are hidden.").waitFor();

@@ -16,15 +16,14 @@ export async function checkUsers(browser, base, capture) {
     await dialog.getByRole("button", { name, exact: true }).click();
     await dialog.waitFor({ state: "hidden" });
   };
-  const names = () => page.getByRole("region", { name: "Users" }).locator("tbody td:first-child").allInnerTexts();
+  const names = () => page.getByRole("region", { name: "Users", exact: true }).locator("tbody td:first-child").allInnerTexts();
 
   await check("adds a role and grants a permission", async () => {
     await page.goto(base);
     await pageHeading(page, "Overview").waitFor();
     await page.keyboard.press("g");
     await page.keyboard.press("a");
-    await link("Users").click();
-    await link("Roles").click();
+    await link("Users and roles").click();
     await button("Add role").click();
     await field("Role name").fill("tour");
     await field("Prefix").fill("app/");
@@ -63,8 +62,9 @@ export async function checkUsers(browser, base, capture) {
   });
 
   await check("sorts and filters the users", async () => {
-    await button("Name").click();
-    await button("Name").click();
+    const byName = page.getByRole("region", { name: "Users", exact: true }).getByRole("button", { name: "Name" });
+    await byName.click();
+    await byName.click();
     await page.locator('th[aria-sort="descending"]').waitFor();
     expect(`${await names()}` === "root,eve", `${await names()}`);
     await field("Filter Users").fill("TOUR");
@@ -84,7 +84,6 @@ export async function checkUsers(browser, base, capture) {
 
   await check("access check names the granting role", async () => {
     const key = page.getByLabel("Key or prefix");
-    await link("Check access").click();
     await field("User").selectOption("eve");
     await key.fill("app/config");
     await button("Check").click();
@@ -105,15 +104,13 @@ export async function checkUsers(browser, base, capture) {
   });
 
   await check("revokes a role, and deletes a user and a role", async () => {
-    await page.getByRole("navigation", { name: "Tabs" }).getByRole("link", { name: "Users" }).click();
-    await button("Edit roles: eve").click();
-    await dialog.getByLabel("tour:").uncheck();
+    await button("Edit users: tour").click();
+    await dialog.getByLabel("eve").uncheck();
     await confirm("Save", "etcdctl user revoke-role eve tour");
     await page.getByRole("row", { name: /^eve .* none/ }).waitFor();
     await chooseRowAction(page, "Delete", "eve");
     await confirm("Delete", "etcdctl user delete eve");
     await button("More actions: eve").waitFor({ state: "detached" });
-    await link("Roles").click();
     await chooseRowAction(page, "Delete", "tour");
     await confirm("Delete", "etcdctl role delete tour");
     await link("tour").waitFor({ state: "detached" });

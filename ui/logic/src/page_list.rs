@@ -60,7 +60,7 @@ pub(crate) static PAGES: &[PageInfo] = &[
     root("/backups", "Backups", Menu("Backups", IconName::Archive, "b")),
     root("/backups/snapshots", "Snapshot file", Tab),
     root("/applications", "Applications", Menu("Access", IconName::Shield, "a")),
-    root("/users", "Users", Tab),
+    root("/users", "Users and roles", Tab),
     root("/certificates", "Certificates", Tab),
     root("/settings", "Settings", Menu("Settings", IconName::Sliders, "t")),
     root("/notifications", "Notifications", Tab),
@@ -87,9 +87,6 @@ const VIEWS: &[(&str, &str)] = &[
     ("/events?kind=leader", "Leader changes"),
     ("/storage", "Usage"),
     ("/backups", "Continuous"),
-    ("/users", "Users"),
-    ("/users?view=roles", "Roles"),
-    ("/users?view=access", "Check access"),
     ("/settings", "Cluster"),
     ("/settings?tab=members", "Per member"),
 ];

@@ -114,14 +114,10 @@ const ROOT_ACTIONS: &[Action] = &[
     ("Add user", "/users?add=1", "new create account"),
     (
         "Add role",
-        "/users?view=roles&add=1",
+        "/users?add-role=1",
         "new create grant permission rbac",
     ),
-    (
-        "Check access",
-        "/users?view=access",
-        "permission denied role",
-    ),
+    ("Check access", "/users", "permission denied role"),
     ("Enable or disable authentication", "/users", "rbac"),
     (
         "New administrator certificate",

@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::{UsersResponse, endpoints};
 use kvorum_ui_logic::pages::users::access::describe;
-use kvorum_ui_logic::pages::users::url::{ACCESS_HREF, AccessCheck};
+use kvorum_ui_logic::pages::users::url::{AccessCheck, USERS_HREF};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -67,10 +67,11 @@ fn CheckForm(
             is_prefix: is_prefix.get_untracked() || name.is_empty(),
             name,
         };
-        navigate(
-            &format!("{ACCESS_HREF}&{}", check.query()),
-            NavigateOptions::default(),
-        );
+        let options = NavigateOptions {
+            scroll: false,
+            ..NavigateOptions::default()
+        };
+        navigate(&format!("{USERS_HREF}?{}", check.query()), options);
     };
 
     let option = move |name: String| {

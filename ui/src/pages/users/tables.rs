@@ -10,7 +10,7 @@ use super::send_change;
 use crate::api;
 use crate::components::TablesFuture;
 
-/// Fetches the users and the authentication status. `own_name` is the signed-in user's.
+/// Fetches the users, the roles and the authentication status. `own_name` is the signed-in user's.
 pub(super) fn fetch_users(own_name: String) -> TablesFuture {
     Box::pin(async move {
         let store = api::get(endpoints::ListUsers).await?;
@@ -24,18 +24,9 @@ pub(super) fn fetch_users(own_name: String) -> TablesFuture {
 
         Ok(vec![
             list_users(&store, &own_name, send_change, PASSWORDS),
+            list_roles(&store, send_change),
             authentication(&store, clients, send_change),
         ])
-    })
-}
-
-/// Fetches the roles.
-pub(super) fn fetch_roles(_: String) -> TablesFuture {
-    Box::pin(async {
-        Ok(vec![list_roles(
-            &api::get(endpoints::ListUsers).await?,
-            send_change,
-        )])
     })
 }
 

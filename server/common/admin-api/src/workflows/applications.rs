@@ -21,6 +21,9 @@ pub struct ApplicationsResponse {
     pub other_denials: Vec<Denial>,
 }
 
+/// Start of the name of an application's role. The application's name follows.
+pub const ROLE_PREFIX: &str = "app:";
+
 /// Requests of one user, with the same operation and keys, that were denied in the last day and would be denied again.
 ///
 /// Each member keeps the last few of each user in memory, and forgets them when it restarts.

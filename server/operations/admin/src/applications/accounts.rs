@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 use kvorum_admin_api::ErrorCode;
-use kvorum_admin_api::applications::{Application, KeyScope, OtherRole};
+use kvorum_admin_api::applications::{Application, KeyScope, OtherRole, ROLE_PREFIX};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
 use kvorum_member::{AuthInfo, MemberHandle};
@@ -23,7 +23,6 @@ use crate::error::AdminError;
 use crate::text::quote;
 use crate::users;
 
-const ROLE_PREFIX: &str = "app:";
 const NAME_BYTES_MAX: usize = 63;
 const PREFIX_BYTES_MAX: usize = 256;
 const PREFIXES_MAX: usize = 32;
@@ -286,7 +285,7 @@ impl Accounts<'_> {
                  add {name}` and no flags for the access"
             )
         } else if store.user(name).is_some() {
-            format!("user {name} already exists: manage it on the Users page")
+            format!("user {name} already exists: manage it under Users and roles")
         } else if self.member.ca_state().is_user_revoked(name) {
             format!("user {name} is revoked: run `kvorum cert unrevoke --user={name}`")
         } else {

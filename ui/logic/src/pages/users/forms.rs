@@ -152,6 +152,46 @@ pub(super) fn edit_roles(
         .command(move |values| commands(&changes(values)))
 }
 
+/// Returns the form for the users and applications that have a role.
+pub(super) fn edit_holders(
+    store: &UsersResponse,
+    role: &str,
+    send: SendChange<UserChange>,
+) -> Form {
+    let holders = store
+        .users
+        .iter()
+        .filter(|user| user.roles.iter().any(|held| held == role));
+    let holders: Vec<String> = holders.map(|user| user.name.clone()).collect();
+    let options: Vec<_> = store
+        .users
+        .iter()
+        .map(|user| (&*user.name, &*user.name))
+        .collect();
+    let fields = vec![FormField::picker(
+        "users",
+        "Users and applications",
+        &options,
+        &holders,
+    )];
+
+    let (title, role) = (format!("Users of {role}"), [role.to_owned()]);
+    let changes = move |values: &FormValues| {
+        let wanted = values.selected("users");
+        let added = wanted.iter().filter(|user| !holders.contains(user));
+        let removed = holders.iter().filter(|user| !wanted.contains(user));
+        let grants = added.flat_map(|user| role_changes(user, &[], &role));
+        let revocations = removed.flat_map(|user| role_changes(user, &role, &[]));
+        grants.chain(revocations).collect::<Vec<_>>()
+    };
+
+    let to_apply = changes.clone();
+    Form::new(&title, "Save", fields, move |values| {
+        apply_all(to_apply(&values), send)
+    })
+    .command(move |values| commands(&changes(values)))
+}
+
 /// Returns the grants and revocations that turn `held` into `wanted`. The root role is revoked last, because users who
 /// revoke their own can make no further changes.
 pub(super) fn role_changes(user: &str, held: &[String], wanted: &[String]) -> Vec<UserChange> {

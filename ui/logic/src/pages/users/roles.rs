@@ -1,14 +1,39 @@
 //! Roles and their permissions as text.
 
-use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange, UsersResponse};
+use kvorum_admin_api::applications::ROLE_PREFIX;
+use kvorum_admin_api::{
+    ByteString, GrantedAccess, KeyPermission, KeyRange, UserSummary, UsersResponse,
+};
 
 use super::changes::ROOT;
 use crate::text::bytes::{self, escaped, prefix_end};
 
-/// Returns all role names, including the built-in root role even if it was never added.
+/// Returns `true` for the user of an application, which has its own page. One with the root role is an administrator too.
+pub(super) fn is_application(user: &UserSummary) -> bool {
+    let mut roles = user.roles.iter();
+    roles.clone().all(|role| role != ROOT) && roles.any(|role| is_own_role(user, role))
+}
+
+fn is_own_role(user: &UserSummary, role: &str) -> bool {
+    role.strip_prefix(ROLE_PREFIX) == Some(&user.name)
+}
+
+/// Returns the role names, without those that only their application has. The built-in root role is included even if it was
+/// never added.
 pub(super) fn role_names(store: &UsersResponse) -> Vec<&str> {
+    let is_listed = |role: &&str| {
+        let mut holders = store
+            .users
+            .iter()
+            .filter(|user| user.roles.iter().any(|held| held == role));
+        let is_private = holders
+            .next()
+            .is_some_and(|user| is_application(user) && is_own_role(user, role));
+        !is_private || holders.next().is_some()
+    };
+
     let names = store.roles.iter().map(|role| role.name.as_str());
-    let mut names: Vec<&str> = names.collect();
+    let mut names: Vec<&str> = names.filter(is_listed).collect();
     if !names.contains(&ROOT) {
         names.push(ROOT);
     }

@@ -7,7 +7,7 @@ use kvorum_admin_api::{
 use super::changes::{ROOT, action, guard_last_root, is_last_root, is_root};
 use super::forms;
 use super::new_user::Passwords;
-use super::roles::{access, format_range, role_names, summarize_role};
+use super::roles::{access, format_range, is_application, role_names, summarize_role};
 use super::url::role_href;
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
 use crate::components::tables::data_tables::{Cell, DataTable, TableRow};
@@ -48,7 +48,12 @@ pub fn list_users(
     DataTable {
         title: "Users".to_owned(),
         columns: &["Name", "Authentication", "Roles"],
-        rows: store.users.iter().map(row).collect(),
+        rows: store
+            .users
+            .iter()
+            .filter(|user| !is_application(user))
+            .map(row)
+            .collect(),
         empty: "No users.".to_owned(),
         ..DataTable::default()
     }
@@ -100,10 +105,7 @@ pub fn list_roles(store: &UsersResponse, send: SendChange<UserChange>) -> DataTa
 
         let mut actions = Vec::new();
         if name != ROOT {
-            actions.push((
-                "Grant permission",
-                forms::grant_permission(name, send).into(),
-            ));
+            actions.push(("Edit users", forms::edit_holders(store, name, send).into()));
         }
         // The built-in root role cannot be deleted unless it was added explicitly.
         if store.roles.iter().any(|role| role.name == name) {
@@ -411,6 +413,22 @@ mod tests {
                 .title
                 .starts_with("Unknown")
         );
+    }
+
+    #[test]
+    fn applications_are_not_repeated() {
+        let mut store = store();
+        store.roles[0].name = "app:shop".into();
+        store.users[0].name = "shop".into();
+        store.users[0].roles = vec!["app:shop".into()];
+        assert!(is_application(&store.users[0]));
+        assert_eq!(role_names(&store), [ROOT]);
+
+        // Access beyond the application's must stay in sight.
+        store.users[1].roles.push("app:shop".into());
+        assert_eq!(role_names(&store), ["app:shop", ROOT]);
+        store.users[0].roles.push(ROOT.into());
+        assert!(!is_application(&store.users[0]));
     }
 
     #[test]

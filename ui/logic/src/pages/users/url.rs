@@ -2,48 +2,12 @@
 
 use crate::keys_url::escape;
 
-/// URL of the list of users.
+/// URL of the lists of users and roles.
 pub const USERS_HREF: &str = "/users";
-/// URL of the list of roles.
-pub const ROLES_HREF: &str = "/users?view=roles";
-/// URL of the access check.
-pub const ACCESS_HREF: &str = "/users?view=access";
 
 /// Returns the URL of a role's permissions.
 pub fn role_href(name: &str) -> String {
     format!("{USERS_HREF}?role={}", escape(name))
-}
-
-/// View selected by the URL.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum UsersView {
-    Users,
-    Roles,
-    /// Permissions of this role.
-    Role(String),
-    /// Access check.
-    Access,
-}
-
-impl UsersView {
-    /// Returns the view that the query parameters select.
-    pub fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
-        match (get("role"), get("view").as_deref()) {
-            (Some(role), _) if !role.is_empty() => Self::Role(role),
-            (_, Some("roles")) => Self::Roles,
-            (_, Some("access")) => Self::Access,
-            _ => Self::Users,
-        }
-    }
-
-    /// Returns the URL of the tab that contains the view.
-    pub fn tab(&self) -> &'static str {
-        match self {
-            Self::Users => USERS_HREF,
-            Self::Roles | Self::Role(_) => ROLES_HREF,
-            Self::Access => ACCESS_HREF,
-        }
-    }
 }
 
 /// Parameters of an access check.
@@ -90,14 +54,6 @@ mod tests {
 
     #[test]
     fn url_round_trips() {
-        for href in [USERS_HREF, ROLES_HREF, ACCESS_HREF] {
-            assert_eq!(UsersView::parse(parameters(href)).tab(), href);
-        }
-        assert_eq!(
-            UsersView::parse(parameters(&role_href("app"))),
-            UsersView::Role("app".into())
-        );
-
         for query in ["user=ada&key=app/x", "user=ada&prefix="] {
             let check = AccessCheck::parse(parameters(query)).expect("complete");
             assert_eq!(check.query(), query);
