@@ -149,8 +149,7 @@ await step("backs up to S3", "backups", async () => {
 });
 
 await step("upgrades all members, including the one that serves the page", "upgrade", async () => {
-  await open("Members", "/members");
-  await page.getByRole("link", { name: "Upgrade" }).click();
+  await open("Upgrade", "/upgrade");
   const members = (status) => page.getByRole("row").getByText(status, { exact: true });
   await members("Up to date").nth(2).waitFor();
   expect(await button("Start upgrade").isDisabled(), "there is nothing to upgrade");

@@ -1,5 +1,8 @@
 //! List of pages, which drives the menu, its tabs, window titles, keyboard shortcuts and the command palette.
 
+use kvorum_admin_api::Overview;
+use kvorum_admin_api::health::{CheckName, HealthCheck};
+
 use crate::icons::IconName;
 use Place::{Menu, Tab, Unlisted};
 
@@ -103,6 +106,26 @@ impl PageInfo {
         }
     }
 
+    /// Returns `false` for a page about a situation that the cluster is not in. It then has no tab, and only links and the
+    /// command palette lead to it.
+    pub fn applies_to(&self, overview: &Overview) -> bool {
+        let is_failing = |names: [CheckName; 2]| {
+            let is_named = |check: &HealthCheck| {
+                names.contains(&check.name) && check.known_severity().is_some()
+            };
+            overview.checks.iter().any(is_named)
+        };
+
+        match self.path {
+            "/upgrade" => {
+                overview.feature_level.next_level.is_some()
+                    || is_failing([CheckName::RestartPending, CheckName::MixedVersions])
+            }
+            "/recovery" => is_failing([CheckName::Quorum, CheckName::ForcedRecovery]),
+            _ => true,
+        }
+    }
+
     /// Returns `true` if the page's heading or one of its tabs already says `title`.
     pub fn is_titled(&self, title: &str) -> bool {
         self.name == title || self.tabs().iter().any(|(_, label)| *label == title)
@@ -142,6 +165,8 @@ pub fn menu() -> impl Iterator<Item = (&'static PageInfo, &'static str, IconName
 
 #[cfg(test)]
 mod tests {
+    use kvorum_admin_api::health::CheckSeverity;
+
     use super::*;
 
     #[test]
@@ -151,6 +176,28 @@ mod tests {
             window_title("/watches", "store-17", Some("Member down")),
             "Member down · store-17 · Watches · kvorum"
         );
+    }
+
+    #[test]
+    fn upgrade_and_recovery_have_tabs_only_when_they_apply() {
+        let tabs = |failing: Option<CheckName>| {
+            let check = |name| HealthCheck::new(name, CheckSeverity::Advice, "", String::new());
+            let overview = Overview {
+                checks: failing.map(check).into_iter().collect(),
+                ..Overview::default()
+            };
+            let pages = group("/members")
+                .iter()
+                .filter(|page| page.applies_to(&overview));
+            pages.map(|page| page.name).collect::<Vec<_>>()
+        };
+
+        assert_eq!(tabs(None), ["Members"]);
+        assert_eq!(
+            tabs(Some(CheckName::RestartPending)),
+            ["Members", "Upgrade"]
+        );
+        assert_eq!(tabs(Some(CheckName::Quorum)), ["Members", "Recovery"]);
     }
 
     #[test]

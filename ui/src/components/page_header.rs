@@ -1,11 +1,13 @@
 //! Page heading with its tabs and its primary action.
 
+use kvorum_admin_api::Overview;
 use kvorum_ui_logic::charts::chart_span::{keep_span, replace_parameters};
 use kvorum_ui_logic::page_list::{self, PageInfo, Place};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
+use crate::live_context::use_live;
 use crate::query::use_query;
 
 /// Heading of a page: the name of its menu entry, one line of help, and the tabs of that entry.
@@ -31,20 +33,34 @@ pub(crate) fn PageHeader(
     };
 
     let is_root = use_auth().is_root().get_untracked();
-    let query = use_query();
-    let tab = |(url, label): (&'static str, &'static str)| {
+    let (query, search) = (use_query(), location.search);
+    let tab = move |(url, label): (&'static str, &'static str)| {
         let href = move || match query.with(|query| query.get("prefix")) {
             Some(prefix) if url == "/keys/undelete" => {
                 replace_parameters(url, "", &[("prefix", Some(&prefix))])
             }
-            _ => keep_span(url, &location.search.get()),
+            _ => keep_span(url, &search.get()),
         };
         let is_current =
             move || view.map(|view| view.get()).or(page.map(|page| page.path)) == Some(url);
         view! { <a href=href data-noscroll="" aria-current=move || is_current().then_some("page")>{label}</a> }
     };
-    let permitted = group.iter().filter(|page| is_root || !page.requires_root);
-    let tabs: Vec<_> = permitted.flat_map(PageInfo::tabs).map(tab).collect();
+
+    let live = use_live().live;
+    let listed = Memo::new(move |_| {
+        let applies = |other: &PageInfo| {
+            live.with(|live| {
+                other.applies_to(live.overview.as_ref().unwrap_or(&Overview::default()))
+            })
+        };
+        let permitted = group.iter().filter(|other| is_root || !other.requires_root);
+        let shown = permitted.filter(|other| Some(*other) == page || applies(other));
+        shown.flat_map(PageInfo::tabs).collect::<Vec<_>>()
+    });
+    let tabs = move || {
+        let listed = listed.get();
+        (listed.len() > 1).then(|| view! { <nav class="tabs" aria-label="Tabs">{listed.into_iter().map(tab).collect_view()}</nav> })
+    };
 
     view! {
         <header class="head page-header">
@@ -52,7 +68,7 @@ pub(crate) fn PageHeader(
             <p class="muted">{help}</p>
             {children.map(|children| children())}
         </header>
-        {(tabs.len() > 1).then(|| view! { <nav class="tabs" aria-label="Tabs">{tabs}</nav> })}
+        {tabs}
     }
     .into_any()
 }

@@ -227,4 +227,7 @@ fn same_status(a: &Overview, b: &Overview) -> bool {
         && a.members == b.members
         && a.alarms == b.alarms
         && a.checks == b.checks
+        // The remaining time changes with every sample.
+        && a.feature_level.level == b.feature_level.level
+        && a.feature_level.next_level == b.feature_level.next_level
 }
