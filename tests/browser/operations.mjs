@@ -13,7 +13,7 @@ import { createServer } from "node:http";
 import { join, resolve } from "node:path";
 import { json } from "node:stream/consumers";
 import { audit } from "./audit.mjs";
-import { Browser, pageHeading } from "./browser.mjs";
+import { Browser, chooseFromMenu, pageHeading } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
 import { Cluster, run } from "./cluster.mjs";
 import { alertBanner, openAttention } from "./overview.mjs";
@@ -212,7 +212,7 @@ await step("undeletes an application's prefix after a compaction", "undeleted", 
   await asApplication("etcdctl txn", `\n${puts.join("")}\n\n`);
   await asApplication("etcdctl del --prefix /billing/customers/");
   await open("Storage", "/storage");
-  await button("Compact history").click();
+  await chooseFromMenu(page, "More actions", "Compact history");
   await field("Revisions to keep").fill("0");
   await button("Preview").click();
   await submit("Compact");

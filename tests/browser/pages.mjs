@@ -10,6 +10,7 @@ import { join } from "node:path";
 import { audit } from "./audit.mjs";
 import { Browser, chooseFromMenu, openMenu, pageHeading } from "./browser.mjs";
 import { check, expect, finish } from "./checks.mjs";
+import { Client, toBase64 } from "./watches.mjs";
 
 const [link, out] = process.argv.slice(2);
 if (!link?.includes("/setup#") || !out) {
@@ -55,12 +56,6 @@ const button = (name) => page.getByRole("button", { name, exact: true });
 
 /** Waits until the page has finished loading. */
 const settled = () => page.waitForFunction(() => !document.querySelector(".skeleton"));
-
-async function change(path, body) {
-  const headers = { origin: base, "x-kvorum": "1", "content-type": "application/json" };
-  const response = await page.request.post(base + path, { headers, data: JSON.stringify(body) });
-  expect(response.ok(), `${path}: ${await response.text()}`);
-}
 
 await check("creates root from the setup link", async () => {
   await page.goto(link);
@@ -236,13 +231,22 @@ await check("leaks no DOM nodes over 20 navigations", async () => {
   return `${more} more nodes`;
 });
 
-/** Adds a user with access to `app/config/`, and a role of the same name. */
+const passwords = {};
+
+/** Adds a user with access to `app/config/`, and remembers its generated password. */
 async function addUser(name, access) {
-  const keys = { key: { base64: btoa("app/config/") }, range_end: { base64: btoa("app/config0") } };
-  await change("/admin/v1/users/change", { add_role: { name } });
-  await change("/admin/v1/users/change", { grant_permission: { role: name, permission: { keys, access } } });
-  await change("/admin/v1/users/change", { add_user: { name, password: PASSWORD } });
-  await change("/admin/v1/users/change", { grant_role: { user: name, role: name } });
+  const dialog = page.getByRole("dialog");
+  await page.goto(`${base}/users`);
+  await button("Add user").click();
+  await field("Username").fill(name);
+  await dialog.getByLabel("Access", { exact: true }).selectOption(access);
+  await field("Prefix").fill("app/config/");
+  await dialog.getByRole("button", { name: "Add user" }).click();
+  passwords[name] = await dialog.getByText(/^\w{5}(-\w{5}){3}$/).innerText();
+  await audit(page);
+  await button("Done").click();
+  await page.getByRole("row", { name: new RegExp(`^${name} .* ${access}:app/config/`) }).waitFor();
+  expect(!(await page.content()).includes(passwords[name]), "the password is still on the page");
 }
 
 async function switchUser(name) {
@@ -252,20 +256,22 @@ async function switchUser(name) {
     await heading("Sign in").waitFor();
   }, /status of 401/);
   await field("User").fill(name);
-  await field("Password").fill(PASSWORD);
+  await field("Password").fill(passwords[name]);
   await button("Sign in").click();
   await button("Account menu").waitFor();
 }
 
 await check("restricts a user with one prefix", async () => {
-  await addUser("bob", "read_write");
-  await addUser("rita", "read");
+  await addUser("bob", "editor");
+  await addUser("rita", "viewer");
+  expect(passwords.bob !== passwords.rita, "the passwords are not random");
   await switchUser("bob");
-  for (const [name, path] of Object.entries(PAGES)) {
+  const closed = [...Object.values(ROOT_PAGES), PAGES.Watches, PAGES.Clients];
+  for (const [name, path] of Object.entries(PAGES).filter(([, path]) => !closed.includes(path))) {
     await page.goto(base + path);
     await heading(name).waitFor();
     const links = await page.locator("nav a").evaluateAll((links) => links.map((link) => link.pathname));
-    expect(!Object.values(ROOT_PAGES).some((path) => links.includes(path)), `${name} links to ${links}`);
+    expect(!closed.some((path) => links.includes(path)), `${name} links to ${links}`);
     await settled();
     await audit(page);
     await page.screenshot({ path: join(out, `bob-${name.toLowerCase()}.png`), fullPage: true });
@@ -304,6 +310,29 @@ await check("offers modifications only to a user with write access", async () =>
   await anchor("History").click();
   await page.locator(".history ins").first().waitFor();
   expect((await anchor("Revert this change").count()) === 0, "a reader is offered a revert");
+});
+
+await check("offers a lock's release only to a user who may write its key, and members' actions to neither", async () => {
+  const { members } = await (await page.request.get(`${base}/admin/v1/overview`)).json();
+  const client = new Client(members[0].client_urls[0]);
+  await (await client.post("/v3/lease/grant", { ID: "7", TTL: "600" })).text();
+  await (await client.post("/v3/lock/lock", { name: toBase64("app/config/lock"), lease: "7" })).text();
+
+  const offered = async () => {
+    const names = [];
+    for (const [path, text] of [["/leases?view=locks", "Holder"], ["/leases", "of 10 min"], ["/members", "this member"]]) {
+      await page.goto(base + path);
+      await page.getByText(text).waitFor();
+      const controls = await page.locator("main :is(button, .button)").allTextContents();
+      names.push(...controls.filter(Boolean));
+    }
+    return names.join(", ");
+  };
+  const toReader = await offered();
+  expect(toReader === "", `a reader is offered ${toReader}`);
+  await switchUser("bob");
+  const toWriter = await offered();
+  expect(toWriter === "Grant lease, Release, Grant lease, Renew, Revoke", `a writer is offered ${toWriter}`);
 });
 
 await check("no browser errors", async () => {

@@ -1,6 +1,7 @@
 // Compaction and snapshot files. Requires a signed-in administrator.
 
 import { readFile } from "node:fs/promises";
+import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
 /** `capture(name)` audits the page in both themes and takes screenshots. */
@@ -13,7 +14,7 @@ export async function checkStorage(browser, base, capture) {
 
   await check("compacts to a custom number of revisions", async () => {
     await page.goto(`${base}/storage`);
-    await button("Compact history").click();
+    await chooseFromMenu(page, "More actions", "Compact history");
     await page.getByLabel("Revisions to keep").fill("3");
     await button("Preview").click();
     await dialog.getByText("Compact and keep last 3 revisions?").waitFor();

@@ -55,7 +55,7 @@ await check("overview and members match the API", async () => {
   await tile(page, "Leader").locator(".stat").getByText(member_name).waitFor();
   await memberRow(page, member_name).getByText("Leader", { exact: true }).waitFor();
 
-  await chooseFromMenu(page, `More actions: ${member_name}`, "Manage");
+  await chooseFromMenu(page, `More actions: ${member_name}`, "Show details");
   await heading("Members").waitFor();
   for (const word of [member_id, cluster_id, version, "this member"]) {
     await page.getByRole("main").getByText(word).first().waitFor();

@@ -3,7 +3,7 @@
 use kvorum_admin_api::queries::SessionQuery;
 use kvorum_admin_api::{ByteString, ErrorCode, KeyRange, SessionState, endpoints};
 use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::auth::{AuthStatus, is_authorized, is_idle, user_of};
+use kvorum_ui_logic::auth::{AuthStatus, Rights, is_authorized, is_idle, user_of};
 use leptos::ev;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -162,6 +162,11 @@ impl AuthContext {
             )
         };
         Memo::new(move |_| self.status.with(is_root))
+    }
+
+    /// Returns what the user may do.
+    pub(crate) fn rights(self) -> Memo<Rights> {
+        Memo::new(move |_| self.status.with(Rights::of))
     }
 
     /// Returns `true` if the user can read all keys. Views that reveal other users' key names require this.

@@ -16,6 +16,40 @@ pub enum AuthStatus {
     Known(SessionState),
 }
 
+/// What a user may do, which decides the pages and actions that are offered.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Rights {
+    pub is_root: bool,
+    pub can_read_all: bool,
+    /// Whether there are keys that the user may write.
+    pub can_write: bool,
+    pub has_password: bool,
+}
+
+impl Rights {
+    /// Returns the rights of a session. Without a login, all keys can be read and nothing can be changed.
+    pub fn of(status: &AuthStatus) -> Self {
+        match status {
+            AuthStatus::Known(SessionState::SignedIn {
+                is_root,
+                has_password,
+                readable,
+                writable,
+                ..
+            }) => Self {
+                is_root: *is_root,
+                can_read_all: *is_root || readable.iter().any(|prefix| prefix.bytes().is_empty()),
+                can_write: *is_root || !writable.is_empty(),
+                has_password: *has_password,
+            },
+            _ => Self {
+                can_read_all: is_authorized(status),
+                ..Self::default()
+            },
+        }
+    }
+}
+
 /// Returns `true` if the user is signed in, or no login is required.
 pub fn is_authorized(status: &AuthStatus) -> bool {
     matches!(

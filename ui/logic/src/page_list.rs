@@ -3,6 +3,7 @@
 use kvorum_admin_api::Overview;
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 
+use crate::auth::Rights;
 use crate::icons::IconName;
 use Place::{Menu, Tab, Unlisted};
 
@@ -104,6 +105,13 @@ impl PageInfo {
         } else {
             views
         }
+    }
+
+    /// Returns `true` if the page has anything to show to a user with these rights.
+    pub fn is_open_to(&self, rights: Rights) -> bool {
+        // These consist of other clients' key names.
+        let needs_all_keys = matches!(self.path, "/watches" | "/clients");
+        (rights.is_root || !self.requires_root) && (rights.can_read_all || !needs_all_keys)
     }
 
     /// Returns `false` for a page about a situation that the cluster is not in. It then has no tab, and only links and the

@@ -32,7 +32,7 @@ pub(crate) fn PageHeader(
         _ => name,
     };
 
-    let is_root = use_auth().is_root().get_untracked();
+    let rights = use_auth().rights();
     let (query, search) = (use_query(), location.search);
     let tab = move |(url, label): (&'static str, &'static str)| {
         let href = move || match query.with(|query| query.get("prefix")) {
@@ -53,7 +53,7 @@ pub(crate) fn PageHeader(
                 other.applies_to(live.overview.as_ref().unwrap_or(&Overview::default()))
             })
         };
-        let permitted = group.iter().filter(|other| is_root || !other.requires_root);
+        let permitted = group.iter().filter(|other| other.is_open_to(rights.get()));
         let shown = permitted.filter(|other| Some(*other) == page || applies(other));
         shown.flat_map(PageInfo::tabs).collect::<Vec<_>>()
     });

@@ -14,8 +14,8 @@ pub(crate) fn CommandPalette(open: RwSignal<bool>) -> impl IntoView {
     let input = NodeRef::<Input>::new();
     let text = RwSignal::new(String::new());
     let selected = RwSignal::new(0);
-    let is_root = use_auth().is_root();
-    let found = Memo::new(move |_| text.with(|text| commands::find(text, is_root.get())));
+    let rights = use_auth().rights();
+    let found = Memo::new(move |_| text.with(|text| commands::find(text, rights.get())));
     Effect::new(move || {
         let Some(dialog) = dialog.get() else { return };
         if open.get() && !dialog.open() {

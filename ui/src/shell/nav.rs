@@ -13,9 +13,9 @@ use crate::live_context::use_live;
 
 #[component]
 pub(crate) fn Nav() -> impl IntoView {
-    let is_root = use_auth().is_root();
+    let rights = use_auth().rights();
     let links = move || {
-        let visible = page_list::menu().filter(|(page, ..)| !page.requires_root || is_root.get());
+        let visible = page_list::menu().filter(|(page, ..)| page.is_open_to(rights.get()));
         visible
             .map(|(page, label, icon, key)| menu_link(page, label, icon, key))
             .collect_view()

@@ -5,6 +5,7 @@ use kvorum_ui_logic::page_list;
 use leptos::html::Dialog;
 use leptos::prelude::*;
 
+use crate::auth::use_auth;
 use crate::components::Icon;
 use crate::settings::settings;
 
@@ -51,8 +52,9 @@ fn Shortcuts() -> impl IntoView {
         let first = (!first.is_empty()).then(|| view! { <kbd>{first}</kbd> });
         view! { <div><dt>{first}<kbd>{key}</kbd></dt><dd>{description}</dd></div> }.into_any()
     };
-    let pages =
-        page_list::menu().map(|(_, label, _, key)| line("g", key, format!("Go to {label}")));
+    let rights = use_auth().rights().get_untracked();
+    let pages = page_list::menu().filter(|(page, ..)| page.is_open_to(rights));
+    let pages = pages.map(|(_, label, _, key)| line("g", key, format!("Go to {label}")));
     let enabled = settings().shortcuts;
 
     view! {

@@ -1,5 +1,6 @@
 //! What the command palette can find: pages and actions, by name or by synonym.
 
+use crate::auth::Rights;
 use crate::keys_url::KeysUrl;
 use crate::page_list::{self, PAGES};
 
@@ -57,7 +58,7 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
 /// Label, URL and synonyms of an action.
 type Action = (&'static str, &'static str, &'static str);
 
-/// Actions for all users.
+/// Actions that need no root role.
 const ACTIONS: &[Action] = &[
     ("Create key", "/keys?edit=1", "new add put"),
     ("Open live tail", "/watches?tail=", "watch follow changes"),
@@ -134,15 +135,18 @@ const ROOT_ACTIONS: &[Action] = &[
 
 /// Returns the label and URL of each match for the input. Matches by name come before matches by synonym, and the last
 /// two entries search for the input in key names, and treat it as a key prefix.
-pub fn find(text: &str, is_root: bool) -> Vec<(String, String)> {
+pub fn find(text: &str, rights: Rights) -> Vec<(String, String)> {
     let text = text.trim();
     let lower = text.to_ascii_lowercase();
 
-    let pages = PAGES.iter().filter(|page| is_root || !page.requires_root);
-    let root_actions = ROOT_ACTIONS.iter().filter(|_| is_root);
+    let pages = PAGES.iter().filter(|page| page.is_open_to(rights));
+    let actions = ACTIONS
+        .iter()
+        .filter(|(_, href, _)| is_permitted(href, rights));
+    let root_actions = ROOT_ACTIONS.iter().filter(|_| rights.is_root);
     let known = pages
         .map(page_entry)
-        .chain(ACTIONS.iter().chain(root_actions).copied());
+        .chain(actions.chain(root_actions).copied());
 
     let mut matches = Vec::new();
     let mut by_synonym = Vec::new();
@@ -164,6 +168,15 @@ pub fn find(text: &str, is_root: bool) -> Vec<(String, String)> {
         matches.push((format!("Keys with prefix {text}"), keys.href()));
     }
     matches
+}
+
+/// Returns `true` if a user with these rights can complete the action with this URL.
+fn is_permitted(href: &str, rights: Rights) -> bool {
+    match href {
+        "/keys?edit=1" | "/leases?add=1" | "/leases?view=locks" => rights.can_write,
+        "/account?password=1" => rights.has_password,
+        _ => true,
+    }
 }
 
 fn page_entry(page: &page_list::PageInfo) -> Action {
@@ -192,7 +205,13 @@ mod tests {
     use super::*;
 
     fn names(text: &str, is_root: bool) -> Vec<String> {
-        find(text, is_root)
+        let rights = Rights {
+            is_root,
+            can_read_all: is_root,
+            can_write: is_root,
+            has_password: true,
+        };
+        find(text, rights)
             .into_iter()
             .map(|(name, _)| name)
             .collect()
@@ -214,6 +233,14 @@ mod tests {
             ["Search keys for users", "Keys with prefix users"]
         );
         assert_eq!(names("", true).len(), MATCHES_MAX);
+    }
+
+    #[test]
+    fn reader_is_offered_no_changes() {
+        for name in ["Create key", "Grant lease", "Release lock", "Clients"] {
+            let is_offered = |is_root| names(name, is_root).iter().any(|found| found == name);
+            assert!(is_offered(true) && !is_offered(false), "{name}");
+        }
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::future::Future;
 use std::pin::Pin;
 
 use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::components::tables::data_tables::row_order::{Sort, visible_ids};
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable};
@@ -199,13 +200,20 @@ fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) ->
     let cells = Memo::new(move |_| find().map(|row| row.cells).unwrap_or_default());
 
     // The server rejects all modifications when login is disabled.
-    let user = use_auth().current_user();
+    let auth = use_auth();
+    let user = auth.current_user();
+    let is_permitted = move |dialog: &Confirmation| {
+        let mut keys = dialog.written_keys.iter();
+        keys.all(|keys| auth.can_write_any() && keys.iter().all(|key| auth.can_write(key)))
+    };
     let labels = Memo::new(move |_| {
         let row = find().filter(|_| user.with(Option::is_some));
         let actions = row.map(|row| row.actions).unwrap_or_default();
         actions
             .into_iter()
-            .map(|(label, dialog)| (label, dialog.belongs_in_menu()))
+            .enumerate()
+            .filter(|(_, (_, dialog))| is_permitted(dialog))
+            .map(|(index, (label, dialog))| (index, (label, dialog.belongs_in_menu())))
             .collect::<Vec<_>>()
     });
 
@@ -221,7 +229,7 @@ fn row(table: Signal<Option<DataTable>>, id: String, confirm: ConfirmContext) ->
     };
 
     let buttons = move || {
-        let actions = labels.get().into_iter().enumerate();
+        let actions = labels.get().into_iter();
         let (destructive, safe): (Vec<_>, Vec<_>) =
             actions.partition(|(_, (_, is_destructive))| *is_destructive);
         let menu = (!destructive.is_empty()).then(|| {

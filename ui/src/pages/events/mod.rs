@@ -95,9 +95,12 @@ fn Timeline() -> impl IntoView {
         .into_iter()
         .filter(|kind| *kind != EventKind::Leader);
     kinds.extend(others.map(|kind| (kind.as_str(), label(kind))));
+    let kinds = fixed_options(&kinds);
 
     let confirm = ConfirmContext::provide();
     let is_root = use_auth().is_root().get_untracked();
+    // Any other user sees only leader changes.
+    let sees_all_types = is_root || use_auth().current_user().get_untracked().is_none();
     let export = move || {
         endpoints::ExportAuditEvents.url(&AuditQuery {
             text: Some(text.get()),
@@ -112,8 +115,10 @@ fn Timeline() -> impl IntoView {
             <RangeNotice/>
             <div class="toolbar">
                 <FilterBox filter=text parameter="text" hint="user or text"/>
-                <QueryTabs label="Type" parameter="kind" options=fixed_options(&kinds)/>
-                <QueryTabs label="Result" parameter="failed" options=fixed_options(&RESULTS)/>
+                {sees_all_types.then(|| view! {
+                    <QueryTabs label="Type" parameter="kind" options=kinds/>
+                    <QueryTabs label="Result" parameter="failed" options=fixed_options(&RESULTS)/>
+                })}
             </div>
             <DataTables params fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm/>
             <Show when=move || !range.with(String::is_empty)>

@@ -71,4 +71,5 @@ fn confirm_renew(lease: &LeaseSummary) -> Confirmation {
         },
     )
     .non_destructive()
+    .writing(&lease.keys)
 }

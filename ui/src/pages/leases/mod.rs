@@ -60,7 +60,7 @@ pub(crate) fn LeasesPage() -> impl IntoView {
     view! {
         <div class="page">
             <PageHeader view=selected help="Keys that expire unless their client renews them, and the locks built on them.">
-                <PrimaryLink label="Grant lease" href="/leases?add=1"/>
+                {use_auth().can_write_any().then(|| view! { <PrimaryLink label="Grant lease" href="/leases?add=1"/> })}
             </PageHeader>
             {(!use_auth().can_read_all()).then(|| view! {
                 <p class="inline-notice"><span>"Leases and locks on keys that you may not read are hidden."</span></p>

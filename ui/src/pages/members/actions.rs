@@ -12,7 +12,6 @@ use leptos::task::spawn_local;
 
 use super::find_member;
 use crate::api;
-use crate::auth::use_auth;
 use crate::components::{ConfirmContext, Menu};
 use crate::live_context::use_live;
 
@@ -30,7 +29,6 @@ const fn available_actions(role: MemberRole, is_arbiter: bool) -> &'static [Memb
 #[component]
 pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
-    let can_modify = use_auth().is_root();
     let member = Memo::new(move |_| {
         context.live.with(|live| {
             let member = find_member(live, id)?;
@@ -80,7 +78,7 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
             <button
                 class:destructive=action == MemberAction::Remove
                 aria-label=move || name().map(|name| format!("{}: {name}", label(action)))
-                disabled=move || !can_modify.get() || is_blocked.get()
+                disabled=is_blocked
                 on:click=on_click
             >
                 {label(action)}
@@ -104,7 +102,7 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
             .with(|live| find_member(live, id).is_some_and(|member| !member.is_self))
     });
     let lock_out = move || {
-        (is_other.get() && can_modify.get()).then(|| {
+        is_other.get().then(|| {
             let href = Guide::LockOut(id).href();
             let label = name().map(|name| format!("Lock out: {name}"));
             view! { <a class="destructive" href=href data-noscroll="" aria-label=label title="For a stolen or breached host">"Lock out"</a> }

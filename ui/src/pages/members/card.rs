@@ -8,6 +8,7 @@ use leptos::prelude::*;
 
 use super::actions::Actions;
 use super::find_member;
+use crate::auth::use_auth;
 use crate::components::{ConfirmContext, CopyButton, Timestamp};
 use crate::live_context::use_live;
 
@@ -21,6 +22,7 @@ pub(super) fn MemberCard(
     confirm: ConfirmContext,
 ) -> impl IntoView {
     let context = use_live();
+    let is_root = use_auth().is_root();
     let summary = Memo::new(move |_| {
         context
             .live
@@ -48,7 +50,7 @@ pub(super) fn MemberCard(
             </h2>
             <p class="member-status">{text(|summary| summary.status.clone())}{since}</p>
             <Facts id processes/>
-            <Actions id confirm/>
+            <Show when=move || is_root.get()><Actions id confirm/></Show>
         </li>
     }
     .into_any()

@@ -14,7 +14,6 @@ use leptos::task::spawn_local;
 
 use crate::api;
 use crate::async_value::use_async_value;
-use crate::auth::use_auth;
 use crate::components::{
     CodeBlock, CommandLine, ErrorView, Field, FormError, Skeleton, SubmitButton, Timestamp,
 };
@@ -141,7 +140,6 @@ fn FleetSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
 #[component]
 fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
     let members = use_members();
-    let is_root = use_auth().is_root();
     let busy = RwSignal::new(false);
     let failure = RwSignal::new(None);
 
@@ -182,7 +180,7 @@ fn JoinCommand(is_arbiter: RwSignal<bool>) -> impl IntoView {
     };
 
     let form = move || {
-        (created.with(Option::is_none) && is_root.get()).then(|| {
+        created.with(Option::is_none).then(|| {
             view! {
                 <form class="form" on:submit=create>
                     <ArbiterChoice is_arbiter/>

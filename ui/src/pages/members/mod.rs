@@ -35,10 +35,13 @@ const REFRESH_MS: u32 = 10_000;
 pub(crate) fn MembersPage() -> impl IntoView {
     let context = use_live();
     let query = use_query();
-    let guide = Memo::new(move |_| query.with(|query| Guide::parse(|name| query.get(name))));
+    let is_root = use_auth().is_root();
+    let guide = Memo::new(move |_| {
+        let guide = query.with(|query| Guide::parse(|name| query.get(name)));
+        guide.filter(|_| is_root.get())
+    });
     close_on_esc(guide);
 
-    let is_root = use_auth().is_root();
     let confirm = ConfirmContext::provide();
     let refresh = RwSignal::new(0);
     let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
@@ -54,7 +57,9 @@ pub(crate) fn MembersPage() -> impl IntoView {
     view! {
         <div class="page">
             <PageHeader help="The servers of this cluster.">
-                <a class="button primary" href=Guide::Add.href() data-noscroll="">"Add member"</a>
+                <Show when=move || is_root.get()>
+                    <a class="button primary" href=Guide::Add.href() data-noscroll="">"Add member"</a>
+                </Show>
             </PageHeader>
             <ReadOnlyNotice/>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
@@ -73,27 +78,19 @@ pub(crate) fn MembersPage() -> impl IntoView {
     .into_any()
 }
 
-/// Explains why the page is read-only: login is disabled, or the user lacks the root role.
+/// Explains why the page is read-only if login is disabled.
 #[component]
 fn ReadOnlyNotice() -> impl IntoView {
     let current_user = use_auth().current_user();
-    let is_root = use_auth().is_root();
-    move || {
-        if current_user.with(Option::is_none) {
-            let notice = view! {
-                <p class="inline-notice">
-                    <span>
-                        "Membership changes require a login, so that they can be audited. Enable it with "
-                        <code>"--console-login required"</code>", or use "<code>"kvorum member"</code>"."
-                    </span>
-                </p>
-            };
-            return Some(notice.into_any());
-        }
-
-        let text = "Membership changes require the root role.";
-        (!is_root.get())
-            .then(|| view! { <p class="inline-notice"><span>{text}</span></p> }.into_any())
+    view! {
+        <Show when=move || current_user.with(Option::is_none)>
+            <p class="inline-notice">
+                <span>
+                    "Membership changes require a login, so that they can be audited. Enable it with "
+                    <code>"--console-login required"</code>", or use "<code>"kvorum member"</code>"."
+                </span>
+            </p>
+        </Show>
     }
 }
 

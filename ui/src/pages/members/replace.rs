@@ -9,7 +9,6 @@ use leptos::prelude::*;
 use super::actions::send_action;
 use super::find_member;
 use super::join::JoinSteps;
-use crate::auth::use_auth;
 use crate::components::ConfirmContext;
 use crate::live_context::use_live;
 
@@ -74,7 +73,6 @@ fn FleetSteps(id: MemberId) -> impl IntoView {
 #[component]
 fn Removal(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
-    let is_root = use_auth().is_root();
 
     // Effect on the quorum, the reason why removal is blocked, and whether the member is online again.
     let plan = Memo::new(move |_| {
@@ -113,7 +111,7 @@ fn Removal(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
         </Show>
         <p class="muted small">{blocker}</p>
         <div class="actions">
-            <button disabled=move || !is_root.get() || blocker().is_some() on:click=on_click>
+            <button disabled=move || blocker().is_some() on:click=on_click>
                 "Remove failed member"
             </button>
         </div>

@@ -334,9 +334,9 @@ fn remedy_view(state: Attention, remedy: CheckRemedy) -> Option<AnyView> {
         ),
     };
 
-    let label = confirmation.confirm_label;
+    let (label, is_safe) = (confirmation.confirm_label, !confirmation.is_destructive);
     let open = move |_| state.confirm.open(confirmation.clone());
-    Some(view! { <button class="primary" on:click=open>{label}</button> }.into_any())
+    Some(view! { <button class:primary=is_safe on:click=open>{label}</button> }.into_any())
 }
 
 fn confirm_compact(revision: i64, clear_alarm: bool) -> Confirmation {

@@ -6,6 +6,7 @@ use kvorum_ui_logic::keys_url::escape;
 use kvorum_ui_logic::text::member_summary::{MemberState, summarize};
 use leptos::prelude::*;
 
+use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{LeadershipBar, Menu};
 use crate::live_context::use_live;
@@ -48,6 +49,7 @@ pub(super) fn MemberTable() -> impl IntoView {
 fn Member(id: MemberId) -> impl IntoView {
     let context = use_live();
     let history: HistoryContext = expect_context();
+    let is_root = use_auth().is_root();
 
     let summary = Memo::new(move |_| {
         context
@@ -121,9 +123,9 @@ fn Member(id: MemberId) -> impl IntoView {
             {cell(watchers)}
             <td class="row-actions wide-only">
                 <Menu label=Signal::derive(move || format!("More actions: {}", name.get()))>
-                    <a href="/members">"Manage"</a>
+                    <a href="/members">{move || if is_root.get() { "Manage" } else { "Show details" }}</a>
                     <a href=move || format!("/metrics?member={}", escape(&name.get()))>"Show metrics"</a>
-                    <Show when=move || state.get() == MemberState::Unreachable>
+                    <Show when=move || is_root.get() && state.get() == MemberState::Unreachable>
                         <a href=format!("/members?replace={}", id)>"Replace"</a>
                     </Show>
                 </Menu>

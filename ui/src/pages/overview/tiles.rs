@@ -10,6 +10,7 @@ use kvorum_ui_logic::pages::overview::tiles::{
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
+use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{LeaderTerms, Tile, sparkline};
 use crate::last_response;
@@ -51,10 +52,17 @@ pub(super) fn Tiles() -> impl IntoView {
     let commit = history.line(|members| members.latency("", "", Latency::Commit, Quantile::P99));
     let fsync = history.line(|members| members.latency("", "", Latency::Fsync, Quantile::P99));
 
+    // The list of watches has other clients' key names. Their number is also among the metrics.
+    let watches_page = if use_auth().can_read_all() {
+        "/watches"
+    } else {
+        "/metrics"
+    };
+
     view! {
         <nav class="tiles" aria-label="Summary">
             <Tile name="Keys" stat=keys_stat href=link("/keys")>{trend(keys)}</Tile>
-            <Tile name="Watches" stat=watches_stat href=link("/watches")>{trend(watchers)}</Tile>
+            <Tile name="Watches" stat=watches_stat href=link(watches_page)>{trend(watchers)}</Tile>
             <Tile name="Leader" stat=leader_stat href=link("/events?kind=leader")><LeaderTerms/></Tile>
             <Tile name="Commit latency" stat=commit_stat href=link("/metrics/latency")>{trend(commit)}</Tile>
             <Tile name="Disk" stat=disk_stat href=link("/storage/disks")>{trend(fsync)}</Tile>

@@ -14,8 +14,8 @@ use super::metrics::{ChartSpec, Source, charts};
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, EmptyView, HistoryCharts, MemberTabs, PageHeader,
-    PrimaryLink, SpanTabs, UsageBar,
+    ConfirmContext, ConfirmDialog, DataTables, HistoryCharts, MemberTabs, Menu, PageHeader,
+    SpanTabs, UsageBar,
 };
 use crate::live_context::use_live;
 use disk_tiles::DiskTiles;
@@ -60,16 +60,17 @@ pub(crate) fn StoragePage() -> impl IntoView {
         view! { <DataTables params fetch=tables::fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm/> }
     });
 
-    let usage = if auth.can_read_all() {
-        view! { <Prefixes refresh=changed/> }.into_any()
-    } else {
-        view! { <EmptyView title="Permission denied" text="Usage by prefix reveals key names, so it requires read access to all keys."/> }.into_any()
-    };
+    // Usage by prefix reveals key names.
+    let usage = auth
+        .can_read_all()
+        .then(|| view! { <Prefixes refresh=changed/> });
 
     view! {
         <div class="page storage">
             <PageHeader help="What uses the quota. Old versions and deleted keys count until they are compacted.">
-                {is_root.then(|| view! { <PrimaryLink label="Compact history" href=COMPACT_HREF/> })}
+                {is_root.then(|| view! {
+                    <Menu label="More actions"><a class="destructive" href=COMPACT_HREF data-noscroll="">"Compact history"</a></Menu>
+                })}
             </PageHeader>
             {move || store.get().map(quota)}
             {actions}

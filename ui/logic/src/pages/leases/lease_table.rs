@@ -143,7 +143,7 @@ pub(super) fn revoke(
 ) -> Confirmation {
     let id = lease.id;
     let command = format!("etcdctl lease revoke {id}");
-    Confirmation::new(title, text, confirm_label, command, move || send(id))
+    Confirmation::new(title, text, confirm_label, command, move || send(id)).writing(&lease.keys)
 }
 
 #[cfg(test)]

@@ -7,6 +7,8 @@ use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use kvorum_admin_api::ByteString;
+
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::form::Form;
 
@@ -59,6 +61,8 @@ pub struct Confirmation {
     pub is_destructive: bool,
     /// Whether the action resolves what its row reports, and so stays in sight even if it is destructive.
     is_remedy: bool,
+    /// Keys that the user must be allowed to write. With an empty list, any key will do; `None` if the action is not about keys.
+    pub written_keys: Option<Vec<Vec<u8>>>,
     pub body: Body,
 }
 
@@ -82,6 +86,7 @@ impl Confirmation {
             challenge: None,
             is_destructive: true,
             is_remedy: false,
+            written_keys: None,
             body: Body::Buttons(Arc::new(move || Box::pin(run()))),
         }
     }
@@ -100,6 +105,7 @@ impl Confirmation {
             challenge: None,
             is_destructive: false,
             is_remedy: false,
+            written_keys: None,
             body,
         }
     }
@@ -108,6 +114,14 @@ impl Confirmation {
     pub fn remedy(self) -> Self {
         Self {
             is_remedy: true,
+            ..self
+        }
+    }
+
+    /// Marks the action as a change of these keys, so that a table offers it only to users who may write them.
+    pub fn writing(self, keys: &[ByteString]) -> Self {
+        Self {
+            written_keys: Some(keys.iter().map(ByteString::bytes).collect()),
             ..self
         }
     }
