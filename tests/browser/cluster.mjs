@@ -17,12 +17,19 @@ export class Cluster {
   #children = new Set();
   #members = new Map();
 
-  /** Configures the members with `settings` but does not start them. Their logs are written to `out`. */
+  /** Variables that members get in addition to this process's. */
+  env = {};
+
+  /**
+   * Configures the members with `settings` but does not start them. Their logs are written to `out`. `settings` may be a
+   * function of the cluster, for those that have its addresses or its directory.
+   */
   constructor(binary, names, settings, out) {
     this.binary = join(this.dir, "kvorum");
     this.install(binary);
     // All of 127.0.0.0/8 is loopback. Deriving the subnet from the PID avoids collisions with concurrent runs.
     this.net = `127.${1 + ((process.pid >> 8) % 254)}.${process.pid & 255}`;
+    if (typeof settings === "function") settings = settings(this);
     names.forEach((name, index) => {
       const address = `${this.net}.${index + 1}`;
       const own = {
@@ -54,14 +61,18 @@ export class Cluster {
 
   /** Starts a member, and resolves once it is ready. */
   start(name) {
-    const text = "ready to serve client requests";
     const member = this.#members.get(name);
-    member.child = this.#spawn(this.binary, ["--config", member.config], ["ignore", "ignore", "pipe"]);
-    const { stderr } = member.child;
-    stderr.pipe(member.log, { end: false });
+    member.child = this.#spawn(this.binary, ["--config", member.config], ["ignore", "ignore", "pipe"], this.env);
+    member.child.stderr.pipe(member.log, { end: false });
+    return this.logged(name, "ready to serve client requests");
+  }
+
+  /** Resolves to a member's next log line that contains `text`. */
+  logged(name, text) {
+    const { child } = this.#members.get(name);
     return new Promise((resolve, reject) => {
-      createInterface({ input: stderr }).on("line", (line) => line.includes(text) && resolve(line));
-      member.child.once("exit", (code) => reject(new Error(`${name} exited with ${code}, see member-${name}.log`)));
+      createInterface({ input: child.stderr }).on("line", (line) => line.includes(text) && resolve(line));
+      child.once("exit", (code) => reject(new Error(`${name} exited with ${code}, see member-${name}.log`)));
     });
   }
 
@@ -99,6 +110,11 @@ export class Cluster {
     const files = { cacert: "ca.pem", cert: "admin.crt", key: "admin.key" };
     const flags = Object.entries(files).map(([flag, file]) => `--${flag}=${join(dir, "pki", file)}`);
     await run("etcdctl", [`--endpoints=https://${address}:2379`, ...flags, "--command-timeout=60s", "move-leader", id]);
+  }
+
+  /** Returns the process ID of a member. */
+  pid(name) {
+    return this.#members.get(name).child.pid;
   }
 
   /** Returns the IP address of a member. */
@@ -180,8 +196,8 @@ export class Cluster {
   }
 
   /** Spawns a process that is killed when this one exits. */
-  #spawn(binary, flags, stdio) {
-    const child = spawn(binary, flags, { stdio });
+  #spawn(binary, flags, stdio, env = {}) {
+    const child = spawn(binary, flags, { stdio, env: { ...process.env, ...env } });
     this.#children.add(child);
     child.once("exit", () => this.#children.delete(child));
     return child;

@@ -143,6 +143,20 @@ fn tiles_match_a_known_load() {
         .arg(screenshots()));
 }
 
+/// The script starts the members itself, and moves their clocks with faketime.
+#[test]
+#[ignore = "slow tier"]
+fn fleet_and_wall_dashboard() {
+    let Some((scripts, _)) = Scripts::install().zip(program_or_skip("faketime")) else {
+        return;
+    };
+
+    run(scripts
+        .node("fleet.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts the members and an S3 server itself.
 #[test]
 #[ignore = "slow tier"]
