@@ -210,6 +210,8 @@ await browser.expectingErrors(async () => {
       const { value } = await read(name);
       expect(value === "–", `${name} shows ${value}`);
     }
+    const line = await page.locator(".availability").innerText();
+    expect(!line.includes("No outage"), line);
 
     await waitFor("availability", ({ outages }) => outages.some(({ is_ongoing }) => is_ongoing));
     await screenshot("without-quorum");

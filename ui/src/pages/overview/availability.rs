@@ -1,11 +1,13 @@
 //! Whether the site was down: a strip of the last 14 days, one sentence, and a dialog that lists the outages.
 
 use kvorum_admin_api::availability::Outage;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_ui_logic::charts::outages;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
 use crate::components::{Dialog, Timestamp};
+use crate::live_context::use_live;
 
 /// Seconds before and after an outage that its link to the charts shows.
 const CONTEXT_S: u64 = 120;
@@ -15,12 +17,32 @@ pub(super) fn AvailabilityLine() -> impl IntoView {
     let availability = expect_context::<HistoryContext>().availability;
     let open = RwSignal::new(false);
 
+    // The outages are polled, and the live state is ahead of them by up to a minute.
+    let lacks_quorum = use_live().select(|overview| {
+        let mut checks = overview.checks.iter();
+        checks.any(|check| {
+            check.name == CheckName::Quorum && check.severity == CheckSeverity::Critical
+        })
+    });
+    let is_behind = Memo::new(move |_| {
+        let is_listed = availability
+            .get()
+            .is_some_and(|known| known.outages.iter().any(|outage| outage.is_ongoing));
+        lacks_quorum.get() && !is_listed
+    });
+
     let days = move || {
-        let days = outages::days(availability.get().as_deref()).into_iter();
-        days.map(|state| view! { <i data-day=state></i> })
+        let mut days = outages::days(availability.get().as_deref());
+        if is_behind.get() {
+            days.pop();
+            days.push("unknown");
+        }
+        days.into_iter()
+            .map(|state| view! { <i data-day=state></i> })
             .collect_view()
     };
     let summary = move || match availability.get() {
+        _ if is_behind.get() => "This member has no quorum now".to_owned(),
         Some(availability) => availability.summary(),
         None => "Availability is unknown".to_owned(),
     };
