@@ -4,7 +4,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed=build.rs");
     println!("cargo::rerun-if-changed=../../common/proto/proto");
     let descriptors = protox::compile(
-        ["rpc.proto", "lock.proto", "election.proto"],
+        ["rpc.proto", "lock.proto", "election.proto", "health.proto"],
         ["../../common/proto/proto"],
     )?;
     let mut builder = tonic_prost_build::configure()
@@ -21,6 +21,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         builder = builder.extern_path(format!(".{package}"), format!("::kvorum_proto::{package}"));
     }
 
-    builder.compile_fds(descriptors)?;
+    builder
+        .extern_path(".grpc.health.v1", "::kvorum_proto::healthpb")
+        .compile_fds(descriptors)?;
     Ok(())
 }

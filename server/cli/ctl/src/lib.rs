@@ -24,6 +24,9 @@ mod generated {
     pub mod etcdserverpb {
         tonic::include_proto!("etcdserverpb");
     }
+    pub(crate) mod healthpb {
+        tonic::include_proto!("grpc.health.v1");
+    }
     pub mod v3electionpb {
         tonic::include_proto!("v3electionpb");
     }

@@ -15,6 +15,7 @@ use hyper::body::Incoming;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use kvorum_pki::local_socket;
+use kvorum_proto::healthpb::HealthCheckRequest;
 use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
@@ -30,6 +31,7 @@ use crate::client::endpoint::Endpoint;
 use crate::client::error::ConnectError;
 use crate::client::tls::client_config;
 use crate::client::tls_error::{self, Offered};
+use crate::generated::healthpb::health_client::HealthClient;
 
 /// Receive window of a stream.
 const STREAM_WINDOW_BYTES: u32 = 1 << 20;
@@ -45,6 +47,8 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 /// A server's first frame has this type. (RFC 9113, sections 3.4 and 4.1)
 const SETTINGS_FRAME: u8 = 4;
 const FRAME_TYPE_OFFSET: usize = 3;
+/// etcd's clients can recognize this error only by its text.
+const NOT_FOR_LEARNER: &str = "etcdserver: rpc not supported for learner";
 
 /// Connection to a member.
 #[derive(Clone)]
@@ -131,6 +135,18 @@ impl Connection {
         Err(self.close_reason("connection closed".to_owned()).await)
     }
 
+    /// Fails if the member is a learner, which rejects almost every request. A voter never becomes one.
+    async fn reject_learner(self) -> Result<Self, ConnectError> {
+        // Unlike `Status`, this call needs no credentials. Any other error is left to the command's own request.
+        let mut health = HealthClient::new(self.service());
+        match health.check(HealthCheckRequest::default()).await {
+            Err(status) if status.message() == NOT_FOR_LEARNER => Err(ConnectError::Learner {
+                authority: self.authority.to_string(),
+            }),
+            _ => Ok(self),
+        }
+    }
+
     /// Returns `true` if the member has accepted this connection.
     pub(crate) fn is_greeted(&self) -> bool {
         *self.greeted.borrow()
@@ -213,7 +229,8 @@ pub(super) fn root_cause(error: &(dyn Error + 'static), offered: Offered) -> Str
     }
 }
 
-/// Connects to the first member that responds within `timeout`. Returns its position in `endpoints` too.
+/// Connects to the first member that responds within `timeout`, and skips learners if there are several endpoints. Returns
+/// its position in `endpoints` too.
 ///
 /// # Errors
 /// Returns one error for each endpoint. No request has been sent then.
@@ -249,7 +266,7 @@ async fn connect_within(
         let connection = endpoint.connect().await?;
         // Without an alternative, the request's own timeout applies.
         if has_alternative {
-            connection.wait_for_greeting().await
+            connection.wait_for_greeting().await?.reject_learner().await
         } else {
             Ok(connection)
         }

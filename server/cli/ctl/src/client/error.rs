@@ -40,6 +40,9 @@ pub enum ConnectError {
     /// Nothing accepts connections at the address, as while a member restarts.
     #[error("{authority}: {reason}")]
     NotListening { authority: String, reason: String },
+    /// The member is a learner, and another endpoint may be a voter.
+    #[error("{authority}: the member is a learner")]
+    Learner { authority: String },
     #[error(transparent)]
     TlsConfig(#[from] TlsConfigError),
     #[error(transparent)]

@@ -38,8 +38,10 @@ impl<'a> Link<'a> {
     ) -> Result<Self, Failure> {
         let deadline = Instant::now() + session.flags.command_timeout;
         let may_wait = || !session.flags.endpoints.is_empty() && Instant::now() < deadline;
-        let is_restarting =
-            |error: &ConnectError| matches!(error, ConnectError::NotListening { .. });
+        let is_learner = |error: &ConnectError| matches!(error, ConnectError::Learner { .. });
+        let may_return = |error: &ConnectError| {
+            matches!(error, ConnectError::NotListening { .. }) || is_learner(error)
+        };
 
         loop {
             match session.dial(&endpoints).await {
@@ -61,8 +63,12 @@ impl<'a> Link<'a> {
                         Err(failure) => return Err(failure),
                     }
                 }
-                Err(errors) if errors.iter().all(is_restarting) && may_wait() => {}
-                Err(errors) => return Err(unreachable(&errors)),
+                Err(errors) if errors.iter().all(may_return) && may_wait() => {}
+                // Without a voter, a learner can still serve a serializable read.
+                Err(errors) => match errors.iter().position(is_learner) {
+                    Some(position) => endpoints = vec![endpoints.swap_remove(position)],
+                    None => return Err(unreachable(&errors)),
+                },
             }
             sleep(RETRY_DELAY_MIN).await;
         }
