@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::{Cluster, call, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
@@ -50,12 +51,41 @@ async fn grow(cluster: &mut Cluster, load: &Load, count: usize) {
         let leader = cluster.wait_for_stable_leader().await;
         let (index, id) = cluster.add_member(leader, true).await;
         cluster.spawn(index);
-        cluster.status(index).await;
+        if cluster.flags.is_empty() {
+            check_learner_is_skipped(cluster, index, leader).await;
+        } else {
+            check_joiner_is_unavailable(cluster, index).await;
+        }
         wait_for_promotion(cluster, leader, id).await;
         cluster.members[index].wait_ready();
         load.set_urls(cluster.running_urls());
         load.progress(20).await;
     }
+}
+
+/// A learner that is promoted by hand rejects applications, and `kvorum ctl` uses the next endpoint instead.
+async fn check_learner_is_skipped(cluster: &Cluster, learner: MemberIndex, voter: MemberIndex) {
+    cluster.members[learner].wait_ready();
+    let rejected = cluster.call(learner, get("key")).await;
+    let rejected = rejected.expect_err("a learner serves no linearizable read");
+    assert!(rejected.message().contains("learner"), "{rejected:?}");
+
+    let endpoints = [learner, voter].map(|index| cluster.members[index].url());
+    let arguments = ["ctl", "--endpoints", &endpoints.join(","), "get", "key"];
+    let mut command = cluster.members[voter].host.kvorum(&arguments);
+    succeeded(&output(&mut command)).expect("the voter serves it");
+}
+
+/// Until its automatic promotion, a learner responds only with errors after which clients try another member.
+async fn check_joiner_is_unavailable(cluster: &Cluster, joiner: MemberIndex) {
+    let served = async || match cluster.call(joiner, get("key")).await {
+        Ok(_) => Some(()),
+        Err(status) => {
+            assert_ne!(status.code(), Code::FailedPrecondition, "{status:?}");
+            None
+        }
+    };
+    cluster.until("the new member serves", served).await;
 }
 
 /// Waits for a learner's promotion, and requests it unless it is automatic.

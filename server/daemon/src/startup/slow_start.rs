@@ -34,7 +34,8 @@ pub(crate) fn report(handle: &MemberHandle, settings: &HostSettings, urls: &Adve
 
     // A large state takes its time. A transfer that fails is logged where it does.
     if handle.leader() != 0 {
-        info!("not ready: catching up with the leader");
+        let is_learner = handle.is_learner();
+        info!(is_learner, "not ready: catching up with the leader");
         return;
     }
     if let Some(reason) = handle.cluster().describe_wait() {

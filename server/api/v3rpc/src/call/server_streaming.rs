@@ -201,7 +201,7 @@ async fn check_access<'a>(
 ) -> Result<Metadata<'a>, Status> {
     cx.check_ready(route, false).await?;
     let metadata = cx.check_call(headers, true)?;
-    if cx.handle.is_learner() && !learner::allows_stream(rpc) {
+    if learner::is_restricted(&cx.handle, route) && !learner::allows_stream(rpc) {
         return Err(Error::NotForLearner.into());
     }
 

@@ -167,7 +167,7 @@ async fn handle_call<'a>(
     let arrived = Instant::now();
     route.metrics.count_received();
     cx.bytes.count_received(message.len());
-    if cx.handle.is_learner() && !learner::allows_unary(rpc, &message)? {
+    if learner::is_restricted(&cx.handle, route) && !learner::allows_unary(rpc, &message)? {
         return Err(Error::NotForLearner.into());
     }
 

@@ -188,6 +188,10 @@ async fn check_health(handle: &MemberHandle, query: &str) -> Result<(), HealthEr
     if !serializable && status.leader == 0 {
         return Err(HealthError::NoLeader);
     }
+    // A joining host can read before it serves applications.
+    if !serializable && handle.is_learner() && !handle.is_ready() {
+        return Err(HealthError::Learner);
+    }
 
     read(handle, serializable).await.map_err(HealthError::Range)
 }

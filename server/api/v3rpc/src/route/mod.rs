@@ -83,6 +83,11 @@ impl Route {
         !table::APPLICATION_SERVICES.contains(&self.service)
     }
 
+    /// Returns `true` for the RPCs of gRPC's health service.
+    pub(crate) fn is_health_service(&self) -> bool {
+        self.service == table::HEALTH
+    }
+
     /// Converts an authentication error. The lock and election services drop its code, because etcd implements them
     /// with an internal client that does so.
     pub(crate) fn error_status(&self, error: Error) -> Status {

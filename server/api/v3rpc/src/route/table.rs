@@ -16,7 +16,7 @@ const MAINTENANCE: &str = "etcdserverpb.Maintenance";
 const AUTH: &str = "etcdserverpb.Auth";
 pub(super) const LOCK: &str = "v3lockpb.Lock";
 pub(super) const ELECTION: &str = "v3electionpb.Election";
-const HEALTH: &str = "grpc.health.v1.Health";
+pub(super) const HEALTH: &str = "grpc.health.v1.Health";
 
 pub(super) const APPLICATION_SERVICES: [&str; 5] = [KV, WATCH, LEASE, LOCK, ELECTION];
 

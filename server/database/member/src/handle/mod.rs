@@ -257,8 +257,8 @@ impl MemberHandle {
         self.shared.replicated.view().cluster_version.is_some()
     }
 
-    /// Returns `true` once this member has caught up with a leader since startup. It then keeps serving the client API,
-    /// even if it loses the leader.
+    /// Returns `true` once this member has caught up with a leader since startup, and awaits no automatic promotion. It then
+    /// keeps serving the client API, even if it loses the leader.
     #[must_use]
     pub fn is_ready(&self) -> bool {
         self.shared.run.is_ready()

@@ -587,11 +587,19 @@ impl ReplicaThread {
             .skips_read_index
             .store(can_skip_read_index, Ordering::SeqCst);
 
+        // A learner rejects watches and leases with an error on which clients give up, whereas they avoid a member that is
+        // not ready. One that is about to vote therefore stays unready until then.
+        let members = machine.members();
+        let own = members.get(replica.id());
+        let awaits_promotion = members.pending_promotions().any(|id| id == replica.id())
+            || (self.shared.options.auto_promote && own.is_some_and(|own| own.is_learner));
+
         // As in etcd, a member is not ready until its name appears in the member list.
         let is_ready = replica.has_caught_up()
             && machine.cluster_version().is_some()
-            && machine.members().awaited_founders().is_none()
-            && (machine.members().get(replica.id())).is_some_and(|own| !own.name.is_empty());
+            && members.awaited_founders().is_none()
+            && own.is_some_and(|own| !own.name.is_empty())
+            && !awaits_promotion;
         if is_ready {
             self.shared.run.set_ready();
         }
