@@ -46,13 +46,16 @@ pub(crate) fn foreign_box(site: &mut Site, host: HostId) -> Outcome {
     site.start(host);
 
     // Until it notices the fleet, it is a healthy cluster of one.
-    operator::settle(site)?;
     let kept = site.data_dir(host).join("replaced/kept-1");
+    wait_for_status(site, host, &kept.display().to_string())?;
     if !kept.join("state.redb").exists() {
         return Err(Invariant::NoSilentLoss
             .violated(format!("m{host} has not kept the other site's files")));
     }
-    wait_for_status(site, host, &kept.display().to_string())
+
+    // The box has had this address, so only the operator knows that its data is not this site's.
+    files::remove(&site.data_dir(host).join("data-loss"));
+    operator::settle(site)
 }
 
 /// Restarts a member slowly, while an empty spare with its name applies from another address.

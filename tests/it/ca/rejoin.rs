@@ -8,6 +8,7 @@ use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
+use rustix::process::Signal;
 
 use super::formation::{as_shop, configure, new_host, path, set_secret, wait_status};
 use crate::support::files::tree;
@@ -16,8 +17,13 @@ type Damage = fn(&Path);
 
 /// Starts a fleet of three, and returns once each host has served its application.
 fn fleet(name: &str) -> [Member; 3] {
+    fleet_with_secret(name, 1)
+}
+
+fn fleet_with_secret(name: &str, seed: u64) -> [Member; 3] {
     let dir = TestDir::new(name);
     let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
+    hosts.iter().for_each(|host| set_secret(host, seed));
     hosts
         .iter()
         .for_each(|host| configure(host, &hosts, "/", ""));
@@ -87,6 +93,30 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
         .iter()
         .find(|event| event["title"] == "member replaced");
     assert_eq!(replaced.expect("it is recorded")["detail"], "c");
+}
+
+#[test]
+fn corrupt_box_that_is_ahead_of_a_reverted_majority_keeps_its_files() {
+    let [mut a, mut b, mut c] = fleet("rejoin-ahead");
+    for host in [&a, &b] {
+        host.process().signal(Signal::STOP);
+        copy(&host.data_dir, &path(host, "image"));
+        host.process().signal(Signal::CONT);
+    }
+
+    // More entries than the reverted members append by themselves.
+    for _ in 0..30 {
+        until(|| succeeded(&c.run_cli(&["put", "/order", "later"])));
+    }
+    c.kill();
+    fs::write(c.data_dir.join("state.redb"), "corrupt").expect("writes");
+    for host in [&mut a, &mut b] {
+        host.kill();
+        replace(&host.data_dir, &path(host, "image"));
+    }
+
+    [&mut a, &mut b, &mut c].into_iter().for_each(Member::spawn);
+    wait_status(&c, &["Data loss", "a longer log", "replaced/kept-1"]);
 }
 
 #[test]
@@ -172,9 +202,10 @@ fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
     c.spawn();
     until(|| fs::metadata(c.data_dir.join("replaced")));
     wait_voter(&c);
+    assert!(c.data_dir.join("replaced/kept-1").exists(), "it is intact");
 
     // A box of another site, whose application has the same name and directory.
-    let [_, _, mut foreign] = fleet("rejoin-foreign");
+    let [_, _, mut foreign] = fleet_with_secret("rejoin-foreign", 2);
     foreign.kill();
     c.kill();
     replace(&c.data_dir, &foreign.data_dir);
@@ -189,6 +220,7 @@ fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
         fs::read(path(&c, "shop").join("shop.key")).ok()
             != fs::read(path(&foreign, "shop").join("shop.key")).ok()
     );
+    assert!(!c.data_dir.join("data-loss").exists());
 
     fs::remove_dir_all(c.data_dir.join("replaced/kept-1")).expect("exists");
     until(|| {

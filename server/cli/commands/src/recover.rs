@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Context as _, Result, anyhow, bail};
 use clap::{Args, Subcommand, value_parser};
 use kvorum_admin_api::endpoints;
 use kvorum_backup::{
@@ -11,6 +11,7 @@ use kvorum_backup::{
 };
 use kvorum_daemon::config;
 use kvorum_daemon::data_dir::owner;
+use kvorum_storage::data_dir::{Marker, REPLACED};
 use serde_json::{Value, json};
 
 use crate::client::{ClientError, EndpointArgs};
@@ -49,6 +50,12 @@ pub(crate) enum RecoverCommand {
     },
     /// Form a new single-member cluster from the data of a stopped member
     ForceSingle(ForceSingleArgs),
+    /// Make files that a fleet host has moved aside its member again
+    Reinstate {
+        /// Directory in `replaced` of the stopped member, such as /var/lib/kvorum/replaced/kept-1
+        #[arg(value_name = "DIR")]
+        dir: PathBuf,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -77,6 +84,7 @@ impl RecoverCommand {
                 json.render(&summary_json(&files), |_| format!("{files}\n"))
             }
             Self::ForceSingle(args) => args.run(),
+            Self::Reinstate { dir } => reinstate(&dir),
         }
     }
 }
@@ -131,6 +139,32 @@ fn plan(cluster: &EndpointArgs, json: JsonFlag) -> Result<String> {
                 .collect()
         }),
     }
+}
+
+fn reinstate(source: &Path) -> Result<String> {
+    let source = source
+        .canonicalize()
+        .with_context(|| format!("failed to open {}", source.display()))?;
+    let replaced = source.parent().filter(|parent| parent.ends_with(REPLACED));
+    let Some(data_dir) = replaced.and_then(Path::parent) else {
+        bail!(
+            "{} is not in the folder `{REPLACED}` of a data directory; specify a directory that `kvorum status` names",
+            source.display()
+        );
+    };
+
+    let displaced = owner::as_owner(data_dir, || Ok(kvorum_trust::reinstate(data_dir, &source)?))?;
+
+    let mut lines = vec![format!("Reinstated the member in {}.", data_dir.display())];
+    lines.extend(
+        displaced.map(|dir| format!("Moved the other member's files to {}.", dir.display())),
+    );
+    lines.push(if Marker::Fenced.is_set(data_dir) {
+        "It was fenced. To run it, make it a cluster of its own with `kvorum recover force-single`.".to_owned()
+    } else {
+        "Start kvorum only once all hosts have their earlier files again, or the other cluster takes this host back.".to_owned()
+    });
+    Ok(lines.join("\n") + "\n")
 }
 
 /// Last log position of another survivor.

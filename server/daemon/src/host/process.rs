@@ -8,6 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
+use kvorum_core::formation::RejoinCause;
 use kvorum_member::{can_rebuild_from_peers, panic_as_corruption};
 use kvorum_trust::replacement;
 use rustix::process::{
@@ -31,18 +32,34 @@ const RESTARTED_VARIABLE: &str = "_KVORUM_RESTARTED";
 /// cause: the next start of the service examines the files again.
 const REJOIN_VARIABLE: &str = "_KVORUM_REJOIN";
 
+/// Accompanies [`REJOIN_VARIABLE`] with the name of the cause.
+const REJOIN_CAUSE_VARIABLE: &str = "_KVORUM_REJOIN_CAUSE";
+
 /// Returns the reason that [`restart_to_rejoin`] was given.
 pub(crate) fn rejoin_reason() -> Option<String> {
     std::env::var(REJOIN_VARIABLE).ok()
 }
 
+/// Returns the cause that [`restart_to_rejoin`] was given. Without one, this start has found the files unusable.
+pub(crate) fn rejoin_cause() -> RejoinCause {
+    let name = std::env::var(REJOIN_CAUSE_VARIABLE).ok();
+    [RejoinCause::Rejected, RejoinCause::Outvoted]
+        .into_iter()
+        .find(|cause| name == Some(format!("{cause:?}")))
+        .unwrap_or(RejoinCause::Corrupt)
+}
+
 /// Restarts this process to rejoin its cluster, because its files are unusable. Returns only if that fails.
-pub(crate) fn restart_to_rejoin(reason: &str) {
+pub(crate) fn restart_to_rejoin(cause: RejoinCause, reason: &str) {
     warn!(
         reason,
         "the files of this member are unusable; restarting to rejoin"
     );
-    exec(current_command().env(REJOIN_VARIABLE, reason.replace('\0', "")));
+    exec(
+        current_command()
+            .env(REJOIN_VARIABLE, reason.replace('\0', ""))
+            .env(REJOIN_CAUSE_VARIABLE, format!("{cause:?}")),
+    );
 }
 
 /// Returns `true` if this process restarted itself, so one-time flags have already been applied.
@@ -219,6 +236,7 @@ fn command_for(program: &Path) -> Command {
     command
         .args(args)
         .env(RESTARTED_VARIABLE, "1")
-        .env_remove(REJOIN_VARIABLE);
+        .env_remove(REJOIN_VARIABLE)
+        .env_remove(REJOIN_CAUSE_VARIABLE);
     command
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use kvorum_core::MemberId;
+use kvorum_core::formation::RejoinCause;
 use kvorum_member::{ClusterState, PlannedIdentity, StartError};
 use kvorum_peer::WallClock;
 use kvorum_pki::TrustDomain;
@@ -52,7 +53,7 @@ pub(super) fn run(
     save_address(settings);
     let opened = options.map(CertificateManager::open).transpose();
     opened.map_err(|error| {
-        failure::rejoin_if_listed(settings, &error);
+        failure::rejoin_if_listed(settings, RejoinCause::Corrupt, &error);
         error!(%error, "failed to load this member's keys");
         ProcessExit::DataDirError
     })
@@ -90,7 +91,11 @@ pub(super) fn open(
     }
 
     check_can_create_ca(settings, &planned, &dir).map_err(|reason| {
-        failure::rejoin_if_listed(settings, &"their certificates are missing");
+        failure::rejoin_if_listed(
+            settings,
+            RejoinCause::Corrupt,
+            &"their certificates are missing",
+        );
         fail(&reason)
     })?;
     let domain = kvorum_trust::create_ca(&options, &settings.name).map_err(|error| fail(&error))?;

@@ -3,6 +3,7 @@
 
 use std::fmt::Display;
 
+use kvorum_core::formation::RejoinCause;
 use kvorum_core::start_decision::Fleet;
 use kvorum_member::{BootstrapError, ExitReason, StartError};
 use kvorum_trust::replacement::RebuildError;
@@ -19,9 +20,9 @@ use crate::host::{process, systemd};
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
 /// On a fleet host, restarts the process to rejoin its cluster. Returns on any other.
-pub(super) fn rejoin_if_listed(settings: &HostSettings, reason: &dyn Display) {
+pub(super) fn rejoin_if_listed(settings: &HostSettings, cause: RejoinCause, reason: &dyn Display) {
     if settings.fleet() == Fleet::Listed {
-        process::restart_to_rejoin(&reason.to_string());
+        process::restart_to_rejoin(cause, &reason.to_string());
     }
 }
 
@@ -47,7 +48,9 @@ pub(super) fn not_started(error: &RebuildError, settings: &HostSettings) -> Proc
         RebuildError::Start(error) => error,
     };
     if error.is_corruption() || matches!(error, StartError::Unusable(_)) {
-        rejoin_if_listed(settings, error);
+        rejoin_if_listed(settings, RejoinCause::Corrupt, error);
+    } else if matches!(error, StartError::OtherHost) {
+        rejoin_if_listed(settings, RejoinCause::Rejected, error);
     }
 
     match error {
@@ -94,7 +97,11 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             ProcessExit::DiskFailed
         }
         ExitReason::Removed => {
-            rejoin_if_listed(settings, &"the cluster has removed their member");
+            rejoin_if_listed(
+                settings,
+                RejoinCause::Rejected,
+                &"the cluster has removed their member",
+            );
             let data_dir = settings.data_dir.display();
             error!(
                 %data_dir,
@@ -103,9 +110,16 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             removed(settings)
         }
         ExitReason::Fenced(reason) => {
-            rejoin_if_listed(settings, &reason);
+            rejoin_if_listed(settings, RejoinCause::Rejected, &reason);
             error!(reason, "peers rejected this data directory; stopping");
             systemd::notify(&[NotifyState::Status(&reason)]);
+            ProcessExit::DataDirError
+        }
+        ExitReason::Outvoted => {
+            let reason = "a majority of the fleet's hosts serve a cluster with another CA";
+            rejoin_if_listed(settings, RejoinCause::Outvoted, &reason);
+            error!(reason, "peers rejected this data directory; stopping");
+            systemd::notify(&[NotifyState::Status(reason)]);
             ProcessExit::DataDirError
         }
         ExitReason::LogCorrupt(reason) => {

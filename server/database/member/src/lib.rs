@@ -31,7 +31,7 @@ mod start_error;
 mod state;
 mod version;
 
-pub use crate::cluster::{arbiter, data_loss, fence};
+pub use crate::cluster::{arbiter, data_loss, earlier_files, fence};
 pub use auth::admission::Admission;
 pub use auth::authentication::AuthenticateError;
 pub use auth::connection_info::{AdminIdentity, Administrator, ConnectionInfo};

@@ -27,6 +27,9 @@ pub enum StartError {
     /// This fleet host cannot run on its files, for this reason, and must rejoin its cluster.
     #[error("{0}")]
     Unusable(String),
+    /// The files of this fleet host may be intact, but it has been another host of this or another site. It must rejoin.
+    #[error("they belong to a member with another name or address")]
+    OtherHost,
     /// The system denied a required resource.
     #[error("{context}: {source}")]
     System {

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use kvorum_core::MemberId;
-use kvorum_storage::{SnapshotReader, SnapshotWriter};
+use kvorum_storage::SnapshotReader;
 use tower::BoxError;
 
 use crate::metrics::SnapshotTimer;
@@ -51,21 +51,5 @@ impl SnapshotChunks for SnapshotReader {
 
     fn resume(&mut self, number: u64) -> bool {
         Self::resume(self, number)
-    }
-}
-
-impl SnapshotSink for SnapshotWriter {
-    fn next_chunk_number(&self) -> u64 {
-        self.next_chunk_number()
-    }
-
-    fn write(&mut self, chunk: &[u8]) -> Result<(), BoxError> {
-        self.write_chunk(chunk)?;
-        Ok(())
-    }
-
-    fn finish(self: Box<Self>) -> Result<Staged, BoxError> {
-        let staged = Self::finish(*self)?;
-        Ok(Box::new(staged))
     }
 }

@@ -10,6 +10,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_http::socket;
+use kvorum_core::formation::RejoinCause;
 use kvorum_member::arbiter;
 use kvorum_peer::{PeerOptions, PeerTls, Peers};
 use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
@@ -78,18 +79,21 @@ pub(super) fn run(
     exit
 }
 
-/// Returns once the data directory has a member, or the settings have changed.
+/// Returns once the data directory has a member that can run, or the settings have changed.
 async fn form(
     settings: &HostSettings,
     read: ReadSettings<'_>,
     unusable: Option<&str>,
 ) -> Result<(), ProcessExit> {
     let dir = &settings.data_dir;
-    let old_files = unusable.map(|_| OldFiles::open(dir)).transpose();
-    let old_files = old_files
+    let cause = process::rejoin_cause();
+    let fleet = settings.formation.clone().filter(|_| unusable.is_some());
+    let old_files = fleet
+        .map(|fleet| OldFiles::open(dir, cause, fleet))
+        .transpose()
         .map_err(|error| failure::inaccessible(settings, &error, error.is_permission_denied()))?;
     let mut host = listen(settings, old_files)?;
-    let describe = |progress: &str| status_text::describe(settings, unusable, progress);
+    let describe = |progress: &str| status_text::describe(settings, unusable, cause, progress);
 
     let (status, shown) = watch::channel(describe("is contacting the other hosts"));
     let (request, mut start_empty) = watch::channel(false);
@@ -129,6 +133,10 @@ async fn form(
                     }
                     FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
                     FormationProgress::Create => return create(settings),
+                    FormationProgress::Waiting(_) if cause == RejoinCause::Outvoted => {
+                        info!("the cluster with another CA is gone; resuming this member");
+                        return Ok(());
+                    }
                     FormationProgress::Waiting(reason) => {
                         let own_list = status_text::own_list(settings);
                         describe(&status_text::waiting(&reason, host.responses(), &own_list))

@@ -2,7 +2,7 @@
 //!
 //! A status has a headline, a line for each other host with its last response, and advice that follows from those.
 
-use kvorum_core::formation::{FleetHost, HostState, WaitReason};
+use kvorum_core::formation::{FleetHost, HostState, RejoinCause, WaitReason};
 
 use crate::config::HostSettings;
 
@@ -198,10 +198,24 @@ pub(super) fn on_one_line(status: &str) -> String {
 }
 
 /// Returns the status of a host with this `progress`. `unusable` is why its files cannot run, if it has any.
-pub(crate) fn describe(settings: &HostSettings, unusable: Option<&str>, progress: &str) -> String {
+pub(crate) fn describe(
+    settings: &HostSettings,
+    unusable: Option<&str>,
+    cause: RejoinCause,
+    progress: &str,
+) -> String {
     let Some(reason) = unusable else {
         return format!("this host has no data, and {progress}");
     };
+
+    if cause == RejoinCause::Outvoted {
+        return format!(
+            "this host has stopped its member because {reason}, and {progress}\nFirst check whether DNS or the members \
+             setting leads to another site. Once that is corrected, this member resumes by itself. Its files in {} are \
+             intact, and are moved aside only if that cluster admits this host.",
+            settings.data_dir.display()
+        );
+    }
 
     format!(
         "this host must rejoin its cluster, and {progress}\nIts files in {} are unusable: {reason}. They are moved aside \

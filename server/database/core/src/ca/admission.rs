@@ -78,6 +78,13 @@ impl CaState {
             .any(|disabled| disabled == id)
     }
 
+    /// Returns `true` if a member or a joining host has ever had the bootstrap secret with this ID.
+    #[must_use]
+    pub fn knows_secret(&self, id: &[u8]) -> bool {
+        let mut known = self.admission.known_secrets.iter();
+        known.any(|known| known == id) || self.is_secret_disabled(id)
+    }
+
     /// Records the effects of a membership change that has turned `before` into `after`.
     pub fn record_member_change(
         &mut self,
@@ -137,8 +144,7 @@ impl CaState {
     }
 
     pub(super) fn record_secret(&mut self, id: &Bytes) {
-        let is_known = self.admission.known_secrets.contains(id) || self.is_secret_disabled(id);
-        if !id.is_empty() && !is_known {
+        if !id.is_empty() && !self.knows_secret(id) {
             self.update_admission(|record| record.known_secrets.push(id.clone()));
         }
     }

@@ -19,5 +19,5 @@ pub use admission::{ADMISSION_ACTOR, plan_admission};
 pub use applicant::{Applicant, Step, WaitReason};
 pub use host_list::{FleetHost, HostList, HostListError};
 pub use host_state::HostState;
-pub use rejoin::{Disposal, OldMember};
+pub use rejoin::{Disposal, OldMember, RejoinCause, SuspectedLoss};
 pub use rival::{MajorityRejection, rejection_by_majority, superior_rival};

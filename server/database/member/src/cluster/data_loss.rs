@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
+use kvorum_core::formation::SuspectedLoss;
 use kvorum_core::start_decision::Fleet;
 use kvorum_pki::secret_files::DOMAIN;
 use kvorum_pki::shell_quote;
@@ -61,13 +62,26 @@ pub(crate) fn report_divergence(options: &MemberOptions) {
     save(&options.data_dir, &report);
 }
 
-/// Reports that the files in `kept` are from another history of this site, which its clients may have written to.
-pub fn report_other_history(data_dir: &Path, kept: &Path) {
-    let report = format!(
-        "This host had other data than the cluster that it has joined, as after a restore, a recovery or a reverted \
-         disk. Writes that it had acknowledged may exist only in {}.",
-        kept.display()
-    );
+/// Reports that the files in `kept` may hold writes of this site's clients that the cluster lacks.
+pub fn report_kept_writes(data_dir: &Path, kept: &Path, loss: SuspectedLoss) {
+    let kept = kept.display().to_string();
+    let report = match loss {
+        SuspectedLoss::OtherCa => format!(
+            "This host had the data of a cluster with another CA, and has moved it to {kept}. If the hosts have created an \
+             empty cluster because they booted without their volumes, that is this site's data. To get it back, stop kvorum \
+             on all hosts, mount all volumes, run `kvorum recover reinstate {}` here and likewise on each host that reports \
+             this, and then start them. If the data is another site's or obsolete, nothing is lost.",
+            shell_quote(&kept)
+        ),
+        SuspectedLoss::OtherHistory => format!(
+            "This host had other data than the cluster that it has joined, as after a restore, a recovery or a reverted \
+             disk. Writes that it had acknowledged may exist only in {kept}."
+        ),
+        SuspectedLoss::LongerLog => format!(
+            "This host had a longer log than the cluster that it has rejoined, and no other voter has its entries. If the \
+             other members were reverted to a snapshot, acknowledged writes exist only in {kept}."
+        ),
+    };
     save(data_dir, &report);
 }
 
@@ -79,9 +93,9 @@ pub fn kept_files_notice(data_dir: &Path) -> Option<String> {
 
     let describe = |kept: PathBuf| match domain(&kept) {
         Some(other) if own.as_ref().is_some_and(|own| *own != other) => format!(
-            "{} holds the data and the CA keys of another site, and whoever has this disk is an administrator there. \
-             Unless that site needs the data, remove the directory. If the disk was out of your control, lock out its \
-             member at that site with `kvorum member remove --compromised`.",
+            "{} holds the data and the CA keys of another site, or of another cluster that this site has had. Whoever has \
+             this disk is an administrator there. Once you are sure that no one needs the data, remove the directory. If the \
+             disk was out of your control, lock out its member at that site with `kvorum member remove --compromised`.",
             kept.display()
         ),
         _ => format!(

@@ -6,6 +6,7 @@ pub(crate) mod address_change;
 pub mod arbiter;
 pub(crate) mod bootstrap;
 pub mod data_loss;
+pub mod earlier_files;
 pub mod fence;
 pub(crate) mod initial_state;
 pub(crate) mod known_peers;

@@ -86,11 +86,8 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         let mut files = MemberFiles::default();
         let corruption = match examine(&mut locked, &mut files, options) {
             Err(error) if error.is_corruption() => Some(error),
-            // The box has been another host of this or another site.
             Err(StartError::Bootstrap(_)) if fleet == Fleet::Listed => {
-                return Err(StartError::Unusable(
-                    "they belong to a member with another name or address".to_owned(),
-                ));
+                return Err(StartError::OtherHost);
             }
             examined => examined.map(|()| None)?,
         };

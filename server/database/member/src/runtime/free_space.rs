@@ -14,6 +14,7 @@ use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
 use kvorum_telemetry::Condition;
 
+use crate::cluster::earlier_files;
 use crate::handle::MemberHandle;
 use crate::state::MemberState;
 
@@ -237,6 +238,10 @@ pub(crate) fn full_disk_wait(shared: &Arc<MemberState>) -> FullDiskWait {
         let Some(shared) = shared.upgrade().filter(|shared| !shared.is_stopping()) else {
             return false;
         };
+        if earlier_files::free_space(&shared.options.data_dir) {
+            return true;
+        }
+
         set_disk_full(&shared, true);
         shared.disk.wake_waiting();
         tracing::debug!("the disk has filled up during a flush: waiting for space");

@@ -15,4 +15,5 @@ pub(crate) mod replica_thread;
 pub(crate) mod sampler;
 pub(crate) mod scrub;
 pub(crate) mod snapshot_install;
+pub(crate) mod snapshot_staging;
 pub(crate) mod store_thread;

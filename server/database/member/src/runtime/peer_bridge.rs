@@ -12,11 +12,12 @@ use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerRedirect, PeerStatusResponse};
-use kvorum_storage::{RealDisk, SnapshotReader, SnapshotWriter, StoredMember};
+use kvorum_storage::{SnapshotReader, StoredMember};
 use kvorum_telemetry::member_names;
 
 use crate::console::queries;
 use crate::identity::{known_member, member_of};
+use crate::runtime::snapshot_staging;
 use crate::state::MemberState;
 use crate::state::inputs::{ReplicaInput, StoreInput};
 use crate::version::CLUSTER_VERSION;
@@ -51,9 +52,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
         }),
         staging: Arc::new(move || {
             let shared = staging.upgrade().ok_or("the member is stopping")?;
-            let disk = Arc::new(RealDisk::new(&shared.options.data_dir));
-            let writer = SnapshotWriter::new(disk)?;
-            Ok(Box::new(writer))
+            snapshot_staging::start(&shared.options.data_dir)
         }),
         progress: Arc::new(move || {
             let shared = progress.upgrade();

@@ -14,6 +14,7 @@ use kvorum_telemetry::history::HistoryWriter;
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
+use crate::cluster::earlier_files;
 use crate::runtime::catch_up::{self, SentSnapshots};
 use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
@@ -302,7 +303,11 @@ impl StoreThread {
 
     /// Checks if the disk has space for a flush, and logs a change.
     fn check_space(&mut self) -> DiskSpace {
-        let space = DiskSpace::measure(&self.shared);
+        let mut space = DiskSpace::measure(&self.shared);
+        if space.for_puts() == 0 && earlier_files::free_space(&self.shared.options.data_dir) {
+            space = DiskSpace::measure(&self.shared);
+        }
+
         self.shared.disk.set_space(space.for_puts());
         let full = !space.fits_flush();
         if self.full && !full {

@@ -31,7 +31,7 @@ pub use marker::{Marker, may_exist};
 pub use member_files::{
     IndexLimits, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, build_index,
 };
-pub use replaced::kept_directories;
+pub use replaced::{delete_expendable, kept_directories, replaced_directories};
 use rustix::fs::OFlags;
 
 use kvorum_core::start_decision::{FileState, IdentityFile, StartEvidence};
@@ -272,6 +272,12 @@ impl DataDir {
     pub fn file_system_bytes(path: &Path) -> Option<u64> {
         let fs = file_system(path)?;
         Some(fs.f_blocks.saturating_mul(fs.f_frsize))
+    }
+
+    /// Returns the highest index that the Raft log is known to have reached, even if it is corrupt; `None` if unknown.
+    #[must_use]
+    pub fn last_log_index(&self) -> Option<u64> {
+        crate::raft_log::last_known_index(&*self.log_disk())
     }
 
     /// Returns the directory of the state store.

@@ -1,7 +1,7 @@
 //! The files of a host's earlier members, in `replaced/`.
 //!
-//! `kept-N` may hold writes that the cluster lacks, so only an administrator removes it. `last` is known to hold none, and
-//! its successor takes its place.
+//! `kept-N` may hold writes that the cluster lacks, so only an administrator removes it. `last` is known to hold none. Its
+//! successor takes its place, and it is deleted if the member needs its space.
 
 use std::fs::{self, DirBuilder};
 use std::io;
@@ -11,28 +11,81 @@ use std::path::{Path, PathBuf};
 use kvorum_host::durable;
 
 use super::marker::{Marker, may_exist};
-use super::{DIR_MODE, DataDir, IDENTITY, REPLACED, is_host_entry, is_own_entry};
+use super::{DIR_MODE, DataDir, DataDirError, IDENTITY, REPLACED, is_host_entry, is_own_entry};
 use crate::error::StorageError;
 
 const KEPT_PREFIX: &str = "kept-";
 const LAST: &str = "last";
+/// Empty file in a `last` that may be deleted for its space. 0.1.0 has also moved intact members there.
+const EXPENDABLE: &str = "expendable";
 
 impl DataDir {
     /// Moves the files of the member into a new directory below `replaced/`, and returns that. They are a data directory
-    /// of their own there. Unless `is_kept`, they are deleted when the next such member is set aside.
+    /// of their own there. Unless `is_kept`, they are deleted when the next such member is set aside, or by
+    /// [`delete_expendable`].
     ///
     /// After a crash, the files are divided between both directories. All are kept, and neither part can start.
     ///
     /// # Errors
     /// Fails if a file cannot be moved.
     pub fn set_aside(self, is_kept: bool) -> Result<PathBuf, StorageError> {
+        let moved = move_member(&self.path, is_kept);
         let replaced = self.path.join(REPLACED);
-        let moved = move_member(&self.path, &replaced, is_kept);
         moved.map_err(|error| StorageError::io(&replaced, "move the member's files into", error))
+    }
+
+    /// Reverses [`set_aside`](Self::set_aside) for the directory `source`. The current member is set aside and kept.
+    /// Returns its directory; `None` if there was no member, or an interrupted call has moved it already.
+    ///
+    /// After a crash, the data directory counts as an interrupted restore, and a second call completes the move.
+    ///
+    /// # Errors
+    /// Fails if `source` has no member or is in use, or if a file cannot be moved.
+    pub fn reinstate(&self, source: &Path) -> Result<Option<PathBuf>, DataDirError> {
+        let failed = |error| StorageError::io(source, "reinstate", error);
+        let source_text = source.display().to_string();
+
+        let interrupted = Marker::Restoring.read(&self.path).map_err(failed)?;
+        let is_resumed = interrupted.as_ref() == Some(&source_text);
+        if !is_resumed && !source.join(IDENTITY).exists() {
+            return Err(DataDirError::UnknownFiles {
+                path: source.to_owned(),
+                found: format!("no {IDENTITY}"),
+                action: "specify a directory that `kvorum status` names",
+            });
+        }
+        let _source_lock = super::lock(source)?;
+
+        let mut displaced = None;
+        if !is_resumed {
+            if !member_entries(&self.path).map_err(failed)?.is_empty() {
+                displaced = Some(move_member(&self.path, true).map_err(failed)?);
+            }
+            Marker::Restoring
+                .set(&self.path, &source_text)
+                .map_err(failed)?;
+        }
+
+        move_back(source, &self.path).map_err(failed)?;
+        Ok(displaced)
     }
 }
 
-fn move_member(dir: &Path, replaced: &Path, is_kept: bool) -> io::Result<PathBuf> {
+/// Returns the entries of a directory that belong to its member. The identity is first, because the rest counts as
+/// corrupt without it, and the fence is last.
+fn member_entries(dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in fs::read_dir(dir)? {
+        names.extend(entry?.file_name().into_string());
+    }
+
+    names.retain(|name| is_own_entry(name) && !is_host_entry(name));
+    names.sort_by_key(|name| (name != IDENTITY, name == Marker::Fenced.name()));
+    Ok(names)
+}
+
+fn move_member(dir: &Path, is_kept: bool) -> io::Result<PathBuf> {
+    let replaced = dir.join(REPLACED);
     let mut numbered = (1..).map(|number: u64| replaced.join(format!("{KEPT_PREFIX}{number}")));
     let kept = numbered
         .find(|path| !path.exists())
@@ -41,18 +94,10 @@ fn move_member(dir: &Path, replaced: &Path, is_kept: bool) -> io::Result<PathBuf
         .recursive(true)
         .mode(DIR_MODE)
         .create(&kept)?;
-    durable::sync_dir(replaced)?;
+    durable::sync_dir(&replaced)?;
     durable::sync_dir(dir)?;
 
-    let mut names = Vec::new();
-    for entry in fs::read_dir(dir)? {
-        names.extend(entry?.file_name().into_string());
-    }
-    names.retain(|name| is_own_entry(name) && !is_host_entry(name));
-
-    // Without the identity, the rest counts as corrupt.
-    names.sort_by_key(|name| (name != IDENTITY, name == Marker::Fenced.name()));
-    for name in names {
+    for name in member_entries(dir)? {
         durable::rename(&dir.join(&name), &kept.join(&name))?;
     }
     if is_kept {
@@ -64,7 +109,57 @@ fn move_member(dir: &Path, replaced: &Path, is_kept: bool) -> io::Result<PathBuf
         fs::remove_dir_all(&last)?;
     }
     durable::rename(&kept, &last)?;
+    durable::write(&last.join(EXPENDABLE), &[])?;
     Ok(last)
+}
+
+fn move_back(source: &Path, dir: &Path) -> io::Result<()> {
+    for name in member_entries(source)?.iter().rev() {
+        durable::rename(&source.join(name), &dir.join(name))?;
+    }
+    Marker::Restoring.clear(dir)?;
+
+    // Files that an administrator has put there stay, and so does their directory.
+    for name in [super::LOCK, EXPENDABLE] {
+        if may_exist(&source.join(name)) {
+            fs::remove_file(source.join(name))?;
+        }
+    }
+    match fs::remove_dir(source) {
+        Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => Ok(()),
+        removed => removed,
+    }
+}
+
+/// Deletes the earlier files that hold no write that the cluster lacks. Returns their directory, if there was one.
+///
+/// # Errors
+/// Fails if a file cannot be deleted.
+pub fn delete_expendable(data_dir: &Path) -> io::Result<Option<PathBuf>> {
+    let last = data_dir.join(REPLACED).join(LAST);
+    if !last.join(EXPENDABLE).exists() {
+        return Ok(None);
+    }
+
+    // The mark goes last, so that the next call completes an interrupted one.
+    for name in member_entries(&last)? {
+        let path = last.join(name);
+        if path.symlink_metadata()?.is_dir() {
+            fs::remove_dir_all(path)?;
+        } else {
+            fs::remove_file(path)?;
+        }
+    }
+    fs::remove_dir_all(&last)?;
+    Ok(Some(last))
+}
+
+/// Returns all directories with earlier files, sorted by name.
+#[must_use]
+pub fn replaced_directories(data_dir: &Path) -> Vec<PathBuf> {
+    let mut paths = kept_directories(data_dir);
+    paths.extend(Some(data_dir.join(REPLACED).join(LAST)).filter(|last| last.exists()));
+    paths
 }
 
 /// Returns the directories with earlier files that only an administrator may remove, sorted by name.

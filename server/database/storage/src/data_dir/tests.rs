@@ -7,7 +7,10 @@ use std::process::Command;
 
 use kvorum_core::types::{ClusterId, MemberId};
 
-use super::{DataDir, DataDirError, MemberOrigin, StoredIdentity, StoredMember};
+use super::{
+    DataDir, DataDirError, Marker, MemberOrigin, StoredIdentity, StoredMember, delete_expendable,
+    replaced_directories,
+};
 use crate::error::StorageError;
 use crate::tests::TempDir;
 
@@ -244,4 +247,63 @@ fn rejects_older_format() {
 
     let error = open_error(temp.path());
     assert!(error.contains("member.json has format 1"), "{error}");
+}
+
+/// Gives a data directory the files of a member, each with the same content.
+fn fill(path: &Path, content: &str) -> DataDir {
+    let dir = DataDir::open_without_identity(path).expect("open");
+    for name in ["member.json", "state.redb"] {
+        fs::write(path.join(name), content).expect("write");
+    }
+    dir
+}
+
+#[test]
+fn only_expendable_files_are_deleted_for_their_space() {
+    let temp = TempDir::new("expendable");
+    let path = temp.path().canonicalize().expect("exists");
+    let kept = fill(&path, "kept").set_aside(true).expect("move");
+    let last = fill(&path, "corrupt").set_aside(false).expect("move");
+
+    assert_eq!(
+        delete_expendable(&path).expect("delete"),
+        Some(last.clone())
+    );
+    assert_eq!(replaced_directories(&path), [kept.clone()]);
+
+    // As 0.1.0 has left it.
+    fs::create_dir(&last).expect("create");
+    assert_eq!(delete_expendable(&path).expect("delete"), None);
+    assert_eq!(replaced_directories(&path), [kept, last]);
+}
+
+#[test]
+fn reinstating_keeps_the_current_member_and_can_be_resumed() {
+    let temp = TempDir::new("reinstate");
+    let path = temp.path().canonicalize().expect("exists");
+    let content = |dir: &Path| {
+        ["member.json", "state.redb"].map(|name| fs::read_to_string(dir.join(name)).expect("read"))
+    };
+    let first = fill(&path, "first").set_aside(true).expect("move");
+
+    let dir = fill(&path, "second");
+    dir.reinstate(&path.join("replaced/kept-9"))
+        .expect_err("no such member");
+    let second = dir.reinstate(&first).expect("move").expect("has a member");
+    assert_eq!(content(&path), ["first"; 2]);
+    assert_eq!(content(&second), ["second"; 2]);
+    assert_eq!(replaced_directories(&path), [second.clone()]);
+
+    // The way back is interrupted after its first file.
+    dir.set_aside(true).expect("move");
+    Marker::Restoring
+        .set(&path, &second.display().to_string())
+        .expect("write");
+    fs::rename(second.join("state.redb"), path.join("state.redb")).expect("move");
+
+    let dir = DataDir::open_without_identity(&path).expect("open");
+    assert_eq!(dir.reinstate(&second).expect("move"), None);
+    assert_eq!(content(&path), ["second"; 2]);
+    assert_eq!(content(&first), ["first"; 2]);
+    assert!(!Marker::Restoring.is_set(&path));
 }

@@ -18,6 +18,7 @@
 //! `repair` salvages a corrupt log.
 
 mod frame;
+mod last_index;
 mod reader;
 mod recovery;
 mod recycler;
@@ -37,6 +38,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_core::raft_log::{Entry, HardState, LogBatch, LogLoss};
 
+pub(crate) use last_index::last_known_index;
 pub use reader::LogReader;
 pub use recovery::TornTail;
 pub(crate) use recovery::{LogReplay, SegmentListing, SegmentReader};

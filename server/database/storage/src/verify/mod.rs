@@ -23,7 +23,7 @@ use kvorum_core::backend::RecoveredState;
 
 pub use log::LogSummary;
 pub use scrub::{ScrubStats, ScrubStep, Scrubber};
-pub use state::StateSummary;
+pub use state::{StateSummary, read_tables};
 
 use crate::data_dir::{DataDirError, IDENTITY, LOCK, LOG, StoredIdentity, acquire_lock};
 use crate::disk::{Disk, RealDisk};

@@ -77,6 +77,19 @@ pub(super) fn read(disk: Arc<dyn Disk>) -> Result<Option<StateCheck>, StorageErr
     catch_panic(&path, move || read_all(overlay)).map(Some)
 }
 
+/// Reads the small tables as of the last flush, without changing the file.
+///
+/// # Errors
+/// Fails if the state store is missing, corrupt or unreadable.
+pub fn read_tables(disk: Arc<dyn Disk>) -> Result<RecoveredState, StorageError> {
+    let path = disk.path(FILE);
+    let overlay: Arc<dyn Disk> = Arc::new(OverlayDisk(disk));
+    catch_panic(&path, move || {
+        let store = StateStore::open_existing(overlay, OPTIONS)?;
+        store.view()?.tables()
+    })
+}
+
 fn read_all(disk: Arc<dyn Disk>) -> Result<StateCheck, StorageError> {
     StateStore::check_pages(&*disk, OPTIONS)?;
     let store = StateStore::open_existing(disk, OPTIONS)?;

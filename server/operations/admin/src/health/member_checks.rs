@@ -8,7 +8,7 @@ use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
     Pressure, format,
 };
-use kvorum_member::MemberHandle;
+use kvorum_member::{MemberHandle, earlier_files};
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_types::Timestamp;
 use tokio::sync::watch;
@@ -261,7 +261,7 @@ impl MemberChecks {
     fn disk_space(&self) -> Option<HealthCheck> {
         let name = CheckName::DiskSpace;
         let member = &self.handle.identity().name;
-        let check = if !self.handle.space_status().is_disk_full {
+        let mut check = if !self.handle.space_status().is_disk_full {
             let Some(forecast) = self.forecast else {
                 return Some(HealthCheck::unknown(name));
             };
@@ -287,6 +287,9 @@ impl MemberChecks {
             HealthCheck::new(name, Critical, "Disk full", detail)
         };
 
+        if let Some(advice) = earlier_files::space_advice(&self.handle.options().data_dir) {
+            check.detail = format!("{} On that disk, {advice}.", check.detail);
+        }
         Some(check.with_remedy(link("View disk usage", "/storage/disks")))
     }
 

@@ -255,8 +255,8 @@ pub(crate) fn is_recorded(ca_state: &CaState, csr_der: &[u8], user: &str) -> boo
     record.is_some_and(|key| key.user == user && !ca_state.is_key_revoked(key))
 }
 
-/// Copies the managed certificates from the `pki/` directory of this host's earlier member. Those that cannot be read
-/// are skipped, because that directory may be corrupt.
+/// Copies the managed certificates from the `pki/` directory of this host's earlier member, in place of any for the same
+/// directory and user. Those that cannot be read are skipped, because that directory may be corrupt.
 pub(crate) fn inherit(old: &Path, files: &PkiDir) -> Result<(), MemberCertError> {
     let Ok(old) = PkiDir::open(old) else {
         return Ok(());
@@ -266,6 +266,7 @@ pub(crate) fn inherit(old: &Path, files: &PkiDir) -> Result<(), MemberCertError>
         for name in old.list(prefix).unwrap_or_default() {
             if let Ok(Some(content)) = old.read(&name) {
                 files.write(&name.replacen(prefix, INHERITED_PREFIX, 1), &content)?;
+                files.remove(&name.replacen(prefix, PREFIX, 1))?;
             }
         }
     }

@@ -113,7 +113,7 @@ async fn admit(
         ));
     }
 
-    add(handle, incoming, host, id).await?;
+    let applied_index = add(handle, incoming, host, id).await?;
 
     let members = handle.members();
     let own = members
@@ -129,16 +129,18 @@ async fn admit(
         members,
         name: host.name.clone(),
         is_arbiter: host.is_arbiter,
+        applied_index,
         ..accepted_by(handle)
     })
 }
 
+/// Adds the host as a learner. Returns an index that includes all writes that were committed before its request.
 async fn add(
     handle: &MemberHandle,
     incoming: &IncomingFormation,
     host: &FleetHost,
     id: MemberId,
-) -> Result<(), CaRequestError> {
+) -> Result<u64, CaRequestError> {
     let explain = |error| explain(handle, host, error);
     if handle.leader() == 0 {
         return Err(explain(Error::NoLeader));
@@ -155,10 +157,11 @@ async fn add(
     ca_state
         .check_admission(&admission)
         .map_err(|error| explain(error.into()))?;
+    let applied_index = handle.status().applied;
 
     let delay_ms = ca_state.replacement_delay_ms(&host.name, admission.unix_ms);
     let Some(change) = plan_admission(&handle.cluster().member_table(), host, id, admission) else {
-        return Ok(());
+        return Ok(applied_index);
     };
     if delay_ms > 0 {
         let name = shell_quote(&host.name);
@@ -175,7 +178,8 @@ async fn add(
         .request_change(change)
         .await
         .map_err(explain)?;
-    handle.read_barrier().await.map_err(explain)
+    handle.read_barrier().await.map_err(explain)?;
+    Ok(applied_index)
 }
 
 /// Checks that the listed address leads to the applicant. Otherwise a spare would evict a member that is restarting, and

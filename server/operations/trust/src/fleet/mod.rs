@@ -8,6 +8,6 @@ mod rival;
 mod waiting_host;
 
 pub(crate) use admission::respond;
-pub use old_files::OldFiles;
+pub use old_files::{OldFiles, reinstate};
 pub(crate) use rival::watch_for_rival;
 pub use waiting_host::{FormationProgress, WaitingHost};

@@ -40,7 +40,8 @@ pub(crate) async fn watch_for_rival(handle: MemberHandle) {
     }
 }
 
-/// Returns why this member must give way to the cluster of other hosts, if it must. Fences it unless it was removed.
+/// Returns why this member must give way to the cluster of other hosts, if it must. Fences it unless it was removed or
+/// outvoted.
 async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReason> {
     let peers = handle.transport();
     let options = peers.formation()?;
@@ -86,9 +87,8 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
         )))
     };
     match rejection_by_majority(&own, &states, is_untrusted) {
-        Some(MajorityRejection::OtherCa) => {
-            return fenced("a majority of the fleet's hosts serve a cluster with another CA");
-        }
+        // Wrong DNS records can lead to another site with the same secret, and that ends without a trace on either side.
+        Some(MajorityRejection::OtherCa) => return Some(ExitReason::Outvoted),
         Some(MajorityRejection::Untrusted) => {
             return fenced("this member and its cluster reject each other's certificates");
         }

@@ -21,7 +21,7 @@ const FROM_ETCD: [&str; 7] = [
 
 /// Last words of the commands that do something, or print a file in a standard format. All others report something.
 const ACTIONS: &str = "add admit completions convert-to-etcd create crl demo download export finalize force-single import init \
-    join man now promote rejoin relocate remove renew replace reset restore revoke rotate save serve set set-groups setup \
+    join man now promote reinstate rejoin relocate remove renew replace reset restore revoke rotate save serve set set-groups setup \
     test unrevoke unset update upgrade version";
 
 /// Words that would make a flag select another operation.
