@@ -27,28 +27,31 @@ const ADMIN_TIMEOUT: Duration = Duration::from_secs(30);
 pub(super) struct Hosts {
     pub(super) dir: PathBuf,
     pub(super) binary: PathBuf,
+    /// Third byte of the addresses, which tells apart two sites with the same ports.
+    pub(super) network: u8,
     pub(super) client_port: u16,
     pub(super) peer_port: u16,
     pub(super) metrics_port: u16,
 }
 
-/// Returns the address of a port on a host.
-pub(super) fn address(host: HostId, port: u16) -> SocketAddr {
-    let last = u8::try_from(host).expect("a site has few hosts");
-    SocketAddr::from(([127, 0, 0, last], port))
-}
-
-/// Files.
+/// Addresses and files.
 impl Hosts {
     pub(super) fn new(dir: &Path, binary: &Path) -> Self {
         let [client_port, peer_port, metrics_port] = free_ports();
         Self {
             dir: dir.to_owned(),
             binary: binary.to_owned(),
+            network: 0,
             client_port,
             peer_port,
             metrics_port,
         }
+    }
+
+    /// Returns the address of a port on a host.
+    pub(super) fn address(&self, host: HostId, port: u16) -> SocketAddr {
+        let last = u8::try_from(host).expect("a site has few hosts");
+        SocketAddr::from(([127, 0, self.network, last], port))
     }
 
     /// Returns a path in a host's directory. Messages quote such paths, so they must not contain the member's name.
@@ -70,7 +73,10 @@ impl Hosts {
         let files = self.path(host, "shop");
         let files = files.display();
         vec![
-            format!("--endpoints=https://{}", address(host, self.client_port)),
+            format!(
+                "--endpoints=https://{}",
+                self.address(host, self.client_port)
+            ),
             format!("--cacert={files}/ca.crt"),
             format!("--cert={files}/shop.crt"),
             format!("--key={files}/shop.key"),
@@ -138,10 +144,11 @@ impl Hosts {
     /// Requests a path of the metrics port, such as `/readyz`.
     pub(super) fn monitor(&self, host: HostId, path: &str) -> Result<String, String> {
         let request = format!("GET {path}");
-        let response = TcpStream::connect(address(host, self.metrics_port)).and_then(|stream| {
-            stream.set_read_timeout(Some(SHORT_TIMEOUT))?;
-            http::request(stream, &request, &[], "")
-        });
+        let response =
+            TcpStream::connect(self.address(host, self.metrics_port)).and_then(|stream| {
+                stream.set_read_timeout(Some(SHORT_TIMEOUT))?;
+                http::request(stream, &request, &[], "")
+            });
         accept(host, &request, response).map(|response| response.text)
     }
 

@@ -25,6 +25,8 @@ impl Condition {
             Self::QuotaNearlyFull       => row(Warning,  0.0,   15.0,  20.0),
             // Watches are scanned every 10 s.
             Self::WatcherFrozen         => row(Warning,  40.0,  15.0,  20.0),
+            // The host must first notice the other cluster, and rejoin.
+            Self::DataSetAside(_)       => row(Warning,  15.0,  15.0,  20.0),
 
             // These may be reported, but need not be.
             Self::Starting(_)           => row(Warning,  NEVER, NEVER, 5.0),
@@ -84,6 +86,8 @@ pub(super) enum Condition {
     QuotaNearlyFull,
     /// A client does not read its watch, and the buffers of its connection are full.
     WatcherFrozen,
+    /// A host has booted with this site's data, which the cluster on the other hosts lacks.
+    DataSetAside(HostId),
     /// From the start or the clean stop of a server until it is ready. Its own statements are not judged meanwhile.
     Starting(HostId),
     /// The moment at which a spare boots in the place of a host.
@@ -107,6 +111,7 @@ impl Condition {
             | Self::NotVoting(host)
             | Self::DiskFull(host)
             | Self::SlowDisk(host)
+            | Self::DataSetAside(host)
             | Self::Starting(host)
             | Self::Replaced(host)
             | Self::ClockBehind(host) => Some(host),

@@ -6,8 +6,8 @@ use std::io::{self, BufWriter, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::thread;
 use std::time::Duration;
+use std::{mem, thread};
 
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::process::{free_port, send_signal, write_private};
@@ -15,11 +15,12 @@ use kvorum_tests::rng::Rng;
 use kvorum_tests::until::until;
 use rustix::process::Signal;
 
-use super::hosts::{Hosts, address};
+use super::hosts::Hosts;
+use super::judge::judge;
 use super::ledger::{Invariant, SharedLedger};
 use super::observers::{self, Observers};
 use super::rules::{Condition, MARGIN, NOTIFY_RESOLUTION, PING_INTERVAL, Seconds};
-use super::said::{ALERTS_PATH, Sample, Span, items, name, now, ping_path};
+use super::said::{ALERTS_PATH, HOSTS_MAX, Sample, Span, items, name, now, ping_path};
 use crate::files;
 use crate::model::HostId;
 
@@ -79,6 +80,31 @@ impl Site {
         Self::new(hosts, Rng::new(self.random.next()))
     }
 
+    /// Creates another site from the same image: with the same ports and secret, on another network. Its statements are not
+    /// judged.
+    pub(super) fn neighbor(&mut self) -> Self {
+        let hosts = Hosts {
+            dir: self.hosts.dir.join("neighbor"),
+            network: self.hosts.network + 1,
+            ..self.hosts.clone()
+        };
+        let mut neighbor = Self::new(hosts, Rng::new(self.random.next()));
+        neighbor.secret.clone_from(&self.secret);
+        neighbor
+    }
+
+    /// Lists the hosts by name, and makes those names lead to `target`. The first call must precede the configuration.
+    pub(super) fn resolve_names_to(&self, target: &Hosts) {
+        let line = |host| format!("{} {}.site\n", target.address(host, 0).ip(), name(host));
+        let lines: String = (1..=HOSTS_MAX).map(line).collect();
+        // In place, because running servers have this file mounted.
+        fs::write(self.names_file(), lines).expect("failed to write a file");
+    }
+
+    fn names_file(&self) -> PathBuf {
+        self.hosts.dir.join("names")
+    }
+
     /// Gives the first `count` hosts a configuration that lists all of them, and makes running members reload it.
     pub(super) fn configure(&mut self, count: usize) {
         self.listed = count;
@@ -92,8 +118,18 @@ impl Site {
     /// Writes the configuration and the secret of a host.
     fn install(&self, host: HostId) {
         let hosts = &self.hosts;
-        let entry =
-            |listed: HostId| format!("{}={}", name(listed), address(listed, hosts.peer_port));
+        let has_names = self.names_file().exists();
+        let entry = |listed: HostId| {
+            if has_names {
+                format!("{}.site:{}", name(listed), hosts.peer_port)
+            } else {
+                format!(
+                    "{}={}",
+                    name(listed),
+                    hosts.address(listed, hosts.peer_port)
+                )
+            }
+        };
         let members: Vec<String> = (1..=self.listed).map(entry).collect();
         let receiver = format!("http://127.0.0.1:{}", self.receiver_port);
 
@@ -102,6 +138,7 @@ impl Site {
             r#"members = {members:?}
 name = "{member}"
 bootstrap-secret-file = "{secret}"
+listen-peer-urls = "https://{peer}"
 listen-client-urls = "https://{client}"
 listen-metrics-urls = "http://{metrics}"
 listen-console-url = "none"
@@ -121,8 +158,9 @@ url = "{receiver}{ALERTS_PATH}"
 "#,
             member = name(host),
             secret = hosts.path(host, "secret").display(),
-            client = address(host, hosts.client_port),
-            metrics = address(host, hosts.metrics_port),
+            peer = hosts.address(host, hosts.peer_port),
+            client = hosts.address(host, hosts.client_port),
+            metrics = hosts.address(host, hosts.metrics_port),
             ping = ping_path(host),
             settings = self.settings,
             application = hosts.path(host, "shop").display(),
@@ -201,6 +239,12 @@ impl Site {
     /// Starts the server of a host. If its member was down, it still counts as down.
     pub(super) fn spawn(&mut self, host: HostId) {
         let mut command = self.hosts.command(host, &self.hosts.binary);
+        if self.names_file().exists() {
+            let script = r#"mount --bind "$0" /etc/hosts && exec "$@""#;
+            command = self.hosts.command(host, "unshare");
+            command.args(["--mount", "sh", "-c", script]);
+            command.arg(self.names_file()).arg(&self.hosts.binary);
+        }
         command.args(["serve", "--existing", "--config"]);
         command.arg(self.hosts.path(host, "kvorum.toml"));
         if self.clock_file(host).exists() {
@@ -445,6 +489,27 @@ impl Site {
             let finding = invariant.violated(&detail, now(), detail.clone());
             self.ledger.with(|ledger| ledger.findings.push(finding));
         }
+    }
+
+    /// Runs `perform` with a ledger of its own, for a time in which the hosts run another cluster than before and afterward.
+    /// Neither cluster knows the other's history. No server may run at its start or at its end.
+    pub(super) fn as_other_cluster<T>(
+        &mut self,
+        perform: impl FnOnce(&mut Self) -> Step<T>,
+    ) -> Step<T> {
+        // The observers complete their last requests.
+        const HANDOVER: Seconds = 2.0;
+
+        self.pause(HANDOVER)?;
+        let own = self.ledger.with(mem::take);
+        let result = perform(self);
+        let paused = self.pause(HANDOVER);
+
+        self.ledger.with(|ledger| {
+            let other = mem::replace(ledger, own);
+            ledger.findings.extend(judge(&other));
+        });
+        paused.and(result)
     }
 
     /// Lets the warnings end after a scenario has repaired its faults, and waits for their resolutions.

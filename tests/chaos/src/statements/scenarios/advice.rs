@@ -64,7 +64,7 @@ fn apply(site: &Site, host: HostId, check: &Value) -> Option<Step> {
 }
 
 /// Returns the first command in backticks that changes something, and has no placeholder such as `NAME`.
-fn quoted_command(text: &str) -> Option<&str> {
+pub(super) fn quoted_command(text: &str) -> Option<&str> {
     let is_placeholder = |word: &str| word.chars().all(|letter| letter.is_ascii_uppercase());
     let is_action = |command: &str| {
         let mut words = command.split_whitespace();

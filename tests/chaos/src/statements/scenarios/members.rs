@@ -19,12 +19,12 @@ use crate::statements::site::{Site, Step};
 const WRONG_SECRET: &str = "c679992de2e22f973346b1d8ba781413e07bab364c3fdf468a8eb46fcd47694d";
 
 /// Returns the two other hosts of a site of three.
-fn others(host: HostId) -> [HostId; 2] {
+pub(super) fn others(host: HostId) -> [HostId; 2] {
     [host % 3 + 1, (host + 1) % 3 + 1]
 }
 
 /// Checks that the webhook receives a matching notification of an event.
-fn expect_notification(
+pub(super) fn expect_notification(
     site: &mut Site,
     event: &str,
     since: Seconds,

@@ -4,14 +4,15 @@
 //! from the ledger.
 
 mod advice;
+mod automation;
 mod backups;
 mod members;
 mod resources;
 mod routine;
 
 use super::rules::Condition::{
-    ApplicationLacksFiles, BackupsFail, BackupsNotPruned, DiskFull, Down, NoQuorum, NotVoting,
-    QuotaNearlyFull, SlowDisk, WatcherFrozen,
+    ApplicationLacksFiles, BackupsFail, BackupsNotPruned, DataSetAside, DiskFull, Down, NoQuorum,
+    NotVoting, QuotaNearlyFull, SlowDisk, WatcherFrozen,
 };
 use super::rules::Seconds;
 use super::site::{Site, Step};
@@ -57,6 +58,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("wrong-secret",        55.0 + Down(0).hold_time(),               members::wrong_secret),
     scenario("foreign-spare",       70.0 + Down(0).hold_time(),               members::foreign_spare),
     scenario("leader-clock",        30.0,                                     members::leader_clock),
+    // Automation, which must do no harm.
+    scenario("empty-cluster",       75.0 + DataSetAside(0).hold_time(),       automation::empty_cluster),
+    scenario("wrong-dns",           85.0,                                     automation::wrong_dns),
+    scenario("no-space-to-rejoin",  70.0,                                     automation::no_space_to_rejoin),
+    scenario("clients-during-swap", 40.0,                                     automation::clients_during_swap),
     // Backups.
     scenario("backups-fail",        90.0 + BackupsFail.hold_time(),           backups::share_lost),
     scenario("backup-disk-missing", 45.0 + BackupsFail.hold_time(),           backups::disk_missing),

@@ -4,7 +4,6 @@ use std::net::TcpStream;
 
 use super::backups::form_with_backups;
 use super::resources::{put_large_values, start_watcher};
-use crate::statements::hosts::address;
 use crate::statements::ledger::Invariant;
 use crate::statements::said::{items, name, now, text_of};
 use crate::statements::site::{Site, Step};
@@ -73,7 +72,7 @@ pub(super) fn probes(site: &mut Site) -> Step {
             site.wait(|site| site.hosts.monitor(1, path))?;
         }
         for port in [site.hosts.client_port, site.hosts.peer_port] {
-            TcpStream::connect(address(1, port)).map_err(|error| error.to_string())?;
+            TcpStream::connect(site.hosts.address(1, port)).map_err(|error| error.to_string())?;
         }
 
         // The application may not read the key of this probe. etcdctl takes the denial for a sign of health.
