@@ -158,7 +158,7 @@ fn start_clients(
     settings: &HostSettings,
     urls: &AdvertisedUrls,
 ) -> Result<ClientServer, EarlyExit> {
-    let handles: Result<Vec<_>, _> = (0..settings.io_threads).map(|_| member.handle()).collect();
+    let handles: Result<Vec<_>, _> = (0..member.io_threads()).map(|_| member.handle()).collect();
     let handles = handles.map_err(|error| system_error("start an I/O thread", &error))?;
     if let Some(handle) = handles.first() {
         warn_of_unused_initial_cluster(settings, handle.members().len());

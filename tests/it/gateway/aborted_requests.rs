@@ -83,7 +83,7 @@ fn large_responses_are_queued() {
     const CALLERS: usize = 12;
     const MIB: u64 = 1 << 20;
 
-    let target = start_kvorum("gateway-large", &["--large-request-memory=4MiB"]);
+    let target = start_kvorum("gateway-large", &["--memory-limit=192MiB"]);
     let value = "A".repeat(1_000_000);
     for number in 0..24 {
         let put = format!(r#"{{"key":"a2{number:02}","value":"{value}"}}"#);

@@ -2,7 +2,7 @@
 
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
@@ -35,7 +35,9 @@ fn get(address: SocketAddr, path: &str) -> (TcpStream, String) {
 async fn unfinished_handshakes_are_limited_and_spare_clients() {
     let dir = TestDir::new("handshakes");
     // With 1,024 open files and many threads, the flood would reach the limit per address first.
-    let member = Member::with_ca(&dir, "a").flag("--io-threads=2").started();
+    let member = Member::with_ca(&dir, "a").flag("--io-threads=2");
+    // A quarter of the pool holds 598 handshakes.
+    let member = member.flag("--memory-limit=288MiB").started();
     member.wait_for_ca();
     let files = member.admin_files();
     let status = kvorum_proto::etcdserverpb::StatusRequest {};
@@ -47,13 +49,16 @@ async fn unfinished_handshakes_are_limited_and_spare_clients() {
         socket.write_all(b"\x16\x03\x01\x3a\x98\x01").expect("open");
         socket
     };
+    let started = Instant::now();
     let flood: Vec<TcpStream> = (0..700).map(begin_handshake).collect();
 
     // Connections are accepted in order, so the member has seen the entire flood once it has served this one.
     let later = files.connect(member.address()).await.expect("connects");
     later.call(status).await.expect("served");
     let open = flood.iter().filter(|socket| is_open(socket)).count();
-    assert!(open <= 512, "{open} unfinished handshakes");
+    assert!(open <= 598, "{open} unfinished handshakes");
+    let may_have_timed_out = started.elapsed() > RESPONSE_TIMEOUT;
+    assert!(open > 580 || may_have_timed_out, "only {open} are left");
     earlier.call(status).await.expect("served");
 }
 

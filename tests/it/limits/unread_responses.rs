@@ -71,7 +71,7 @@ async fn flood(method: &str, kind: &str) {
     let dir = TestDir::new(method);
     let server = Member::plain(&dir)
         .flag(FIXED_THREADS)
-        .flag("--large-request-memory=32MiB")
+        .flag("--memory-limit=96MiB")
         .started();
     let rpc = server.rpc().await;
     let stored = rpc.call(put(KEY, &"v".repeat(VALUE_BYTES))).await;

@@ -7,13 +7,15 @@ use std::time::{Duration, Instant};
 
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::{MemberHandle, MemoryBudget};
+use kvorum_member::{MemberHandle, StandingMemory};
 use kvorum_telemetry::clients::TrafficRecorder;
 
 use crate::access::cert_connections::CertConnections;
+use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::metadata::Metadata;
 use crate::limits::client::LimiterClasses;
+use crate::limits::limit_error::ClientLimitError;
 use crate::limits::receive::MessageLimits;
 use crate::metrics::{ByteMetrics, ClientVersions, ServerMetrics};
 use crate::options::ServerOptions;
@@ -31,9 +33,6 @@ pub(crate) struct SharedState {
     pub(crate) options: Arc<ServerOptions>,
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) limiters: Arc<LimiterClasses>,
-    /// Memory for large JSON responses. Separate from the reply budget, because a call holds its share of that budget
-    /// while it waits for this one.
-    pub(crate) gateway_budget: Arc<MemoryBudget>,
     /// For calls that must end when the listener stops.
     pub(crate) stop: ShutdownSignal,
 }
@@ -44,7 +43,6 @@ pub(crate) struct IoContext {
     pub(crate) options: Arc<ServerOptions>,
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) limiters: Arc<LimiterClasses>,
-    pub(crate) gateway_budget: Arc<MemoryBudget>,
     pub(crate) stop: ShutdownSignal,
     pub(crate) message_limits: MessageLimits,
     pub(crate) routes: Routes,
@@ -66,7 +64,6 @@ impl IoContext {
             options,
             metrics,
             limiters,
-            gateway_budget,
             stop,
         } = shared;
         let detached_tasks = DetachedTasks::new(stop.clone());
@@ -76,7 +73,6 @@ impl IoContext {
             message_limits: MessageLimits {
                 message_bytes_max: options.message_bytes_max(),
                 body_timeout: options.body_timeout,
-                budget: Arc::clone(handle.receive_budget()),
             },
             routes: Routes::new(&metrics, &history),
             services: Services::new(&handle, &detached_tasks),
@@ -90,7 +86,6 @@ impl IoContext {
             options,
             metrics,
             limiters,
-            gateway_budget,
             stop,
             detached_tasks,
         }
@@ -143,6 +138,19 @@ impl IoContext {
             return Err(Error::NoLeader.into());
         }
         Ok(metadata)
+    }
+
+    /// Charges the client for a connection, a stream or a blocking call, until the guard is dropped.
+    pub(crate) async fn hold_memory(
+        &self,
+        info: &ConnectionInfo,
+        bytes: usize,
+    ) -> Result<StandingMemory, Status> {
+        let origin = info.origin(&HeaderMap::new());
+        let held = self
+            .handle
+            .hold_memory(&info.limiter.memory, &origin, bytes);
+        held.await.map_err(|_| ClientLimitError::Memory.into())
     }
 
     pub(crate) fn has_leader(&self) -> bool {

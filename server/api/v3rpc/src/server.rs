@@ -10,7 +10,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use axum::Router;
-use kvorum_member::{MemberHandle, MemoryBudget, REPLY_FREE_BYTES};
+use kvorum_member::MemberHandle;
 use kvorum_net::stream_socket;
 use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::runtime::{Builder, LocalOptions, LocalRuntime};
@@ -28,8 +28,6 @@ use crate::metrics::ServerMetrics;
 use crate::options::{Listener, ListenerConfig, ListenerScope, ServerOptions};
 use crate::shutdown::ShutdownSignal;
 
-/// Maximum time that a large JSON response waits for memory.
-const GATEWAY_MEMORY_TIMEOUT: Duration = Duration::from_secs(20);
 /// Additional time for connections to end after the drain timeout.
 const STOP_GRACE: Duration = Duration::from_secs(1);
 
@@ -58,8 +56,8 @@ impl ClientServer {
             return Err(io::Error::new(io::ErrorKind::InvalidInput, text));
         };
 
-        let receiving_bytes = first.receive_budget().usage().total_bytes;
-        let limits = client_limits(&options, receiving_bytes, first.reply_budget());
+        let pool_bytes = first.memory().capacity_bytes();
+        let limits = client_limits(&options, pool_bytes);
         let (stop_sender, stop) = ShutdownSignal::new();
         let shared = SharedState {
             metrics: Arc::new(ServerMetrics::new(
@@ -67,18 +65,14 @@ impl ClientServer {
                 options.extensive_metrics,
             )),
             options: Arc::new(options),
-            limiters: Arc::new(LimiterClasses::new(limits)),
-            gateway_budget: MemoryBudget::new(
-                receiving_bytes * 2,
-                REPLY_FREE_BYTES,
-                GATEWAY_MEMORY_TIMEOUT,
-            ),
+            limiters: Arc::new(LimiterClasses::new(limits, first.memory())),
             stop,
         };
 
         let (senders, receivers): (Vec<_>, Vec<_>) =
             handles.iter().map(|_| mpsc::unbounded_channel()).unzip();
         let dispatcher = ConnectionDispatcher::new(senders, shared.options.connections_max);
+        let dispatcher = dispatcher.sized_for(pool_bytes);
         let mut server = Self {
             stop: stop_sender,
             threads: Vec::new(),
@@ -115,25 +109,18 @@ impl ClientServer {
     }
 }
 
-/// Computes the limits of one client: a part of the memory for all clients, but at least one message.
-fn client_limits(
-    options: &ServerOptions,
-    receiving_bytes: usize,
-    responding: &MemoryBudget,
-) -> ClientLimits {
-    let message_bytes = options.message_bytes_max();
+/// Computes the limits of one client. Its small messages and responses are not charged to the pool, so their total is kept
+/// to a small part of it.
+fn client_limits(options: &ServerOptions, pool_bytes: usize) -> ClientLimits {
+    let uncharged_bytes = (pool_bytes / 64).min(64 << 20);
+    let uncharged_bytes = uncharged_bytes.max(options.message_bytes_max());
     ClientLimits {
         calls: options.client_requests_max,
         queued_calls: options.client_requests_max.saturating_mul(QUEUED_PER_CALL),
         open_streams: options.client_streams_max,
         through_gateway: usize::try_from(options.max_concurrent_streams).unwrap_or(usize::MAX),
-        queued_bytes: message_bytes.max(receiving_bytes / 4),
-        // Together with queued messages, seven eighths of the whole budget.
-        receiving_bytes: message_bytes.max(receiving_bytes / 8 * 5),
-        receiving_timeout: options.body_timeout,
-        responding_bytes: responding.usage().total_bytes / 4 * 3,
-        responding_timeout: responding.timeout(),
-        unread_bytes: message_bytes.max(receiving_bytes / 4),
+        queued_bytes: uncharged_bytes,
+        unread_bytes: uncharged_bytes,
     }
 }
 

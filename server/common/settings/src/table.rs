@@ -281,10 +281,10 @@ settings! {
         MEMORY_LIMIT "memory-limit" bytes(32 * MIB, PIB) "Memory that this member may use; sizes all caches and buffers"
             .defaults_to("the limit of the cgroup, or the memory of the host").example("256MiB").per_member();
         LARGE_REQUEST_MEMORY "large-request-memory" bytes(MIB, PIB)
-            "Memory budget shared by large requests and responses"
-            .defaults_to("1/8 of the memory limit, at most 1GiB").example("64MiB");
+            "Deprecated and without effect: large requests use what `memory-limit` leaves free"
+            .defaults_to("none").example("64MiB");
         IO_THREADS "io-threads" integer(1, IO_THREADS_MAX) "Number of threads that serve clients"
-            .defaults_to("based on the CPU count").example("2");
+            .defaults_to("based on the CPU count and the memory limit").example("2");
     }
     Serving {
         ENABLE_GRPC_GATEWAY "enable-grpc-gateway" boolean() "Enable the JSON gateway under `/v3/`"

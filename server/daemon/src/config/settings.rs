@@ -121,8 +121,6 @@ pub(crate) struct ServerLimits {
     pub(crate) max_client_streams: usize,
     /// `None` uses the limit of the cgroup or the host.
     pub(crate) memory_limit_bytes: Option<u64>,
-    /// Memory budget for large requests and responses; `None` derives it from the memory limit.
-    pub(crate) large_request_bytes: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -521,11 +519,12 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
     } else {
         None
     };
-    let large = if parser.is_set(catalog::LARGE_REQUEST_MEMORY) {
-        Some(parser.bytes(catalog::LARGE_REQUEST_MEMORY)?)
-    } else {
-        None
-    };
+    if parser.is_set(catalog::LARGE_REQUEST_MEMORY) {
+        parser.bytes(catalog::LARGE_REQUEST_MEMORY)?;
+        let reason =
+            "this setting has no effect, because large requests use what memory-limit leaves free";
+        parser.add_warning(catalog::LARGE_REQUEST_MEMORY, reason);
+    }
 
     Some(ServerLimits {
         quota_backend_bytes: quota?,
@@ -535,7 +534,6 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
         max_client_requests: usize::try_from(client_requests?).ok()?,
         max_client_streams: usize::try_from(client_streams?).ok()?,
         memory_limit_bytes,
-        large_request_bytes: large,
     })
 }
 

@@ -12,12 +12,21 @@ const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 /// to the memory usage under load, and 0 makes large responses a third more expensive.
 const PURGE_DELAY_MS: std::ffi::c_long = 100;
 
+/// Memory limit up to which freed pages are returned immediately, in bytes. The reserve is then too small for the pages that
+/// large responses free within the delay.
+const SMALL_LIMIT_BYTES: u64 = 256 << 20;
+
+/// Sets how soon the allocator returns freed pages.
+pub(crate) fn configure(limit_bytes: u64) {
+    let is_small = limit_bytes <= SMALL_LIMIT_BYTES;
+    let delay_ms = if is_small { 0 } else { PURGE_DELAY_MS };
+    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, delay_ms);
+}
+
 /// Returns unused memory to the system. Never completes.
 ///
 /// mimalloc purges only in the course of later allocations, so an idle member would otherwise keep its peak.
 pub(crate) async fn release_unused_memory() {
-    mimalloc::option_set(mimalloc::sys::mi_option_purge_delay, PURGE_DELAY_MS);
-
     loop {
         tokio::time::sleep(RELEASE_INTERVAL).await;
         mimalloc::collect(true);

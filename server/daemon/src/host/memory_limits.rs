@@ -1,4 +1,4 @@
-//! The process's memory limit and the budgets derived from it.
+//! The process's memory limit and the size of the memory pool that follows from it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -13,57 +13,94 @@ const BASE_BYTES: u64 = 16 * MIB;
 /// Limits at or above this mean "unlimited", which cgroup v1 reports as a very large number.
 const UNLIMITED_BYTES: u64 = 1 << 60;
 
-/// Memory budgets of a member's components.
+/// Memory of each I/O thread beyond the second: its stack, its part of the allocator, and its batch of records.
+const THREAD_BYTES: u64 = 2 * MIB;
+/// Part of the limit for each I/O thread.
+const LIMIT_BYTES_PER_THREAD: u64 = 32 * MIB;
+
+/// Division of the memory limit into the pool and a reserve. The reserve is for what cannot wait or give way: the process,
+/// Raft, and the caches that have a fixed size. [`kvorum_member::MemberOptions`] describes the fields.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct MemoryLimits {
-    /// Everything but the memory of an empty process.
-    pub(crate) usable_bytes: usize,
-    /// Cache for recent values and for pages of the state store.
-    pub(crate) value_cache_bytes: usize,
-    /// Records that are not flushed to the state store.
-    pub(crate) unflushed_bytes_max: usize,
-    /// Key index.
+    pub(crate) pool_bytes: usize,
     pub(crate) index_bytes_max: usize,
-    /// Large requests and responses.
-    pub(crate) large_request_bytes: usize,
+    pub(crate) unflushed_bytes_max: usize,
+    pub(crate) recent_bytes: usize,
+    pub(crate) page_cache_bytes: usize,
+    pub(crate) watch_buffer_bytes: usize,
+    pub(crate) io_threads: usize,
 }
 
 impl MemoryLimits {
-    /// Assigns three eighths to the key index, and an eighth to each other part, up to a useful maximum. These are upper
-    /// bounds that are rarely reached together. The rest is for connections, watch streams and the allocator.
-    pub(crate) fn new(limit_bytes: u64, large_request_bytes: Option<u64>) -> Self {
-        let eighth = |low: u64, high: u64| {
-            let share = (limit_bytes / 8).clamp(low, high);
-            usize::try_from(share).unwrap_or(usize::MAX)
+    /// Divides a limit, with at most `io_threads` threads.
+    pub(crate) fn new(limit_bytes: u64, io_threads: usize) -> Self {
+        let part = |divisor: u64, low: u64, high: u64| {
+            (limit_bytes / divisor).clamp(low * MIB, high * MIB)
         };
-        let usable_bytes = limit_bytes.saturating_sub(BASE_BYTES);
-        let index_bytes = (usable_bytes / 8 * 3).max(4 * MIB);
-        let large = large_request_bytes.and_then(|bytes| usize::try_from(bytes).ok());
+        let threads = (io_threads as u64).min((limit_bytes / LIMIT_BYTES_PER_THREAD).max(2));
 
+        let log_bytes = part(8, 4, 12);
+        let unflushed_bytes = part(16, 4, 128);
+        let recent_bytes = part(32, 2, 16);
+        let page_cache_bytes = part(32, 1, 32);
+        let watch_bytes = part(32, 2, 32 * threads.max(2));
+        // Requests need more than they are charged for: the allocator rounds and keeps pages, records are read in batches,
+        // and a cgroup also counts socket buffers.
+        let slack_bytes = (limit_bytes.saturating_sub(64 * MIB) / 8).max(10 * MIB);
+        let reserve_bytes = BASE_BYTES
+            + slack_bytes
+            + threads.saturating_sub(2) * THREAD_BYTES
+            + log_bytes
+            + unflushed_bytes
+            + recent_bytes
+            + page_cache_bytes
+            + watch_bytes;
+
+        // The parts of the reserve are rarely full together, so the smallest limits can do with less of it.
+        let pool_bytes = limit_bytes.saturating_sub(reserve_bytes).max(12 * MIB);
+        let index_bytes_max = index_bytes_max(limit_bytes);
         Self {
-            usable_bytes: usize::try_from(usable_bytes).unwrap_or(usize::MAX),
-            value_cache_bytes: eighth(4 * MIB, 128 * MIB),
-            unflushed_bytes_max: eighth(4 * MIB, 128 * MIB),
-            index_bytes_max: usize::try_from(index_bytes).unwrap_or(usize::MAX),
-            large_request_bytes: large.unwrap_or_else(|| eighth(4 * MIB, 1024 * MIB)),
+            pool_bytes: to_usize(pool_bytes).max(index_bytes_max),
+            index_bytes_max,
+            unflushed_bytes_max: to_usize(unflushed_bytes),
+            recent_bytes: to_usize(recent_bytes),
+            page_cache_bytes: to_usize(page_cache_bytes),
+            watch_buffer_bytes: to_usize(watch_bytes / threads),
+            io_threads: to_usize(threads),
         }
     }
+}
 
-    /// Returns the budgets of an arbiter, which serves no reads and needs no cache.
-    pub(crate) fn for_arbiter(self) -> Self {
-        Self {
-            value_cache_bytes: 1 << 20,
-            ..self
-        }
-    }
+/// Leaves room for sums on a 32-bit host.
+fn to_usize(bytes: u64) -> usize {
+    usize::try_from(bytes)
+        .unwrap_or(usize::MAX)
+        .min(usize::MAX / 2)
+}
+
+/// Returns the size of the key index at which puts are rejected. The index must fit twice: tombstones can almost double it,
+/// and a snapshot's index is built beside the old one.
+fn index_bytes_max(limit_bytes: u64) -> usize {
+    to_usize((limit_bytes.saturating_sub(BASE_BYTES) / 8 * 3).max(4 * MIB))
+}
+
+/// Returns the size to which the read cache may grow. Other processes need the host's memory too, so unless a lower limit
+/// was meant for this one, the cache takes only a part of it.
+pub(crate) fn read_cache_bytes_max(limit_bytes: u64) -> usize {
+    let is_dedicated = limit_bytes < physical_bytes();
+    let bytes = if is_dedicated {
+        limit_bytes
+    } else {
+        limit_bytes / 8
+    };
+    // Its hash table is resized under its lock, which takes too long beyond this size.
+    to_usize(bytes.min(1024 * MIB))
 }
 
 /// Returns the size of the largest key index with which a member starts. A member cannot reject the writes that others
 /// accept, so `memory-limit` must not keep it from starting while the host has the memory.
 pub(crate) fn index_bytes_fatal(configured_bytes: u64) -> usize {
-    // Deletes are accepted beyond the budget, and their tombstones can almost double the index until they are compacted.
-    let budgets = MemoryLimits::new(configured_bytes.max(limit_bytes()), None);
-    budgets.index_bytes_max.saturating_mul(2)
+    index_bytes_max(configured_bytes.max(limit_bytes())) * 2
 }
 
 /// Returns the lowest of the cgroup limit, the resource limits and physical memory.
@@ -187,8 +224,7 @@ mod tests {
             let error = kvorum_storage::StorageError::IndexTooLarge { index_mib }.to_string();
             let (_, suggestion) = error.split_once("at least ").expect("has a suggestion");
             let (limit_mib, _) = suggestion.split_once("MiB").expect("has a unit");
-            let limits =
-                MemoryLimits::new(limit_mib.parse::<u64>().expect("is a number") * MIB, None);
+            let limits = MemoryLimits::new(limit_mib.parse::<u64>().expect("is a number") * MIB, 2);
             assert!(
                 limits.index_bytes_max >= (index_mib << 20) / 2 * 3,
                 "{error}"
@@ -197,13 +233,15 @@ mod tests {
     }
 
     #[test]
-    fn budgets_scale_with_limit() {
-        let small = MemoryLimits::new(512 * MIB, None);
-        assert_eq!(small.large_request_bytes, 64 << 20);
-        assert_eq!(small.value_cache_bytes, 64 << 20);
-        let large = MemoryLimits::new(1 << 40, None);
-        assert_eq!(large.value_cache_bytes, 128 << 20);
-        assert_eq!(large.large_request_bytes, 1 << 30);
-        assert_eq!(MemoryLimits::new(1 << 40, Some(5)).large_request_bytes, 5);
+    fn pool_leaves_memory_for_the_threads() {
+        for limit_mib in [32, 64, 128, 512, 2048, 1 << 20] {
+            let [few, many] = [2, 64].map(|threads| MemoryLimits::new(limit_mib * MIB, threads));
+            let thread_bytes = (many.io_threads - 2) as u64 * THREAD_BYTES;
+            assert!(many.pool_bytes as u64 + thread_bytes <= few.pool_bytes as u64);
+        }
+
+        assert_eq!(MemoryLimits::new(64 * MIB, 64).io_threads, 2);
+        assert_eq!(MemoryLimits::new(2048 * MIB, 64).io_threads, 64);
+        assert_eq!(MemoryLimits::new(512 * MIB, 2).pool_bytes, 348 << 20);
     }
 }

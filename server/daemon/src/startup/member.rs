@@ -10,7 +10,7 @@ use crate::config::HostSettings;
 use crate::error_chain::error_chain;
 use crate::exit::{ProcessExit, system_error};
 use crate::host::memory_limits::{self, MemoryLimits};
-use crate::host::{process, systemd};
+use crate::host::{allocator, process, systemd};
 use crate::listeners::AdvertisedUrls;
 
 /// Opens the files of the member, and starts it.
@@ -42,15 +42,12 @@ fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
         .limits
         .memory_limit_bytes
         .unwrap_or_else(memory_limits::limit_bytes);
-    let mut budgets = MemoryLimits::new(memory_limit_bytes, settings.limits.large_request_bytes);
-    if settings.is_arbiter {
-        budgets = budgets.for_arbiter();
-    }
-
+    allocator::configure(memory_limit_bytes);
+    let budgets = MemoryLimits::new(memory_limit_bytes, settings.io_threads);
     info!(
         memory_limit_bytes,
-        value_cache_bytes = budgets.value_cache_bytes,
-        large_request_bytes = budgets.large_request_bytes,
+        pool_bytes = budgets.pool_bytes,
+        io_threads = budgets.io_threads,
         "memory budgets configured"
     );
 
@@ -78,12 +75,24 @@ fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
         election_timeout: settings.timing.election_timeout,
         silence_min: settings.timing.silence_min,
         watch_progress_interval: settings.timing.watch_progress_notify_interval,
-        value_cache_bytes: budgets.value_cache_bytes,
+        pool_bytes: budgets.pool_bytes,
+        read_cache_bytes_max: memory_limits::read_cache_bytes_max(memory_limit_bytes),
+        // An arbiter serves no reads.
+        recent_bytes: if settings.is_arbiter {
+            1 << 20
+        } else {
+            budgets.recent_bytes
+        },
+        page_cache_bytes: if settings.is_arbiter {
+            1 << 20
+        } else {
+            budgets.page_cache_bytes
+        },
+        watch_buffer_bytes: budgets.watch_buffer_bytes,
+        io_threads: budgets.io_threads,
         unflushed_bytes_max: budgets.unflushed_bytes_max,
-        memory_bytes: budgets.usable_bytes,
         index_bytes_max: budgets.index_bytes_max,
         index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
-        large_request_bytes: budgets.large_request_bytes,
         auth: settings.auth.clone(),
         local_settings: settings.local_settings(),
         ..defaults

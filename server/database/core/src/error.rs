@@ -98,10 +98,10 @@ pub enum Error {
     /// Applying a request would take every member too much memory or time.
     #[error("request affects too many keys")]
     TooManyKeys,
-    /// The watchers have reached their share of the memory limit.
+    /// Watchers, streams and connections have reached the memory limit.
     #[error("too many watchers")]
     TooManyWatchers,
-    /// The leases have reached their share of the memory limit.
+    /// More leases would not fit into the memory limit of a member.
     #[error("too many leases")]
     TooManyLeases,
     /// The request timed out.

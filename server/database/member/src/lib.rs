@@ -76,7 +76,8 @@ pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;
 pub use state::auth::shared_store::AuthListener;
 pub use state::console_query::ConsoleQuery;
-pub use state::memory::budget::{
-    MemoryBudget, MemoryBudgetUsage, MemoryReservation, REPLY_FREE_BYTES,
+pub use state::memory::pool::{
+    MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };
+pub use state::memory::usage::MemoryUsage;
 pub use state::store::history::RetainedChange;

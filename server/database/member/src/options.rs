@@ -76,17 +76,22 @@ pub struct MemberOptions {
     pub silence_min: Option<Duration>,
     /// Interval between progress notifications of a watcher without events.
     pub watch_progress_interval: Duration,
-    /// Maximum value cache size in bytes, excluding the index: three quarters for recent records, the rest for state store
-    /// pages.
-    pub value_cache_bytes: usize,
-    /// Memory limit without the memory of an empty process, in bytes.
-    pub memory_bytes: usize,
+    /// Size of the memory pool, in bytes: for the key index, leases, connections, watchers, requests and the read cache.
+    pub pool_bytes: usize,
+    /// Size to which the read cache grows if the pool has the memory, in bytes.
+    pub read_cache_bytes_max: usize,
+    /// Memory for recently written records after they were flushed, in bytes.
+    pub recent_bytes: usize,
+    /// Memory for pages of the state store, in bytes.
+    pub page_cache_bytes: usize,
+    /// Memory for the buffered watch responses of each I/O thread, in bytes.
+    pub watch_buffer_bytes: usize,
+    /// Number of threads that serve clients. The sizes above leave memory for that many.
+    pub io_threads: usize,
     /// Size of the key index at which puts are rejected, in bytes. History is compacted earlier if the policy allows it.
     pub index_bytes_max: usize,
     /// Size of the key index in bytes above which the member does not start, because the host lacks the memory.
     pub index_bytes_fatal: usize,
-    /// Memory for large responses and for partly received requests, in bytes.
-    pub large_request_bytes: usize,
     /// Amount of unflushed data in bytes above which proposals are delayed.
     pub unflushed_bytes_max: usize,
     /// Size that log segments grow to under load, in bytes.
@@ -146,11 +151,14 @@ impl Default for MemberOptions {
             election_timeout: Duration::from_millis(1000),
             silence_min: None,
             watch_progress_interval: Duration::from_secs(600),
-            value_cache_bytes: 128 << 20,
-            memory_bytes: usize::MAX,
+            pool_bytes: 1 << 30,
+            read_cache_bytes_max: 128 << 20,
+            recent_bytes: 16 << 20,
+            page_cache_bytes: 32 << 20,
+            watch_buffer_bytes: 32 << 20,
+            io_threads: 2,
             index_bytes_max: usize::MAX,
             index_bytes_fatal: usize::MAX,
-            large_request_bytes: 1 << 30,
             unflushed_bytes_max: 128 << 20,
             log_segment_bytes: 32 << 20,
             scrub_interval: Duration::from_secs(3600),
@@ -184,9 +192,6 @@ impl MemberOptions {
         let ticks = self.election_timeout.as_millis() / self.heartbeat_interval.as_millis().max(1);
         usize::try_from(ticks).unwrap_or(10).max(2)
     }
-
-    /// How long a large request waits for memory.
-    pub(crate) const LARGE_REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
     /// Returns the proposal timeout: 5 s for disk and network, plus two election timeouts.
     pub(crate) fn request_timeout(&self) -> Duration {

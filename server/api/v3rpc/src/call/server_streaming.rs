@@ -40,6 +40,9 @@ const LEADERLESS_CHECKS: u32 = 3;
 /// that it is reset, because its client is not reading.
 const END_GRACE: Duration = Duration::from_secs(1);
 
+/// Memory of an open stream, without its watchers and its buffered responses, in bytes.
+const STREAM_BYTES: usize = 8 * 1024;
+
 /// Running call.
 type Handler = Pin<Box<dyn Future<Output = Result<(), Status>>>>;
 
@@ -88,9 +91,10 @@ pub(crate) async fn start(
         let guard = info.limiter.open_stream()?;
         cx.cert_connections.check(&info.identity)?;
         let metadata = check_access(cx, route, rpc, &headers, &credentials, info.from).await?;
-        Ok::<_, Status>((guard, metadata))
+        let memory = cx.hold_memory(info, STREAM_BYTES).await?;
+        Ok::<_, Status>((guard, metadata, memory))
     };
-    let (guard, metadata) = match checked.await {
+    let (guard, metadata, memory) = match checked.await {
         Ok(checked) => checked,
         Err(status) => {
             record.code = status.code;
@@ -133,6 +137,7 @@ pub(crate) async fn start(
     let handler = async move {
         // Move the entire record into the future: it counts the end of the call when dropped.
         let mut record = record;
+        let _memory = memory;
         let outcome = tokio::select! {
             biased;
             status = terminated => Err(status),

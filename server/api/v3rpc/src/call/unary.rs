@@ -12,10 +12,9 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::CallerIdentity;
+use kvorum_member::{CallerIdentity, MemoryReservation};
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
-use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
 use crate::call::denial::IdentifiedCall;
@@ -27,11 +26,14 @@ use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::response_writer::{self, EncodedResponse};
-use crate::limits::client::{ClientLimiter, OpenStreamGuard, QueuedMessage};
+use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
 use crate::services::caller::Caller;
 use crate::services::{audit, kv};
+
+/// Memory of a lock or a campaign that waits, with its watcher, in bytes.
+const BLOCKING_CALL_BYTES: usize = 16 * 1024;
 
 /// Response with the call permit, which is released once the response can be sent.
 pub(crate) type UnaryResponse<'a> = (EncodedResponse, Option<SemaphorePermit<'a>>);
@@ -159,9 +161,12 @@ async fn handle_call<'a>(
 ) -> Result<UnaryResponse<'a>, Status> {
     let limiter = &call_head.connection.limiter;
     let (message, reservation) = {
-        let encoding = call_head.encoding;
-        let mut messages = MessageStream::unary(body, &cx.message_limits, limiter, encoding);
-        messages.recv_unary().await?
+        let copies = body.response_copies();
+        let mut messages =
+            MessageStream::unary(body, &cx.message_limits, limiter, call_head.encoding);
+        let (message, mut reservation) = messages.recv_unary().await?;
+        reservation.set_response_copies(copies);
+        (message, reservation)
     };
 
     let arrived = Instant::now();
@@ -172,12 +177,12 @@ async fn handle_call<'a>(
     }
 
     // Acquired after the whole message has arrived, so that slow messages do not block other calls of the client.
-    let queued = QueuedMessage {
-        budget: &cx.message_limits.budget,
-        bytes: message.len(),
-        reservation,
+    let uncharged_bytes = if reservation.is_large() {
+        0
+    } else {
+        message.len()
     };
-    let permit = limiter.acquire_call(queued).await?;
+    let permit = limiter.acquire_call(uncharged_bytes).await?;
 
     // Blocking calls acquire a permit for each step instead.
     let permit = (!rpc.is_blocking()).then_some(permit);
@@ -203,8 +208,8 @@ async fn handle_call<'a>(
     if rpc.is_blocking() {
         let open = call_head.stream_guard.take();
         caller.stream_guard = open.map(|open| Arc::new(open.into_owned(limiter)));
-        let identity = &call_head.connection.identity;
-        let result = Box::pin(handle_blocking(cx, identity, caller, route, &message)).await;
+        let connection = call_head.connection;
+        let result = Box::pin(handle_blocking(cx, connection, caller, route, &message)).await;
         return result.map(|response| (response, None));
     }
 
@@ -216,7 +221,7 @@ async fn handle_call<'a>(
         route,
         rpc,
         &is_read_only_txn,
-        message.clone(),
+        (message.clone(), reservation),
     )
     .await;
     if let Err(status) = &result {
@@ -264,11 +269,13 @@ async fn handle_call<'a>(
 /// Handles a blocking call, aborting it if the client is revoked.
 async fn handle_blocking(
     cx: &IoContext,
-    identity: &ClientIdentity,
+    connection: &ConnectionInfo,
     caller: Caller,
     route: &Route,
     message: &[u8],
 ) -> Result<EncodedResponse, Status> {
+    let _memory = cx.hold_memory(connection, BLOCKING_CALL_BYTES).await?;
+    let identity = &connection.identity;
     let credentials = caller.credentials.as_deref().cloned().unwrap_or_default();
     tokio::select! {
         biased;
@@ -277,7 +284,7 @@ async fn handle_blocking(
     }
 }
 
-/// Handles one call. Only Range, DeleteRange and Txn can have large responses; these come with a memory reservation.
+/// Handles one call. A large response keeps the reservation until it has been sent.
 ///
 /// Each method's future is boxed separately, so that small calls do not pay for the size of the largest.
 async fn call(
@@ -287,11 +294,10 @@ async fn call(
     route: &Route,
     rpc: Unary,
     is_read_only_txn: &Cell<bool>,
-    message: Bytes,
+    (message, reservation): (Bytes, MemoryReservation),
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
     let auth_info = caller.auth_info();
-    let limiter = &connection.limiter;
     let on_deletion = move |deletion| {
         let cert_user = connection.identity.user().map(|user| &**user);
         let user = audit::actor(&caller.identity, cert_user);
@@ -300,13 +306,19 @@ async fn call(
 
     let response = match rpc {
         Unary::Range => {
-            return Box::pin(response_writer::range(handle, auth_info, limiter, message)).await;
+            return Box::pin(response_writer::range(
+                handle,
+                auth_info,
+                reservation,
+                message,
+            ))
+            .await;
         }
         Unary::DeleteRange => {
             return Box::pin(response_writer::delete_range(
                 handle,
                 auth_info,
-                limiter,
+                reservation,
                 message,
                 on_deletion,
             ))
@@ -316,21 +328,21 @@ async fn call(
             return Box::pin(response_writer::txn(
                 handle,
                 auth_info,
-                limiter,
+                reservation,
                 message,
                 is_read_only_txn,
                 on_deletion,
             ))
             .await;
         }
-        Unary::Put => Box::pin(kv::put(handle, auth_info, message)).await,
+        Unary::Put => return Box::pin(kv::put(handle, auth_info, reservation, message)).await,
         Unary::Compact => Box::pin(kv::compact(&cx.services.context, caller, message)).await,
         Unary::Service | Unary::Status | Unary::Blocking => {
             let response = cx.services.call(&route.uri, caller.clone(), &message);
             Box::pin(response).await
         }
     };
-    response.map(EncodedResponse::from)
+    EncodedResponse::reserving(response?, reservation)
 }
 
 /// Waits for the response or the deadline.

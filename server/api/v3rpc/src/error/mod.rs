@@ -200,7 +200,7 @@ impl From<MembershipError> for Status {
 }
 
 const MEMORY_LIMIT_TEXT: &str = "kvorum: too many concurrent large requests: retry, or paginate with a limit \
-                                 (an operator can raise large-request-memory)";
+                                 (an operator can raise memory-limit)";
 
 #[cfg(test)]
 mod tests;

@@ -5,12 +5,12 @@ use std::{borrow::Cow, pin::Pin, sync::Arc};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::Body;
+use kvorum_member::{MemoryClient, MemoryReservation};
 use tokio::time::{Instant, timeout_at};
 
 use super::transcode::{JsonSplitter, TranscodeError};
 use crate::error::{Code, Status};
-use crate::limits::client::ClientLimiter;
-use crate::limits::receive::{MessageLimits, ReceiveReservation};
+use crate::limits::receive::{MessageLimits, RECEIVE_FREE_BYTES};
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -45,7 +45,7 @@ impl From<BodyError> for Status {
 }
 
 /// A JSON value, and the memory that is reserved for it unless it is small.
-type Value = (Bytes, Option<ReceiveReservation>);
+type Value = (Bytes, Option<MemoryReservation>);
 
 /// Request body as a sequence of JSON values.
 pub(super) struct JsonBody {
@@ -53,25 +53,21 @@ pub(super) struct JsonBody {
     values: JsonSplitter,
     has_ended: bool,
     limits: MessageLimits,
-    limiter: Arc<ClientLimiter>,
+    memory: Arc<MemoryClient>,
     /// Memory for the incomplete value, unless it is small.
-    reservation: Option<ReceiveReservation>,
+    reservation: Option<MemoryReservation>,
     /// Deadline for the incomplete value.
     deadline: Option<Instant>,
 }
 
 impl JsonBody {
-    pub(super) fn new(
-        body: HttpBody,
-        limits: &MessageLimits,
-        limiter: &Arc<ClientLimiter>,
-    ) -> Self {
+    pub(super) fn new(body: HttpBody, limits: &MessageLimits, memory: &Arc<MemoryClient>) -> Self {
         Self {
             body,
             values: JsonSplitter::default(),
             has_ended: false,
-            limits: limits.clone(),
-            limiter: Arc::clone(limiter),
+            limits: *limits,
+            memory: Arc::clone(memory),
             reservation: None,
             deadline: None,
         }
@@ -131,12 +127,12 @@ impl JsonBody {
             return Err(limit(Code::ResourceExhausted, text));
         }
 
-        if self.reservation.is_none() && buffered_bytes > self.limits.budget.free_bytes() {
+        if self.reservation.is_none() && buffered_bytes > RECEIVE_FREE_BYTES {
             let rest = self.body.size_hint().upper();
             let rest = rest.and_then(|bytes| usize::try_from(bytes).ok());
             let bytes = rest.map_or(max, |rest| max.min(buffered_bytes.saturating_add(rest)));
-            let reservation = self.limits.reserve(&self.limiter.receiving, bytes);
-            self.reservation = Some(reservation.await.map_err(BodyError::Limit)?);
+            let reserved = Arc::clone(&self.memory).reserve_exact(bytes).await;
+            self.reservation = Some(reserved.map_err(|error| BodyError::Limit(error.into()))?);
         }
 
         Ok(())
@@ -172,7 +168,7 @@ mod tests {
     use futures_util::stream::{self, StreamExt as _};
     use http_body_util::StreamBody;
     use hyper::body::Frame;
-    use kvorum_member::MemoryBudget;
+    use kvorum_member::MemoryPool;
 
     use super::*;
 
@@ -194,10 +190,13 @@ mod tests {
         let limits = MessageLimits {
             message_bytes_max: 5,
             body_timeout,
-            budget: MemoryBudget::new(1 << 20, 4, LONG),
         };
         let body = Box::pin(StreamBody::new(frames.chain(end)));
-        JsonBody::new(body, &limits, &ClientLimiter::unlimited())
+        JsonBody::new(
+            body,
+            &limits,
+            &MemoryPool::new(1 << 20, 0, LONG, drop).client(),
+        )
     }
 
     async fn next(json_body: &mut JsonBody) -> Result<Option<Bytes>, Status> {
@@ -214,7 +213,7 @@ mod tests {
                 .expect("complete");
             assert_eq!(json, expected.as_bytes());
         }
-        assert_eq!(json_body.limits.budget.usage().held_bytes, 0);
+        assert!(json_body.reservation.is_none());
     }
 
     #[tokio::test]
@@ -259,8 +258,12 @@ mod tests {
 
     #[tokio::test]
     async fn incomplete_message_holds_reservation() {
-        let mut partial = json_body(&["[1234"], Duration::ZERO);
+        let mut partial = json_body(
+            &["\"", "1".repeat(RECEIVE_FREE_BYTES).leak()],
+            Duration::ZERO,
+        );
+        partial.limits.message_bytes_max = 2 * RECEIVE_FREE_BYTES;
         assert!(next(&mut partial).await.is_err(), "incomplete");
-        assert_ne!(partial.limits.budget.usage().held_bytes, 0);
+        assert!(partial.reservation.is_some());
     }
 }

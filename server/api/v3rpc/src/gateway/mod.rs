@@ -30,7 +30,7 @@ use crate::access::client_identity::ClientIdentity;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::http as endpoints;
-use crate::limits::client::{ClientKey, QueuedMessage};
+use crate::limits::client::ClientKey;
 use crate::options::ListenerScope;
 
 /// Path of the `Authenticate` RPC.
@@ -160,12 +160,7 @@ async fn serve_endpoint(
     };
     let from = info.from.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
     let limiter = limiters.get(ClientKey::new(&ClientIdentity::Anonymous, from));
-    let without_message = QueuedMessage {
-        budget: &cx.message_limits.budget,
-        bytes: 0,
-        reservation: None,
-    };
-    match limiter.acquire_detached(without_message).await {
+    match limiter.acquire_detached().await {
         Ok(permit) => {
             let response = endpoints::respond(cx, info, request, permit).await;
             response.map(ReplyBody::full)

@@ -1,8 +1,11 @@
 //! HTTP responses of the gateway: bodies, status codes and JSON errors.
 
 use std::{
+    cell::RefCell,
     convert::Infallible,
+    io,
     pin::Pin,
+    rc::{Rc, Weak},
     task::{Context, Poll},
 };
 
@@ -22,6 +25,7 @@ use serde_json::json;
 
 use crate::{
     error::{Code, Status},
+    grpc::response_writer::STALL_TIMEOUT,
     http::{escape_html, go_error},
 };
 
@@ -112,12 +116,39 @@ pub(super) fn message(json: Bytes, reservation: MemoryReservation) -> Response<R
         return json_response(StatusCode::OK, ReplyBody::full(json));
     }
 
-    let chunks = stream::unfold((json, reservation), |(mut json, reservation)| async {
+    let unsent = Rc::new(RefCell::new(Some((json, reservation))));
+    tokio::task::spawn_local(abandon_if_stalled(Rc::downgrade(&unsent)));
+    let chunks = std::iter::from_fn(move || {
+        let mut unsent = unsent.borrow_mut();
+        let Some((json, _)) = &mut *unsent else {
+            return Some(Err(io::Error::from(io::ErrorKind::TimedOut)));
+        };
         // Copied, because a slice would keep the entire buffer alive.
         let chunk = Bytes::copy_from_slice(&json.split_to(json.len().min(CHUNK_BYTES)));
-        (!chunk.is_empty()).then_some((chunk, (json, reservation)))
+        (!chunk.is_empty()).then(|| Ok(Frame::data(chunk)))
     });
-    json_response(StatusCode::OK, ReplyBody::streaming(chunks))
+    let body = StreamBody::new(stream::iter(chunks));
+    json_response(StatusCode::OK, ReplyBody::new(body))
+}
+
+/// Frees the rest of a response if its client stops reading while others wait for the memory. The body is not polled
+/// meanwhile, so it cannot do that itself.
+async fn abandon_if_stalled(unsent: Weak<RefCell<Option<(Bytes, MemoryReservation)>>>) {
+    let mut bytes_before = usize::MAX;
+    loop {
+        tokio::time::sleep(STALL_TIMEOUT).await;
+        let Some(unsent) = unsent.upgrade() else {
+            return;
+        };
+
+        let abandoned = unsent.borrow_mut().take_if(|(json, reservation)| {
+            let is_stalled = std::mem::replace(&mut bytes_before, json.len()) == json.len();
+            reservation.must_give_way(is_stalled)
+        });
+        if abandoned.is_some() {
+            return;
+        }
+    }
 }
 
 /// Returns the response of a failed call.

@@ -1,4 +1,4 @@
-//! Request messages of a call, received within a timeout and a memory budget.
+//! Request messages of a call, received within a timeout and with memory from the pool.
 //!
 //! The length of a message arrives before its content. If the message is not complete, the call reserves memory for
 //! that length before the client may send the rest, so the memory for incomplete messages of all clients is bounded.
@@ -16,17 +16,21 @@ use std::{
 use bytes::Bytes;
 use futures_util::{future::LocalBoxFuture, stream::LocalBoxStream};
 use hyper::body::{Body as _, Incoming};
-use kvorum_member::MemoryReservation;
+use kvorum_core::Error;
+use kvorum_member::{MemoryClient, MemoryReservation};
 use tokio::time::{Sleep, sleep};
 
 use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::grpc::framing::{MessageDecoder, PREFIX_BYTES};
 use crate::limits::client::ClientLimiter;
-use crate::limits::receive::{MessageLimits, ReceiveReservation};
+use crate::limits::receive::{MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES};
 
 /// Minimum transfer rate of a client, after the initial timeout.
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
+
+/// Memory for a response in JSON, per byte of its message: the message itself, and the JSON while its buffer grows.
+pub(crate) const JSON_RESPONSE_COPIES: u8 = 4;
 
 /// Request body of a call.
 pub(crate) enum RequestBody {
@@ -36,6 +40,14 @@ pub(crate) enum RequestBody {
 }
 
 impl RequestBody {
+    /// Returns the memory for each byte of the response.
+    pub(crate) const fn response_copies(&self) -> u8 {
+        match self {
+            Self::Http2(_) => 1,
+            Self::Gateway(_) => JSON_RESPONSE_COPIES,
+        }
+    }
+
     /// Returns the next bytes, or `None` at the end.
     fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         let body = match self {
@@ -61,9 +73,9 @@ impl RequestBody {
 enum ReservationState {
     /// Not requested: the length is not known yet, or it is small.
     NotRequested,
-    Waiting(LocalBoxFuture<'static, Result<ReceiveReservation, Status>>),
+    Waiting(LocalBoxFuture<'static, Result<MemoryReservation, Error>>),
     /// Boxed, as most messages need none.
-    Held(Box<ReceiveReservation>),
+    Held(Box<MemoryReservation>),
 }
 
 /// Messages of a request body, in order.
@@ -71,7 +83,7 @@ pub(crate) struct MessageStream {
     body: RequestBody,
     frames: MessageDecoder,
     limits: MessageLimits,
-    limiter: Arc<ClientLimiter>,
+    memory: Arc<MemoryClient>,
     reservation: ReservationState,
     /// Memory reservation of the last message, until the next one is polled.
     last_reservation: Option<MemoryReservation>,
@@ -94,8 +106,8 @@ impl MessageStream {
         Self {
             body,
             frames: MessageDecoder::new(limits.message_bytes_max, encoding),
-            limits: limits.clone(),
-            limiter: Arc::clone(limiter),
+            limits: *limits,
+            memory: Arc::clone(&limiter.memory),
             reservation: ReservationState::NotRequested,
             last_reservation: None,
             timer: None,
@@ -118,13 +130,17 @@ impl MessageStream {
         }
     }
 
-    /// Receives the message of a unary call. Also returns its memory reservation.
-    pub(crate) async fn recv_unary(
-        &mut self,
-    ) -> Result<(Bytes, Option<MemoryReservation>), Status> {
+    /// Receives the message of a unary call. Also returns the reservation of the call, which covers the message.
+    pub(crate) async fn recv_unary(&mut self) -> Result<(Bytes, MemoryReservation), Status> {
         let message = self.next().await?;
         let message = message.ok_or_else(|| Status::new(Code::Unknown, "EOF"))?;
-        Ok((message, self.last_reservation.take()))
+
+        // A message that was compressed or converted from JSON shows its size only now.
+        let reserved = self.last_reservation.take();
+        let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
+        let missing = (message.len() * MESSAGE_COPIES).saturating_sub(reservation.bytes());
+        reservation.grow(missing).await?;
+        Ok((message, reservation))
     }
 
     /// Returns the next message, or `None` after the last one.
@@ -151,7 +167,7 @@ impl MessageStream {
             if let Some(message) = self.frames.take()? {
                 self.last_reservation =
                     match mem::replace(&mut self.reservation, ReservationState::NotRequested) {
-                        ReservationState::Held(reservation) => Some(reservation.into_reservation()),
+                        ReservationState::Held(reservation) => Some(*reservation),
                         _ => None,
                     };
                 self.timer = None;
@@ -178,9 +194,9 @@ impl MessageStream {
     fn poll_reservation(&mut self, task: &mut Context<'_>) -> Poll<Result<(), Status>> {
         if matches!(self.reservation, ReservationState::NotRequested)
             && let Some(message_bytes) = self.frames.incomplete_bytes()
-            && message_bytes > self.limits.budget.free_bytes()
+            && message_bytes > RECEIVE_FREE_BYTES
         {
-            let reserving = self.limits.reserve(&self.limiter.receiving, message_bytes);
+            let reserving = Arc::clone(&self.memory).reserve_exact(message_bytes * MESSAGE_COPIES);
             self.reservation = ReservationState::Waiting(Box::pin(reserving));
         }
 

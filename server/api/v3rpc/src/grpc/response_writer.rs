@@ -22,7 +22,6 @@ use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message, put_prefix};
 use crate::grpc::range_response::{RangeResponseParts, range_frame};
-use crate::limits::client::ClientLimiter;
 use crate::limits::txn::{DECODED_BYTES_MIN, decoded_bytes, has_too_many_ops};
 use crate::limits::unread_responses::{UnreadCharge, UnreadResponses};
 use crate::message_codec::decode;
@@ -55,12 +54,28 @@ impl From<Bytes> for EncodedResponse {
 
 impl EncodedResponse {
     /// Creates a contiguous response and shrinks the reservation to its size.
-    pub(crate) fn with_reservation(message: Bytes, mut reservation: MemoryReservation) -> Self {
-        reservation.shrink(reservation.bytes().saturating_sub(message.len()));
-        Self {
-            reservation: Some(reservation),
-            ..Self::from(message)
+    pub(crate) fn with_reservation(message: Bytes, reservation: MemoryReservation) -> Self {
+        Self::from(message).holding(reservation)
+    }
+
+    /// Creates the response of a service that has reserved nothing for it. Only lists are large, so nothing was changed
+    /// if this fails.
+    pub(crate) fn reserving(
+        message: Bytes,
+        mut reservation: MemoryReservation,
+    ) -> Result<Self, Status> {
+        let missing = message.len().saturating_sub(reservation.bytes());
+        if !reservation.try_grow(missing) {
+            return Err(Error::MemoryLimit.into());
         }
+        Ok(Self::with_reservation(message, reservation))
+    }
+
+    fn holding(mut self, mut reservation: MemoryReservation) -> Self {
+        let bytes = self.message_bytes() + PREFIX_BYTES;
+        reservation.shrink_to(bytes * reservation.response_copies());
+        self.reservation = Some(reservation);
+        self
     }
 
     /// Returns the size of the message without its prefix.
@@ -99,10 +114,9 @@ impl EncodedResponse {
         }
     }
 
-    /// Returns `true` if other calls are waiting for the memory of this response.
-    pub(crate) fn blocks_others(&self) -> bool {
-        let reservation = self.reservation.as_ref();
-        reservation.is_some_and(MemoryReservation::blocks_others)
+    /// Takes the reservation, for a conversion of the response.
+    pub(crate) const fn take_reservation(&mut self) -> Option<MemoryReservation> {
+        self.reservation.take()
     }
 
     /// Returns the message without its prefix, as a contiguous buffer.
@@ -209,10 +223,8 @@ async fn wait_stalled(memory: Weak<SendMemory>, connection: Arc<UnreadResponses>
 
         let sent = memory.sent_chunks.get();
         let reservation = memory.reservation.borrow();
-        let blocks_others = reservation
-            .as_ref()
-            .is_some_and(MemoryReservation::blocks_others);
-        if sent == sent_before && blocks_others {
+        let must_give_way = |held: &MemoryReservation| held.must_give_way(sent == sent_before);
+        if reservation.as_ref().is_some_and(must_give_way) {
             tracing::debug!("client is not reading; abandoning large response");
             connection.record_abandoned();
             return;
@@ -259,17 +271,20 @@ pub(crate) async fn wait_charge(
 pub(crate) async fn range(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
-    limiter: &ClientLimiter,
+    mut reservation: MemoryReservation,
     message: Bytes,
 ) -> Result<EncodedResponse, Status> {
     match handle
-        .range_any_size(auth_info, decode(message)?, &limiter.responding)
+        .range_any_size(auth_info, decode(message)?, &mut reservation)
         .await?
     {
         RangeOutput::Small(reply) => {
             range_frame(&handle.header(reply.revision), &reply).map(EncodedResponse::from)
         }
-        RangeOutput::Large(range) => encode_large_range(&handle.header(range.revision), range),
+        RangeOutput::Large(range) => {
+            let response = encode_large_range(&handle.header(range.revision), range)?;
+            Ok(response.holding(reservation))
+        }
     }
 }
 
@@ -277,12 +292,11 @@ pub(crate) async fn range(
 pub(crate) async fn delete_range(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
-    limiter: &ClientLimiter,
+    mut reservation: MemoryReservation,
     message: Bytes,
     on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
     let request: DeleteRangeRequest = decode(message)?;
-    let mut reservation = handle.reply_budget().reserve().within(&limiter.responding);
     let response = handle
         .delete_range_with_reservation(auth_info, request.clone(), &mut reservation)
         .await?;
@@ -298,21 +312,19 @@ pub(crate) async fn delete_range(
 pub(crate) async fn txn(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
-    limiter: &ClientLimiter,
+    mut reservation: MemoryReservation,
     message: Bytes,
     is_read_only: &std::cell::Cell<bool>,
     on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
-    let budget = handle.reply_budget();
     let decoded_bytes = decoded_bytes(&message);
-    // Every member decodes the operations, so they may not overdraw the budget.
+    // Every member decodes the operations, and only this one can reserve memory for that.
     if has_too_many_ops(&message, handle.txn_ops_max())
-        || decoded_bytes > budget.usage().total_bytes.max(DECODED_BYTES_MIN)
+        || decoded_bytes > (handle.memory().capacity_bytes() / 5).max(DECODED_BYTES_MIN)
     {
         return Err(Error::TooManyOps.into());
     }
 
-    let mut reservation = budget.reserve().within(&limiter.responding);
     reservation.grow(decoded_bytes).await?;
     let request = decode(message.clone())?;
     is_read_only.set(kvorum_core::mvcc::txn::is_read_only(&request));
@@ -386,13 +398,12 @@ fn encode_large_range(
     Ok(EncodedResponse {
         first: head.freeze(),
         rest: pieces,
-        reservation: Some(range.reservation),
+        reservation: None,
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use kvorum_member::MemoryBudget;
     use kvorum_proto::{etcdserverpb::RangeResponse, mvccpb::KeyValue};
 
     use super::*;
@@ -425,7 +436,6 @@ mod tests {
                 more,
                 count,
                 chunks: vec![encoded.slice(..7), encoded.slice(7..)],
-                reservation: MemoryBudget::new(1 << 20, 0, Duration::ZERO).reserve(),
             };
 
             let expected = RangeResponse {

@@ -11,9 +11,8 @@ use std::net::IpAddr;
 use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::time::Duration;
 
-use kvorum_member::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
+use kvorum_member::{MemoryClient, MemoryPool};
 use kvorum_net::address_prefix;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -59,16 +58,8 @@ pub(crate) struct ClientLimits {
     pub(crate) open_streams: usize,
     /// Open calls through the JSON gateway.
     pub(crate) through_gateway: usize,
-    /// Total size of queued messages.
+    /// Total size of queued messages that are too small to be charged to the memory pool.
     pub(crate) queued_bytes: usize,
-    /// Total size of partially received messages.
-    pub(crate) receiving_bytes: usize,
-    /// Maximum wait for `receiving_bytes`.
-    pub(crate) receiving_timeout: Duration,
-    /// Total size of large responses that are being prepared or are unread.
-    pub(crate) responding_bytes: usize,
-    /// Maximum wait for `responding_bytes`.
-    pub(crate) responding_timeout: Duration,
     /// Total size of small responses that the client has not read.
     pub(crate) unread_bytes: usize,
 }
@@ -82,32 +73,7 @@ impl ClientLimits {
             open_streams: usize::MAX,
             through_gateway: usize::MAX,
             queued_bytes: usize::MAX,
-            receiving_bytes: usize::MAX,
-            receiving_timeout: Duration::ZERO,
-            responding_bytes: usize::MAX,
-            responding_timeout: Duration::ZERO,
             unread_bytes: usize::MAX,
-        }
-    }
-}
-
-/// Message of a queued call with its memory reservation.
-pub(crate) struct QueuedMessage<'a> {
-    pub(crate) budget: &'a Arc<MemoryBudget>,
-    pub(crate) bytes: usize,
-    pub(crate) reservation: Option<MemoryReservation>,
-}
-
-impl QueuedMessage<'_> {
-    /// Reserves memory for the entire message. Fails instead of waiting, because a waiting message would use memory
-    /// outside the budget.
-    fn reserve(self) -> Result<MemoryReservation, ClientLimitError> {
-        let mut reservation = self.reservation.unwrap_or_else(|| self.budget.reserve());
-        let missing = self.bytes.saturating_sub(reservation.bytes());
-        if reservation.try_grow(missing) {
-            Ok(reservation)
-        } else {
-            Err(ClientLimitError::Memory)
         }
     }
 }
@@ -120,10 +86,8 @@ pub(crate) struct ClientLimiter {
     queued_calls: Semaphore,
     queued_bytes: Semaphore,
     open_streams: AtomicUsize,
-    /// Memory for partially received messages.
-    pub(crate) receiving: Arc<MemoryBudget>,
-    /// Memory for large responses.
-    pub(crate) responding: Arc<MemoryBudget>,
+    /// Account in the memory pool.
+    pub(crate) memory: Arc<MemoryClient>,
     unread: Arc<UnreadResponses>,
     snapshots: Semaphore,
     through_gateway: Arc<Semaphore>,
@@ -131,7 +95,7 @@ pub(crate) struct ClientLimiter {
 }
 
 impl ClientLimiter {
-    fn new(limits: ClientLimits) -> Self {
+    fn new(limits: ClientLimits, memory: Arc<MemoryClient>) -> Self {
         let semaphore = |max: usize| Semaphore::new(max.clamp(1, Semaphore::MAX_PERMITS));
         Self {
             limits,
@@ -139,23 +103,12 @@ impl ClientLimiter {
             queued_calls: semaphore(limits.queued_calls),
             queued_bytes: semaphore(limits.queued_bytes),
             open_streams: AtomicUsize::new(0),
-            receiving: MemoryBudget::new(limits.receiving_bytes, 0, limits.receiving_timeout),
-            responding: MemoryBudget::new(
-                limits.responding_bytes,
-                REPLY_FREE_BYTES,
-                limits.responding_timeout,
-            ),
+            memory,
             unread: UnreadResponses::new(limits.unread_bytes),
             snapshots: semaphore(SNAPSHOTS_MAX),
             through_gateway: Arc::new(semaphore(limits.through_gateway)),
             range_streams: Arc::new(semaphore(RANGE_STREAMS_MAX)),
         }
-    }
-
-    /// Creates a limiter without limits.
-    #[cfg(test)]
-    pub(crate) fn unlimited() -> Arc<Self> {
-        Arc::new(Self::new(ClientLimits::calls_only(usize::MAX)))
     }
 
     /// Returns `true` if the queue is more than half full.
@@ -181,21 +134,20 @@ impl ClientLimiter {
     /// Returns a permit for one call. Waits in order of arrival if all are in use, and fails if too many calls wait.
     pub(crate) async fn acquire_call(
         &self,
-        message: QueuedMessage<'_>,
+        message_bytes: usize,
     ) -> Result<SemaphorePermit<'_>, ClientLimitError> {
         match self.calls.try_acquire() {
             Ok(permit) => Ok(permit),
             // Boxed, as calls rarely wait.
-            Err(_) => Box::pin(self.acquire_queued(message)).await,
+            Err(_) => Box::pin(self.acquire_queued(message_bytes)).await,
         }
     }
 
-    /// Returns a call permit for a task that may outlive its call.
+    /// Returns a permit for a call without a message, for a task that may outlive the call.
     pub(crate) async fn acquire_detached(
         self: &Arc<Self>,
-        message: QueuedMessage<'_>,
     ) -> Result<DetachedPermit, ClientLimitError> {
-        Ok(self.detach(self.acquire_call(message).await?))
+        Ok(self.detach(self.acquire_call(0).await?))
     }
 
     /// Converts a permit for a task that may outlive its call.
@@ -206,15 +158,14 @@ impl ClientLimiter {
 
     async fn acquire_queued(
         &self,
-        message: QueuedMessage<'_>,
+        message_bytes: usize,
     ) -> Result<SemaphorePermit<'_>, ClientLimitError> {
         let limits = &self.limits;
         let queued = self.queued_calls.try_acquire();
         let _queued = queued.map_err(|_| ClientLimitError::QueuedCalls(limits.queued_calls))?;
-        let bytes = u32::try_from(message.bytes).unwrap_or(u32::MAX);
+        let bytes = u32::try_from(message_bytes).unwrap_or(u32::MAX);
         let bytes = self.queued_bytes.try_acquire_many(bytes);
         let _bytes = bytes.map_err(|_| ClientLimitError::QueuedBytes(limits.queued_bytes))?;
-        let _reservation = message.reserve()?;
         Ok(self.acquire_step().await)
     }
 
@@ -293,13 +244,17 @@ impl<S: Deref<Target = ClientLimiter>> Drop for OpenStreamGuard<S> {
 #[derive(Debug)]
 pub(crate) struct ClientLimiters {
     limits: ClientLimits,
+    pool: Arc<MemoryPool>,
     clients: Mutex<HashMap<ClientKey, Weak<ClientLimiter>>>,
 }
 
 impl ClientLimiters {
-    pub(crate) fn new(limits: ClientLimits) -> Self {
-        let clients = Mutex::default();
-        Self { limits, clients }
+    pub(crate) fn new(limits: ClientLimits, pool: &Arc<MemoryPool>) -> Self {
+        Self {
+            limits,
+            pool: Arc::clone(pool),
+            clients: Mutex::default(),
+        }
     }
 
     /// Returns the limiter of a client. All its connections share one.
@@ -317,7 +272,7 @@ impl ClientLimiters {
             clients.reserve(remaining);
         }
 
-        let limiter = Arc::new(ClientLimiter::new(self.limits));
+        let limiter = Arc::new(ClientLimiter::new(self.limits, self.pool.client()));
         clients.insert(client, Arc::downgrade(&limiter));
         limiter
     }
@@ -331,14 +286,17 @@ pub(crate) struct LimiterClasses {
     pub(crate) probes: ClientLimiters,
     /// For `/metrics`, which is CPU-intensive.
     pub(crate) scrapers: ClientLimiters,
+    /// For the memory of TLS handshakes, which must not wait behind the large requests from their address.
+    pub(crate) handshakes: ClientLimiters,
 }
 
 impl LimiterClasses {
-    pub(crate) fn new(clients: ClientLimits) -> Self {
+    pub(crate) fn new(clients: ClientLimits, pool: &Arc<MemoryPool>) -> Self {
         Self {
-            clients: ClientLimiters::new(clients),
-            probes: ClientLimiters::new(ClientLimits::calls_only(PROBES_MAX)),
-            scrapers: ClientLimiters::new(ClientLimits::calls_only(1)),
+            clients: ClientLimiters::new(clients, pool),
+            probes: ClientLimiters::new(ClientLimits::calls_only(PROBES_MAX), pool),
+            scrapers: ClientLimiters::new(ClientLimits::calls_only(1), pool),
+            handshakes: ClientLimiters::new(ClientLimits::calls_only(1), pool),
         }
     }
 }
@@ -352,16 +310,9 @@ mod tests {
 
     const KIB: usize = 1024;
 
-    fn budget() -> Arc<MemoryBudget> {
-        MemoryBudget::new(1024 * KIB, 4 * KIB, std::time::Duration::ZERO)
-    }
-
-    fn message(budget: &Arc<MemoryBudget>, bytes: usize) -> QueuedMessage<'_> {
-        QueuedMessage {
-            budget,
-            bytes,
-            reservation: None,
-        }
+    fn new_limiters(limits: ClientLimits) -> ClientLimiters {
+        let pool = MemoryPool::new(1024 * KIB, 0, std::time::Duration::ZERO, drop);
+        ClientLimiters::new(limits, &pool)
     }
 
     fn address(text: &str) -> IpAddr {
@@ -374,20 +325,19 @@ mod tests {
 
     #[tokio::test]
     async fn clients_have_independent_call_limits() {
-        let limiters = ClientLimiters::new(ClientLimits::calls_only(2));
-        let budget = budget();
+        let limiters = new_limiters(ClientLimits::calls_only(2));
         let flooder = limiters.get(client("10.0.0.1"));
         let same = limiters.get(client("::ffff:10.0.0.1"));
-        let first = flooder.acquire_call(message(&budget, 0)).await;
-        let _second = same.acquire_call(message(&budget, 0)).await;
-        let mut third = std::pin::pin!(flooder.acquire_call(message(&budget, 0)));
+        let first = flooder.acquire_call(0).await;
+        let _second = same.acquire_call(0).await;
+        let mut third = std::pin::pin!(flooder.acquire_call(0));
         assert!(
             third.as_mut().now_or_never().is_none(),
             "both permits are in use"
         );
 
         let other = limiters.get(client("10.0.0.2"));
-        let entered = other.acquire_call(message(&budget, 0)).now_or_never();
+        let entered = other.acquire_call(0).now_or_never();
         assert!(entered.is_some(), "other clients are unaffected");
 
         drop(first);
@@ -395,50 +345,27 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn queue_is_bounded_and_charged_to_budget() {
+    async fn queue_is_bounded() {
         let limits = ClientLimits {
             queued_bytes: 100 * KIB,
             ..ClientLimits::calls_only(1)
         };
-        let limiters = ClientLimiters::new(limits);
+        let limiters = new_limiters(limits);
         let limiter = limiters.get(client("10.0.0.1"));
-        let budget = budget();
-        let running = limiter
-            .acquire_call(message(&budget, 64 * KIB))
-            .await
-            .expect("free");
-        assert_eq!(
-            budget.usage().held_bytes,
-            0,
-            "running calls are not charged"
-        );
-
-        let received = {
-            let mut reservation = budget.reserve();
-            assert!(reservation.try_grow(60 * KIB));
-            QueuedMessage {
-                reservation: Some(reservation),
-                ..message(&budget, 60 * KIB)
-            }
-        };
-        let mut waiting = Box::pin(limiter.acquire_call(received));
+        let running = limiter.acquire_call(64 * KIB).await.expect("free");
+        let mut waiting = Box::pin(limiter.acquire_call(60 * KIB));
         assert!(waiting.as_mut().now_or_never().is_none());
-        assert_eq!(budget.usage().held_bytes, 60 * KIB, "charged only once");
 
-        let too_large = limiter
-            .acquire_call(message(&budget, 60 * KIB))
-            .now_or_never();
+        let too_large = limiter.acquire_call(60 * KIB).now_or_never();
         assert_eq!(
             too_large.expect("ready").expect_err("rejected"),
             ClientLimitError::QueuedBytes(100 * KIB)
         );
 
-        let mut queue: Vec<_> = (1..8)
-            .map(|_| Box::pin(limiter.acquire_call(message(&budget, 0))))
-            .collect();
+        let mut queue: Vec<_> = (1..8).map(|_| Box::pin(limiter.acquire_call(0))).collect();
         assert!(queue.iter_mut().all(|call| call.now_or_never().is_none()));
 
-        let one_more = limiter.acquire_call(message(&budget, 0)).now_or_never();
+        let one_more = limiter.acquire_call(0).now_or_never();
         let error = one_more.expect("ready").expect_err("rejected");
         assert_eq!(error, ClientLimitError::QueuedCalls(8));
 
@@ -448,15 +375,9 @@ mod tests {
 
         drop(running);
         let permit = waiting.await.expect("permit was released");
-        assert_eq!(budget.usage().held_bytes, 0);
 
         drop((permit, queue));
-        assert!(
-            limiter
-                .acquire_call(message(&budget, 0))
-                .now_or_never()
-                .is_some()
-        );
+        assert!(limiter.acquire_call(0).now_or_never().is_some());
     }
 
     #[test]
@@ -465,7 +386,7 @@ mod tests {
             open_streams: 2,
             ..ClientLimits::calls_only(1)
         };
-        let limiter = ClientLimiters::new(limits).get(client("10.0.0.1"));
+        let limiter = new_limiters(limits).get(client("10.0.0.1"));
         let first = limiter
             .open_stream()
             .expect("the first")
@@ -495,7 +416,7 @@ mod tests {
 
     #[test]
     fn evicts_unused_limiters() {
-        let limiters = ClientLimiters::new(ClientLimits::calls_only(1));
+        let limiters = new_limiters(ClientLimits::calls_only(1));
         let retained = limiters.get(client("10.1.0.0"));
         for number in 0..10_000u32 {
             let ip = std::net::Ipv4Addr::from_bits(number);

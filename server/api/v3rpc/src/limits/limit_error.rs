@@ -15,11 +15,9 @@ pub(crate) enum ClientLimitError {
     OpenStreams(usize),
     /// Maximum total size of queued messages, in bytes.
     QueuedBytes(usize),
-    /// Maximum total size of partially received messages, in bytes.
-    ReceivingBytes(usize),
     /// Maximum total size of unread responses, in bytes.
     UnreadBytes(usize),
-    /// The memory budget cannot hold a queued message.
+    /// The memory pool cannot hold another stream.
     Memory,
     /// Maximum number of snapshot downloads.
     Snapshots,
@@ -38,16 +36,16 @@ impl From<ClientLimitError> for Status {
             ),
             ClientLimitError::QueuedBytes(bytes) => format!(
                 "kvorum: queued requests from this client exceed {bytes} bytes: send fewer or smaller concurrent \
-                 requests, or raise --large-request-memory"
-            ),
-            ClientLimitError::ReceivingBytes(bytes) => format!(
-                "kvorum: partially received messages from this client exceed {bytes} bytes: send fewer or smaller \
-                 concurrent requests, or raise --large-request-memory"
+                 requests, or raise --memory-limit"
             ),
             ClientLimitError::UnreadBytes(bytes) => format!(
                 "kvorum: unread responses to this client exceed {bytes} bytes: read them before sending more requests"
             ),
-            ClientLimitError::Memory => return kvorum_core::Error::MemoryLimit.into(),
+            ClientLimitError::Memory => {
+                let text = "kvorum: too many streams, locks and campaigns for the member's memory-limit: close some";
+                // Another member may have the memory, and clients retry this code there.
+                return Self::new(Code::Unavailable, text);
+            }
             ClientLimitError::Snapshots => format!(
                 "kvorum: too many snapshot downloads by this client ({SNAPSHOTS_MAX}): wait for one to finish"
             ),

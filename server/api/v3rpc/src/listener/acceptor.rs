@@ -20,8 +20,12 @@ pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// Maximum number of connections to the metrics listeners. They are counted separately, so that probes still succeed
 /// when clients have used up all other connections.
 const PROBES_MAX: usize = 64;
-/// Maximum number of unauthenticated connections. An unfinished TLS handshake can hold about 80 KiB.
-const UNAUTHENTICATED_MAX: u16 = 512;
+/// Memory that an unfinished TLS handshake can hold, in bytes.
+pub(crate) const HANDSHAKE_BYTES: usize = 80 * 1024;
+/// Range of the limit on unauthenticated connections. It does not grow further, because a flood delays real clients by a
+/// millisecond for each.
+const UNAUTHENTICATED_MIN: usize = 512;
+const UNAUTHENTICATED_MAX: usize = 4096;
 
 /// Accepted connection on its way to an I/O thread.
 pub(crate) struct AcceptedConnection {
@@ -54,15 +58,22 @@ impl ConnectionDispatcher {
         connections_max: usize,
     ) -> Self {
         let permits = connections_max.min(Semaphore::MAX_PERMITS);
-        let unauthenticated_max = u16::try_from(permits).unwrap_or(u16::MAX);
-        let unauthenticated_max = unauthenticated_max.min(UNAUTHENTICATED_MAX);
         Self {
             threads,
             last_thread: 0,
             permits: Arc::new(Semaphore::new(permits)),
-            unauthenticated: Arc::new(UnauthenticatedConnections::new(unauthenticated_max)),
+            unauthenticated: limit_unauthenticated(permits.min(UNAUTHENTICATED_MIN)),
             per_address_max: permits - permits / 4,
             addresses: Arc::default(),
+        }
+    }
+
+    /// Allows as many handshakes as fit into a quarter of the memory pool. Call it before the first connection.
+    pub(crate) fn sized_for(self, pool_bytes: usize) -> Self {
+        let fitting = (pool_bytes / 4 / HANDSHAKE_BYTES).max(UNAUTHENTICATED_MIN);
+        Self {
+            unauthenticated: limit_unauthenticated(fitting.min(self.permits.available_permits())),
+            ..self
         }
     }
 
@@ -126,6 +137,11 @@ impl ConnectionDispatcher {
             let _ = thread.send(accepted);
         }
     }
+}
+
+fn limit_unauthenticated(connections: usize) -> Arc<UnauthenticatedConnections> {
+    let max = u16::try_from(connections.min(UNAUTHENTICATED_MAX)).expect("the maximum is small");
+    Arc::new(UnauthenticatedConnections::new(max))
 }
 
 /// Accepts connections until the listener stops.

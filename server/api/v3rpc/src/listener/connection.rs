@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
+use kvorum_member::{MemoryReservation, StandingMemory};
 use kvorum_net::{ConnectionSlot, stream_socket};
 use kvorum_pki::tls::describe_io_error;
 use rustls::server::Acceptor;
@@ -21,9 +22,10 @@ use crate::access::client_identity::ClientIdentity;
 use crate::connection::calls::CallExecutor;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
-use crate::limits::client::ClientKey;
+use crate::limits::client::{ClientKey, ClientLimiter};
 use crate::limits::paced_reads::PacedReads;
 use crate::limits::unread_responses::UnreadResponses;
+use crate::listener::acceptor::HANDSHAKE_BYTES;
 use crate::listener::rejection_log::RejectionLog;
 use crate::listener::{http1, http2, https_redirect};
 use crate::options::{ListenerConfig, ListenerScope, ServerOptions};
@@ -36,6 +38,8 @@ const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 const HOLD_TIMEOUT: Duration = Duration::from_secs(60);
 /// Maximum size of the frames that are read from a held connection.
 const HELD_BYTES_MAX: usize = 4096;
+/// Memory of a connection without open calls, in bytes. Most of it is buffers of HTTP/2 and TLS.
+const CONNECTION_BYTES: usize = 40 * 1024;
 
 /// State shared by the connections of one thread.
 pub(crate) struct ConnectionContext {
@@ -158,6 +162,8 @@ async fn serve_socket(
                 }
             };
 
+            let reserving = reserve_handshake(cx, config, remote.ip());
+            let memory = setup_step(deadline, &mut stop, reserving).await?;
             let hello = LazyConfigAcceptor::new(Acceptor::default(), socket);
             let hello = setup_step(deadline, &mut stop, hello)
                 .await
@@ -177,6 +183,8 @@ async fn serve_socket(
             let stream = setup_step(deadline, &mut stop, accepting)
                 .await
                 .map_err(handshake_error)?;
+            drop(memory);
+
             let chain = stream.get_ref().1.peer_certificates();
             let identified = cx.cert_connections.identify(chain, remote.ip());
             client.identity =
@@ -209,6 +217,45 @@ async fn serve_socket(
             Err(reject(cx, config, remote, reason))
         }
     }
+}
+
+/// Waits for the memory of a TLS handshake on a client listener.
+async fn reserve_handshake(
+    cx: &ConnectionContext,
+    config: &ListenerConfig,
+    from: IpAddr,
+) -> io::Result<Option<(MemoryReservation, Arc<ClientLimiter>)>> {
+    let (Service::Api(api), ListenerScope::Client | ListenerScope::Http) =
+        (&cx.service, config.scope)
+    else {
+        return Ok(None);
+    };
+
+    let key = ClientKey::new(&ClientIdentity::Anonymous, from);
+    // All handshakes from an address share its account for as long as one of them keeps the limiter.
+    let limiter = api.limiters.handshakes.get(key);
+    let reserved = Arc::clone(&limiter.memory).reserve_exact(HANDSHAKE_BYTES);
+    Ok(Some((reserved.await.map_err(io::Error::other)?, limiter)))
+}
+
+/// Charges the client for its connection. Probes and administrators get through even if the pool is full.
+async fn hold_connection(
+    cx: &ConnectionContext,
+    api: &IoContext,
+    info: &ConnectionInfo,
+) -> io::Result<Option<StandingMemory>> {
+    if info.scope == ListenerScope::Metrics || info.identity.administrator().is_some() {
+        return Ok(None);
+    }
+
+    let held = api.hold_memory(info, CONNECTION_BYTES).await;
+    held.map(Some).map_err(|_| {
+        let reason = "memory limit reached";
+        if let Some(from) = info.from {
+            cx.rejection_log.log(from, reason);
+        }
+        io::Error::new(io::ErrorKind::OutOfMemory, reason)
+    })
 }
 
 /// Runs one step of connection setup, until the deadline or until the listener stops.
@@ -258,6 +305,7 @@ async fn serve_protocol(
         && read_ahead == HTTP2_PREFACE
     {
         let info = client.api_info(api, config);
+        let _memory = hold_connection(cx, api, &info).await?;
         let deadline = Instant::now() + HOLD_TIMEOUT;
         let read_ahead = if api.handle.is_ready() {
             read_ahead
@@ -273,6 +321,7 @@ async fn serve_protocol(
     match &cx.service {
         Service::Api(api) => {
             let info = client.api_info(api, config);
+            let _memory = hold_connection(cx, api, &info).await?;
             http1::serve_gateway(Rc::clone(api), info, socket, stop).await
         }
         Service::Router(router) => {

@@ -2,11 +2,12 @@
 //! A tonic service took 1.1 to 1.4 times as much CPU time per small call.
 
 use bytes::Bytes;
-use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_member::{AuthInfo, MemberHandle, MemoryReservation};
 use kvorum_proto::{AuditOperation, etcdserverpb::CompactionRequest};
 
 use crate::error::Status;
 use crate::grpc::framing::encode_message;
+use crate::grpc::response_writer::EncodedResponse;
 use crate::message_codec::decode;
 use crate::services::caller::Caller;
 use crate::services::service_context::ServiceContext;
@@ -14,9 +15,12 @@ use crate::services::service_context::ServiceContext;
 pub(crate) async fn put(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
+    mut reservation: MemoryReservation,
     message: Bytes,
-) -> Result<Bytes, Status> {
-    encode_message(&handle.put(auth_info, decode(message)?).await?)
+) -> Result<EncodedResponse, Status> {
+    let put = handle.put_with_reservation(auth_info, decode(message)?, Some(&mut reservation));
+    let message = encode_message(&put.await?)?;
+    Ok(EncodedResponse::with_reservation(message, reservation))
 }
 
 /// Audits only the compactions of administrators under kvorum's rules. The others are routine: kube-apiserver sends one

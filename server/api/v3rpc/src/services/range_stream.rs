@@ -21,7 +21,7 @@ use crate::grpc::response_writer::EncodedResponse;
 use crate::limits::client::ClientLimiter;
 
 /// Sends a range in chunks. The next chunk is read once the client has taken the previous one, so a slow client costs
-/// the memory of two, one of them counted in the reply budget. Each chunk acquires a call permit.
+/// the memory of two, one of them charged to the pool. Each chunk acquires a call permit.
 pub(crate) async fn range_stream(
     handle: &MemberHandle,
     chunk_bytes: usize,
@@ -51,7 +51,7 @@ pub(crate) async fn range_stream(
     loop {
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
-        let mut reservation = handle.reply_budget().reserve();
+        let mut reservation = limiter.memory.reserve();
         reservation.grow(chunk_bytes).await?;
 
         let chunk = chunks.next().await?;

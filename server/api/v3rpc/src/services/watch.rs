@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::task::{Context, Poll};
 
 use bytes::{Bytes, BytesMut};
+use kvorum_core::Error;
 use kvorum_member::{MemberHandle, WatchFrame, WatchStream};
 use kvorum_telemetry::ClientOrigin;
 
@@ -44,7 +45,8 @@ pub(crate) async fn watch(
     messages: &mut MessageStream,
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
-    let mut stream = handle.watch(origin, message_bytes_max);
+    let stream = handle.watch(origin, message_bytes_max);
+    let mut stream = stream.charged_to(&out.info.limiter.memory);
     let mut half_closed = false;
     let mut requests = 0_u32;
     loop {
@@ -55,7 +57,11 @@ pub(crate) async fn watch(
 
                 // A stream may outlive its token, so each request is authenticated, as in etcd. A rejected watch
                 // does not end the stream.
-                match credentials.auth_info(handle).await {
+                let caller = match stream.wait_for_memory(&request).await {
+                    Ok(()) => credentials.auth_info(handle).await,
+                    Err(_) => Err(Error::TooManyWatchers),
+                };
+                match caller {
                     Ok(auth_info) => {
                         out.traffic.set_user(&auth_info);
                         stream.request(&auth_info, request);

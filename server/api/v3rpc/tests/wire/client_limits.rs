@@ -40,8 +40,8 @@ async fn connect_other_client(server: &TestServer) -> Client {
 #[tokio::test]
 async fn slow_large_messages_do_not_starve_other_clients() {
     let server = TestServer::start(TestServerOptions {
-        // A quarter of it is for requests, which is enough for eight of these.
-        large_request_bytes: 4 * (4 << 20),
+        // Enough for seven of these.
+        pool_bytes: 16 << 20,
         ..TestServerOptions::default()
     })
     .await;
@@ -93,42 +93,6 @@ async fn slow_large_messages_do_not_starve_other_clients() {
     }
 }
 
-#[tokio::test]
-async fn exhausted_receive_budget_times_out() {
-    let server = TestServer::start(TestServerOptions {
-        large_request_bytes: 1 << 20,
-        body_timeout: Duration::from_millis(300),
-        ..TestServerOptions::default()
-    })
-    .await;
-    let client = Client::connect(&server).await;
-    let mut open = Vec::new();
-
-    // The limit of one client is 576 KiB here, plus one message beyond it; less than 8 KiB are left.
-    for bytes in [500_000, 81_000, 100_000, 8_000] {
-        let mut call = client.open(PUT, &[]).await;
-        let head = framed(&PutRequest::new("k", vec![7; bytes])).slice(..5_000);
-        call.requests.send_data(head, false).expect("open");
-        client
-            .unary::<RangeResponse>(RANGE, &get())
-            .await
-            .expect("earlier data has arrived");
-        open.push(call);
-    }
-
-    let mut last = open.pop().expect("four");
-    let error = last
-        .next::<PutResponse>()
-        .await
-        .expect_err("budget exhausted");
-    assert_eq!(error.code, 8, "ResourceExhausted");
-    assert_eq!(
-        error.message,
-        "kvorum: partially received messages from this client exceed 589824 bytes: send fewer or smaller concurrent \
-         requests, or raise --large-request-memory"
-    );
-}
-
 /// Connects with a stream flow-control window of `bytes`.
 async fn connect_with_window(server: &TestServer, bytes: u32) -> h2::client::SendRequest<Bytes> {
     let socket = TcpStream::connect(server.address).await.expect("listening");
@@ -154,7 +118,7 @@ async fn limits_unread_grpc_responses() {
     let sender = connect_with_window(&server, 0).await;
     let mut bodies = Vec::new();
 
-    // The limits are 4 MiB for the client, a quarter of the request memory, and 256 KiB for the connection. That is
+    // The limits are 4 MiB for the client, a 64th of the pool, and 256 KiB for the connection. That is
     // enough for 69 and 4 responses.
     for _ in 0..100 {
         let request = http::Request::post(format!("http://localhost{RANGE}"))
@@ -222,6 +186,39 @@ async fn limits_unread_json_responses() {
 
     let read: RangeResponse = client.unary(RANGE, &get()).await.expect("served");
     assert_eq!(read.kvs.len(), 1);
+}
+
+#[tokio::test]
+async fn unread_json_response_gives_way() {
+    let server = TestServer::start(TestServerOptions {
+        pool_bytes: 12 << 20,
+        ..TestServerOptions::default()
+    })
+    .await;
+    let client = Client::connect(&server).await;
+    for key in ["a", "b", "c", "d"] {
+        let put = PutRequest::new(key, vec![7; 500_000]);
+        client
+            .unary::<PutResponse>(PUT, &put)
+            .await
+            .expect("stored");
+    }
+
+    // Each listing needs 8 MB, and then holds almost 3 MB, so the third has to wait.
+    let sender = connect_with_window(&server, 0).await;
+    let mut unread = Vec::new();
+    for _ in 0..3 {
+        let request = http::Request::post("http://localhost/v3/kv/range");
+        let mut sender = sender.clone().ready().await.expect("open");
+        let request = request.body(()).expect("valid");
+        let (response, mut request_body) = sender.send_request(request, false).expect("open");
+        let all = Bytes::from_static(br#"{"key":"AA==","range_end":"AA=="}"#);
+        request_body.send_data(all, true).expect("open");
+
+        let response = response.await.expect("headers are not flow-controlled");
+        assert_eq!(response.status(), 200);
+        unread.push(response);
+    }
 }
 
 #[tokio::test]

@@ -203,44 +203,6 @@ async fn incomplete_message_times_out() {
 }
 
 #[tokio::test]
-async fn partial_messages_share_budget() {
-    let server = TestServer::start(TestServerOptions {
-        // A quarter of it is for requests, which is enough for one of these, plus one beyond the limit.
-        large_request_bytes: 4 * 64 * 1024,
-        body_timeout: Duration::from_secs(2),
-        ..TestServerOptions::default()
-    })
-    .await;
-
-    let put = PutRequest::new("k", vec![7; 50_000]);
-    let message = framed(&put);
-    let mut calls = Vec::new();
-
-    for _ in 0..20 {
-        let client = Client::connect(&server).await;
-        let mut call = client.open(PUT, &[]).await;
-        call.requests
-            .send_data(message.slice(..20_000), false)
-            .expect("open");
-        calls.push(call);
-    }
-
-    assert_others_served(&server).await;
-    // All calls continue one after the other, and every put succeeds.
-    for call in &mut calls {
-        let rest = message.slice(20_000..);
-        call.requests.send_data(rest, true).expect("open");
-    }
-
-    for mut call in calls {
-        let response = call.next::<PutResponse>().await;
-        response
-            .expect("memory becomes available")
-            .expect("a response");
-    }
-}
-
-#[tokio::test]
 async fn continuation_flood_closes_connection() {
     let server = start_with_short_timeouts().await;
     let mut socket = connect_http2(&server).await;

@@ -29,8 +29,8 @@ pub(crate) struct TestServerOptions {
     pub(crate) drain_timeout: Duration,
     /// Interval of the server's pings, and time for the response.
     pub(crate) keepalive: Duration,
-    /// Memory for large requests and responses.
-    pub(crate) large_request_bytes: usize,
+    /// Size of the memory pool.
+    pub(crate) pool_bytes: usize,
 }
 
 impl Default for TestServerOptions {
@@ -44,7 +44,7 @@ impl Default for TestServerOptions {
             body_timeout: Duration::from_secs(20),
             drain_timeout: ServerOptions::default().drain_timeout,
             keepalive: Duration::from_secs(3600),
-            large_request_bytes: 64 << 20,
+            pool_bytes: 256 << 20,
         }
     }
 }
@@ -89,7 +89,7 @@ impl TestServer {
         let options = MemberOptions {
             data_dir: directory.clone(),
             log_segment_bytes: 1 << 20,
-            large_request_bytes: test_options.large_request_bytes,
+            pool_bytes: test_options.pool_bytes,
             ..Default::default()
         };
 

@@ -114,20 +114,10 @@ impl MvccStore {
     }
 
     /// Estimates the memory that the latest records of all keys would need, in bytes.
-    fn live_bytes(&self) -> usize {
+    #[must_use]
+    pub fn live_bytes(&self) -> usize {
         let keys = usize::try_from(self.key_count()).unwrap_or(usize::MAX);
         keys.saturating_mul(self.size.mean_kv_bytes() + self.stamp.len() + SLOT_BYTES)
-    }
-
-    /// Returns the part of the cache's budget that can hold records from the state store, in bytes. It follows the live
-    /// data, so that a small store does not fill the budget with old versions.
-    #[must_use]
-    pub fn spare_cache_bytes(&self) -> usize {
-        let bytes_max = self
-            .live_bytes()
-            .saturating_mul(2)
-            .min(self.recent.budget_bytes());
-        bytes_max.saturating_sub(self.recent.bytes())
     }
 
     /// Records a finished flush and evicts records from the cache, so that its size follows the live data. Returns `true`

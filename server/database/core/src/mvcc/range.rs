@@ -47,20 +47,13 @@ pub struct RangeRow {
     revision: Revision,
     /// Encoded pair; `None` if it has to be loaded from the state store.
     kv: Option<Bytes>,
-    /// True if `kv` references the buffer of recent records. Holding it for long would keep neighboring records in
-    /// memory.
-    is_cached: bool,
 }
 
 impl RangeRow {
     /// Creates a row whose pair still has to be loaded.
     #[must_use]
     pub fn at(revision: Revision) -> Self {
-        Self {
-            revision,
-            kv: None,
-            is_cached: false,
-        }
+        Self { revision, kv: None }
     }
 
     /// Returns the length of the encoded pair, if it is in memory.
@@ -69,18 +62,10 @@ impl RangeRow {
         self.kv.as_ref().map(Bytes::len)
     }
 
-    /// Releases the pair if it can be loaded again.
-    pub fn release(&mut self) {
-        if self.is_cached {
-            self.kv = None;
-        }
-    }
-
     /// Loads the pair from the recent records, if it is there.
     pub fn load_from_cache(&mut self, store: &MvccStore) {
         if self.kv.is_none() {
             self.kv = store.recent_kv(self.revision);
-            self.is_cached = self.kv.is_some();
         }
     }
 }
@@ -272,11 +257,7 @@ impl<'r> RangeScan<'r> {
             None => store.recent_kv(revision),
         };
 
-        self.rows.push(RangeRow {
-            revision,
-            is_cached: meta.is_none() && kv.is_some(),
-            kv,
-        });
+        self.rows.push(RangeRow { revision, kv });
     }
 
     /// Returns the metadata of a key, if the request needs no value and the index has the metadata at `revision`.

@@ -106,6 +106,8 @@ impl BufferUsage {
 #[derive(Debug, Default)]
 pub(super) struct StreamBuffer {
     pub(super) watchers: BTreeMap<WatchId, WatcherKey>,
+    /// Estimated memory of those watchers, in bytes.
+    pub(super) watcher_bytes: usize,
     pub(super) next_id: i64,
     pub(super) fragment_bytes: usize,
     /// Pending progress request: respond once the hub has reached this revision.

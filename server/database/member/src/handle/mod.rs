@@ -1,6 +1,7 @@
 //! Request API of a running member, used by all listeners.
 
 pub(crate) mod liveness;
+mod memory;
 mod metrics;
 
 use std::future::Future;
@@ -27,7 +28,6 @@ use crate::identity::MemberIdentity;
 use crate::options::MemberOptions;
 use crate::state::MemberState;
 use crate::state::inputs::ReplicaInput;
-use crate::state::memory::budget::MemoryBudget;
 use crate::state::replica_channel::ReplicaChannel;
 use crate::state::store::history::StoreHistory;
 use crate::state::watch_service::WatchService;
@@ -74,15 +74,8 @@ impl MemberHandle {
             term: Term(shared.published.term.load(Ordering::SeqCst)),
         };
 
-        // Two hubs at their limit together use as much memory as the budget for large requests.
-        let buffered_bytes_max = (shared.options.large_request_bytes / 2).min(32 << 20);
-        let watch_service = WatchService::new(
-            header,
-            buffered_bytes_max,
-            &shared.auth,
-            channel.clone(),
-            shared.memory.watchers().clone(),
-        );
+        let buffer_bytes = shared.options.watch_buffer_bytes;
+        let watch_service = WatchService::new(header, buffer_bytes, &shared.auth, channel.clone());
         let watch_service = Arc::new(watch_service);
         shared.io_threads.add_watch_service(watch_service.clone());
 
@@ -323,18 +316,6 @@ impl MemberHandle {
     #[must_use]
     pub fn local_checks(&self) -> &LocalChecks {
         self.shared.telemetry.local_checks()
-    }
-
-    /// Returns the memory budget for large responses.
-    #[must_use]
-    pub fn reply_budget(&self) -> &Arc<MemoryBudget> {
-        self.shared.memory.replies()
-    }
-
-    /// Returns the memory budget for partly received requests.
-    #[must_use]
-    pub fn receive_budget(&self) -> &Arc<MemoryBudget> {
-        self.shared.memory.requests()
     }
 
     /// Returns the local status to an authenticated client.

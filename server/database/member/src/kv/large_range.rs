@@ -1,9 +1,8 @@
-//! Range requests of any size. Small ranges are served directly, large ones page by page under the memory budget.
+//! Range requests of any size. Small ranges are served directly, large ones page by page with memory from the pool.
 //!
 //! A large response is encoded while it is read, into chunks that are freed as they are sent, so that it needs little
 //! more memory than its own size. Only results that must be sorted are collected first.
 
-use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -24,7 +23,8 @@ use tokio::task::coop::consume_budget;
 
 use crate::handle::MemberHandle;
 use crate::kv::health_key::is_connection_test;
-use crate::state::memory::budget::{MemoryBudget, MemoryReservation, REPLY_FREE_BYTES};
+use crate::state::memory::meter::ResponseMeter;
+use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 
 /// Chunk size of a large response. A larger key-value pair gets its own chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -34,8 +34,6 @@ const BATCH_ROWS: usize = 2;
 const BATCH_BYTES: usize = 256 * 1024;
 /// Field number of the pairs in a `RangeResponse`.
 const KVS_FIELD: u32 = 2;
-/// Maximum number of times that a read at the latest revision is restarted because of a concurrent compaction.
-const RESTARTS_MAX: usize = 100;
 
 /// Result of a range request.
 #[derive(Debug)]
@@ -57,13 +55,11 @@ pub struct EncodedRange {
     pub count: i64,
     /// Encoded key-value pairs, split at any byte.
     pub chunks: Vec<Bytes>,
-    /// Memory reserved for the chunks.
-    pub reservation: MemoryReservation,
 }
 
 impl MemberHandle {
-    /// Returns a range of any size, linearizable unless the request is `serializable`. `client` is the client's memory
-    /// budget.
+    /// Returns a range of any size, linearizable unless the request is `serializable`. Adds the memory for the
+    /// response to `reservation`.
     ///
     /// # Errors
     /// Returns an error if the request is invalid, the caller may not read the range, the read barrier fails, or no
@@ -72,7 +68,7 @@ impl MemberHandle {
         &self,
         caller: &AuthInfo,
         request: pb::RangeRequest,
-        client: &Arc<MemoryBudget>,
+        reservation: &mut MemoryReservation,
     ) -> Result<RangeOutput, Error> {
         validate::range(&request)?;
         if !request.serializable {
@@ -88,13 +84,13 @@ impl MemberHandle {
             permit => permit?,
         };
         let start = Instant::now();
-        let mut result = self.range_once(&request, client).await;
-        for _ in 0..RESTARTS_MAX {
-            if request.revision > 0 || !matches!(result, Err(Error::Compacted)) {
-                break;
+        let mut meter = ResponseMeter::new(reservation);
+        let result = loop {
+            let result = self.range_once(&request, &mut meter).await;
+            if let Some(result) = meter.end_pass(result, request.revision <= 0).await {
+                break result;
             }
-            result = self.range_once(&request, client).await;
-        }
+        };
 
         let elapsed = start.elapsed();
         self.shared
@@ -109,7 +105,7 @@ impl MemberHandle {
     async fn range_once(
         &self,
         request: &pb::RangeRequest,
-        client: &Arc<MemoryBudget>,
+        meter: &mut ResponseMeter<'_>,
     ) -> Result<RangeOutput, Error> {
         let (scan, more) = {
             let store = self.shared.store.read();
@@ -123,7 +119,7 @@ impl MemberHandle {
         }
 
         // Boxed to keep the futures of small reads small, as those return above.
-        Box::pin(self.range_large(request, scan, more, client)).await
+        Box::pin(self.range_large(request, scan, more, meter)).await
     }
 
     async fn range_large(
@@ -131,13 +127,13 @@ impl MemberHandle {
         request: &pb::RangeRequest,
         mut scan: RangeScan<'_>,
         mut more: bool,
-        client: &Arc<MemoryBudget>,
+        meter: &mut ResponseMeter<'_>,
     ) -> Result<RangeOutput, Error> {
-        let memory = self.shared.memory.replies().reserve().within(client);
-        let mut sink = RangeEncoder::new(request, memory);
+        let mut sink = RangeEncoder::new(request);
         loop {
             let rows = scan.take_rows();
-            self.fetch_rows(rows, scan.revision(), &mut sink).await?;
+            self.fetch_rows(&rows, scan.revision(), &mut sink, meter)
+                .await?;
             if !more {
                 return Ok(RangeOutput::Large(sink.finish(&scan)));
             }
@@ -146,34 +142,25 @@ impl MemberHandle {
         }
     }
 
-    /// Passes the key-value pairs of `rows` to the sink in batches, reserving memory for each. While waiting for
-    /// memory, releases the pairs that can be read again.
+    /// Passes the key-value pairs of `rows` to the sink in batches, and counts the memory of each.
     async fn fetch_rows(
         &self,
-        mut rows: Vec<RangeRow>,
+        rows: &[RangeRow],
         at: i64,
         sink: &mut impl RowSink,
+        meter: &mut ResponseMeter<'_>,
     ) -> Result<(), Error> {
         let mut done = 0;
         let mut batch = BATCH_ROWS;
-        while let Some(rest) = rows.get_mut(done..)
+        while let Some(rest) = rows.get(done..)
             && !rest.is_empty()
         {
             // Yield to other connections if this task has used up its scheduler budget.
             consume_budget().await;
             let end = batch.min(rest.len());
-            let mut kvs = self.fetch_now(&rest[..end], at)?;
-            let cost = sink.cost(&kvs);
-            if !sink.reservation().try_grow(cost) {
-                drop(kvs);
-                rest.iter_mut().for_each(RangeRow::release);
-                sink.reservation().grow(cost).await?;
-                self.load_from_cache(rest);
-                kvs = self.fetch_now(&rest[..end], at)?;
-            }
-
+            let kvs = self.fetch_now(&rest[..end], at)?;
             let bytes: usize = kvs.iter().map(Bytes::len).sum();
-            sink.push(kvs);
+            sink.push(kvs, meter)?;
             done += end;
             // A batch of full size takes as long as dozens of small requests, so let those go first.
             if bytes >= BATCH_BYTES / 2 {
@@ -234,35 +221,31 @@ impl MemberHandle {
 
         let permit = self.begin_read(caller, || required_permissions::txn(request))?;
         let start = Instant::now();
-        let mut restarts = 0;
-        loop {
-            // An explicitly requested revision is rejected at the start of the next attempt.
-            reservation.shrink(reservation.bytes());
-            match Box::pin(self.read_txn_once(request, reservation)).await {
-                Err(Error::Compacted) if restarts < RESTARTS_MAX => restarts += 1,
-                result => {
-                    self.shared
-                        .telemetry
-                        .metrics()
-                        .apply
-                        .count_if_slow(start.elapsed());
-                    self.finish_read(caller, permit, || required_permissions::txn(request))?;
-                    return result;
-                }
+        let mut meter = ResponseMeter::new(reservation);
+        let result = loop {
+            let result = Box::pin(self.read_txn_once(request, &mut meter)).await;
+            // An explicitly requested revision is rejected at the start of the next pass.
+            if let Some(result) = meter.end_pass(result, true).await {
+                break result;
             }
-        }
+        };
+
+        let metrics = self.shared.telemetry.metrics();
+        metrics.apply.count_if_slow(start.elapsed());
+        self.finish_read(caller, permit, || required_permissions::txn(request))?;
+        result
     }
 
     async fn read_txn_once(
         &self,
         request: &pb::TxnRequest,
-        reservation: &mut MemoryReservation,
+        meter: &mut ResponseMeter<'_>,
     ) -> Result<pb::TxnResponse, Error> {
         let read_txn = self.read_result(ReadTxn::new(&self.shared.store.read(), request))?;
 
         let mut responses = Vec::new();
         for (range, scan) in read_txn.range_scans() {
-            let response = self.decoded_range(range, scan, reservation).await?;
+            let response = self.decoded_range(range, scan, meter).await?;
             let response = Some(Response::ResponseRange(response));
             responses.push(pb::ResponseOp { response });
         }
@@ -272,7 +255,9 @@ impl MemberHandle {
             succeeded: read_txn.succeeded,
             responses,
         };
-        self.shared.telemetry.metrics().read_txn(&read_txn.ops);
+        if !meter.is_measuring() {
+            self.shared.telemetry.metrics().read_txn(&read_txn.ops);
+        }
         Ok(response)
     }
 
@@ -281,16 +266,17 @@ impl MemberHandle {
         &self,
         request: &pb::RangeRequest,
         mut scan: RangeScan<'_>,
-        reservation: &mut MemoryReservation,
+        meter: &mut ResponseMeter<'_>,
     ) -> Result<pb::RangeResponse, Error> {
-        let mut sink = TxnRangeDecoder::new(request, reservation);
+        let mut sink = TxnRangeDecoder::new(request);
         loop {
             consume_budget().await;
             let more = scan.page(&self.shared.store.read())?;
             let rows = scan.take_rows();
-            self.fetch_rows(rows, scan.revision(), &mut sink).await?;
+            self.fetch_rows(&rows, scan.revision(), &mut sink, meter)
+                .await?;
             if !more {
-                return Ok(sink.finish(&scan));
+                return Ok(sink.finish(&scan, meter));
             }
             tokio::task::yield_now().await;
         }
@@ -305,12 +291,24 @@ impl MemberHandle {
         partial: PartialResult,
         reservation: &mut MemoryReservation,
     ) -> Result<CommandResult, Error> {
-        let PartialResult { mut result, reads } = partial;
+        let mut meter = ResponseMeter::new(reservation);
+        loop {
+            let result = self.complete_once(&partial, &mut meter).await;
+            if let Some(result) = meter.end_pass(result, false).await {
+                return result.map_err(|_| Error::ResponseOmitted);
+            }
+        }
+    }
 
-        for (slot, read) in slots(&mut result).into_iter().zip(reads) {
+    async fn complete_once(
+        &self,
+        partial: &PartialResult,
+        meter: &mut ResponseMeter<'_>,
+    ) -> Result<CommandResult, Error> {
+        let mut result = partial.result.clone();
+        for (slot, read) in slots(&mut result).into_iter().zip(&partial.reads) {
             if let Some(read) = read {
-                let filled = self.fill(slot, read, reservation).await;
-                filled.map_err(|_| Error::ResponseOmitted)?;
+                self.fill(slot, read, meter).await?;
             }
         }
         Ok(result)
@@ -319,24 +317,24 @@ impl MemberHandle {
     async fn fill(
         &self,
         slot: Slot<'_>,
-        read: DeferredRead,
-        reservation: &mut MemoryReservation,
+        read: &DeferredRead,
+        meter: &mut ResponseMeter<'_>,
     ) -> Result<(), Error> {
         match (slot, read) {
             (Slot::Range(response), DeferredRead::Range(request, end)) => {
-                let scan = RangeScan::before(&request, end);
-                *response = self.decoded_range(&request, scan, reservation).await?;
+                let scan = RangeScan::before(request, *end);
+                *response = self.decoded_range(request, scan, meter).await?;
             }
             (slot, DeferredRead::Previous(revisions)) => {
                 // Any compaction after the oldest of them may have removed one.
                 let oldest = revisions.iter().min().map_or(0, |at| at.main);
                 let unfiltered = pb::RangeRequest::default();
-                let mut sink = TxnRangeDecoder::new(&unfiltered, reservation);
+                let mut sink = TxnRangeDecoder::new(&unfiltered);
 
                 for page in revisions.chunks(PAGE_KEYS) {
                     let mut rows: Vec<_> = page.iter().copied().map(RangeRow::at).collect();
                     self.load_from_cache(&mut rows);
-                    self.fetch_rows(rows, oldest, &mut sink).await?;
+                    self.fetch_rows(&rows, oldest, &mut sink, meter).await?;
                 }
                 slot.set_pairs(decode_pairs(sink.rows));
             }
@@ -362,9 +360,13 @@ fn is_small(rows: &[RangeRow]) -> bool {
 
 /// Receiver of fetched key-value pairs.
 trait RowSink {
-    fn cost(&self, kvs: &[Bytes]) -> usize;
-    fn reservation(&mut self) -> &mut MemoryReservation;
-    fn push(&mut self, kvs: Vec<Bytes>);
+    /// Counts the memory of the pairs, and keeps them unless the pass only measures.
+    fn push(&mut self, kvs: Vec<Bytes>, meter: &mut ResponseMeter<'_>) -> Result<(), Error>;
+}
+
+/// Returns `true` if the values are needed for the response or for its order.
+fn needs_values(request: &pb::RangeRequest) -> bool {
+    !request.keys_only || request.sort_target == pb::range_request::SortTarget::Value as i32
 }
 
 /// Returns the encoded size of a key-value pair as a message field.
@@ -387,11 +389,10 @@ struct RangeEncoder<'r> {
     rows: Vec<Bytes>,
     chunks: Vec<Bytes>,
     current_chunk: BytesMut,
-    reservation: MemoryReservation,
 }
 
 impl<'r> RangeEncoder<'r> {
-    fn new(request: &'r pb::RangeRequest, reservation: MemoryReservation) -> Self {
+    fn new(request: &'r pb::RangeRequest) -> Self {
         Self {
             request,
             is_unsorted: is_unsorted(request),
@@ -400,7 +401,6 @@ impl<'r> RangeEncoder<'r> {
             rows: Vec::new(),
             chunks: Vec::new(),
             current_chunk: BytesMut::new(),
-            reservation,
         }
     }
 
@@ -411,7 +411,7 @@ impl<'r> RangeEncoder<'r> {
         }
 
         self.remaining -= 1;
-        if self.request.keys_only {
+        if self.request.keys_only && needs_values(self.request) {
             strip_value(&mut kv);
         }
 
@@ -451,42 +451,40 @@ impl<'r> RangeEncoder<'r> {
         let rows = filter_and_sort(self.request, std::mem::take(&mut self.rows));
         self.encode_all(rows);
         self.finish_chunk();
-        let encoded = self.chunks.iter().map(Bytes::len).sum();
-        self.reservation
-            .shrink(self.reservation.bytes().saturating_sub(encoded));
 
         EncodedRange {
             revision: scan.header_revision(),
             more: self.more,
             count: scan.count(),
             chunks: self.chunks,
-            reservation: self.reservation,
         }
     }
 }
 
 impl RowSink for RangeEncoder<'_> {
-    fn cost(&self, kvs: &[Bytes]) -> usize {
+    fn push(&mut self, mut kvs: Vec<Bytes>, meter: &mut ResponseMeter<'_>) -> Result<(), Error> {
+        if !self.is_unsorted {
+            kvs.retain(|kv| matches_filters(self.request, kv));
+        }
+        if !needs_values(self.request) {
+            kvs.iter_mut().for_each(strip_value);
+        }
+
+        let encoded_bytes: usize = kvs.iter().map(|kv| field_bytes(kv)).sum();
+        let row_bytes = if self.is_unsorted { 0 } else { ROW_BYTES };
+        meter.add(encoded_bytes * meter.reservation().response_copies() + kvs.len() * row_bytes)?;
+        if meter.is_measuring() {
+            return Ok(());
+        }
+
         if self.is_unsorted {
-            kvs.iter().map(|kv| field_bytes(kv)).sum()
+            self.encode_all(kvs);
         } else {
-            let matching = kvs.iter().filter(|kv| matches_filters(self.request, kv));
-            matching.map(|kv| kv.len() + ROW_BYTES).sum()
+            // Copy, because a slice would keep the entire underlying buffer alive.
+            self.rows
+                .extend(kvs.iter().map(|kv| Bytes::copy_from_slice(kv)));
         }
-    }
-
-    fn reservation(&mut self) -> &mut MemoryReservation {
-        &mut self.reservation
-    }
-
-    fn push(&mut self, kvs: Vec<Bytes>) {
-        if self.is_unsorted {
-            return self.encode_all(kvs);
-        }
-        // Copy, because a slice would keep the entire underlying buffer alive.
-        let matching = kvs.iter().filter(|kv| matches_filters(self.request, kv));
-        self.rows
-            .extend(matching.map(|kv| Bytes::copy_from_slice(kv)));
+        Ok(())
     }
 }
 
@@ -494,34 +492,42 @@ impl RowSink for RangeEncoder<'_> {
 struct TxnRangeDecoder<'r> {
     request: &'r pb::RangeRequest,
     rows: Vec<Bytes>,
-    reservation: &'r mut MemoryReservation,
+    /// Number and memory of the pairs, also in a pass that only measures.
+    counted_rows: usize,
+    counted_bytes: usize,
 }
 
-/// Returns the memory for pairs in a decoded response: twice their size, as they are copied when it is encoded.
-fn decoded_bytes<'a>(kvs: impl Iterator<Item = &'a Bytes>) -> usize {
-    kvs.map(|kv| 2 * kv.len() + ROW_BYTES).sum()
+/// Returns the memory for pairs in a decoded response: at least twice their size, as they are copied when it is encoded.
+fn decoded_bytes(kvs: &[Bytes], meter: &ResponseMeter<'_>) -> usize {
+    let copies = meter.reservation().response_copies().max(2);
+    kvs.iter().map(|kv| copies * kv.len() + ROW_BYTES).sum()
 }
 
 impl<'r> TxnRangeDecoder<'r> {
-    fn new(request: &'r pb::RangeRequest, reservation: &'r mut MemoryReservation) -> Self {
+    const fn new(request: &'r pb::RangeRequest) -> Self {
         Self {
             request,
             rows: Vec::new(),
-            reservation,
+            counted_rows: 0,
+            counted_bytes: 0,
         }
     }
 
-    fn finish(self, scan: &RangeScan<'_>) -> pb::RangeResponse {
-        let reserved_bytes = decoded_bytes(self.rows.iter());
+    fn finish(self, scan: &RangeScan<'_>, meter: &mut ResponseMeter<'_>) -> pb::RangeResponse {
         let mut rows = filter_and_sort(self.request, self.rows);
         let limit = limit_of(self.request);
         let more = !self.request.count_only && rows.len() > limit;
         rows.truncate(limit);
-        if self.request.keys_only {
+        if self.request.keys_only && needs_values(self.request) {
             rows.iter_mut().for_each(strip_value);
         }
-        self.reservation
-            .shrink(reserved_bytes - decoded_bytes(rows.iter()));
+
+        let kept_bytes = if meter.is_measuring() {
+            self.counted_bytes / self.counted_rows.max(1) * self.counted_rows.min(limit)
+        } else {
+            decoded_bytes(&rows, meter)
+        };
+        meter.subtract(self.counted_bytes - kept_bytes);
 
         let header = pb::ResponseHeader {
             revision: scan.header_revision(),
@@ -537,25 +543,26 @@ impl<'r> TxnRangeDecoder<'r> {
 }
 
 impl RowSink for TxnRangeDecoder<'_> {
-    fn cost(&self, kvs: &[Bytes]) -> usize {
-        decoded_bytes(kvs.iter().filter(|kv| matches_filters(self.request, kv)))
-    }
+    fn push(&mut self, mut kvs: Vec<Bytes>, meter: &mut ResponseMeter<'_>) -> Result<(), Error> {
+        kvs.retain(|kv| matches_filters(self.request, kv));
+        if !needs_values(self.request) {
+            kvs.iter_mut().for_each(strip_value);
+        }
 
-    fn reservation(&mut self) -> &mut MemoryReservation {
-        self.reservation
-    }
+        let bytes = decoded_bytes(&kvs, meter);
+        meter.add(bytes)?;
+        self.counted_rows += kvs.len();
+        self.counted_bytes += bytes;
+        if meter.is_measuring() {
+            return Ok(());
+        }
 
-    fn push(&mut self, kvs: Vec<Bytes>) {
-        let should_copy = self.reservation.is_large();
-        let matching = kvs
-            .into_iter()
-            .filter(|kv| matches_filters(self.request, kv));
-        self.rows.extend(matching.map(|kv| {
-            if should_copy {
-                Bytes::copy_from_slice(&kv)
-            } else {
-                kv
-            }
-        }));
+        if meter.reservation().is_large() {
+            self.rows
+                .extend(kvs.iter().map(|kv| Bytes::copy_from_slice(kv)));
+        } else {
+            self.rows.append(&mut kvs);
+        }
+        Ok(())
     }
 }

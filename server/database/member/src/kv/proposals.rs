@@ -16,9 +16,11 @@ use prost::Message;
 
 use crate::auth::admission::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
-use crate::state::memory::admission;
-use crate::state::memory::budget::{MemoryReservation, REPLY_FREE_BYTES};
+use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+
+/// Memory for each lease while all are listed, in bytes: its ID, its sort key, and its part of the response.
+const LISTED_LEASE_BYTES: usize = 48;
 
 /// Extracts the response from a command result and completes its header with the cluster ID, member ID and term.
 macro_rules! expect_response {
@@ -44,6 +46,19 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::PutRequest,
     ) -> impl Future<Output = Result<pb::PutResponse, Error>> {
+        self.put_with_reservation(caller, request, None)
+    }
+
+    /// Puts a key, and adds the memory for the previous value to `reservation`, or else charges it to the member itself.
+    ///
+    /// # Errors
+    /// Returns the errors of `put`, and `ResponseOmitted` if the key was put, but there is no memory for the response.
+    pub fn put_with_reservation(
+        &self,
+        caller: &AuthInfo,
+        request: pb::PutRequest,
+        reservation: Option<&mut MemoryReservation>,
+    ) -> impl Future<Output = Result<pb::PutResponse, Error>> {
         let validation = validate::put(&request);
         let reads_value = request.prev_kv || request.ignore_value;
         // An `async fn` would store the request twice in its future.
@@ -51,11 +66,13 @@ impl MemberHandle {
         async move {
             validation?;
             self.check_quota(caller, &op).await?;
-            let result = if reads_value {
-                // Boxed to keep this rarely taken path out of every put's future.
-                Box::pin(self.write(caller, op, &mut self.shared.memory.replies().reserve())).await
-            } else {
-                self.propose(caller, op).await
+            // Boxed to keep these rarely taken paths out of every put's future.
+            let result = match (reads_value, reservation) {
+                (false, _) => self.propose(caller, op).await,
+                (true, Some(reservation)) => Box::pin(self.write(caller, op, reservation)).await,
+                (true, None) => {
+                    Box::pin(self.write(caller, op, &mut self.shared.memory.own.reserve())).await
+                }
             };
             expect_response!(self, result?, Put)
         }
@@ -70,7 +87,7 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::DeleteRangeRequest,
     ) -> Result<pb::DeleteRangeResponse, Error> {
-        let reservation = &mut self.shared.memory.replies().reserve();
+        let reservation = &mut self.shared.memory.own.reserve();
         self.delete_range_with_reservation(caller, request, reservation)
             .await
     }
@@ -104,7 +121,7 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::TxnRequest,
     ) -> Result<pb::TxnResponse, Error> {
-        let reservation = &mut self.shared.memory.replies().reserve();
+        let reservation = &mut self.shared.memory.own.reserve();
         self.txn_with_reservation(caller, request, reservation)
             .await
     }
@@ -144,7 +161,7 @@ impl MemberHandle {
     /// Proposes a write that may take more memory than its own size, and completes its response.
     ///
     /// Every member needs that memory to apply the write, but cannot reject a committed entry. The proposing member
-    /// therefore reserves it in its own budget, which limits the load that it puts on the others.
+    /// therefore reserves it in its own pool, which limits the load that it puts on the others.
     async fn write(
         &self,
         caller: &AuthInfo,
@@ -160,7 +177,15 @@ impl MemberHandle {
             self.authorize_early(caller, &op).await?;
         }
 
+        // The other members do not shrink their caches for it, and those take up to half of their unused memory.
         let bytes = cost?;
+        if bytes > REPLY_FREE_BYTES
+            && bytes > reservation.ceiling_bytes() / 2
+            && self.members().len() > 1
+        {
+            return Err(Error::TooManyKeys);
+        }
+
         reservation.grow(bytes).await.map_err(|error| match error {
             Error::ResponseTooLarge => Error::TooManyKeys,
             other => other,
@@ -218,7 +243,10 @@ impl MemberHandle {
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
         self.check_quota(caller, &Op::LeaseGrant(request)).await?;
-        admission::admit_lease(&self.shared, request.ttl, caller.user_name())?;
+        let index_bytes = self.shared.store.read().index_bytes();
+        let stored = (index_bytes, self.shared.lease_count());
+        let memory = &self.shared.memory;
+        memory.admit_lease(self.local_checks(), stored, request.ttl, caller.user_name())?;
         let has_requested_id = request.id != 0;
 
         // A lease must be long enough to survive an election. (etcd: minLeaseTTL)
@@ -319,8 +347,12 @@ impl MemberHandle {
     /// Returns all leases, ordered by expiry.
     ///
     /// # Errors
-    /// Returns an error if the member is stopping.
+    /// Returns an error if the member is stopping, or has no memory for the list.
     pub async fn lease_leases(&self, caller: &AuthInfo) -> Result<pb::LeaseLeasesResponse, Error> {
+        let mut reservation = self.shared.memory.own.reserve();
+        let bytes = self.shared.lease_count() * LISTED_LEASE_BYTES;
+        reservation.grow(bytes).await?;
+
         let ids = match self
             .call_replica(|id| ReplicaRequest::Leases(id, caller.clone()))
             .await?
@@ -355,8 +387,8 @@ impl MemberHandle {
                 .await?;
         }
 
-        let options = &self.shared.options;
-        let index_fits = |store: &MvccStore| store.index_bytes() < options.index_bytes_max;
+        let memory = &self.shared.memory;
+        let index_fits = |store: &MvccStore| store.index_bytes() < memory.index_bytes_max();
         let has_space = {
             let store = self.shared.store.read();
             store.size().total().saturating_add(cost) < self.shared.settings.quota_bytes()

@@ -13,6 +13,7 @@ use tokio::sync::Notify;
 
 use crate::handle::MemberHandle;
 use crate::state::memory::admission;
+use crate::state::memory::pool::{MemoryClient, StandingMemory};
 
 /// A client's watch stream: accepts requests and returns encoded responses.
 #[derive(Debug)]
@@ -20,6 +21,8 @@ pub struct WatchStream {
     handle: MemberHandle,
     id: StreamId,
     wake: Arc<Notify>,
+    /// Memory of its watchers.
+    memory: StandingMemory,
 }
 
 impl MemberHandle {
@@ -36,7 +39,31 @@ impl MemberHandle {
 
 impl WatchStream {
     pub(crate) fn new(handle: MemberHandle, id: StreamId, wake: Arc<Notify>) -> Self {
-        Self { handle, id, wake }
+        Self {
+            memory: handle.shared.memory.own.standing(),
+            handle,
+            id,
+            wake,
+        }
+    }
+
+    /// Charges the watchers of a new stream to a client instead of the member itself.
+    #[must_use]
+    pub fn charged_to(mut self, client: &Arc<MemoryClient>) -> Self {
+        self.memory = client.standing();
+        self
+    }
+
+    /// Waits until the requests in progress leave the memory that this request needs.
+    ///
+    /// # Errors
+    /// Returns `MemoryLimit` if the wait times out.
+    pub async fn wait_for_memory(&self, request: &pb::WatchRequest) -> Result<(), Error> {
+        let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
+            return Ok(());
+        };
+        let bytes = watcher_bytes(&create.key, &create.range_end);
+        self.handle.shared.memory.wait_for_room(bytes).await
     }
 
     /// Handles a client request without blocking. `next` returns the response, including a permission error. A watcher
@@ -61,7 +88,7 @@ impl WatchStream {
         self.process(Ok(caller), request);
     }
 
-    fn admit(&self, create: &pb::WatchCreateRequest) -> Result<(), Error> {
+    fn admit(&mut self, create: &pb::WatchCreateRequest) -> Result<(), Error> {
         let streams = self.handle.watch_service.lock();
         let (watchers, client) = (
             streams.hub.stream_watchers(self.id),
@@ -70,7 +97,8 @@ impl WatchStream {
         drop(streams);
 
         let bytes = watcher_bytes(&create.key, &create.range_end);
-        admission::admit_watcher(&self.handle.shared, (bytes, watchers), &client)
+        let checks = self.handle.local_checks();
+        admission::admit_standing(checks, &mut self.memory, (bytes, Some(watchers)), &client)
     }
 
     /// Handles a request whose credentials were rejected. No watcher is created, and the stream stays open.
@@ -121,6 +149,8 @@ impl WatchStream {
         if streams.hub.has_unsynced() {
             self.handle.channel.wakeup.notify_one();
         }
+        self.memory
+            .shrink_to(streams.hub.stream_watcher_bytes(self.id));
     }
 
     /// Returns the next response; `None` once the member stops.
@@ -147,6 +177,11 @@ impl WatchStream {
                 .metrics()
                 .events
                 .inc_by(frame.events as u64);
+            if frame.events == 0 {
+                // The hub also cancels watchers without a request, for example after a compaction.
+                self.memory
+                    .shrink_to(streams.hub.stream_watcher_bytes(self.id));
+            }
         }
 
         if streams.hub.has_unsynced() {

@@ -154,7 +154,7 @@ fn examine(
 
     let open_options = OpenOptions {
         state: StateStoreOptions {
-            cache_bytes: options.value_cache_bytes / 4,
+            cache_bytes: options.page_cache_bytes,
         },
         index: recovery::index_limits(options),
         segment_bytes: options.log_segment_bytes,

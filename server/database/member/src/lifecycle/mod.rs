@@ -27,7 +27,6 @@ use crate::runtime::store_thread::StoreThread;
 use crate::runtime::{peer_bridge, sampler};
 use crate::start_error::StartError;
 use crate::state::inputs::{ReplicaInput, StoreInput};
-use crate::state::memory::admission;
 use crate::state::replica_channel::run_id_of;
 use crate::state::store::{SharedStore, recovery};
 use crate::state::{MemberState, Recovered};
@@ -108,7 +107,7 @@ impl Member {
             .store(restored.applied.0, Ordering::SeqCst);
         let shared = Arc::new(shared);
 
-        admission::refresh(&shared);
+        shared.refresh_memory();
 
         let flushed = restored.applied;
         let replica = ReplicaThread::new(shared.clone(), replica);
@@ -128,6 +127,12 @@ impl Member {
             shared,
             _dir: dir,
         })
+    }
+
+    /// Returns the number of threads that should serve clients.
+    #[must_use]
+    pub fn io_threads(&self) -> usize {
+        self.shared.options.io_threads
     }
 
     /// Creates a handle for one I/O thread. Spawn its `run` future on that thread's runtime.

@@ -134,7 +134,8 @@ pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
 /// Warns when the key index approaches its share of the memory limit.
 pub(crate) fn check_index_memory(shared: &MemberState) {
     let bytes = shared.store.read().index_bytes();
-    let percent = bytes / (shared.options.index_bytes_max / 100).max(1);
+    let bytes_max = shared.memory.index_bytes_max();
+    let percent = bytes / (bytes_max / 100).max(1);
     let is_warned = shared.telemetry.local_checks().is_set(INDEX_NEAR_LIMIT);
     let threshold = if is_warned {
         WARNING_RESET_PERCENT
@@ -146,7 +147,7 @@ pub(crate) fn check_index_memory(shared: &MemberState) {
         format!(
             "The key index uses {percent}% of its {} MiB; at 100%, this member rejects puts. Delete keys and compact, \
              or raise memory-limit.",
-            shared.options.index_bytes_max >> 20
+            bytes_max >> 20
         )
     });
     shared

@@ -33,9 +33,8 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
 
     let revision = store.current();
     let compacted = store.compacted();
-    let spare_bytes = store.spare_cache_bytes();
     // Nothing from the replaced file stays in memory.
-    shared.store.resize_cache(0);
+    shared.store.clear_cache();
 
     // The users change under the store's lock, so that no read combines the new keys with the old permissions.
     {
@@ -43,7 +42,7 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
         *guard = store;
         shared.auth.publish(machine.auth().clone());
     }
-    shared.store.resize_cache(spare_bytes);
+    shared.refresh_memory();
     compactions.set_removed_to(Some(compacted));
 
     // The skipped entries may have revoked tokens, so revoke all of them.

@@ -23,7 +23,6 @@ use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
 use crate::state::MemberState;
 use crate::state::inputs::{LogInput, LogRelease, ReplicaInput, StoreInput};
-use crate::state::memory::admission;
 
 /// Interval between flushes under light load. The log is durable, so a flush only limits the replay after a crash,
 /// and each one rewrites about 100 kB of tree pages and allocator state, however little has changed.
@@ -142,11 +141,11 @@ impl StoreThread {
                 self.shared.is_stopping(),
             );
             clock.tick(&self.shared);
+            self.shared.refresh_memory();
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
                 self.quota_warning.check(&self.shared);
                 free_space::check_index_memory(&self.shared);
-                admission::refresh(&self.shared);
             }
 
             if stopping {
@@ -352,8 +351,6 @@ impl StoreThread {
 
         // Each step takes the lock again, so that the replica can apply in between.
         while self.shared.store.write().finish_flush(plan.to) {}
-        let spare_bytes = self.shared.store.read().spare_cache_bytes();
-        self.shared.store.resize_cache(spare_bytes);
 
         assert!(
             plan.metadata.applied >= self.flushed,

@@ -48,7 +48,7 @@ use inputs::{ReplicaInput, StoreInput};
 use io_threads::IoThreads;
 use keys::MemberKeys;
 use log::SharedLog;
-use memory::ClientMemory;
+use memory::admission::MemberMemory;
 use published::PublishedStatus;
 use replicated::ReplicatedState;
 use request_queue::RequestQueue;
@@ -71,7 +71,7 @@ pub(crate) struct MemberState {
     pub(crate) store: SharedStore,
     pub(crate) log: SharedLog,
     pub(crate) disk: DiskGate,
-    pub(crate) memory: ClientMemory,
+    pub(crate) memory: MemberMemory,
 
     pub(crate) published: PublishedStatus,
     pub(crate) replicated: ReplicatedState,
@@ -113,10 +113,10 @@ impl MemberState {
             clock: MonotonicClock::start(),
             peers,
             telemetry,
+            memory: MemberMemory::new(&options, &recovered.store),
             store: recovered.store,
             log: SharedLog::new(recovered.log),
             disk: DiskGate::default(),
-            memory: ClientMemory::new(&options),
             published: PublishedStatus::default(),
             replicated: ReplicatedState::default(),
             settings: SettingsState::new(&options),
@@ -131,6 +131,18 @@ impl MemberState {
             options,
         };
         (state, inputs)
+    }
+
+    pub(crate) fn lease_count(&self) -> usize {
+        let leases = self.published.leases.load(Ordering::Relaxed);
+        usize::try_from(leases).expect("each lease is in memory")
+    }
+
+    /// Tells the memory pool what is stored, and lets the read cache use what is left.
+    pub(crate) fn refresh_memory(&self) {
+        let checks = self.telemetry.local_checks();
+        self.memory
+            .refresh(checks, &self.options, &self.store, self.lease_count());
     }
 
     pub(crate) fn wall_clock(&self) -> &WallClock {

@@ -188,7 +188,11 @@ async fn enforces_key_permissions() {
         for (key, end) in [("w/a", ""), ("r/", "\0"), ("secret", ""), ("a", "z")] {
             assert_eq!(handle.range(&user, read(key, end)).await.err(), denied);
             let result = handle
-                .range_any_size(&user, read(key, end), handle.receive_budget())
+                .range_any_size(
+                    &user,
+                    read(key, end),
+                    &mut handle.memory().client().reserve(),
+                )
                 .await;
             assert_eq!(result.err(), denied);
             let stream = handle.range_stream(&user, read(key, end), 1 << 10).await;

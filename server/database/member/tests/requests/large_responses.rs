@@ -1,8 +1,8 @@
-//! Responses that exceed the memory budget.
+//! Requests for which a memory pool is too small.
 
 use std::time::Duration;
 
-use kvorum_member::{AuthInfo, Error, MemoryBudget};
+use kvorum_member::{AuthInfo, Error, MemoryPool, MemoryUsage};
 use kvorum_proto::etcdserverpb as pb;
 use pb::request_op::Request;
 
@@ -14,12 +14,7 @@ async fn applied_write_says_so_without_response_memory() {
     let running = Running::start().await;
     let handle = &running.handle;
     let caller = AuthInfo::internal();
-    let client = MemoryBudget::new(1024, 0, Duration::ZERO);
-    let mut unread = client.reserve();
-    unread
-        .grow(1 << 20)
-        .await
-        .expect("one request may overdraw");
+    let small_pool = MemoryPool::new(1024, 0, Duration::ZERO, drop);
 
     let get = pb::RangeRequest {
         key: "k".into(),
@@ -36,14 +31,58 @@ async fn applied_write_says_so_without_response_memory() {
     };
 
     let result = handle
-        .txn_with_reservation(
-            &caller,
-            txn,
-            &mut handle.reply_budget().reserve().within(&client),
-        )
+        .txn_with_reservation(&caller, txn, &mut small_pool.client().reserve())
         .await;
 
     assert_eq!(result.err(), Some(Error::ResponseOmitted));
     let found = handle.range(&caller, get).await.expect("it is read");
     assert_eq!(found.count, 1);
+}
+
+#[tokio::test]
+async fn keys_and_leases_must_fit_into_the_other_members() {
+    let running = Running::start().await;
+    let (handle, caller) = (&running.handle, &AuthInfo::internal());
+    let put = async || {
+        handle
+            .put(caller, pb::PutRequest::new("k", "v"))
+            .await
+            .err()
+    };
+    let grant = async |ttl| {
+        let request = pb::LeaseGrantRequest { ttl, id: 0 };
+        handle.lease_grant(caller, request).await.err()
+    };
+    let put_until = async |expected| {
+        let attempts = async {
+            while put().await != expected {
+                tokio::task::yield_now().await;
+            }
+        };
+        let result = tokio::time::timeout(Duration::from_secs(60), attempts).await;
+        result.expect("the limit of the index follows the reports");
+    };
+
+    let capacity_bytes = handle.memory().capacity_bytes();
+    let full = MemoryUsage {
+        capacity_bytes,
+        stored_bytes: 0,
+        standing_bytes: capacity_bytes,
+    };
+    handle.set_peer_memory(&[(2, Some(full))]);
+    assert_eq!(grant(3600).await, Some(Error::TooManyLeases));
+    assert_eq!(grant(60).await, None, "locks keep working");
+    put_until(Some(Error::NoSpace)).await;
+
+    // A member that is down has no watchers.
+    handle.set_peer_memory(&[(2, None)]);
+    assert_eq!(grant(3600).await, None);
+    put_until(None).await;
+
+    // It still has its limit, until it is removed.
+    handle.set_peer_memory(&[(2, Some(MemoryUsage::default()))]);
+    handle.set_peer_memory(&[(2, None)]);
+    assert_eq!(grant(3600).await, Some(Error::TooManyLeases));
+    handle.set_peer_memory(&[]);
+    assert_eq!(grant(3600).await, None);
 }

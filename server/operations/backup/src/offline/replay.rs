@@ -29,7 +29,7 @@ impl Replay {
     pub(crate) fn new(files: &OfflineMember) -> Result<Self, OfflineError> {
         let options = MemberOptions {
             quota_backend_bytes: -1,
-            value_cache_bytes: usize::MAX / 4,
+            recent_bytes: usize::MAX / 4,
             ..MemberOptions::default()
         };
         let store = recover_store(&files.state, &files.restored, &options)?;

@@ -100,8 +100,6 @@ pub struct WatchHub {
     revision: i64,
     streams: BTreeMap<StreamId, StreamBuffer>,
     watchers: BTreeMap<WatcherKey, Watcher>,
-    /// Sum of [`watcher_bytes`] for all watchers.
-    memory_bytes: usize,
     groups: WatcherGroups,
     unsynced: BTreeSet<(i64, WatcherKey)>,
     /// Unsynced watchers whose streams are full.
@@ -163,10 +161,10 @@ impl WatchHub {
         self.streams.get(&stream).map_or(0, |s| s.watchers.len())
     }
 
-    /// Estimates the memory of all watchers, in bytes.
+    /// Estimates the memory of the watchers on one stream, in bytes.
     #[must_use]
-    pub fn memory_bytes(&self) -> usize {
-        self.memory_bytes
+    pub fn stream_watcher_bytes(&self, stream: StreamId) -> usize {
+        self.streams.get(&stream).map_or(0, |s| s.watcher_bytes)
     }
 
     /// Returns the number of streams.
@@ -306,7 +304,7 @@ impl WatchHub {
         let key = WatcherKey(self.last_watcher);
         if let Some(s) = self.streams.get_mut(&watcher.stream) {
             s.watchers.insert(watcher.id, key);
-            self.memory_bytes += watcher_bytes(&watcher.selector.key, &watcher.selector.range_end);
+            s.watcher_bytes += watcher_bytes(&watcher.selector.key, &watcher.selector.range_end);
             let next = watcher.next_revision;
             self.watchers.insert(key, watcher);
             self.set_next_revision(key, next);
@@ -333,7 +331,6 @@ impl WatchHub {
             return;
         };
 
-        self.memory_bytes -= watcher_bytes(&w.selector.key, &w.selector.range_end);
         if w.synced {
             self.groups.remove(&w.selector, key);
         } else if !self.unsynced.remove(&(w.next_revision, key)) {
@@ -342,6 +339,7 @@ impl WatchHub {
 
         if let Some(s) = self.streams.get_mut(&w.stream) {
             s.watchers.remove(&w.id);
+            s.watcher_bytes -= watcher_bytes(&w.selector.key, &w.selector.range_end);
         }
     }
 

@@ -1,32 +1,41 @@
-//! Memory that clients make a member hold, beyond the data: watchers, leases, and the one request that may overdraw the
-//! budget for large requests.
+//! Admission of long-lived memory, and the health checks that report its rejection.
 //!
-//! Watchers and leases each get an eighth of the usable memory. The last quarter of a share is left to ordinary use, such
-//! as locks, so that a client with a leak is the first to be rejected. Leases are checked when they are proposed, so
-//! members with different limits cannot diverge.
+//! Keys and leases cannot be rejected once they are committed, so the proposing member checks them against the pools of all
+//! members, as those last reported them. The state machine checks nothing, so members with different limits cannot diverge.
 
-use std::sync::atomic::Ordering;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use kvorum_admin_api::format;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::Error;
-use kvorum_telemetry::{ClientOrigin, Condition};
+use kvorum_telemetry::{ClientOrigin, Condition, LocalChecks};
+use parking_lot::Mutex;
 
-use crate::state::MemberState;
+use super::pool::{MemoryClient, MemoryPool, StandingMemory};
+use super::usage::{MemoryUsage, Priority};
+use crate::options::MemberOptions;
+use crate::state::store::SharedStore;
 
-/// Memory for the tail of the log and for entries on their way to the disk and the peers, in bytes.
-const LOG_BUFFER_BYTES: usize = 12 << 20;
+/// How long a request waits for memory.
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// Memory of a lease without keys on the leader, in bytes.
 const LEASE_BYTES: usize = 320;
-/// Longest TTL of a lease that may use the last quarter, in seconds. Such leases do not pile up.
+/// Number of leases up to which short ones are granted even if a pool is full, so that locks keep working.
+const ESSENTIAL_LEASES: usize = 2048;
+/// Longest TTL of an ordinary lease, in seconds. Such leases do not pile up.
 const SHORT_TTL_MAX_S: i64 = 600;
-/// Number of watchers up to which a stream may use the last quarter.
+/// Number of watchers up to which a stream is ordinary.
 const FEW_WATCHERS_MAX: usize = 16;
+/// Memory that must be available again before a warning ends, in bytes.
+const RECOVERED_BYTES: usize = 1 << 20;
 
 const TOO_MANY_WATCHERS: Condition = Condition::new(
     CheckName::MemoryLimit,
     CheckSeverity::Warning,
-    "Too many watchers",
+    "Too many watchers or connections",
 )
 .with_link("View watches", "/watches");
 const TOO_MANY_LEASES: Condition = Condition::new(
@@ -36,69 +45,177 @@ const TOO_MANY_LEASES: Condition = Condition::new(
 )
 .with_link("View leases", "/leases");
 
-fn share_bytes(shared: &MemberState, is_ordinary: bool) -> usize {
-    let share = shared.options.memory_bytes / 8;
-    if is_ordinary { share } else { share / 4 * 3 }
+/// The pool of a member, with what the member knows about the pools of the others.
+#[derive(Debug)]
+pub(crate) struct MemberMemory {
+    pub(crate) pool: Arc<MemoryPool>,
+    /// Account for what the member does on its own behalf.
+    pub(crate) own: Arc<MemoryClient>,
+    peers: Mutex<BTreeMap<u64, MemoryUsage>>,
+    index_bytes_max: AtomicUsize,
 }
 
-fn lease_count(shared: &MemberState) -> usize {
-    usize::try_from(shared.published.leases.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
+impl MemberMemory {
+    pub(crate) fn new(options: &MemberOptions, store: &SharedStore) -> Self {
+        // Any value that could be written can also be read, with the copies that a response in JSON needs.
+        let request_bytes_min = options.max_request_bytes.saturating_mul(5).max(8 << 20);
+        let resize = store.cache_resizer();
+        let pool = MemoryPool::new(options.pool_bytes, request_bytes_min, TIMEOUT, resize);
+
+        Self {
+            own: pool.client(),
+            pool,
+            peers: Mutex::default(),
+            index_bytes_max: AtomicUsize::new(options.index_bytes_max),
+        }
+    }
+
+    /// Returns the size of the key index at which puts are rejected, in bytes.
+    pub(crate) fn index_bytes_max(&self) -> usize {
+        self.index_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Records the reports of all other members, by ID. One that has not reported has lost its clients, but will still
+    /// have to store everything.
+    pub(crate) fn set_peers(&self, reports: &[(u64, Option<MemoryUsage>)]) {
+        let mut peers = self.peers.lock();
+        let without_clients = |usage: &MemoryUsage| MemoryUsage {
+            standing_bytes: 0,
+            ..*usage
+        };
+        let known = reports.iter().filter_map(|(id, report)| {
+            Some((*id, report.or_else(|| peers.get(id).map(without_clients))?))
+        });
+        *peers = known.collect();
+    }
+
+    /// Returns the usage of every member if it stores `stored_bytes`.
+    fn members(&self, stored_bytes: usize) -> Vec<MemoryUsage> {
+        let mut members = vec![self.pool.usage()];
+        members.extend(self.peers.lock().values());
+        for member in &mut members {
+            member.stored_bytes = stored_bytes;
+        }
+        members
+    }
+
+    /// Waits until the requests in progress leave `bytes` for standing memory. They end soon, so they are no reason to
+    /// reject it.
+    pub(crate) async fn wait_for_room(&self, bytes: usize) -> Result<(), Error> {
+        if !self.pool.has_room_for(bytes) {
+            // In its own account, it does not wait behind the client's large requests.
+            Box::pin(self.pool.client().reserve_exact(bytes)).await?;
+        }
+        Ok(())
+    }
+
+    /// Admits a lease with a TTL in seconds, given the size of the key index in bytes and the number of leases.
+    pub(crate) fn admit_lease(
+        &self,
+        checks: &LocalChecks,
+        (index_bytes, leases): (usize, usize),
+        ttl_s: i64,
+        user: Option<&str>,
+    ) -> Result<(), Error> {
+        let priority = if ttl_s <= SHORT_TTL_MAX_S {
+            Priority::Ordinary
+        } else {
+            Priority::Bulk
+        };
+        let lease_bytes = leases * LEASE_BYTES;
+        let members = self.members(index_bytes + lease_bytes);
+        let fits = |member: &MemoryUsage| member.admits(lease_bytes, LEASE_BYTES, priority);
+        if members.iter().all(fits) || priority == Priority::Ordinary && leases < ESSENTIAL_LEASES {
+            return Ok(());
+        }
+
+        if !checks.is_set(TOO_MANY_LEASES) {
+            let client = ClientOrigin {
+                user: user.unwrap_or_default().to_owned(),
+                ..ClientOrigin::default()
+            };
+            let detail = format!(
+                "With {} leases, a member has reached its memory-limit, and new ones are rejected. The first was from {}. \
+                 Check that client for a leak and revoke its leases, or raise memory-limit on all members.",
+                format::count(leases as u64),
+                describe(&client),
+            );
+            checks.set(TOO_MANY_LEASES, Some(detail));
+        }
+        Err(Error::TooManyLeases)
+    }
+
+    /// Measures what is stored, resizes the cache, and clears the conditions that no longer hold.
+    pub(crate) fn refresh(
+        &self,
+        checks: &LocalChecks,
+        options: &MemberOptions,
+        store: &SharedStore,
+        leases: usize,
+    ) {
+        let (index_bytes, live_bytes) = {
+            let store = store.read();
+            (store.index_bytes(), store.live_bytes())
+        };
+        let lease_bytes = leases * LEASE_BYTES;
+        // The cache follows the live data, so that a small store does not fill it with old versions.
+        let cache_bytes_max = live_bytes
+            .saturating_mul(2)
+            .min(options.read_cache_bytes_max);
+        self.pool
+            .refresh(index_bytes + lease_bytes, cache_bytes_max);
+
+        // A member with a smaller limit counts as if it had this one's. Otherwise adding it could stop all writes.
+        let members = self.members(index_bytes + lease_bytes);
+        let left_for_index = members.iter().map(|member| {
+            let capacity_bytes = member.capacity_bytes.max(options.pool_bytes);
+            capacity_bytes.saturating_sub(member.standing_bytes + lease_bytes)
+        });
+        let index_bytes_max = left_for_index.fold(options.index_bytes_max, usize::min);
+        self.index_bytes_max
+            .store(index_bytes_max, Ordering::Relaxed);
+
+        let has_recovered = |member: &MemoryUsage, held_bytes: usize| {
+            member.admits(2 * held_bytes, RECOVERED_BYTES, Priority::Bulk)
+        };
+        if has_recovered(&members[0], members[0].standing_bytes) {
+            checks.set(TOO_MANY_WATCHERS, None);
+        }
+        if members.iter().all(|each| has_recovered(each, lease_bytes)) {
+            checks.set(TOO_MANY_LEASES, None);
+        }
+    }
 }
 
-/// Admits a watcher of `bytes` to a stream that already has `stream_watchers`.
-pub(crate) fn admit_watcher(
-    shared: &MemberState,
-    (bytes, stream_watchers): (usize, usize),
+/// Adds `bytes` to `memory`, for a watcher on a stream that already has `stream_watchers`, or else for a connection or a
+/// stream.
+pub(crate) fn admit_standing(
+    checks: &LocalChecks,
+    memory: &mut StandingMemory,
+    (bytes, stream_watchers): (usize, Option<usize>),
     client: &ClientOrigin,
 ) -> Result<(), Error> {
-    let share = share_bytes(shared, stream_watchers < FEW_WATCHERS_MAX);
-    if shared.memory.watchers().bytes() + bytes <= share {
+    let priority = match stream_watchers {
+        Some(FEW_WATCHERS_MAX..) => Priority::Bulk,
+        _ => Priority::Ordinary,
+    };
+    if memory.try_grow(bytes, priority) {
         return Ok(());
     }
 
-    if !shared.telemetry.local_checks().is_set(TOO_MANY_WATCHERS) {
+    if !checks.is_set(TOO_MANY_WATCHERS) {
+        let stream = stream_watchers.map_or(String::new(), |count| {
+            let watchers = format::plural(count as u64, "watcher", "watchers");
+            format!(", on a stream with {watchers}")
+        });
         let detail = format!(
-            "Watchers have reached their share of memory-limit, and new ones are rejected. The first was from {}, on a \
-             stream with {}. Check that client for a leak, or raise memory-limit.",
+            "Watchers, streams and connections have reached memory-limit, and new ones are rejected. The first was from \
+             {}{stream}. Check that client for a leak, or raise memory-limit.",
             describe(client),
-            format::plural(stream_watchers as u64, "watcher", "watchers"),
         );
-        shared
-            .telemetry
-            .local_checks()
-            .set(TOO_MANY_WATCHERS, Some(detail));
+        checks.set(TOO_MANY_WATCHERS, Some(detail));
     }
     Err(Error::TooManyWatchers)
-}
-
-/// Admits a lease with a TTL in seconds.
-pub(crate) fn admit_lease(
-    shared: &MemberState,
-    ttl_s: i64,
-    user: Option<&str>,
-) -> Result<(), Error> {
-    let leases = lease_count(shared);
-    if leases * LEASE_BYTES < share_bytes(shared, ttl_s <= SHORT_TTL_MAX_S) {
-        return Ok(());
-    }
-
-    if !shared.telemetry.local_checks().is_set(TOO_MANY_LEASES) {
-        let client = ClientOrigin {
-            user: user.unwrap_or_default().to_owned(),
-            ..ClientOrigin::default()
-        };
-        let detail = format!(
-            "{} leases have reached their share of memory-limit, and new ones are rejected. The first was from {}. \
-             Check that client for a leak and revoke its leases, or raise memory-limit.",
-            format::count(leases as u64),
-            describe(&client),
-        );
-        shared
-            .telemetry
-            .local_checks()
-            .set(TOO_MANY_LEASES, Some(detail));
-    }
-    Err(Error::TooManyLeases)
 }
 
 fn describe(client: &ClientOrigin) -> String {
@@ -110,38 +227,4 @@ fn describe(client: &ClientOrigin) -> String {
         Some(address) => format!("{user} at {address}"),
         None => user,
     }
-}
-
-/// Sets the ceiling for a single request to the memory that is left, and clears the conditions that no longer hold.
-pub(crate) fn refresh(shared: &MemberState) {
-    let options = &shared.options;
-    let watcher_bytes = shared.memory.watchers().bytes();
-    let lease_bytes = lease_count(shared) * LEASE_BYTES;
-    for (condition, bytes) in [
-        (TOO_MANY_WATCHERS, watcher_bytes),
-        (TOO_MANY_LEASES, lease_bytes),
-    ] {
-        if bytes < share_bytes(shared, true) / 2 {
-            shared.telemetry.local_checks().set(condition, None);
-        }
-    }
-
-    let (index_bytes, data_bytes) = {
-        let store = shared.store.read();
-        let data_bytes = usize::try_from(store.size().total()).unwrap_or(usize::MAX);
-        (store.index_bytes(), data_bytes)
-    };
-    let cache_bytes = options.value_cache_bytes.min(data_bytes.saturating_mul(2));
-    let write_bytes = options.unflushed_bytes_max + LOG_BUFFER_BYTES;
-    let used_bytes = index_bytes
-        + cache_bytes
-        + write_bytes
-        + watcher_bytes
-        + lease_bytes
-        + options.large_request_bytes;
-
-    // Any value that could be written can also be read, with the copies that a response in JSON needs.
-    let left_bytes = options.memory_bytes.saturating_sub(used_bytes);
-    let ceiling_bytes = left_bytes.max(options.max_request_bytes.saturating_mul(6));
-    shared.memory.replies().set_ceiling_bytes(ceiling_bytes);
 }

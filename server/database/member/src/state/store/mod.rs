@@ -43,7 +43,7 @@ impl SharedStore {
     /// Combines an index with the file from which it was built.
     pub(crate) fn new(index: MvccStore, file: Arc<StateStore>, restored: &RecoveredState) -> Self {
         Self {
-            cache: ReadCache::new(file.clone(), index.spare_cache_bytes()),
+            cache: ReadCache::new(file.clone(), 0),
             index: RwLock::new(index),
             file,
             compactions: Compactions::new(restored),
@@ -75,9 +75,15 @@ impl SharedStore {
         self.cache.clone()
     }
 
-    /// Sets the size of the cache in bytes. 0 empties it.
-    pub(crate) fn resize_cache(&self, bytes: usize) {
-        self.cache.resize(bytes);
+    /// Returns a function that sets the size of the cache in bytes, for the memory pool.
+    pub(crate) fn cache_resizer(&self) -> impl Fn(usize) + Send + Sync + use<> {
+        let cache = Arc::clone(&self.cache);
+        move |bytes| cache.resize(bytes)
+    }
+
+    /// Empties the cache until the memory pool resizes it.
+    pub(crate) fn clear_cache(&self) {
+        self.cache.resize(0);
     }
 
     pub(crate) const fn compactions(&self) -> &Compactions {

@@ -1,5 +1,4 @@
-//! Cache of the records that clients have read from the state store. It uses the part of the value cache that recently
-//! written records leave free.
+//! Cache of the records that clients have read from the state store. It uses memory that the pool has to spare.
 //!
 //! The record at a revision never changes, and the key index decides which revisions a read sees, so neither writes nor
 //! compactions invalidate anything.

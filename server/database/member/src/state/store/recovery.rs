@@ -22,7 +22,7 @@ pub fn store(
 pub(crate) const fn index_limits(options: &MemberOptions) -> IndexLimits {
     IndexLimits {
         index_bytes_max: options.index_bytes_fatal,
-        recent_bytes: options.value_cache_bytes / 4 * 3,
+        recent_bytes: options.recent_bytes,
     }
 }
 

@@ -4,7 +4,7 @@ mod recent_watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
@@ -15,7 +15,6 @@ use recent_watches::RecentWatches;
 use tokio::sync::Notify;
 
 use crate::state::auth::shared_store::SharedAuthStore;
-use crate::state::memory::watchers::WatcherMemory;
 use crate::state::replica_channel::ReplicaChannel;
 use crate::state::store::SharedStore;
 
@@ -88,9 +87,6 @@ pub(crate) struct WatchService {
     streams: Mutex<HubWithStreams>,
     /// Channel that delivers the events.
     channel: Arc<ReplicaChannel>,
-    memory: Arc<WatcherMemory>,
-    /// This hub's part of `memory`, in bytes.
-    counted_bytes: AtomicUsize,
     closed: AtomicBool,
     /// Auth store generation that the watchers were last checked against.
     auth_generation: AtomicU64,
@@ -102,7 +98,6 @@ impl WatchService {
         buffered_bytes_max: usize,
         auth: &SharedAuthStore,
         channel: Arc<ReplicaChannel>,
-        memory: Arc<WatcherMemory>,
     ) -> Self {
         let mut hub = WatchHub::new(header);
         hub.set_buffered_bytes_max(buffered_bytes_max);
@@ -114,8 +109,6 @@ impl WatchService {
         Self {
             streams,
             channel,
-            memory,
-            counted_bytes: AtomicUsize::new(0),
             closed: AtomicBool::new(false),
             auth_generation: AtomicU64::new(auth.generation()),
         }
@@ -151,13 +144,6 @@ impl WatchService {
     pub(crate) fn count_watchers(&self, streams: &HubWithStreams) {
         let watchers = streams.hub.watchers();
         self.channel.watchers.store(watchers, Ordering::SeqCst);
-        self.count_memory(streams);
-    }
-
-    fn count_memory(&self, streams: &HubWithStreams) {
-        let bytes = streams.hub.memory_bytes();
-        let before = self.counted_bytes.swap(bytes, Ordering::Relaxed);
-        self.memory.update(before, bytes);
     }
 
     pub(crate) fn publish(
@@ -217,11 +203,7 @@ impl WatchService {
 
     /// Records the current revision, against which later calls detect lagging watchers.
     pub(crate) fn tick_lag(&self) {
-        let mut streams = self.streams.lock();
-        streams.hub.tick_lag();
-        // The hub also cancels watchers without a client request, for example after a compaction, so recount its
-        // memory.
-        self.count_memory(&streams);
+        self.streams.lock().hub.tick_lag();
     }
 
     pub(crate) fn tick_progress(&self) {

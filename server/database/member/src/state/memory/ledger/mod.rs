@@ -1,0 +1,288 @@
+//! Rules of the pool: who holds what, and which waiting request is served next. It has no clock and no lock.
+//!
+//! Requests share the *room* that stored and standing memory leave. The rules for them are:
+//!
+//! 1. One client holds at most seven eighths of the room. A request that needs more can never be served.
+//! 2. Requests that do not fit wait in line, where clients take turns.
+//! 3. Later requests may overtake as long as they hold no more than an eighth of the room together. The request that they
+//!    overtake cannot need that eighth, so it is not starved.
+//! 4. A request that waits while it holds memory that the first in line needs is rejected.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use kvorum_core::Error;
+
+use super::usage::{MemoryUsage, Priority};
+
+/// Maximum number of waiting requests of one client, as each of them uses some memory.
+const WAITING_MAX: usize = 4096;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClientId(pub(super) u64);
+
+/// The memory of one request. A later request has a higher number.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct ClaimId {
+    pub(super) number: u64,
+    pub(super) client: ClientId,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Claim {
+    held_bytes: usize,
+    /// Part of `held_bytes` that it has obtained by overtaking.
+    overtaking_bytes: usize,
+    /// Its turn, if it is waiting.
+    turn: Option<u64>,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    held_bytes: usize,
+    standing_bytes: usize,
+    waiting: usize,
+    last_turn: u64,
+}
+
+/// What the requests further ahead in the line are waiting for.
+#[derive(Debug, Default)]
+struct Blocked {
+    /// One waits for room, so every later request would overtake it.
+    on_room: bool,
+    /// These clients wait for their own requests, which does not concern the others.
+    on_themselves: BTreeSet<ClientId>,
+}
+
+impl Blocked {
+    fn concerns(&self, client: ClientId) -> bool {
+        self.on_room || self.on_themselves.contains(&client)
+    }
+}
+
+/// State of the pool. Call [`Ledger::schedule`] after each change.
+#[derive(Debug, Default)]
+pub(super) struct Ledger {
+    usage: MemoryUsage,
+    /// Room that requests have even in a full pool, so that keys can still be read and deleted.
+    room_bytes_min: usize,
+    held_bytes: usize,
+    overtaking_bytes: usize,
+    claims: BTreeMap<ClaimId, Claim>,
+    accounts: BTreeMap<ClientId, Account>,
+    /// Waiting requests by turn, each with the total that it wants to hold.
+    line: BTreeMap<(u64, ClaimId), usize>,
+    blocked: Blocked,
+}
+
+impl Ledger {
+    pub(super) fn new(capacity_bytes: usize, room_bytes_min: usize) -> Self {
+        Self {
+            usage: MemoryUsage {
+                capacity_bytes,
+                ..MemoryUsage::default()
+            },
+            room_bytes_min,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn usage(&self) -> MemoryUsage {
+        self.usage
+    }
+
+    /// Returns the memory that nothing but caches uses, in bytes.
+    pub(super) const fn unused_bytes(&self) -> usize {
+        self.usage.free_bytes().saturating_sub(self.held_bytes)
+    }
+
+    /// Returns the most that one client's requests can hold, in bytes.
+    pub(super) fn ceiling_bytes(&self) -> usize {
+        self.room_bytes() - self.room_bytes() / 8
+    }
+
+    fn room_bytes(&self) -> usize {
+        self.usage.free_bytes().max(self.room_bytes_min)
+    }
+
+    /// Returns `true` if `bytes` more would fit beside the requests in progress.
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.held_bytes.saturating_add(bytes) <= self.room_bytes()
+    }
+
+    /// Returns `true` if a waiting request could use the memory of this client's requests.
+    pub(super) fn is_in_demand(&self, client: ClientId) -> bool {
+        self.blocked.concerns(client)
+    }
+
+    /// Returns `true` if stored memory, which cannot be rejected, has grown far into what requests hold.
+    pub(super) fn is_overdrawn(&self) -> bool {
+        self.held_bytes > self.room_bytes() + self.usage.capacity_bytes / 8
+    }
+
+    pub(super) const fn set_stored(&mut self, bytes: usize) {
+        self.usage.stored_bytes = bytes;
+    }
+
+    /// Adds standing memory of a client. Returns `false` if it is rejected.
+    pub(super) fn add_standing(
+        &mut self,
+        client: ClientId,
+        bytes: usize,
+        priority: Priority,
+    ) -> bool {
+        let usage = self.usage;
+        let account = self.accounts.entry(client).or_default();
+
+        // Even if keys have filled the pool, someone must be able to connect and delete them.
+        let is_essential = priority == Priority::Ordinary
+            && usage.standing_bytes + bytes <= usage.capacity_bytes / 8;
+        if !is_essential && !usage.admits(account.standing_bytes, bytes, priority) {
+            return false;
+        }
+
+        account.standing_bytes += bytes;
+        self.usage.standing_bytes += bytes;
+        true
+    }
+
+    pub(super) fn remove_standing(&mut self, client: ClientId, bytes: usize) {
+        self.accounts.entry(client).or_default().standing_bytes -= bytes;
+        self.usage.standing_bytes -= bytes;
+    }
+
+    /// Forgets a client that holds nothing any more.
+    pub(super) fn remove_client(&mut self, client: ClientId) {
+        self.accounts.remove(&client);
+    }
+
+    /// Lets a request hold `total_bytes`, if that needs no waiting.
+    pub(super) fn try_hold(&mut self, id: ClaimId, total_bytes: usize) -> bool {
+        let bytes = self.missing_bytes(id, total_bytes);
+        let is_overtaking = self.blocked.concerns(id.client);
+        let fits = self.is_within_ceiling(id.client, bytes) && self.has_room_for(bytes);
+        if !fits || is_overtaking && self.overtaking_bytes + bytes > self.room_bytes() / 8 {
+            return false;
+        }
+
+        let claim = self.claims.entry(id).or_default();
+        claim.held_bytes += bytes;
+        self.accounts.entry(id.client).or_default().held_bytes += bytes;
+        self.held_bytes += bytes;
+        if is_overtaking {
+            claim.overtaking_bytes += bytes;
+            self.overtaking_bytes += bytes;
+        }
+        true
+    }
+
+    fn missing_bytes(&self, id: ClaimId, total_bytes: usize) -> usize {
+        let held_bytes = self.claims.get(&id).map_or(0, |claim| claim.held_bytes);
+        total_bytes.saturating_sub(held_bytes)
+    }
+
+    fn is_within_ceiling(&self, client: ClientId, more_bytes: usize) -> bool {
+        let held_bytes = self.accounts.get(&client).map_or(0, |own| own.held_bytes);
+        held_bytes.saturating_add(more_bytes) <= self.ceiling_bytes()
+    }
+
+    /// Puts a request in line until it can hold `total_bytes`. Returns `false` if too many of its client are waiting.
+    pub(super) fn enqueue(&mut self, id: ClaimId, total_bytes: usize) -> bool {
+        let current_turn = self.line.keys().next().map_or(0, |(turn, _)| *turn);
+        let account = self.accounts.entry(id.client).or_default();
+        if account.waiting >= WAITING_MAX {
+            return false;
+        }
+
+        let after = if account.waiting == 0 {
+            current_turn
+        } else {
+            account.last_turn
+        };
+        account.last_turn = after + 1;
+        account.waiting += 1;
+        self.claims.entry(id).or_default().turn = Some(after + 1);
+        self.line.insert((after + 1, id), total_bytes);
+        true
+    }
+
+    fn dequeue(&mut self, id: ClaimId) {
+        if let Some(turn) = self.claims.get_mut(&id).and_then(|claim| claim.turn.take()) {
+            self.line.remove(&(turn, id));
+            self.accounts.entry(id.client).or_default().waiting -= 1;
+        }
+    }
+
+    /// Takes a request out of the line, and releases what it holds beyond `total_bytes`.
+    pub(super) fn release_to(&mut self, id: ClaimId, total_bytes: usize) {
+        self.dequeue(id);
+        let Some(claim) = self.claims.get_mut(&id) else {
+            return;
+        };
+
+        let bytes = claim.held_bytes.saturating_sub(total_bytes);
+        claim.held_bytes -= bytes;
+        self.accounts.entry(id.client).or_default().held_bytes -= bytes;
+        self.held_bytes -= bytes;
+
+        let overtaking_bytes = claim.overtaking_bytes.saturating_sub(claim.held_bytes);
+        claim.overtaking_bytes -= overtaking_bytes;
+        self.overtaking_bytes -= overtaking_bytes;
+        if claim.held_bytes == 0 {
+            self.claims.remove(&id);
+        }
+    }
+
+    /// Serves or rejects waiting requests. Returns those that have left the line.
+    pub(super) fn schedule(&mut self) -> Vec<(ClaimId, Result<(), Error>)> {
+        self.blocked = Blocked::default();
+        let mut outcomes = Vec::new();
+        // What the first in line needs, plus what those behind it hold: all of them, and those of its own client.
+        let mut first: Option<(ClientId, usize, usize)> = None;
+
+        let line: Vec<_> = self
+            .line
+            .iter()
+            .map(|(key, bytes)| (key.1, *bytes))
+            .collect();
+        for (id, total_bytes) in line {
+            if total_bytes > self.ceiling_bytes() {
+                outcomes.push((id, Err(Error::ResponseTooLarge)));
+                continue;
+            }
+            if self.try_hold(id, total_bytes) {
+                outcomes.push((id, Ok(())));
+                continue;
+            }
+
+            let missing_bytes = self.missing_bytes(id, total_bytes);
+            if let Some((client, all_bytes, own_bytes)) = &mut first {
+                let held_bytes = total_bytes - missing_bytes;
+                let held_by_own = if *client == id.client { held_bytes } else { 0 };
+                if *all_bytes + held_bytes > self.room_bytes()
+                    || *own_bytes + held_by_own > self.ceiling_bytes()
+                {
+                    outcomes.push((id, Err(Error::MemoryLimit)));
+                    continue;
+                }
+                *all_bytes += held_bytes;
+                *own_bytes += held_by_own;
+            } else {
+                first = Some((id.client, total_bytes, total_bytes));
+            }
+
+            if !self.is_within_ceiling(id.client, missing_bytes) {
+                self.blocked.on_themselves.insert(id.client);
+            } else if !self.blocked.concerns(id.client) {
+                self.blocked.on_room = true;
+            }
+        }
+
+        for (id, _) in &outcomes {
+            self.dequeue(*id);
+        }
+        outcomes
+    }
+}

@@ -1,0 +1,417 @@
+//! The pool as all threads share it, and the guards that hold its memory.
+//!
+//! A request of up to [`REPLY_FREE_BYTES`] is not charged, and never takes the pool's lock.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use kvorum_core::Error;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout_at};
+
+use super::ledger::{ClaimId, ClientId, Ledger};
+use super::usage::{MemoryUsage, Priority};
+
+/// Size up to which a request is not charged. Most stay below it.
+pub const REPLY_FREE_BYTES: usize = 64 * 1024;
+
+/// Memory that all clients of a member share.
+pub struct MemoryPool {
+    capacity_bytes: usize,
+    timeout: Duration,
+    state: Mutex<State>,
+    last_id: AtomicU64,
+    /// Size of the cache, as last passed to `resize_cache`.
+    cache_bytes: AtomicUsize,
+    resize_cache: Box<dyn Fn(usize) + Send + Sync>,
+}
+
+struct State {
+    ledger: Ledger,
+    waiters: BTreeMap<ClaimId, oneshot::Sender<Result<(), Error>>>,
+}
+
+impl std::fmt::Debug for MemoryPool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("MemoryPool").finish_non_exhaustive()
+    }
+}
+
+impl MemoryPool {
+    /// Creates a pool. Requests can use `request_bytes_min` even if it is full, and each waits for at most `timeout` in
+    /// total. `resize_cache` is called with the size in bytes that the cache may have from then on.
+    pub fn new(
+        capacity_bytes: usize,
+        request_bytes_min: usize,
+        timeout: Duration,
+        resize_cache: impl Fn(usize) + Send + Sync + 'static,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            capacity_bytes,
+            timeout,
+            state: Mutex::new(State {
+                ledger: Ledger::new(capacity_bytes, request_bytes_min),
+                waiters: BTreeMap::new(),
+            }),
+            last_id: AtomicU64::new(0),
+            cache_bytes: AtomicUsize::new(0),
+            resize_cache: Box::new(resize_cache),
+        })
+    }
+
+    /// Opens the account of a client.
+    #[must_use]
+    pub fn client(self: &Arc<Self>) -> Arc<MemoryClient> {
+        Arc::new(MemoryClient {
+            pool: Arc::clone(self),
+            id: ClientId(self.next_id()),
+        })
+    }
+
+    /// Returns the size of the pool, in bytes.
+    #[must_use]
+    pub const fn capacity_bytes(&self) -> usize {
+        self.capacity_bytes
+    }
+
+    /// Returns the long-lived memory.
+    #[must_use]
+    pub fn usage(&self) -> MemoryUsage {
+        self.state.lock().ledger.usage()
+    }
+
+    /// Returns the memory that only the cache uses, in bytes.
+    #[must_use]
+    pub fn unused_bytes(&self) -> usize {
+        self.state.lock().ledger.unused_bytes()
+    }
+
+    pub(super) fn has_room_for(&self, bytes: usize) -> bool {
+        self.state.lock().ledger.has_room_for(bytes)
+    }
+
+    /// Records the size of the key index and the leases, and lets the cache grow toward `cache_bytes_max`.
+    pub(super) fn refresh(&self, stored_bytes: usize, cache_bytes_max: usize) {
+        self.update(|state| state.ledger.set_stored(stored_bytes));
+
+        let cache_bytes = cache_bytes_max.min(cache_share(self.unused_bytes()));
+        self.cache_bytes.store(cache_bytes, Ordering::Relaxed);
+        (self.resize_cache)(cache_bytes);
+    }
+
+    fn next_id(&self) -> u64 {
+        self.last_id.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Changes the ledger, notifies the requests whose wait is over, and shrinks the cache if its memory is needed.
+    fn update<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
+        let mut state = self.state.lock();
+        let result = change(&mut state);
+        for (claim, outcome) in state.ledger.schedule() {
+            let waiter = state.waiters.remove(&claim);
+            // A request that is being canceled releases the memory itself.
+            let _ = waiter.expect("each request in line waits").send(outcome);
+        }
+        let cache_bytes = cache_share(state.ledger.unused_bytes());
+        drop(state);
+
+        if self.cache_bytes.fetch_min(cache_bytes, Ordering::Relaxed) > cache_bytes {
+            (self.resize_cache)(cache_bytes);
+        }
+        result
+    }
+}
+
+/// The cache leaves half of the unused memory to what cannot wait for an eviction: entries that other members have
+/// proposed, and freed pages that the allocator has not returned yet.
+const fn cache_share(unused_bytes: usize) -> usize {
+    unused_bytes / 2
+}
+
+/// Account of one client, over all its connections.
+#[derive(Debug)]
+pub struct MemoryClient {
+    pool: Arc<MemoryPool>,
+    id: ClientId,
+}
+
+impl MemoryClient {
+    /// Returns an empty reservation for one request, which is not charged while it is small.
+    #[must_use]
+    pub fn reserve(self: &Arc<Self>) -> MemoryReservation {
+        MemoryReservation {
+            client: Arc::clone(self),
+            number: None,
+            bytes: 0,
+            response_copies: 1,
+            waited: Duration::ZERO,
+        }
+    }
+
+    /// Reserves memory of any size, however small, and waits in line if needed.
+    ///
+    /// # Errors
+    /// Returns the errors of [`MemoryReservation::grow`].
+    pub async fn reserve_exact(self: Arc<Self>, bytes: usize) -> Result<MemoryReservation, Error> {
+        let mut reservation = self.reserve();
+        reservation.claim();
+        reservation.grow(bytes).await?;
+        Ok(reservation)
+    }
+
+    /// Returns an empty guard for standing memory.
+    pub(crate) fn standing(self: &Arc<Self>) -> StandingMemory {
+        StandingMemory {
+            client: Arc::clone(self),
+            bytes: 0,
+        }
+    }
+}
+
+impl Drop for MemoryClient {
+    fn drop(&mut self) {
+        self.pool.state.lock().ledger.remove_client(self.id);
+    }
+}
+
+/// Memory of a connection, a stream or its watchers. Released on drop.
+#[derive(Debug)]
+pub struct StandingMemory {
+    client: Arc<MemoryClient>,
+    bytes: usize,
+}
+
+impl StandingMemory {
+    /// Returns `false` if the memory is rejected.
+    pub(super) fn try_grow(&mut self, bytes: usize, priority: Priority) -> bool {
+        let MemoryClient { pool, id } = &*self.client;
+        let is_admitted = pool.update(|state| state.ledger.add_standing(*id, bytes, priority));
+        if is_admitted {
+            self.bytes += bytes;
+        }
+        is_admitted
+    }
+
+    /// Releases what exceeds `total_bytes`.
+    pub(crate) fn shrink_to(&mut self, total_bytes: usize) {
+        let MemoryClient { pool, id } = &*self.client;
+        if self.bytes > total_bytes {
+            pool.update(|state| state.ledger.remove_standing(*id, self.bytes - total_bytes));
+            self.bytes = total_bytes;
+        }
+    }
+}
+
+impl Drop for StandingMemory {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+/// Memory of one request, from its message to its response. Released on drop.
+#[derive(Debug)]
+pub struct MemoryReservation {
+    client: Arc<MemoryClient>,
+    /// Number of its claim in the ledger, once it is charged.
+    number: Option<u64>,
+    bytes: usize,
+    response_copies: u8,
+    waited: Duration,
+}
+
+impl MemoryReservation {
+    /// Declares that the response will be converted, and then needs this multiple of its size. A read reserves all of it
+    /// from the start, so that it need not wait while it holds the response.
+    pub const fn set_response_copies(&mut self, copies: u8) {
+        self.response_copies = copies;
+    }
+
+    /// Returns the memory for each byte of the response.
+    #[must_use]
+    pub fn response_copies(&self) -> usize {
+        self.response_copies.into()
+    }
+
+    /// Returns the size of the reservation, in bytes.
+    #[must_use]
+    pub const fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Returns `true` if it exceeds [`REPLY_FREE_BYTES`].
+    #[must_use]
+    pub const fn is_large(&self) -> bool {
+        self.bytes > REPLY_FREE_BYTES
+    }
+
+    /// Returns the size of the largest reservation that is possible now, in bytes.
+    pub(crate) fn ceiling_bytes(&self) -> usize {
+        self.client.pool.state.lock().ledger.ceiling_bytes()
+    }
+
+    /// Returns `true` if a response that is being sent must be abandoned: a stalled one if others wait for its memory, and
+    /// any if keys or leases have taken that memory.
+    #[must_use]
+    pub fn must_give_way(&self, is_stalled: bool) -> bool {
+        let ledger = &self.client.pool.state.lock().ledger;
+        let is_needed = is_stalled && ledger.is_in_demand(self.client.id);
+        self.number.is_some() && (is_needed || ledger.is_overdrawn())
+    }
+
+    fn claim(&mut self) -> ClaimId {
+        ClaimId {
+            number: *self
+                .number
+                .get_or_insert_with(|| self.client.pool.next_id()),
+            client: self.client.id,
+        }
+    }
+
+    /// Grows the reservation if no wait is needed.
+    #[must_use]
+    pub fn try_grow(&mut self, bytes: usize) -> bool {
+        let total_bytes = self.bytes.saturating_add(bytes);
+        let is_free = bytes == 0 || self.number.is_none() && total_bytes <= REPLY_FREE_BYTES;
+        if !is_free {
+            let claim = self.claim();
+            let pool = &self.client.pool;
+            if !pool.update(|state| state.ledger.try_hold(claim, total_bytes)) {
+                return false;
+            }
+        }
+
+        self.bytes = total_bytes;
+        true
+    }
+
+    /// Grows the reservation, and waits in line if needed.
+    ///
+    /// # Errors
+    /// Returns `ResponseTooLarge` if waiting cannot help. Returns `MemoryLimit` if no memory becomes available in time, or
+    /// if an earlier request needs what this one already holds.
+    pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
+        if self.try_grow(bytes) {
+            return Ok(());
+        }
+        // Boxed to keep this rarely taken path out of every caller's future.
+        Box::pin(self.wait_for(self.bytes.saturating_add(bytes))).await
+    }
+
+    async fn wait_for(&mut self, total_bytes: usize) -> Result<(), Error> {
+        /// Leaves the line however the wait ends, and returns a grant that came too late.
+        struct Waiting<'a>(&'a mut MemoryReservation);
+
+        impl Drop for Waiting<'_> {
+            fn drop(&mut self) {
+                self.0.release_excess();
+            }
+        }
+
+        let claim = self.claim();
+        let (sender, outcome) = oneshot::channel();
+        self.client.pool.update(|state| {
+            if state.ledger.enqueue(claim, total_bytes) {
+                state.waiters.insert(claim, sender);
+            }
+        });
+
+        let start = Instant::now();
+        let deadline = start + self.client.pool.timeout.saturating_sub(self.waited);
+        let waiting = Waiting(self);
+        let Ok(Ok(outcome)) = timeout_at(deadline, outcome).await else {
+            return Err(Error::MemoryLimit);
+        };
+
+        outcome?;
+        waiting.0.waited += start.elapsed();
+        waiting.0.bytes = total_bytes;
+        Ok(())
+    }
+
+    /// Releases part of the reservation.
+    pub fn shrink(&mut self, bytes: usize) {
+        self.shrink_to(self.bytes.saturating_sub(bytes));
+    }
+
+    /// Releases what exceeds `total_bytes`.
+    pub fn shrink_to(&mut self, total_bytes: usize) {
+        if total_bytes < self.bytes {
+            self.bytes = total_bytes;
+            self.release_excess();
+        }
+    }
+
+    fn release_excess(&mut self) {
+        if self.number.is_some() {
+            let claim = self.claim();
+            self.client.pool.update(|state| {
+                state.waiters.remove(&claim);
+                state.ledger.release_to(claim, self.bytes);
+            });
+        }
+    }
+}
+
+impl Drop for MemoryReservation {
+    fn drop(&mut self) {
+        self.shrink_to(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    const MIB: usize = 1 << 20;
+
+    #[test]
+    fn small_request_takes_no_lock() {
+        let pool = MemoryPool::new(MIB, 0, Duration::ZERO, drop);
+        let client = pool.client();
+
+        let _locked = pool.state.lock();
+        assert!(client.reserve().try_grow(REPLY_FREE_BYTES));
+    }
+
+    #[test]
+    fn cache_gives_way_before_the_memory_is_used() {
+        let cache = Arc::new(AtomicUsize::new(0));
+        let resized = Arc::clone(&cache);
+        let resize = move |bytes| resized.store(bytes, Ordering::Relaxed);
+        let pool = MemoryPool::new(64 * MIB, 0, Duration::ZERO, resize);
+        pool.refresh(4 * MIB, usize::MAX);
+        assert_eq!(cache.load(Ordering::Relaxed), 30 * MIB);
+
+        let mut reservation = pool.client().reserve();
+        assert!(reservation.try_grow(50 * MIB));
+        assert_eq!(cache.load(Ordering::Relaxed), 5 * MIB);
+
+        drop(reservation);
+        pool.refresh(4 * MIB, 20 * MIB);
+        assert_eq!(cache.load(Ordering::Relaxed), 20 * MIB);
+    }
+
+    #[tokio::test]
+    async fn wait_ends_without_a_leak_however_it_ends() {
+        let pool = MemoryPool::new(8 * MIB, 0, Duration::from_millis(20), drop);
+        let reserve = |mib: usize| pool.client().reserve_exact(mib * MIB);
+        let held = reserve(6).await.expect("fits");
+
+        assert_eq!(reserve(8).await.err(), Some(Error::ResponseTooLarge));
+        assert_eq!(reserve(3).await.err(), Some(Error::MemoryLimit));
+
+        let (mut canceled, mut served) = (Box::pin(reserve(3)), Box::pin(reserve(3)));
+        assert!(canceled.as_mut().now_or_never().is_none());
+        assert!(served.as_mut().now_or_never().is_none());
+        assert!(held.must_give_way(true) && !held.must_give_way(false));
+
+        drop((held, canceled));
+        drop(served.await.expect("memory was released"));
+        assert_eq!(pool.unused_bytes(), 8 * MIB);
+    }
+}
