@@ -15,7 +15,7 @@ use super::cluster_input::ClusterInput;
 use super::member_checks::FAILOVER_WINDOW;
 use super::membership::{self, MembershipChecks, RESTART_GRACE};
 use super::tracker::{Tracker, link};
-use super::{availability, space};
+use super::{availability, memory, space};
 use crate::process::member_health::MEMBER_CHECKS;
 
 /// Number of recent failovers at which the check fails, as in etcd's alert rules, and down to which it keeps failing.
@@ -66,6 +66,7 @@ impl ClusterChecks {
 
         let mut results = member_results(input);
         results.extend(clock_offset(input));
+        results.extend(memory::failover(input, &self.tracker));
         results.extend(input.events.iter().cloned());
 
         self.membership.observe(input);

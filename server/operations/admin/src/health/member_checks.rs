@@ -183,6 +183,7 @@ impl MemberChecks {
             unreachable: self.unreachable(),
             listed_hosts: declared_hosts::listed_hosts(&self.handle, &self.absences.borrow()),
             transfers: declared_hosts::transfers(&self.handle),
+            memory: Some(self.handle.memory().usage().into()),
             failovers: count_failovers(&inspector.leader_changes(), now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),

@@ -14,6 +14,7 @@ pub mod forced_recovery;
 mod formation;
 mod member_checks;
 mod membership;
+mod memory;
 mod monitor;
 mod space;
 pub mod stuck_watchers;

@@ -69,10 +69,18 @@ async fn collect_reports(
         process.health.local.send_replace(Some(local));
 
         let members = queries.query_all(MemberQuery::Health).await;
+        share_peer_memory(member, &members);
         reports.send_replace(Reports { request, members });
         forced_recovery::finish_if_complete(member).await;
         let _ = timeout(REPORT_INTERVAL, requested.changed()).await;
     }
+}
+
+fn share_peer_memory(member: &MemberHandle, reports: &[MemberReport<MemberHealth>]) {
+    let usage = |peer: &MemberReport<MemberHealth>| Some(peer.report()?.memory?.usage());
+    let peers = reports.iter().filter(|report| !report.is_self);
+    let peers: Vec<_> = peers.map(|peer| (peer.member_id.0, usage(peer))).collect();
+    member.set_peer_memory(&peers);
 }
 
 async fn evaluate_cluster(

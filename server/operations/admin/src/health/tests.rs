@@ -222,6 +222,31 @@ fn conditions_of_one_check_are_listed_as_one() {
 }
 
 #[test]
+fn warns_if_the_watchers_of_a_stopped_member_would_not_fit() {
+    // With this pool, 280 MiB of watchers fit into each member.
+    let alerts = |standing_mib: [usize; 3], has_arbiter| {
+        let mut cluster = Cluster::new();
+        cluster.overview.members[2].is_arbiter = has_arbiter;
+        for (report, mib) in cluster.reports.iter_mut().zip(standing_mib) {
+            let usage = kvorum_member::MemoryUsage {
+                capacity_bytes: 400 << 20,
+                stored_bytes: 0,
+                standing_bytes: mib << 20,
+            };
+            report.memory = Some(usage.into());
+        }
+        cluster.evaluate()
+    };
+    let warning = ["No memory for a failover"];
+
+    assert!(alerts([120, 120, 120], false).is_empty());
+    assert_eq!(alerts([130, 130, 130], false), warning, "rolling restart");
+    assert!(alerts([200, 150, 0], false).is_empty());
+    assert_eq!(alerts([250, 100, 0], false), warning, "failure of b");
+    assert_eq!(alerts([150, 150, 0], true), warning);
+}
+
+#[test]
 fn new_member_has_no_last_known_value() {
     let mut cluster = Cluster::new();
     let joining = cluster.overview.members.pop().expect("a member");

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{BackupReport, MemberId};
+use kvorum_member::MemoryUsage;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Checks that each member evaluates for itself.
@@ -60,6 +61,40 @@ pub(crate) struct MemberHealth {
     /// Snapshot transfers with each peer that has had one.
     #[serde(default)]
     pub(crate) transfers: Vec<TransferReport>,
+    /// Memory pool; `None` from a member of 0.1.0.
+    #[serde(default)]
+    pub(crate) memory: Option<MemoryReport>,
+}
+
+/// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle
+/// members, so it has no field names.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(crate) struct MemoryReport(u64, u64, u64);
+
+impl From<MemoryUsage> for MemoryReport {
+    fn from(usage: MemoryUsage) -> Self {
+        Self(
+            usage.capacity_bytes as u64,
+            usage.stored_bytes as u64,
+            usage.standing_bytes as u64,
+        )
+    }
+}
+
+impl MemoryReport {
+    pub(crate) fn usage(self) -> MemoryUsage {
+        // The other member may have a larger address space, and sums must not overflow in this one.
+        let bytes = |bytes| {
+            usize::try_from(bytes)
+                .unwrap_or(usize::MAX)
+                .min(usize::MAX / 4)
+        };
+        MemoryUsage {
+            capacity_bytes: bytes(self.0),
+            stored_bytes: bytes(self.1),
+            standing_bytes: bytes(self.2),
+        }
+    }
 }
 
 /// Host that should be a voter, because the `members` setting lists it.
