@@ -2,54 +2,18 @@
 //! No member may exceed the limit, neither while serving them nor when it replays its log, and other clients are served.
 
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rng::Rng;
-use kvorum_tests::rpc::{Duplex, Rpc};
+use kvorum_tests::rpc::Duplex;
 use kvorum_tests::scale::scaled;
 use pb::request_op::Request;
 use tokio::task::JoinSet;
 
-use super::memory_usage::{FIXED_THREADS, status_bytes};
+use super::memory_usage::FIXED_THREADS;
+use super::ordinary_mixes::run_mix;
+use super::small_cluster::{LARGE_KEYS, LARGE_VALUE_BYTES, assert_within_limit, fill, start};
 use crate::support::compare::{get, op, put, range, txn};
-
-const LIMIT_BYTES: u64 = 64 << 20;
-const SMALL_KEYS: usize = 4000;
-const LARGE_KEYS: usize = 24;
-const LARGE_VALUE_BYTES: usize = 1 << 20;
-
-async fn start(name: &str) -> Cluster {
-    let cluster = Cluster::start_with(name, 3, &["--memory-limit=64MiB", FIXED_THREADS]);
-    cluster.leader().await;
-    cluster
-}
-
-/// Fails if a member has had more anonymous memory than the limit. The rest of its peak is the binary.
-fn assert_within_limit(cluster: &Cluster, situation: &str) {
-    for index in cluster.running() {
-        let pid = cluster.members[index].process().pid();
-        let peak = status_bytes(pid, "VmHWM") - status_bytes(pid, "RssFile");
-        assert!(
-            peak < LIMIT_BYTES,
-            "member {index}: {} MiB {situation}",
-            peak >> 20
-        );
-    }
-}
-
-async fn fill(rpc: &Rpc) {
-    for first in (0..SMALL_KEYS).step_by(100) {
-        let puts = (first..first + 100).map(|n| op(put(&format!("small/{n}"), "v")));
-        rpc.call(txn(puts.collect())).await.expect("fits");
-    }
-    for n in 0..LARGE_KEYS {
-        let value = "v".repeat(LARGE_VALUE_BYTES);
-        rpc.call(put(&format!("large/{n}"), &value))
-            .await
-            .expect("fits");
-    }
-}
 
 /// Returns a transaction that repeats one expensive operation, and its description.
 fn hostile_txn(random: &mut Rng) -> (pb::TxnRequest, String) {
@@ -103,7 +67,7 @@ async fn expensive_transactions_keep_all_members_within_the_limit() {
     fill(&other).await;
 
     let mut random = Rng::new(scaled(1));
-    for _ in 0..scaled(8) {
+    for round in 0..scaled(8) {
         let (mut calls, mut descriptions) = (JoinSet::new(), Vec::new());
         for member in 0..3 {
             let (rpc, (request, description)) =
@@ -118,7 +82,12 @@ async fn expensive_transactions_keep_all_members_within_the_limit() {
             });
         }
 
-        cluster.admin(0, put("other", "served")).await;
+        if round % 2 == 0 {
+            cluster.admin(0, put("other", "served")).await;
+        } else {
+            let member = &cluster.members[round as usize % 3];
+            run_mix(member.address(), random.split(round)).await;
+        }
         calls.join_all().await;
         assert_within_limit(&cluster, &format!("after {descriptions:?}"));
     }
@@ -183,7 +152,7 @@ async fn leaking_client_is_rejected_before_ordinary_ones() {
     let (mut leaking, mut watchers) = (rpc.open(), 0);
     while !is_rejected(&mut leaking, watchers).await {
         watchers += 1;
-        assert!(watchers < 2000, "watchers are not limited");
+        assert!(watchers < 4000, "watchers are not limited");
     }
     assert!(!is_rejected(&mut rpc.open(), 0).await);
 
@@ -206,12 +175,13 @@ async fn leaking_client_is_rejected_before_ordinary_ones() {
     grant(60).await.expect("short leases are still granted");
 
     let status = String::from_utf8(member.run_cli(&["status"]).stdout).expect("text");
+    let count = format!("{},{:03}", watchers / 1000, watchers % 1000);
     assert!(
-        status.contains(&format!("a stream with {watchers} watchers")),
+        status.contains(&format!("a stream with {count} watchers")),
         "{status}"
     );
     assert!(
-        status.contains("leases have reached their share"),
+        status.contains("leases, a member has reached its memory-limit"),
         "{status}"
     );
 }

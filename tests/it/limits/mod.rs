@@ -1,10 +1,12 @@
-//! Memory limits: whatever clients request, a member must stay within its budget and keep serving others.
+//! Memory limits: whatever clients request, a member must stay within its limit and keep serving others.
 //!
 //! There is one module per kind of load. Start with `large_ranges`.
 
 mod hostile_requests;
 mod large_ranges;
 pub(crate) mod memory_usage;
+mod ordinary_mixes;
 mod slow_watchers;
+mod small_cluster;
 mod unauthenticated;
 mod unread_responses;
