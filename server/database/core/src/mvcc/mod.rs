@@ -11,6 +11,7 @@ pub mod flush;
 pub mod hash;
 pub mod index_builder;
 pub mod interval;
+mod key_changes;
 mod key_counts;
 pub mod key_index;
 pub mod key_scan;

@@ -46,6 +46,12 @@ impl<'a> StoreReader<'a> {
         record.map_err(|error| self.handle.storage_failed(error))
     }
 
+    /// Returns the change at a revision, or `None` if there is none or it was compacted.
+    pub fn change(self, revision: Revision) -> Result<Option<Record>, Error> {
+        let record = StoreHistory(&self.handle.shared.store).any_record(revision, revision);
+        record.map_err(|error| self.handle.storage_failed(error))
+    }
+
     /// Returns the time of a main revision, or `None` if it has none or no change of it is left.
     pub fn time_of(self, main: i64) -> Result<Option<Timestamp>, Error> {
         let time = StoreHistory(&self.handle.shared.store).time_of(main);

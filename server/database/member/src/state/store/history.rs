@@ -55,7 +55,11 @@ impl StoreHistory<'_> {
     }
 
     /// Returns a retained record with `from <= revision <= to`.
-    fn any_record(&self, from: Revision, to: Revision) -> Result<Option<Record>, BackendError> {
+    pub(crate) fn any_record(
+        &self,
+        from: Revision,
+        to: Revision,
+    ) -> Result<Option<Record>, BackendError> {
         let store = self.0.read();
         if let Some(record) = store.recent_record(from, to) {
             return Ok(Some(record));

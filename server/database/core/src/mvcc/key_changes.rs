@@ -1,0 +1,62 @@
+//! When keys changed, from the index alone. Revisions are main revisions, and a deletion is a change.
+
+use kvorum_proto::prefix_range_end;
+
+use super::key_index::KeyIndex;
+use super::key_scan::bounds;
+use super::range::PAGE_KEYS;
+use super::store::MvccStore;
+
+impl MvccStore {
+    /// Returns the latest retained change of `key` up to revision `at`.
+    #[must_use]
+    pub fn last_change(&self, key: &[u8], at: i64) -> Option<i64> {
+        last_change(self.index.get(key)?, at)
+    }
+
+    /// Returns the retained change of `key` that precedes its latest one by `distance` changes.
+    #[must_use]
+    pub fn earlier_change(&self, key: &[u8], distance: usize) -> Option<i64> {
+        let index = self.index.get(key)?;
+        let position = index.change_count().checked_sub(distance + 1)?;
+        Some(index.change_revision(position).main)
+    }
+
+    /// Visits one page of the keys with `prefix`, including deleted ones, from the key `from` on. `visit` gets each key
+    /// with its latest retained change up to revision `at`. Returns the start of the next page.
+    pub fn visit_last_changes(
+        &self,
+        prefix: &[u8],
+        from: &[u8],
+        at: i64,
+        mut visit: impl FnMut(&[u8], Option<i64>),
+    ) -> Option<Vec<u8>> {
+        let end = prefix_range_end(prefix);
+        let bounds = bounds(prefix.max(from), end.as_deref())?;
+        let mut entries = self.index.range::<[u8], _>(bounds);
+
+        for (key, index) in entries.by_ref().take(PAGE_KEYS) {
+            visit(key, last_change(index, at));
+        }
+        entries.next().map(|(key, _)| key.to_vec())
+    }
+}
+
+fn last_change(index: &KeyIndex, at: i64) -> Option<i64> {
+    let latest = index.mod_revision().main;
+    if latest <= at {
+        return Some(latest);
+    }
+
+    // The changes before `low` are up to `at`, and those from `high` on are later.
+    let (mut low, mut high) = (0, index.change_count());
+    while low < high {
+        let middle = low.midpoint(high);
+        if index.change_revision(middle).main <= at {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
+    }
+    Some(index.change_revision(low.checked_sub(1)?).main)
+}
