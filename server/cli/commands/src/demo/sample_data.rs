@@ -42,6 +42,15 @@ const CONFIGURATION: [(&str, &str); 16] = [
     ("/config/checkout", r#"{"currency":"EUR","payment":{"timeout_s":45,"retries":3,"contactless":true},"receipt":"email"}"#),
 ];
 
+/// A deployment of the staging configuration by mistake, for the user to find and roll back. `None` deletes a key.
+#[rustfmt::skip]
+pub(super) const BAD_DEPLOYMENT: [(&str, Option<&str>); 4] = [
+    ("/config/checkout", Some(r#"{"currency":"EUR","payment":{"timeout_s":4,"retries":3,"contactless":true},"receipt":"email"}"#)),
+    ("/config/database", Some(r#"{"host":"db.staging.example.com","port":5432,"pool_size":20}"#)),
+    ("/config/new-basket", Some("on")),
+    ("/config/tax-rates", None),
+];
+
 /// Returns the versions of the configuration, oldest first.
 pub(super) fn configuration() -> impl Iterator<Item = Entry> {
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());

@@ -17,7 +17,9 @@ pub(super) enum Service {
     Gateway,
     /// Reports the status of the handheld scanners.
     Scanner,
-    /// Writes the configuration.
+    /// Writes the configuration, and gradually enables a feature.
+    Rollout,
+    /// Makes one bad deployment.
     Deploy,
 }
 
@@ -29,12 +31,13 @@ pub(super) enum Action {
 }
 
 impl Service {
-    pub(super) const ALL: [Self; 6] = [
+    pub(super) const ALL: [Self; 7] = [
         Self::Shop,
         Self::Till,
         Self::Inventory,
         Self::Gateway,
         Self::Scanner,
+        Self::Rollout,
         Self::Deploy,
     ];
 
@@ -45,6 +48,7 @@ impl Service {
             Self::Inventory => "inventory",
             Self::Gateway => "gateway",
             Self::Scanner => "scanner",
+            Self::Rollout => "rollout",
             Self::Deploy => "deploy",
         }
     }
@@ -57,7 +61,8 @@ impl Service {
             Self::Inventory => &["/config/", "/inventory/", "/services/", "/shop/orders/"],
             Self::Gateway => &["/config/", "/routes/", "/services/"],
             Self::Scanner => &["/config/", "/devices/", "/inventory/"],
-            Self::Deploy => &["/config/", "/flags/", "/routes/"],
+            Self::Rollout => &["/config/", "/flags/", "/routes/"],
+            Self::Deploy => &["/config/"],
         }
     }
 
@@ -67,7 +72,7 @@ impl Service {
             Self::Till => 4,
             Self::Shop => 2,
             Self::Inventory | Self::Gateway => 1,
-            Self::Scanner | Self::Deploy => 0,
+            Self::Scanner | Self::Rollout | Self::Deploy => 0,
         }
     }
 
@@ -79,7 +84,7 @@ impl Service {
             Self::Inventory => &["/config/", "/shop/orders/"],
             Self::Gateway => &["/routes/", "/services/"],
             Self::Scanner => &["/inventory/"],
-            Self::Deploy => &[],
+            Self::Rollout | Self::Deploy => &[],
         };
         let for_each_instance = (0..self.instances().max(1)).flat_map(|_| names);
         let mut watched: Vec<_> = for_each_instance.map(|name| (*name).to_owned()).collect();
@@ -93,14 +98,14 @@ impl Service {
     /// Returns the keys that it writes before the simulation starts, in transactions.
     pub(super) fn initial_data(self) -> Vec<Vec<Entry>> {
         let entries: Vec<_> = match self {
-            Self::Deploy => return sample_data::configuration().map(|one| vec![one]).collect(),
+            Self::Rollout => return sample_data::configuration().map(|one| vec![one]).collect(),
             Self::Shop => (0..PRODUCTS)
                 .map(sample_data::price)
                 .chain((0..ORDERS).map(sample_data::order))
                 .collect(),
             Self::Inventory => (0..PRODUCTS).map(|n| sample_data::stock(n, 0)).collect(),
             Self::Scanner => (0..SCANNERS).map(|n| sample_data::scanner(n, 0)).collect(),
-            Self::Till | Self::Gateway => Vec::new(),
+            Self::Till | Self::Gateway | Self::Deploy => Vec::new(),
         };
 
         // A transaction may have 128 operations by default.
@@ -121,7 +126,15 @@ impl Service {
             Self::Inventory => vec![Action::Put(sample_data::stock(product, step))],
             Self::Gateway => vec![Action::Get("/routes/api.example.com".to_owned())],
             Self::Scanner => vec![Action::Put(sample_data::scanner(step % SCANNERS, step))],
+            Self::Deploy if step > 1 => Vec::new(),
             Self::Deploy => {
+                let action = |(key, value): (&str, Option<&str>)| match value {
+                    Some(value) => Action::Put((key.to_owned(), value.to_owned())),
+                    None => Action::Delete(key.to_owned()),
+                };
+                sample_data::BAD_DEPLOYMENT.map(action).into()
+            }
+            Self::Rollout => {
                 let percent = 10 + step % 10 * 10;
                 let flag = format!(r#"{{"enabled":true,"rollout_percent":{percent}}}"#);
                 vec![Action::Put(("/flags/self-checkout".to_owned(), flag))]
@@ -132,7 +145,9 @@ impl Service {
     /// Returns the pause before the next step. Customers come in waves, so it varies with the time since the start.
     pub(super) fn pause(self, elapsed: Duration) -> Duration {
         let average_ms = match self {
-            Self::Deploy => return Duration::from_secs(45),
+            Self::Rollout => return Duration::from_secs(45),
+            // The other services register first, so that the deployment is the latest change of note.
+            Self::Deploy => return Duration::from_secs(2),
             Self::Till => 40,
             Self::Gateway => 120,
             Self::Shop => 250,
