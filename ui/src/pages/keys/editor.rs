@@ -1,6 +1,8 @@
 //! Key editor. It shows a diff before saving, and both sides of a write conflict.
 
-use kvorum_admin_api::{ByteString, ErrorCode, PutKeyRequest, endpoints, format};
+use kvorum_admin_api::{
+    ByteString, ChangeKind, ErrorCode, KeyVersion, PutKeyRequest, endpoints, format,
+};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
@@ -26,14 +28,25 @@ use crate::async_value::use_async_value;
 use crate::auth::use_auth;
 use crate::components::{CommandLine, ErrorView, Field, FormError, Icon, Skeleton, SubmitButton};
 
+/// Number of changes that are searched for the author of a conflicting one.
+const CONFLICT_HISTORY: i64 = 5;
+
 #[derive(Clone, Debug, PartialEq)]
 enum EditorStep {
     /// Editing the value.
     Write,
     /// Reviewing the diff of the value to save.
     Review(Vec<u8>),
-    /// The key was modified concurrently. Holds their version and our value.
-    Conflict(Version, Vec<u8>),
+    /// The key was modified concurrently. Holds their change and our value.
+    Conflict(TheirChange, Vec<u8>),
+}
+
+/// The change that a save has run into.
+#[derive(Clone, Debug, PartialEq)]
+struct TheirChange {
+    version: Version,
+    /// Who made it; `None` if the history does not say.
+    author: Option<String>,
 }
 
 #[derive(Clone, Copy)]
@@ -146,7 +159,9 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
     move || match state.step.get() {
         EditorStep::Write => view! { <Write state save/> }.into_any(),
         EditorStep::Review(value) => view! { <Review state save value/> }.into_any(),
-        EditorStep::Conflict(theirs, ours) => view! { <Conflict state theirs ours/> }.into_any(),
+        EditorStep::Conflict(theirs, ours) => {
+            view! { <Conflict state save theirs ours/> }.into_any()
+        }
     }
 }
 
@@ -307,21 +322,38 @@ impl EditorState {
     }
 }
 
-/// Writes a key. Returns the stored version if there is a conflict.
-async fn put(mut request: PutKeyRequest, lease: LeaseChoice) -> Result<Option<Version>, ApiError> {
+/// Writes a key. Returns the other change if there is a conflict.
+async fn put(
+    mut request: PutKeyRequest,
+    lease: LeaseChoice,
+) -> Result<Option<TheirChange>, ApiError> {
     request.lease = lease.resolve().await?;
     let conflict = match api::call(endpoints::PutKey, &request).await {
         Err(error) if error.code == Some(ErrorCode::Conflict) => error,
         other => return other.map(|_| None),
     };
 
-    let theirs = version(&request.key.bytes(), None, request.replace_masked).await?;
-    theirs.map(Some).ok_or(ApiError {
+    let key = request.key.bytes();
+    let theirs = version(&key, None, request.replace_masked).await?;
+    let version = theirs.ok_or(ApiError {
         message:
             "this key already exists and its value is masked; open the key and reveal it to edit it"
                 .to_owned(),
         ..conflict
-    })
+    })?;
+
+    // The key may have changed again since it was read.
+    let is_theirs = |change: &&KeyVersion| match change.change {
+        ChangeKind::Put { .. } => change.revision == version.revision,
+        ChangeKind::Delete => version.revision == 0,
+    };
+    let history = api::history(&key, CONFLICT_HISTORY).await?;
+    let author = history
+        .versions
+        .iter()
+        .find(is_theirs)
+        .map(|change| change.author.to_string());
+    Ok(Some(TheirChange { version, author }))
 }
 
 /// Renders a note on how the text represents the value, or the switch for indenting compact JSON.
@@ -511,30 +543,39 @@ fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl I
 }
 
 /// Conflict step: their change and ours, each diffed against the common base.
+///
+/// Continuing to edit keeps that base, so every save returns here. Only "Overwrite" writes over their change.
 #[component]
-fn Conflict(state: EditorState, theirs: Version, ours: Vec<u8>) -> impl IntoView {
+fn Conflict(
+    state: EditorState,
+    save: Callback<Vec<u8>>,
+    theirs: TheirChange,
+    ours: Vec<u8>,
+) -> impl IntoView {
+    let TheirChange {
+        version: theirs,
+        author,
+    } = theirs;
     let base = state.base.get_untracked();
+    let author = author.unwrap_or_else(|| "another client".to_owned());
+    let revision = format::signed(theirs.revision);
     let message = match theirs.revision {
-        revision if base.revision == 0 && state.is_new() => format!(
-            "This key already exists (revision {}).",
-            format::signed(revision)
-        ),
-        0 => "This key was deleted while you were editing it.".to_owned(),
-        revision => format!(
-            "This key was modified at revision {} while you were editing it.",
-            format::signed(revision)
+        0 => format!("This key was deleted by {author} while you were editing it."),
+        _ if base.revision == 0 && state.is_new() => {
+            format!("This key already exists. It was written by {author} at revision {revision}.")
+        }
+        _ => format!(
+            "This key was modified by {author} at revision {revision} while you were editing it."
         ),
     };
 
     let before = base.clone();
     let original = Notation::of(&base.value).write(&base.value);
-    let new_base = theirs.clone();
-
-    // Rebase on their version: the next review diffs against it, and the save expects its revision.
-    let continue_editing = move |_| {
+    let (new_base, value) = (theirs.clone(), ours.clone());
+    let overwrite = move |_| {
         state.base.set(new_base.clone());
         state.base_key.set(state.key());
-        state.step.set(EditorStep::Write);
+        save.run(value.clone());
     };
 
     view! {
@@ -545,9 +586,12 @@ fn Conflict(state: EditorState, theirs: Version, ours: Vec<u8>) -> impl IntoView
             <h3>"Your change"</h3>
             <ValueDiff before=base after=state.edited(ours) label="Your change"/>
             <details><summary>"Original value"</summary><pre tabindex="0">{original}</pre></details>
+            <p class="muted small">"Overwrite saves your value as it is. To keep their change, add it to yours first."</p>
+            <FormError failure=state.failure/>
             <div class="form-buttons">
                 <Discard state/>
-                <button class="primary" on:click=continue_editing>"Continue editing"</button>
+                <button class="destructive" disabled=state.busy on:click=overwrite>"Overwrite"</button>
+                <button class="primary" disabled=state.busy on:click=move |_| state.step.set(EditorStep::Write)>"Continue editing"</button>
             </div>
         </div>
     }
