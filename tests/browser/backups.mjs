@@ -87,29 +87,29 @@ await check("backs up on request and downloads the snapshot", async () => {
 });
 
 await check("finds the deleted prefix", async () => {
-  await follow("Undelete keys");
-  await button("Show keys").click();
+  await follow("Browse keys");
   await follow("app/");
+  await page.getByText(/Viewing the backups as of revision/).waitFor();
   await follow("config/");
-  await page.getByText("Deleted", { exact: true }).first().waitFor();
   await capture("deleted");
   await follow("Show before deletion");
-  await button(`Restore: ${PREFIX}billing`).waitFor();
+  await follow("billing");
+  await button("Compare and restore…").waitFor();
   await capture("browse");
 });
 
 await check("restores the prefix, except a key that changed after the preview", async () => {
-  await button("Restore prefix").click();
-  await button("Restore 7 keys").waitFor();
-  await dialog.getByLabel("Overwrite keys that exist").check();
-  await dialog.getByText("7 to create, 1 to overwrite, 0 unchanged").waitFor();
+  await button("Roll back to this…").click();
+  await button("Roll back 8 keys").waitFor();
   await capture("preview");
   await change("key", { key: bytes(`${PREFIX}mailer`), value: bytes("newer"), expected_revision: 0 });
-  await button("Restore 8 keys").click();
-  await dialog.getByText("Restore finished: 6 created, 1 overwritten.").waitFor();
-  await dialog.getByText(`${PREFIX}mailer`).waitFor();
+  await button("Roll back 8 keys").click();
+  await button("Preview again").click();
+  await field("Include mailer").uncheck();
+  await button("Roll back 7 keys").click();
+  await dialog.getByText("Done: 1 overwritten, 6 created.").waitFor();
   await capture("result");
-  await button("Done").click();
+  await button("Close").click();
 
   const value = async (name) => (await page.request.get(`${base}/admin/v1/key/value?key=${PREFIX}${name}`)).text();
   expect((await value("checkout")).includes("checkout:2.0.8"), "the last version was not restored");

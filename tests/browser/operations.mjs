@@ -207,7 +207,7 @@ await step("connects an application whose snippet works", "connect", async () =>
 });
 
 // This comes first, because the backups are still small and quick to open.
-await step("undeletes an application's prefix after a compaction", "undeleted", async () => {
+await step("restores an application's prefix after a compaction", "undeleted", async () => {
   const puts = Array.from({ length: 120 }, (_, number) => `put /billing/customers/${number} name-${number}\n`);
   await asApplication("etcdctl txn", `\n${puts.join("")}\n\n`);
   await asApplication("etcdctl del --prefix /billing/customers/");
@@ -218,11 +218,10 @@ await step("undeletes an application's prefix after a compaction", "undeleted", 
   await submit("Compact");
 
   await follow("Events");
-  await follow("Undelete", page.getByRole("row", { name: /keys deleted 120 keys .* billing/ }));
-  await page.getByRole("heading", { name: /from the backups$/ }).waitFor();
-  await button("Restore prefix").click();
-  await button("Restore 120 keys").click();
-  await button("Done").click();
+  await follow("Roll back", page.getByRole("row", { name: /keys deleted 120 keys .* billing/ }));
+  await page.getByRole("heading", { name: /of the backups$/ }).waitFor();
+  await button("Roll back 120 keys").click();
+  await button("Close").click();
   expect((await asApplication("etcdctl get /billing/customers/7")).includes("name-7"), "the key is missing");
   await follow("Events");
   await follow("All types");

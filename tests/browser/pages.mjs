@@ -33,7 +33,7 @@ const PAGES = {
   Storage: "/storage",
   "Disk metrics": "/storage/disks",
   Members: "/members",
-  Undelete: "/keys/undelete",
+  Changes: "/keys/changes",
   Account: "/account",
 };
 const ROOT_PAGES = {

@@ -38,11 +38,11 @@ export async function checkPrefixes(browser, base, capture) {
       mimeType: "application/json",
       buffer: Buffer.from(file),
     });
-    await panel.getByText("Import preview: 1,200 new.").waitFor();
+    await page.getByText("Too large for one transaction").waitFor();
     const auditResult = await capture("prefix-import");
-    await button("Import keys.jsonl").click();
-    await page.getByRole("dialog").getByRole("button", { name: "Import", exact: true }).click();
-    await panel.getByText("Import: 1,200 written.").waitFor();
+    await button("Import 1,200 keys").click();
+    await page.getByText("Done: 1,200 created.").waitFor();
+    await button("Close").click();
     await panel.getByText("1,200 keys at revision").waitFor();
     return auditResult;
   });
@@ -92,13 +92,16 @@ export async function checkPrefixes(browser, base, capture) {
     await confirm.click();
     await panel.getByText("1,200 deleted.").waitFor();
     await panel.getByText("No keys.", { exact: true }).waitFor();
-    await link("Undelete").click();
-    await page.waitForFunction((prefix) => document.querySelector("#backup-prefix")?.value === prefix, PREFIX);
-    await page.getByRole("row", { name: /many\/ root Undelete from the history/ }).getByRole("link").click();
-    await button("Restore prefix").click();
-    await dialog.getByRole("button", { name: "Restore", exact: true }).click();
-    await page.getByText("1,200 written.").waitFor();
-    await capture("undelete");
+
+    // The import and the deletion may be one entry.
+    const [{ revision }] = await (await page.request.get(`${base}/admin/v1/keys/deletions`)).json();
+    await link("Changes").click();
+    await button("Roll back to a time…").click();
+    await field("Go back to").selectOption("A revision");
+    await field("Revision").fill(`${revision}`);
+    await button("Preview").click();
+    await button("Roll back 1,200 keys").click();
+    await page.getByText("Done: 1,200 created.").waitFor();
     await page.goto(`${base}/keys?prefix=${PREFIX}&whole=1`);
     await panel.getByText("1,200 keys at revision").waitFor();
     expect((await exported()) === file, "the restored keys have different values");

@@ -228,7 +228,7 @@ await check("manual search understands everyday phrasings", async () => {
     ["How do I add a node?", "Add a member"],
     ["lost quorum", "Recover from a lost majority"],
     ["rotating the CA", "Rotate the root CA"],
-    ["accidentally deleted keys", "Undelete keys"],
+    ["accidentally deleted keys", "Restore deleted keys"],
   ]) {
     await page.goto(`${base}/manual`);
     await page.getByRole("searchbox").fill(query);

@@ -1,4 +1,4 @@
-// Lists watches by key and by client, cancels one, and tests the live tail. Requires a signed-in administrator.
+// Lists watches by key and by client, cancels one, and follows changes. Requires a signed-in administrator.
 
 import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
@@ -172,39 +172,18 @@ export async function checkWatches(browser, base, capture) {
     }
   });
 
-  await check("streams events with diffs", async () => {
-    await client.put("live/config", "limit: 10\nopen: true\n");
-    await link("Live tail").click();
+  await check("shows the changes to a prefix live, with diffs", async () => {
+    await page.goto(`${base}/keys/changes`);
     await page.getByLabel("Prefix", { exact: true }).fill("live/");
     await page.keyboard.press("Enter");
-    await page.waitForURL(/tail=live\//);
-    const status = page.getByRole("status", { name: "Live tail" });
-    await status.getByText("Live", { exact: true }).waitFor();
+    await page.getByText("No changes found.").waitFor();
     await client.put("other", "not here");
-    await client.put("live/config", "limit: 20\nopen: true\n");
-    await client.put("live/<b>bold</b>", "\u0000<script>");
-    const list = page.getByRole("list", { name: "Events, newest first" });
-    const changed = list.getByRole("button", { name: /live\/config/ });
-    await changed.click();
-    await list.locator("del").getByText("limit: 10").waitFor();
-    await list.locator("ins").getByText("limit: 20").waitFor();
-    await list.getByText("live/<b>bold</b>").waitFor();
+    await client.put("live/<b>bold</b>", "<script>");
+    const list = page.getByRole("list", { name: "Changes, newest first" });
+    await list.getByText("<b>bold</b>").waitFor();
+    await page.locator("ins").getByText("<script>").waitFor();
     expect(!(await list.innerText()).includes("other"), "a key outside of the prefix is shown");
-    return [await capture("live-tail"), await narrow("live-tail")].join("; ");
-  });
-
-  await check("pauses and filters the live tail", async () => {
-    const list = page.getByRole("list", { name: "Events, newest first" });
-    await button("Pause").click();
-    await client.put("live/late", "while paused");
-    await button("Resume (1 new)").waitFor();
-    expect(!(await list.innerText()).includes("live/late"), "the list moves during a pause");
-    await button("Resume (1 new)").click();
-    await list.getByText("live/late").waitFor();
-    await page.getByLabel("Filter", { exact: true }).fill("while paused");
-    await list.getByText("live/config").waitFor({ state: "detached" });
-    await page.keyboard.press("Tab");
-    await page.waitForURL(/find=while%20paused/);
+    return [await capture("changes"), await narrow("changes")].join("; ");
   });
 
   await page.goto(base);

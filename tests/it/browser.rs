@@ -115,6 +115,20 @@ fn cluster_ca_pages() {
         .arg(screenshots()));
 }
 
+/// The script starts the demo itself.
+#[test]
+#[ignore = "slow tier"]
+fn rolls_back_the_demos_deployment() {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    run(scripts
+        .node("changes.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts, kills and restarts the members itself.
 #[test]
 #[ignore = "slow tier"]

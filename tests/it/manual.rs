@@ -24,7 +24,7 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 31] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 30] = [
     "backup-and-recovery.md",
     "backup/lost-majority.md",
     "backup/replace-member.md",
@@ -42,7 +42,6 @@ const PAGES_WITHOUT_COMMANDS: [&str; 31] = [
     "guides/sizing.md",
     "health-checks.md",
     "index.md",
-    "keys.md",
     "metrics.md",
     "performance.md",
     "project/compatibility.md",

@@ -276,6 +276,9 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     assert!(session.ok("keys export motd").contains("hello"));
     assert!(session.ok("keys history motd").contains("hello"));
     session.ok("keys import /dev/null");
+    assert!(session.ok("keys changes").contains("motd"));
+    session.ok("keys copy motd greeting --yes");
+    session.ok("keys rename greeting welcome --dry-run");
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 

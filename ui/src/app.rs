@@ -14,10 +14,10 @@ use crate::api;
 use crate::auth::{AuthContext, use_auth};
 use crate::live_context::{LiveContext, use_live};
 use crate::pages::{
-    AccountPage, ApplicationsPage, BackupsPage, CertificatesPage, ClientsPage, DiskPage,
-    EventsPage, KeysPage, LatencyPage, LeasesPage, LoginPage, LogsPage, MembersPage, MetricsPage,
-    NotFoundPage, NotificationsPage, OverviewPage, RecoveryPage, SettingsPage, SetupPage,
-    SnapshotPage, StoragePage, UndeletePage, UpgradePage, UsersPage, WatchesPage,
+    AccountPage, ApplicationsPage, BackupsPage, CertificatesPage, ChangesPage, ClientsPage,
+    DiskPage, EventsPage, KeysPage, LatencyPage, LeasesPage, LoginPage, LogsPage, MembersPage,
+    MetricsPage, NotFoundPage, NotificationsPage, OverviewPage, RecoveryPage, SettingsPage,
+    SetupPage, SnapshotPage, StoragePage, UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
 use crate::shell::{CommandPalette, IdleTopBar, Nav, OtherConsoles, ShortcutDialog, TopBar};
@@ -166,7 +166,7 @@ fn page(path: &str) -> AnyView {
     match path.trim_end_matches('/') {
         "" => view! { <OverviewPage/> }.into_any(),
         "/keys" => view! { <KeysPage/> }.into_any(),
-        "/keys/undelete" => view! { <UndeletePage/> }.into_any(),
+        "/keys/changes" => view! { <ChangesPage/> }.into_any(),
         "/watches" => view! { <WatchesPage/> }.into_any(),
         "/leases" => view! { <LeasesPage/> }.into_any(),
         "/members" => view! { <MembersPage/> }.into_any(),

@@ -54,6 +54,17 @@ pub(crate) fn moment(unix_ms: i64) -> String {
     format!("{day} {time}")
 }
 
+/// Returns the time of day, preceded by the date unless it is today.
+pub(crate) fn short(unix_ms: u64) -> String {
+    let (day, time) = day_and_time(unix_ms.cast_signed());
+    let (today, _) = day_and_time(js_sys::Date::now() as i64);
+    if day == today {
+        time
+    } else {
+        format!("{day} {time}")
+    }
+}
+
 /// Error for a date field, into which no offset can be typed.
 pub(crate) const UNCLEAR_TIME: &str =
     "Daylight saving time skips or repeats this time. Switch to UTC to select it.";

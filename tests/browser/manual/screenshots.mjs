@@ -71,6 +71,14 @@ async function tour(page, { link, password }, demo) {
   await button("Sign in").click();
   await page.getByRole("heading", { level: 1, name: "Overview" }).waitFor();
 
+  await open("/keys/changes?prefix=/config/");
+  await page.getByRole("link", { name: /deploy/ }).click();
+  await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
+  await capture(page, "images/changes.png");
+  await button("Roll back to before this…").click();
+  await button("Roll back 4 keys").click();
+  await button("Close").click();
+
   await open("/keys?prefix=/config/&key=/config/checkout");
   await page.getByRole("link", { name: "Edit", exact: true }).click();
   await field("Value").fill((await field("Value").inputValue()).replace('"retries": 3', '"retries": 5'));
@@ -84,13 +92,6 @@ async function tour(page, { link, password }, demo) {
   await page.getByRole("button", { name: "/flags/*", exact: true }).click();
   await sleep(SPARKLINE_MS);
   await capture(page, "images/watches.png");
-
-  await page.getByRole("link", { name: "Live tail" }).click();
-  await field("Prefix").fill("/inventory/");
-  await page.keyboard.press("Enter");
-  await page.waitForURL(/tail=.*inventory/);
-  await page.getByRole("list", { name: "Events, newest first" }).getByRole("button").nth(12).waitFor();
-  await capture(page, "images/live-tail.png");
 
   await open("/leases");
   await page.getByRole("link", { name: "/services/till/till-1" }).waitFor();

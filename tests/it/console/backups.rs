@@ -121,16 +121,21 @@ fn restores_deleted_prefix_after_compaction() {
 
     let request = json!({"revision": written});
     let view = post_ok(&mut browser, "backups/view", &request)["view"].clone();
-    let mut request = json!({"view": view, "key": prefix, "is_prefix": true, "overwrite": true});
+    put(&mut browser, "app/newer", "new", &json!(0));
+    let request = json!({"source": {"backup": view}, "key": prefix, "is_prefix": true, "overwrite": true, "prune": true});
     let preview = until(|| {
-        let response = browser.post("/admin/v1/backups/restore/preview", &request);
+        let response = browser.post("/admin/v1/keys/plan", &request);
         (response.status == 200)
             .then_some(response.body)
             .ok_or(response.text)
     });
     assert_eq!(
-        (&preview["create"], &preview["overwrite"]),
-        (&json!(2), &json!(2))
+        (
+            &preview["create"],
+            &preview["overwrite"],
+            &preview["delete"]
+        ),
+        (&json!(2), &json!(2), &json!(1))
     );
     let shown = preview.to_string();
     assert!(
@@ -141,10 +146,13 @@ fn restores_deleted_prefix_after_compaction() {
     // One key is changed and another is created after the preview.
     put(&mut browser, "app/b", "later", &latest);
     put(&mut browser, "app/c", "later", &json!(0));
-    request["expected_revision"] = preview["expected_revision"].clone();
-    post_ok(&mut browser, "backups/restore", &request);
-    let skipped = json!(["app/b", "app/c"].map(bytes));
-    assert_eq!(finished(&mut browser)["keys"], skipped);
+    let mut request = json!({"plan": request, "expected_revision": preview["expected_revision"]});
+    post_ok(&mut browser, "keys/apply", &request);
+    let modified = json!(["app/b", "app/c"].map(bytes));
+    assert_eq!(finished(&mut browser)["keys"], modified);
+    request["exclude"] = modified;
+    post_ok(&mut browser, "keys/apply", &request);
+    assert_eq!(finished(&mut browser)["deleted"], 1);
 
     let export = browser.get("/admin/v1/keys?prefix=app/").text;
     assert_eq!(export.matches("\"later\"").count(), 2, "{export}");

@@ -95,14 +95,7 @@ fn large_deletions_are_events_that_can_be_undone() {
         let deletion = &event["deletion"];
         assert_eq!(deletion["prefix"]["text"], prefix);
 
-        let undo = json!({"prefix": deletion["prefix"], "revision": deletion["revision"]});
-        member.admin("POST /admin/v1/keys/restore", Some(&undo));
-        until(|| {
-            let change = get(&member, "keys/bulk");
-            (change["state"] == "done")
-                .then_some(())
-                .ok_or(change.to_string())
-        });
+        member.run_ok(&["keys", "restore", prefix, "--prefix", "--yes"]);
     }
     assert_eq!(member.run_ok(&["keys", "export"]), before);
     assert_eq!(get(&member, "keys/deletions"), json!([]));
@@ -125,7 +118,7 @@ fn edited_export_overwrites_only_on_request() {
         assert!(
             member
                 .run_ok(&["keys", "import", &file, "--dry-run"])
-                .contains("would change: app/limit")
+                .contains("Overwrite  app/limit")
         );
 
         member.run_ok(&["keys", "import", &file, "--overwrite"]);
@@ -134,6 +127,34 @@ fn edited_export_overwrites_only_on_request() {
             format!("'app/limit': '{value}'\n")
         );
     }
+
+    // Only --prune deletes, and `keys changes` says how to take that back.
+    let run = |line: &str| member.run_ok(&line.split(' ').collect::<Vec<_>>());
+    let from_etcdctl = run("get app/ --prefix -w json");
+    fs::write(&file, from_etcdctl).expect("the directory is writable");
+    run("put app/extra 1");
+    run(&format!("keys import {file} --overwrite"));
+    run("keys restore app/ --prefix --revision 2 --overwrite --yes");
+    assert_eq!(run("keys export"), "'app/extra': '1'\n'app/limit': '10'\n");
+
+    let prune = format!("keys import {file} --prefix app/ --prune");
+    assert!(
+        !member
+            .run_cli(&prune.split(' ').collect::<Vec<_>>())
+            .status
+            .success()
+    );
+    run(&format!("{prune} --yes"));
+    assert_eq!(run("keys export"), "'app/limit': '10'\n");
+
+    let too_early = member.run_cli(&[
+        "keys", "restore", "app/", "--prefix", "--at", "1d", "--prune", "--yes",
+    ]);
+    assert!(!too_early.status.success(), "{too_early:?}");
+    let changes = run("keys changes app/ --since 10m");
+    let (_, advice) = changes.trim_end().rsplit_once("kvorum ").expect(&changes);
+    run(&format!("{advice} --yes"));
+    assert!(!run("keys export").contains("app/limit"));
 }
 
 #[test]

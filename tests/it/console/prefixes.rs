@@ -65,8 +65,10 @@ fn restores_deleted_prefix() {
         assert_eq!(browser.post("/admin/v1/login", &login).status, 200);
 
         let deletion = &browser.get("/admin/v1/keys/deletions").body[0];
-        let request = json!({"prefix": deletion["prefix"], "revision": deletion["revision"]});
-        assert_eq!(browser.post("/admin/v1/keys/restore", &request).status, 200);
+        let plan = json!({"key": deletion["prefix"], "is_prefix": true, "source": {"revision": deletion["revision"]}});
+        let revision = &browser.post("/admin/v1/keys/plan", &plan).body["expected_revision"];
+        let request = json!({"plan": plan, "expected_revision": revision});
+        assert_eq!(browser.post("/admin/v1/keys/apply", &request).status, 200);
         assert_eq!(finished(&mut browser)["created"], keys);
         assert_eq!(compare(&mut browser), [json!(0), json!(keys)]);
     }

@@ -40,8 +40,10 @@ const IDS: [&str; 4] = [LEASE, "1", "8e9e05c52164694d", "0"];
 const NUMBERS: [i64; 9] = [-1, 0, 1, 2, 3, 4, 5, 6, 99_999];
 /// These routes could end the session or lock the user out. They have their own tests.
 const EXCLUDED_ROUTES: [&str; 4] = ["/login", "/logout", "/password", "/setup"];
-/// Cluster-wide metrics. They are open to all users and vary with time and host.
-const METRIC_ROUTES: [&str; 9] = [
+/// Cluster-wide metrics, which are open to all users, and changes that are grouped by time. Both vary with time and host.
+const METRIC_ROUTES: [&str; 11] = [
+    "keys/changes",
+    "keys/changes/entry",
     "overview",
     "availability",
     "health",

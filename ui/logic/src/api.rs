@@ -21,6 +21,15 @@ impl ApiError {
         }
     }
 
+    /// Creates the error for an operation that the member has reported as failed, or that cannot succeed.
+    pub fn unprocessable(message: impl Into<String>) -> Self {
+        Self {
+            code: Some(ErrorCode::Unprocessable),
+            message: message.into(),
+            request_id: None,
+        }
+    }
+
     /// Creates the error for a request that got no response. Browsers do not reveal why a request failed, so
     /// their error is of no use to a person.
     pub fn unreachable() -> Self {

@@ -2,6 +2,7 @@
 
 use std::fmt::Write;
 
+use kvorum_admin_api::backups::OpenBackupRequest;
 use kvorum_admin_api::{KeyOutline, base64};
 
 use crate::text::bytes;
@@ -20,6 +21,8 @@ pub struct KeysUrl {
     pub flat: bool,
     /// Revision of the listing, or `None` for the latest.
     pub revision: Option<i64>,
+    /// Point of the backups that is listed instead of the store.
+    pub backup: Option<OpenBackupRequest>,
     /// Start of the page, as returned by the server, or any key as URL-safe base64.
     pub cursor: Option<String>,
     /// Number of entries between the cursor and the start of the page.
@@ -49,26 +52,36 @@ pub struct KeysUrl {
 impl KeysUrl {
     /// Parses the query. Invalid parameters are ignored.
     pub fn parse(get: impl Fn(&str) -> Option<String>) -> Self {
-        let bytes_param = |name: &str| {
-            let decoded = get(&format!("{name}64")).and_then(|decoded| base64::decode(&decoded));
-            decoded
-                .or_else(|| get(name).map(String::into_bytes))
-                .filter(|bytes| !bytes.is_empty())
-        };
-
         let revision = |name: &str| get(name)?.parse().ok().filter(|revision| *revision > 0);
         let count = |name: &str| get(name).and_then(|count| count.parse().ok());
+        let prefix = bytes_param(&get, "prefix").unwrap_or_default();
+        let cursor = get("cursor").filter(|cursor| !cursor.is_empty());
+        if get("backup").is_some() {
+            return Self {
+                prefix,
+                cursor,
+                key: bytes_param(&get, "key"),
+                backup: Some(OpenBackupRequest {
+                    unix_ms: revision("time"),
+                    revision: revision("rev"),
+                    timeline: get("timeline"),
+                }),
+                ..Self::default()
+            };
+        }
+
         Self {
-            prefix: bytes_param("prefix").unwrap_or_default(),
+            prefix,
             flat: get("view").as_deref() == Some("flat"),
             revision: revision("rev"),
-            cursor: get("cursor").filter(|cursor| !cursor.is_empty()),
+            backup: None,
+            cursor,
             after: count("after").unwrap_or_default(),
             skipped: count("skip").unwrap_or_default(),
             find: get("find").filter(|text| !text.is_empty()),
             in_values: get("in").as_deref() == Some("values"),
             bulk_actions: get("whole").is_some(),
-            key: bytes_param("key"),
+            key: bytes_param(&get, "key"),
             history: get("tab").as_deref() == Some("history"),
             format: get("as").and_then(|name| ValueFormat::named(&name)),
             at: revision("at"),
@@ -85,6 +98,17 @@ impl KeysUrl {
             query.push("view=flat".to_owned());
         }
 
+        if let Some(point) = &self.backup {
+            query.push("backup=1".to_owned());
+            query.extend(point.revision.map(|revision| format!("rev={revision}")));
+            query.extend(point.unix_ms.map(|unix_ms| format!("time={unix_ms}")));
+            query.extend(
+                point
+                    .timeline
+                    .as_deref()
+                    .map(|id| format!("timeline={}", escape(id))),
+            );
+        }
         query.extend(self.revision.map(|revision| format!("rev={revision}")));
         query.extend(
             self.cursor
@@ -127,6 +151,7 @@ impl KeysUrl {
             prefix: prefix.to_vec(),
             flat: self.flat,
             revision: self.revision,
+            backup: self.backup.clone(),
             ..Self::default()
         }
     }
@@ -256,8 +281,14 @@ impl KeysUrl {
     pub fn latest(&self) -> Self {
         Self {
             revision: None,
+            backup: None,
             ..self.first_page()
         }
+    }
+
+    /// Returns `true` if the listing shows the store's latest revision.
+    pub const fn is_live(&self) -> bool {
+        self.revision.is_none() && self.backup.is_none()
     }
 
     /// Returns the revision at which the selected key is read.
@@ -297,8 +328,16 @@ pub fn escape(text: &str) -> String {
     escaped
 }
 
+/// Reads what [`push_bytes_param`] has written.
+pub(crate) fn bytes_param(get: impl Fn(&str) -> Option<String>, name: &str) -> Option<Vec<u8>> {
+    let decoded = get(&format!("{name}64")).and_then(|encoded| base64::decode(&encoded));
+    decoded
+        .or_else(|| get(name).map(String::into_bytes))
+        .filter(|bytes| !bytes.is_empty())
+}
+
 /// Appends a byte string to the query, as text if possible and otherwise as base64.
-fn push_bytes_param(name: &str, value: &[u8], query: &mut Vec<String>) {
+pub(crate) fn push_bytes_param(name: &str, value: &[u8], query: &mut Vec<String>) {
     if value.is_empty() {
         return;
     }
@@ -354,6 +393,7 @@ mod tests {
             find: Some("a&b = ü".into()),
             in_values: true,
             bulk_actions: true,
+            backup: None,
             key: Some(b"app/\xff\x00".to_vec()),
             history: true,
             format: Some(ValueFormat::Hex),

@@ -10,6 +10,7 @@
 pub mod api;
 pub mod async_value;
 pub mod auth;
+pub mod changes_url;
 pub mod charts;
 pub mod components;
 pub mod icons;
@@ -24,4 +25,3 @@ pub mod shell;
 pub mod shortcuts;
 pub mod text;
 pub mod time_zone;
-pub mod undelete_url;

@@ -48,7 +48,7 @@ const fn root(path: &'static str, name: &'static str, place: Place) -> PageInfo 
 pub(crate) static PAGES: &[PageInfo] = &[
     page("/", "Overview", Menu("Overview", IconName::Gauge, "o")),
     page("/keys", "Keys", Menu("Keys", IconName::Key, "k")),
-    page("/keys/undelete", "Undelete", Tab),
+    page("/keys/changes", "Changes", Tab),
     page("/watches", "Watches", Menu("Watches", IconName::Eye, "w")),
     page("/leases", "Leases and locks", Menu("Leases and locks", IconName::Hourglass, "l")),
     page("/members", "Members", Menu("Members", IconName::Members, "m")),
@@ -81,8 +81,6 @@ pub const SECTIONS: [(&str, &str); 3] = [
 /// URL and label of each tab of the pages that have several, or whose name would repeat the heading.
 const VIEWS: &[(&str, &str)] = &[
     ("/keys", "Browse"),
-    ("/watches", "Watched keys"),
-    ("/watches?tail=", "Live tail"),
     ("/leases", "Leases"),
     ("/leases?view=locks", "Locks"),
     ("/members", "Status"),

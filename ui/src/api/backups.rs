@@ -1,16 +1,19 @@
 //! Backup requests.
 
+use std::cell::RefCell;
 use std::time::Duration;
 
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::backups::{
-    BackupListing, BackupTestRequest, BackupTestResult, BackupViewStatus, NewRecoveryKey,
+    BackupListing, BackupTestRequest, BackupTestResult, BackupViewRef, NewRecoveryKey,
+    OpenBackupRequest,
 };
 use kvorum_admin_api::queries::{BackupFileQuery, BackupKeysQuery, BackupViewQuery};
 use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
-use kvorum_admin_api::{BulkChange, Empty, StopBulkChangeRequest, base64, endpoints};
+use kvorum_admin_api::{Empty, base64, endpoints};
 use kvorum_ui_logic::api::ApiError;
 use leptos::prelude::set_timeout;
+use leptos::task::spawn_local;
 use wasm_bindgen::JsValue;
 use wasm_bindgen_futures::JsFuture;
 
@@ -57,10 +60,56 @@ pub(crate) fn download_href(name: &str) -> String {
     })
 }
 
-/// Returns the progress of opening a backup.
-pub(crate) async fn view_status(view: &str) -> Result<BackupViewStatus, ApiError> {
-    let view = view.to_owned();
-    call(endpoints::GetBackupView, &BackupViewQuery { view }).await
+/// Backup that is open on the member.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct OpenBackup {
+    pub(crate) view: String,
+    pub(crate) revision: i64,
+}
+
+thread_local! {
+    /// The point that was opened last, and its view.
+    static OPENED: RefCell<Option<(OpenBackupRequest, String)>> = const { RefCell::new(None) };
+}
+
+/// Opens the backups at a point, and waits until they can be read. That can take minutes, so the view is used again
+/// until another point is opened, or the member closes it for being idle.
+pub(crate) async fn open(point: &OpenBackupRequest) -> Result<OpenBackup, ApiError> {
+    let opened = OPENED.with_borrow(Clone::clone);
+    if let Some((_, view)) = opened.filter(|(opened, _)| opened == point)
+        && let Ok(backup) = wait_until_open(view).await
+    {
+        return Ok(backup);
+    }
+
+    close();
+    let view = call(endpoints::OpenBackup, point).await?.view;
+    OPENED.set(Some((point.clone(), view.clone())));
+    wait_until_open(view).await
+}
+
+/// Closes the backup that was opened last.
+pub(crate) fn close() {
+    if let Some((_, view)) = OPENED.take() {
+        // If this fails, the member closes it once it is idle.
+        spawn_local(async { drop(call(endpoints::CloseBackup, &BackupViewRef { view }).await) });
+    }
+}
+
+async fn wait_until_open(view: String) -> Result<OpenBackup, ApiError> {
+    loop {
+        let query = BackupViewQuery { view: view.clone() };
+        let status = call(endpoints::GetBackupView, &query).await?;
+        match (status.revision, status.error) {
+            (Some(revision), _) => return Ok(OpenBackup { view, revision }),
+            (None, None) => next_poll().await,
+            (None, Some(error)) => {
+                return Err(ApiError::unprocessable(format!(
+                    "failed to open the backup: {error}"
+                )));
+            }
+        }
+    }
 }
 
 /// Returns one page of the folders and keys in an open backup.
@@ -75,9 +124,4 @@ pub(crate) async fn keys(
         cursor: cursor.to_owned(),
     };
     call(endpoints::ListBackupKeys, &query).await
-}
-
-/// Stops a restore.
-pub(crate) async fn stop_restore(number: i64) -> Result<Option<BulkChange>, ApiError> {
-    call(endpoints::StopBulkChange, &StopBulkChangeRequest { number }).await
 }

@@ -41,7 +41,8 @@ pub(crate) use members::{change_member, dismiss_lockout, lockout_review};
 pub(crate) use metrics::{metrics_history, prefix_usage};
 pub(crate) use notifications::{remove_channel, test_channel};
 pub(crate) use settings::update_cluster_config;
-pub(crate) use watches::{cancel_watch, stream_error};
+pub(crate) use watches::cancel_watch;
+use watches::stream_error;
 pub(crate) use workflows::delete_application;
 
 /// Page size of a key listing.

@@ -5,14 +5,7 @@ use leptos::prelude::*;
 
 /// Renders the user's name, or what happened instead. The tooltip has the full description.
 pub(crate) fn author_badge(author: &ChangeAuthor) -> AnyView {
-    let name = match author {
-        ChangeAuthor::Client { user } | ChangeAuthor::LeaseRevoked { user } => {
-            user.as_deref().unwrap_or("anonymous")
-        }
-        ChangeAuthor::Local => "local",
-        ChangeAuthor::LeaseExpired => "lease expired",
-        ChangeAuthor::NotRecorded => "imported",
-    };
+    let name = author.name();
     let title = format!("Changed by {author}");
     view! { <span class="badge author" data-level="neutral" title=title>{name.to_owned()}</span> }
         .into_any()

@@ -1,7 +1,9 @@
 //! Page heading with its tabs and its primary action.
 
 use kvorum_admin_api::Overview;
-use kvorum_ui_logic::charts::chart_span::{keep_span, replace_parameters};
+use kvorum_ui_logic::changes_url::{self, ChangesUrl};
+use kvorum_ui_logic::charts::chart_span::keep_span;
+use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::page_list::{self, PageInfo, Place};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
@@ -35,11 +37,14 @@ pub(crate) fn PageHeader(
     let rights = use_auth().rights();
     let (query, search) = (use_query(), location.search);
     let tab = move |(url, label): (&'static str, &'static str)| {
-        let href = move || match query.with(|query| query.get("prefix")) {
-            Some(prefix) if url == "/keys/undelete" => {
-                replace_parameters(url, "", &[("prefix", Some(&prefix))])
+        let href = move || {
+            // The tabs of Keys show the same folder.
+            let folder = || query.with(ChangesUrl::parse).prefix;
+            match url {
+                "/keys" => KeysUrl::default().under(&folder()).href(),
+                changes_url::PATH => ChangesUrl::under(&folder()).href(),
+                _ => keep_span(url, &search.get()),
             }
-            _ => keep_span(url, &search.get()),
         };
         let is_current =
             move || view.map(|view| view.get()).or(page.map(|page| page.path)) == Some(url);

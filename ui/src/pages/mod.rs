@@ -31,7 +31,7 @@ pub(crate) use backups::{BackupsPage, SnapshotPage};
 pub(crate) use certificates::CertificatesPage;
 pub(crate) use clients::ClientsPage;
 pub(crate) use events::EventsPage;
-pub(crate) use keys::{KeysPage, UndeletePage};
+pub(crate) use keys::{ChangesPage, KeysPage};
 pub(crate) use leases::LeasesPage;
 pub(crate) use login::LoginPage;
 pub(crate) use logs::LogsPage;

@@ -1,4 +1,4 @@
-//! Backup status and contents, the connection test, browsing, and restoring keys.
+//! Backup status and contents, the connection test, and browsing.
 
 use serde::{Deserialize, Serialize};
 
@@ -285,93 +285,6 @@ pub struct BackupEntry {
     pub bytes: u64,
     /// Start of the value; `None` for a folder, a deleted key or a masked value.
     pub value: Option<String>,
-}
-
-/// Request to preview or run the restore of keys from an open backup into the running cluster.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(deny_unknown_fields)]
-pub struct RestoreKeysRequest {
-    /// ID of the open backup. Ignored with `revision`.
-    #[serde(default)]
-    pub view: String,
-    /// Revision in the store's own history, to restore from instead of a backup.
-    #[serde(default)]
-    #[cfg_attr(feature = "openapi", schema(minimum = 1))]
-    pub revision: Option<i64>,
-    /// The key, or the prefix of the keys.
-    pub key: ByteString,
-    /// True if `key` is a prefix.
-    pub is_prefix: bool,
-    /// True to also replace the values of existing keys. By default only missing keys are written. Ignored by the preview.
-    #[serde(default)]
-    pub overwrite: bool,
-    /// `expected_revision` of the preview; keys that changed after it are skipped. Ignored by the preview.
-    #[serde(default)]
-    pub expected_revision: i64,
-}
-
-/// Effect of restoring a key.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum RestoreAction {
-    /// The key does not exist in the cluster.
-    Create,
-    /// The key has another value in the cluster.
-    Overwrite,
-    /// The key has the same value in the cluster.
-    Unchanged,
-    /// The key had a lease. It is not restored, because it would never expire.
-    SkipLeased,
-}
-
-impl RestoreAction {
-    /// Returns the name for display.
-    #[must_use]
-    pub const fn label(self, is_overwriting: bool) -> &'static str {
-        match self {
-            Self::Create => "Create",
-            Self::Overwrite if is_overwriting => "Overwrite",
-            Self::Overwrite => "Keep current",
-            Self::Unchanged => "Unchanged",
-            Self::SkipLeased => "Skip (leased)",
-        }
-    }
-}
-
-/// What a restore of keys would do. Keys that are not in the backup are never deleted.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct RestorePreview {
-    /// Revision of the cluster that the backup was compared with.
-    pub expected_revision: i64,
-    /// Number of keys to create.
-    pub create: u64,
-    /// Number of keys to overwrite.
-    pub overwrite: u64,
-    /// Number of keys that need no change.
-    pub unchanged: u64,
-    /// Number of keys that are skipped because they had a lease.
-    pub leased: u64,
-    /// The first keys of each action, overwritten keys first.
-    pub keys: Vec<RestorePreviewKey>,
-}
-
-/// Key in a [`RestorePreview`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct RestorePreviewKey {
-    /// The key.
-    pub key: ByteString,
-    /// Effect of the restore.
-    pub action: RestoreAction,
-    /// True if the values are not shown, because the key lies under a masked prefix.
-    pub is_masked: bool,
-    /// Start of the value in the backup.
-    pub backup_value: Option<String>,
-    /// Start of the value in the cluster.
-    pub current_value: Option<String>,
 }
 
 #[cfg(test)]

@@ -1,18 +1,18 @@
-//! Bulk operations: prefix deletion, restore and import.
+//! Bulk operations: deleting a prefix, and applying a [plan](crate::plan).
 
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;
+use crate::plan::KeyPlan;
 
-/// Request to delete or restore all keys with a prefix.
+/// Request to delete all keys with a prefix.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct BulkChangeRequest {
     /// Prefix of the keys; empty for all.
     pub prefix: ByteString,
-    /// For a deletion, the revision that the user read; keys modified since are skipped. For a restore, the revision to
-    /// restore from.
+    /// Revision that the user read; keys modified since are skipped.
     #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub revision: i64,
 }
@@ -33,11 +33,14 @@ pub struct StopBulkChangeRequest {
 pub enum BulkChangeKind {
     /// Deletes the keys with a prefix.
     Delete,
-    /// Recreates the keys with a prefix that existed at an earlier revision and no longer do. Keys that had a lease are
-    /// skipped, because they would never expire.
+    /// Writes keys as they were at an earlier revision.
     Restore,
-    /// Writes a key, or the keys with a prefix, from a backup. Keys that had a lease count as unchanged.
+    /// Writes keys as they are in a backup.
     RestoreBackup,
+    /// Copies keys to other names.
+    Copy,
+    /// Moves keys to other names.
+    Rename,
     /// Compares a file with the store without changing anything.
     Compare,
     /// Writes the keys of a file.
@@ -69,16 +72,16 @@ pub struct BulkChange {
     pub started_unix_ms: u64,
     /// Type of the operation.
     pub kind: BulkChangeKind,
-    /// Prefix of the keys; empty for a file.
+    /// The key or the prefix that is written.
     pub prefix: ByteString,
-    /// For a deletion, the revision at its start, from which it can be undone. For a restore, the source revision. For
-    /// a file, the revision it was compared with.
+    /// For a deletion, the revision at its start, from which it can be undone. For a restore, the source revision.
+    /// Otherwise, the revision that the source was compared with.
     pub revision: i64,
     /// Current state.
     pub state: BulkChangeState,
     /// Error message if the operation failed; otherwise empty.
     pub error: String,
-    /// Progress, in keys, or bytes of a file.
+    /// Progress of a deletion in keys, or of a file in bytes. The progress of a plan is the number of written keys.
     pub done: u64,
     /// Final value of `done`; 0 if unknown.
     pub total: u64,
@@ -86,7 +89,7 @@ pub struct BulkChange {
     pub created: u64,
     /// Number of keys whose value was replaced.
     pub replaced: u64,
-    /// Number of deleted keys.
+    /// Number of deleted keys, without the old names of a rename.
     pub deleted: u64,
     /// Number of keys that needed no change.
     pub unchanged: u64,
@@ -94,6 +97,17 @@ pub struct BulkChange {
     pub skipped: u64,
     /// Some of the skipped keys; for a comparison, some of those that would be replaced.
     pub keys: Vec<ByteString>,
+    /// Result of a comparison; only in the response to its request.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub plan: Option<KeyPlan>,
+}
+
+impl BulkChange {
+    /// Returns the number of keys that were created, replaced or deleted.
+    #[must_use]
+    pub const fn written(&self) -> u64 {
+        self.created + self.replaced + self.deleted
+    }
 }
 
 /// Large deletion that has not been undone. Undoing it needs its revision in the history or in the backups.

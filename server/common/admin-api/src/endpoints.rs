@@ -8,8 +8,9 @@ use crate::applications::{
 use crate::availability::Availability;
 use crate::backups::{
     BackupListing, BackupOverview, BackupTestRequest, BackupTestResult, BackupViewRef,
-    BackupViewStatus, NewRecoveryKey, OpenBackupRequest, RestoreKeysRequest, RestorePreview,
+    BackupViewStatus, NewRecoveryKey, OpenBackupRequest,
 };
+use crate::changes::{ChangeCheck, ChangeDetail, ChangeList};
 use crate::endpoint::{Download, Endpoint, Events, Input, Route, endpoints};
 use crate::events::EventList;
 use crate::health::{DismissAdviceRequest, HealthCheck};
@@ -19,11 +20,12 @@ use crate::members::{
     RelocateRequest,
 };
 use crate::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest, SavedChannel};
+use crate::plan::{ApplyPlanRequest, KeyPlan, PlanRequest};
 use crate::queries::{
-    AccessQuery, AuditQuery, BackupFileQuery, BackupKeysQuery, BackupViewQuery, CompactionQuery,
-    CrlQuery, EventsQuery, ExportQuery, HistoryQuery, ImportQuery, KeyQuery, KeysQuery,
-    LeasesQuery, LogQuery, PrefixQuery, ReviewQuery, RevisionQuery, SearchQuery, SessionQuery,
-    TailQuery, TrafficQuery, ValueQuery,
+    AccessQuery, AuditQuery, BackupFileQuery, BackupKeysQuery, BackupViewQuery, ChangeCheckQuery,
+    ChangeQuery, ChangesQuery, CompactionQuery, CrlQuery, EventsQuery, ExportQuery, HistoryQuery,
+    ImportQuery, KeyQuery, KeysQuery, LeasesQuery, LogQuery, PrefixQuery, ReviewQuery,
+    RevisionQuery, SearchQuery, SessionQuery, TrafficQuery, ValueQuery,
 };
 use crate::recovery::RecoveryPlan;
 use crate::settings::{ClusterConfig, UpdateConfigRequest};
@@ -36,15 +38,17 @@ use crate::{
     HistoryResponse, IssueCertificateRequest, IssuedCertificate, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport,
     LockReport, LogPage, LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent,
-    PrefixDeletion, PutKeyRequest, RecentChange, RevisionTime, RevocationList, RevocationTarget,
+    PrefixDeletion, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
     RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
     SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary,
-    StatusReport, StopBulkChangeRequest, StorageUsage, TailMessage, TrafficReport, UserChange,
-    UsersResponse, WatchReport,
+    StatusReport, StopBulkChangeRequest, StorageUsage, TrafficReport, UserChange, UsersResponse,
+    WatchReport,
 };
 
 /// The member may have to wait for a remote backup target.
 const BACKUP_TIMEOUT_S: u64 = 300;
+/// A plan compares all selected keys before it responds.
+const PLAN_TIMEOUT_S: u64 = 600;
 /// The response follows the last key of the file.
 const IMPORT_TIMEOUT_S: u64 = 3600;
 
@@ -194,10 +198,6 @@ endpoints! {
     CloseBackup: Post "/backups/view/close" (BackupViewRef) -> Empty, timeout_s(BACKUP_TIMEOUT_S);
     /// One page of folders and keys in an open backup
     ListBackupKeys: Get "/backups/keys" (BackupKeysQuery) -> BackupListing, timeout_s(BACKUP_TIMEOUT_S);
-    /// Compares keys in an open backup, or at a past revision, with the store
-    PreviewRestore: Post "/backups/restore/preview" (RestoreKeysRequest) -> RestorePreview, timeout_s(BACKUP_TIMEOUT_S);
-    /// Restores a key or prefix from an open backup, or from a past revision
-    RestoreKeys: Post "/backups/restore" (RestoreKeysRequest) -> Option<BulkChange>, timeout_s(BACKUP_TIMEOUT_S);
 
     // Notifications
     /// Notification channels and history
@@ -242,12 +242,18 @@ endpoints! {
     DeletePrefix: Post "/keys/delete" (BulkChangeRequest) -> Option<BulkChange>;
     /// Large deletions that were not undone, newest first
     ListDeletions: Get "/keys/deletions" (Empty) -> Vec<PrefixDeletion>;
-    /// Restores the keys with a prefix from an earlier revision
-    RestorePrefix: Post "/keys/restore" (BulkChangeRequest) -> Option<BulkChange>;
+    /// Compares keys with a past revision, a backup or other keys, and returns the writes that would make them equal
+    PlanKeys: Post "/keys/plan" (PlanRequest) -> KeyPlan, timeout_s(PLAN_TIMEOUT_S);
+    /// Starts applying a plan, as a bulk operation
+    ApplyPlan: Post "/keys/apply" (ApplyPlanRequest) -> Option<BulkChange>;
     /// Compares a file of keys with the store, or imports it
     ImportKeys: Upload "/keys/import" (ImportQuery) -> Option<BulkChange>, timeout_s(IMPORT_TIMEOUT_S);
-    /// Keys that were changed last, newest first
-    ListRecentChanges: Get "/keys/recent" (Empty) -> Vec<RecentChange>;
+    /// Who changed the keys under a prefix, newest first
+    ListChanges: Get "/keys/changes" (ChangesQuery) -> ChangeList, compressed;
+    /// One entry of the changes, with its values before and after
+    GetChange: Get "/keys/changes/entry" (ChangeQuery) -> ChangeDetail;
+    /// Whether keys under a prefix have changed after a revision
+    CheckChanges: Get "/keys/changes/check" (ChangeCheckQuery) -> ChangeCheck;
     /// One key with its value, or null if it does not exist
     GetKey: Get "/key" (ValueQuery) -> Option<KeyDetail>;
     /// Writes a key unless it was modified since it was read
@@ -274,8 +280,6 @@ endpoints! {
     ListWatches: Get "/watches" (Empty) -> Vec<MemberReport<WatchReport>>, compressed;
     /// Cancels a watch
     CancelWatch: Post "/watches/cancel" (CancelWatchRequest) -> Empty;
-    /// Live changes to a key or prefix
-    TailKeys: Get "/watches/tail" (TailQuery) -> Events<TailMessage>;
 
     // Users and applications
     /// Users and roles

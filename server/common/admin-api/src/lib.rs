@@ -74,7 +74,7 @@ pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
     ChangeAuthor, ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
-    RecentChange, RevisionTime,
+    RevisionTime, changes, plan,
 };
 pub use kvorum_types::{ClusterId, Date, LeaseId, MemberId, ParseTimeError, Timestamp};
 pub use leases::{
@@ -100,10 +100,7 @@ pub use users::{
     AccessDecision, AccessResponse, GrantedAccess, KeyPermission, KeyRange, RolePermission,
     RoleSummary, UserChange, UserSummary, UsersResponse,
 };
-pub use watches::{
-    CancelWatchRequest, TailEvent, TailMessage, ValuePreview, WatchClient, WatchReport,
-    WatchSummary,
-};
+pub use watches::{CancelWatchRequest, WatchClient, WatchReport, WatchSummary};
 pub use workflows::{applications, recovery, upgrade};
 
 #[cfg(test)]

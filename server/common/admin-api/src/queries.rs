@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::history::events::EventKind;
 use crate::log::LogLevel;
+use crate::{ByteString, base64};
 
 /// Result that an event must have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -288,21 +289,57 @@ pub enum FileFormat {
     Yaml,
 }
 
-/// Parameters of [`TailKeys`](crate::endpoints::TailKeys): a key or a prefix.
+/// Parameters of [`ListChanges`](crate::endpoints::ListChanges).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
-pub struct TailQuery {
-    /// A single key.
-    pub key: Option<String>,
-    /// `key` as base64.
-    #[cfg_attr(feature = "openapi", param(format = Byte))]
-    pub key64: Option<String>,
-    /// Key prefix. Without a prefix or a key, all keys are selected.
+pub struct ChangesQuery {
+    /// Key prefix. Defaults to all keys.
     pub prefix: Option<String>,
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Selects the changes of one user, or `local`, `anonymous`, `lease expired` or `imported`.
+    pub author: Option<String>,
+    /// Selects the changes before this revision: `next` from the previous page.
+    #[cfg_attr(feature = "openapi", param(minimum = 1))]
+    pub before: Option<i64>,
+    /// Maximum number of entries. Defaults to 50.
+    #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 1000))]
+    pub limit: Option<i64>,
+}
+
+/// Parameters of [`GetChange`](crate::endpoints::GetChange).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ChangeQuery {
+    /// Key prefix. Defaults to all keys.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+    /// `last_revision` of the entry.
+    #[cfg_attr(feature = "openapi", param(minimum = 1))]
+    pub revision: i64,
+}
+
+/// Parameters of [`CheckChanges`](crate::endpoints::CheckChanges).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct ChangeCheckQuery {
+    /// Key prefix. Defaults to all keys.
+    pub prefix: Option<String>,
+    /// `prefix` as base64.
+    #[cfg_attr(feature = "openapi", param(format = Byte))]
+    pub prefix64: Option<String>,
+    /// Revision that the client has seen.
+    #[cfg_attr(feature = "openapi", param(minimum = 1))]
+    pub after: i64,
+    /// Ignores new values of existing keys in subfolders, which a listing with the delimiter `/` does not show.
+    #[serde(default)]
+    pub shallow: bool,
 }
 
 /// Parameters of [`ExplainAccess`](crate::endpoints::ExplainAccess): a user, and a key or a prefix.
@@ -354,13 +391,31 @@ pub struct SearchQuery {
 #[serde(deny_unknown_fields)]
 pub struct ImportQuery {
     /// Revision returned by a previous comparison. If omitted, the file is only compared.
-    #[cfg_attr(feature = "openapi", param(minimum = 0))]
+    #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub expected_revision: Option<i64>,
+    /// Also deletes the keys with the prefix that the file lacks. Requires a prefix.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub prune: bool,
+    /// Keys to leave out of the import, as base64 and separated by commas.
+    pub exclude64: Option<String>,
     /// Prefix that all keys of the file must have.
     pub prefix: Option<String>,
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+}
+
+impl ImportQuery {
+    /// Returns the query that applies a plan, given its revision and the keys to leave out.
+    #[must_use]
+    pub fn applying(self, expected_revision: i64, excluded: &[ByteString]) -> Self {
+        let excluded = excluded.iter().map(|key| base64::encode_url(&key.bytes()));
+        Self {
+            expected_revision: Some(expected_revision),
+            exclude64: excluded.reduce(|list, key| format!("{list},{key}")),
+            ..self
+        }
+    }
 }
 
 /// Parameters of [`GetKey`](crate::endpoints::GetKey) and [`DownloadValue`](crate::endpoints::DownloadValue).

@@ -1,4 +1,4 @@
-//! Watches of all clients, and the live tail of a key or prefix.
+//! Watches of all clients.
 
 use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
@@ -90,46 +90,4 @@ pub struct CancelWatchRequest {
     pub member_id: MemberId,
     /// ID of the watch.
     pub id: String,
-}
-
-/// Message of `TailKeys`. One is sent every few seconds even without events.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct TailMessage {
-    /// Events since the last message, oldest first.
-    pub events: Vec<TailEvent>,
-    /// Number of earlier events that were dropped because there were too many.
-    pub skipped: u64,
-}
-
-/// Change of a key.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct TailEvent {
-    /// Revision of the change.
-    pub revision: i64,
-    /// The key.
-    pub key: ByteString,
-    /// The new value; `None` if the key was deleted.
-    pub value: Option<ValuePreview>,
-    /// The previous value; `None` if the key did not exist.
-    pub previous: Option<ValuePreview>,
-    /// True if both values are withheld because the key is masked.
-    pub is_masked: bool,
-    /// For a Kubernetes object, the fields that changed, or its kind and name.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub decoded: Option<String>,
-}
-
-/// Start of a value.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct ValuePreview {
-    /// The value, or its start if it is large.
-    pub start: ByteString,
-    /// Size of the full value, in bytes.
-    pub bytes: u64,
-    /// The full value as YAML, if it is a Kubernetes object of moderate size.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub yaml: Option<String>,
 }

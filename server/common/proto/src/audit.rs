@@ -118,6 +118,8 @@ operations! {
     KeysDeleted "keys deleted",
     PrefixDeleted "prefix deleted",
     PrefixRestored "prefix restored",
+    KeysCopied "keys copied",
+    KeysRenamed "keys renamed",
     FileCompared "file compared",
     FileImported "file imported",
     ValueRevealed "value revealed",

@@ -1,9 +1,10 @@
-//! Bulk operations: deleting a prefix and restoring it. Imports also use `BulkPermit` and `Batch`.
+//! Bulk operations: deleting a prefix, and the `BulkPermit` and `Batch` with which a plan is applied.
 //!
-//! A member runs one bulk operation at a time, in small transactions so that other clients are served in between. The
-//! operation continues if the client disconnects, until it finishes, is stopped, or the user's session ends. Its start
-//! and end are recorded in the audit log.
+//! A member runs one bulk operation at a time, in transactions of the size that any client may send. The operation
+//! continues if the client disconnects, until it finishes, is stopped, or the user's session ends. Its start and end are
+//! recorded in the audit log.
 
+use kvorum_admin_api::plan::TxnSize;
 use kvorum_admin_api::{
     BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, ErrorCode, format,
 };
@@ -25,10 +26,6 @@ use crate::text::quote;
 
 /// Longest prefix that is recorded for undo, in bytes. Limited because every member keeps the audit log in memory.
 const RECORDED_PREFIX_BYTES: usize = 1024;
-/// Maximum number of keys per transaction.
-const BATCH_KEYS: usize = 100;
-/// Total value size at which a transaction is submitted, in bytes.
-const BATCH_BYTES: usize = 256 * 1024;
 /// Number of keys per listing page.
 const PAGE_KEYS: usize = 1000;
 /// Maximum number of keys listed in an operation's status.
@@ -91,6 +88,7 @@ impl BulkPermit {
             unchanged: 0,
             skipped: 0,
             keys: Vec::new(),
+            plan: None,
         };
         *latest = LatestChange {
             change: Some(change),
@@ -143,8 +141,9 @@ impl BulkPermit {
         self.report_key(key);
     }
 
-    /// Counts an applied change.
-    fn count(&self, applied: &KeyChange) {
+    /// Counts an applied step.
+    fn count(&self, step: &Step) {
+        let applied = &step.change;
         self.update(|change| match (&applied.value, applied.expected_revision) {
             (None, _) => change.deleted += 1,
             (Some(_), 0) => change.created += 1,
@@ -302,11 +301,10 @@ pub async fn stop(
     .await
 }
 
-/// Starts to delete or restore a prefix in the background, and returns the initial status.
-pub async fn start(
+/// Starts to delete a prefix in the background, and returns the initial status.
+pub async fn delete_prefix(
     admin: Admin,
     requester: Requester,
-    kind: BulkChangeKind,
     request: BulkChangeRequest,
 ) -> Result<Option<BulkChange>, AdminError> {
     let prefix = decode_bytes("prefix", &request.prefix)?;
@@ -317,20 +315,8 @@ pub async fn start(
         )));
     }
 
-    let read_revision = if kind == BulkChangeKind::Restore {
-        revision
-    } else {
-        0
-    };
-    let outline = admin
-        .store
-        .outline(
-            requester.actor.auth_info.clone(),
-            &prefix,
-            b"",
-            read_revision,
-        )
-        .await?;
+    let auth_info = requester.actor.auth_info.clone();
+    let outline = admin.store.outline(auth_info, &prefix, b"", 0).await?;
     if revision > outline.current {
         return Err(StoreError::FutureRevision.into());
     }
@@ -340,7 +326,7 @@ pub async fn start(
     let permit = BulkPermit::acquire(
         &admin,
         requester,
-        kind,
+        BulkChangeKind::Delete,
         &prefix,
         outline.revision,
         outline.entries,
@@ -354,11 +340,7 @@ pub async fn start(
 
     let state = permit.status();
     tokio::spawn(Admission::current().scope(async move {
-        let store = &admin.store;
-        let result = match kind {
-            BulkChangeKind::Restore => restore_keys(store, &permit, &prefix, revision).await,
-            _ => delete_keys(store, &permit, &prefix, revision).await,
-        };
+        let result = delete_keys(&admin.store, &permit, &prefix, revision).await;
         permit.finish_and_record(&result).await
     }));
     Ok(state)
@@ -369,6 +351,8 @@ const fn audit_operation(kind: BulkChangeKind) -> AuditOperation {
         BulkChangeKind::Delete => AuditOperation::PrefixDeleted,
         BulkChangeKind::Restore => AuditOperation::PrefixRestored,
         BulkChangeKind::RestoreBackup => AuditOperation::KeysRestoredFromBackup,
+        BulkChangeKind::Copy => AuditOperation::KeysCopied,
+        BulkChangeKind::Rename => AuditOperation::KeysRenamed,
         BulkChangeKind::Compare => AuditOperation::FileCompared,
         BulkChangeKind::Import => AuditOperation::FileImported,
     }
@@ -381,10 +365,22 @@ async fn delete_keys(
     prefix: &[u8],
     seen: i64,
 ) -> Result<(), StoreError> {
-    let mut pages = KeyPages::new(prefix, 0);
-    let mut batch = Batch::default();
-    while let Some(keys) = pages.next(store, permit).await? {
-        for ListedKey { pair: kv, .. } in keys {
+    let mut batch = Batch::skipping_conflicts(permit);
+    let mut next = Some(Vec::new());
+    while let Some(from) = next
+        && permit.should_continue()?
+    {
+        let request = PrefixListingRequest {
+            prefix: prefix.to_vec(),
+            from,
+            limit: PAGE_KEYS,
+            ..PrefixListingRequest::default()
+        };
+        let page = store.list(permit.author(), request).await?;
+        let listed = page.entries.len() as u64;
+        next = page.next;
+
+        for ListedKey { pair: kv, .. } in listed_keys(page.entries) {
             if kv.mod_revision > seen {
                 permit.skip(&kv.key);
                 continue;
@@ -395,166 +391,160 @@ async fn delete_keys(
                 value: None,
                 expected_revision: kv.mod_revision,
             };
-            batch.add(store, permit, change).await?;
+            batch.add(change.into()).await?;
         }
+        permit.update(|change| change.done += listed);
     }
 
-    batch.apply(store, permit).await
+    batch.finish().await
 }
 
-/// Recreates the keys under `prefix` as of `revision`, except those that exist or had a lease.
-async fn restore_keys(
-    store: &KeyStore,
-    permit: &BulkPermit,
-    prefix: &[u8],
-    revision: i64,
-) -> Result<(), StoreError> {
-    let auth_info = permit.author();
-    let mut pages = KeyPages::new(prefix, revision);
-    let mut batch = Batch::default();
-    while let Some(keys) = pages.next(store, permit).await? {
-        for listed in keys {
-            let kv = &listed.pair;
-            if store
-                .get(auth_info.clone(), kv.key.to_vec(), 0)
-                .await?
-                .found
-                .is_some()
-            {
-                permit.update(|change| change.unchanged += 1);
-                continue;
-            }
+/// Change of one key, which is never split between transactions.
+#[derive(Clone, Debug)]
+pub struct Step {
+    pub change: KeyChange,
+    /// For a rename, the deletion of the old key.
+    pub removal: Option<KeyChange>,
+}
 
-            // Without its lease, a lock or election key would never expire.
-            if kv.lease != 0 {
-                permit.skip(&kv.key);
-                continue;
-            }
-
-            let change = KeyChange {
-                key: kv.key.to_vec(),
-                value: Some(
-                    store
-                        .full_value(auth_info.clone(), listed, revision)
-                        .await?
-                        .into(),
-                ),
-                expected_revision: 0,
-            };
-            batch.add(store, permit, change).await?;
-        }
+impl Step {
+    /// Returns the puts and deletes.
+    pub fn changes(&self) -> impl Iterator<Item = &KeyChange> {
+        std::iter::once(&self.change).chain(&self.removal)
     }
 
-    batch.apply(store, permit).await
+    /// Returns its share of a transaction.
+    #[must_use]
+    pub fn size(&self) -> TxnSize {
+        self.changes().map(KeyChange::size).sum()
+    }
 }
 
-/// Paginated listing of the keys under a prefix.
-struct KeyPages {
-    /// Request for the next page; `None` after the last one.
-    request: Option<PrefixListingRequest>,
-    /// Number of keys in the previous page.
-    listed: u64,
-}
-
-impl KeyPages {
-    fn new(prefix: &[u8], revision: i64) -> Self {
-        let request = PrefixListingRequest {
-            prefix: prefix.to_vec(),
-            limit: PAGE_KEYS,
-            revision,
-            ..PrefixListingRequest::default()
-        };
+impl From<KeyChange> for Step {
+    fn from(change: KeyChange) -> Self {
         Self {
-            request: Some(request),
-            listed: 0,
+            change,
+            removal: None,
         }
-    }
-
-    /// Counts the previous page as done and returns the next; `None` at the end or if a stop was requested.
-    async fn next(
-        &mut self,
-        store: &KeyStore,
-        permit: &BulkPermit,
-    ) -> Result<Option<Vec<ListedKey>>, StoreError> {
-        if !permit.should_continue()? {
-            return Ok(None);
-        }
-
-        permit.update(|change| change.done += self.listed);
-        let Some(request) = self.request.take() else {
-            return Ok(None);
-        };
-
-        let page = store.list(permit.author(), request.clone()).await?;
-        self.request = page
-            .next
-            .map(|from| PrefixListingRequest { from, ..request });
-        let keys: Vec<ListedKey> = listed_keys(page.entries).collect();
-        self.listed = keys.len() as u64;
-        Ok(Some(keys))
     }
 }
 
-/// Changes collected for the next transaction.
-#[derive(Debug, Default)]
-pub struct Batch {
-    changes: Vec<KeyChange>,
-    value_bytes: usize,
+/// Writes steps in as few transactions as possible. No key is written that was modified since it was read.
+pub struct Batch<'a> {
+    permit: &'a BulkPermit,
+    steps: Vec<Step>,
+    size: TxnSize,
+    /// True while one modified key would reject all steps.
+    is_atomic: bool,
 }
 
-impl Batch {
-    /// Adds a change, and applies the batch once it is full.
-    pub async fn add(
-        &mut self,
-        store: &KeyStore,
-        permit: &BulkPermit,
-        change: KeyChange,
-    ) -> Result<(), StoreError> {
-        self.value_bytes += change.value.as_ref().map_or(0, Vec::len);
-        self.changes.push(change);
-        if self.changes.len() >= BATCH_KEYS || self.value_bytes >= BATCH_BYTES {
-            self.apply(store, permit).await
-        } else {
-            Ok(())
+impl<'a> Batch<'a> {
+    /// Writes all steps or none if they fit into one transaction. Otherwise, skips those whose keys were modified.
+    #[must_use]
+    pub fn new(permit: &'a BulkPermit) -> Self {
+        Self {
+            permit,
+            steps: Vec::new(),
+            size: TxnSize::default(),
+            is_atomic: true,
         }
     }
 
-    /// Applies each change whose key is unmodified since it was read. Does nothing if a stop was requested.
+    fn skipping_conflicts(permit: &'a BulkPermit) -> Self {
+        Self {
+            is_atomic: false,
+            ..Self::new(permit)
+        }
+    }
+
+    /// Adds a step, after applying the earlier ones if it does not fit into their transaction.
     ///
     /// # Errors
-    /// Returns an error if the store is unavailable, a value is too large, or the user's session has ended.
-    pub async fn apply(&mut self, store: &KeyStore, permit: &BulkPermit) -> Result<(), StoreError> {
-        let changes = std::mem::take(self).changes;
-        if changes.is_empty() || !permit.should_continue()? {
+    /// Returns an error if the store is unavailable, a write is rejected, or the user's session has ended.
+    pub async fn add(&mut self, step: Step) -> Result<(), StoreError> {
+        let limit = self.permit.admin.store.txn_limit();
+        if !self.steps.is_empty() && !(self.size + step.size()).fits(limit) {
+            self.is_atomic = false;
+            self.apply().await?;
+        }
+
+        self.size = self.size + step.size();
+        self.steps.push(step);
+        Ok(())
+    }
+
+    /// Applies the remaining steps, unless a stop was requested.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::add`], and one if a modified key has rejected the only transaction.
+    pub async fn finish(mut self) -> Result<(), StoreError> {
+        self.apply().await
+    }
+
+    async fn apply(&mut self) -> Result<(), StoreError> {
+        let steps = std::mem::take(&mut self.steps);
+        self.size = TxnSize::default();
+        if steps.is_empty() || !self.permit.should_continue()? || self.write(&steps).await? {
             return Ok(());
         }
 
-        match store.change(&permit.requester.actor, changes.clone()).await {
-            Ok(_) => {
-                changes.iter().for_each(|change| permit.count(change));
-                return Ok(());
-            }
-            // A single change can fail the whole transaction, so retry them one by one.
-            Err(StoreError::Conflict | StoreError::TooLarge(_)) => {}
-            Err(error) => return Err(with_uncertainty(error, changes.len())),
+        if self.is_atomic {
+            return Err(self.report_conflicts(&steps));
         }
-
-        for change in changes {
-            match store
-                .change(&permit.requester.actor, vec![change.clone()])
-                .await
-            {
-                Ok(_) => permit.count(&change),
-                Err(StoreError::Conflict) => permit.skip(&change.key),
-                Err(StoreError::TooLarge(message)) => {
-                    let key = quote(&change.key);
-                    return Err(StoreError::TooLarge(format!("{key}: {message}")));
-                }
-                Err(error) => return Err(with_uncertainty(error, 1)),
+        for step in steps.chunks(1) {
+            if !self.write(step).await? {
+                self.permit.skip(&step[0].change.key);
             }
         }
-
         Ok(())
+    }
+
+    /// Submits one transaction. Returns `false` if one of its keys was modified.
+    async fn write(&self, steps: &[Step]) -> Result<bool, StoreError> {
+        let BulkPermit {
+            admin, requester, ..
+        } = self.permit;
+        let changes = steps.iter().flat_map(Step::changes).cloned().collect();
+
+        match admin.store.change(&requester.actor, changes).await {
+            Ok(_) => {
+                steps.iter().for_each(|step| self.permit.count(step));
+                Ok(true)
+            }
+            Err(StoreError::Conflict) => Ok(false),
+            // Only a transaction with a single step can exceed the limit.
+            Err(StoreError::TooLarge(message)) => {
+                let key = quote(&steps[0].change.key);
+                Err(StoreError::TooLarge(format!("{key}: {message}")))
+            }
+            Err(error) => Err(with_uncertainty(error, steps.len())),
+        }
+    }
+
+    /// Lists the modified keys in the operation's status, and returns the error.
+    fn report_conflicts(&self, steps: &[Step]) -> StoreError {
+        let store = self.permit.admin.member.store();
+        let is_modified = |change: &&KeyChange| {
+            let latest = store.index().latest(&change.key);
+            latest.map_or(0, |latest| latest.revision.main) != change.expected_revision
+        };
+        let modified: Vec<_> = steps
+            .iter()
+            .flat_map(Step::changes)
+            .filter(is_modified)
+            .collect();
+        modified
+            .iter()
+            .for_each(|change| self.permit.skip(&change.key));
+
+        let keys = match modified[..] {
+            [only] => quote(&only.key),
+            [first, ref rest @ ..] => format!("{} and {} more", quote(&first.key), rest.len()),
+            [] => "a key".to_owned(),
+        };
+        StoreError::Invalid(format!(
+            "{keys} changed after the preview, so nothing was written"
+        ))
     }
 }
 

@@ -50,8 +50,8 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
         "update rolling restart finalize rollback downgrade",
     ),
     (
-        "/keys/undelete",
-        "restore recover undo deleted prefix backup",
+        "/keys/changes",
+        "rollback revert restore recover undo undelete deleted prefix backup live tail follow diff",
     ),
 ];
 
@@ -61,7 +61,6 @@ type Action = (&'static str, &'static str, &'static str);
 /// Actions that need no root role.
 const ACTIONS: &[Action] = &[
     ("Create key", "/keys?edit=1", "new add put"),
-    ("Open live tail", "/watches?tail=", "watch follow changes"),
     (
         "Leader changes",
         "/events?kind=leader",

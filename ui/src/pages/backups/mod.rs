@@ -131,7 +131,7 @@ fn actions(
     };
 
     view! {
-        <a class="button" href="/keys/undelete">"Undelete keys"</a>
+        <a class="button" href="/keys?backup=1">"Browse keys"</a>
         <button class="primary" disabled=is_busy on:click=back_up>
             {move || if is_busy() { "Backing up…" } else { "Back up now" }}
         </button>

@@ -1,6 +1,8 @@
 //! Status of the backups, their target, and the snapshots.
 
-use kvorum_admin_api::backups::{BackupInventory, BackupOverview, BackupSnapshot, RestorableRange};
+use kvorum_admin_api::backups::{
+    BackupInventory, BackupOverview, BackupSnapshot, OpenBackupRequest, RestorableRange,
+};
 use kvorum_admin_api::{endpoints, format};
 use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_MEMBER, BACKUP_RETENTION, BACKUP_S3_ENDPOINT, BACKUP_TARGET,
@@ -9,8 +11,8 @@ use kvorum_settings::{
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::components::tile::Stat;
+use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::backups::status::assess;
-use kvorum_ui_logic::undelete_url::{Point, UndeleteUrl};
 use leptos::prelude::*;
 
 use super::{Overview, SETUP, recovery_key, select, setup};
@@ -241,10 +243,13 @@ fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {
 }
 
 fn browse_link(timeline: &str, revision: i64) -> (String, String) {
-    let url = UndeleteUrl {
-        timeline: Some(timeline.to_owned()),
-        point: Point::Revision(revision),
-        ..UndeleteUrl::default()
+    let url = KeysUrl {
+        backup: Some(OpenBackupRequest {
+            unix_ms: None,
+            revision: Some(revision),
+            timeline: Some(timeline.to_owned()),
+        }),
+        ..KeysUrl::default()
     };
     ("Browse".to_owned(), url.href())
 }

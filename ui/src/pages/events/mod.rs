@@ -9,12 +9,12 @@ use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::queries::AuditQuery;
 use kvorum_ui_logic::charts::chart_span::{ChartSpan, replace_parameters};
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
-use kvorum_ui_logic::pages::keys::undelete::UndeleteSources;
+use kvorum_ui_logic::pages::keys::past_sources::PastSources;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use super::clients::Traffic;
-use super::keys::fetch_undelete_sources;
+use super::keys::fetch_past_sources;
 use super::logs::LogExcerpt;
 use crate::api;
 use crate::auth::use_auth;
@@ -136,7 +136,7 @@ fn fetch(filter: String) -> TablesFuture {
             api::get_filtered(endpoints::ListEvents, &format!("limit={ROWS_MAX}&{filter}")).await?;
         // Only root sees deletions.
         let has_deletions = list.events.iter().any(|event| event.deletion.is_some());
-        let sources = fetch_undelete_sources(has_deletions).await?;
+        let sources = fetch_past_sources(has_deletions).await?;
 
         let mut notes = Vec::new();
         if list.is_restricted {
@@ -171,7 +171,7 @@ fn charts_link(unix_ms: u64) -> (String, String) {
     ("Charts".to_owned(), format!("/metrics?from={from}&to={to}"))
 }
 
-fn row(event: ClusterEvent, sources: &UndeleteSources) -> TableRow {
+fn row(event: ClusterEvent, sources: &PastSources) -> TableRow {
     let mut links = vec![charts_link(event.unix_ms)];
     links.extend(event.deletion.and_then(|deletion| sources.link(&deletion)));
 

@@ -61,19 +61,24 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
             .map(|href| view! { <a href=href class="button">"Next page"</a> })
     };
 
-    let is_live = move || context.url.with(|url| url.revision.is_none());
-    let revision = move || format::signed(listing.with(|listing| listing.revision));
+    let is_live = move || context.url.with(KeysUrl::is_live);
+    let revision = move || {
+        let listed = listing.with(|listing| listing.revision);
+        format::signed(context.unchanged_until.get().unwrap_or(listed))
+    };
+    // A backup has no counts or outlines of whole folders.
+    let is_store = Memo::new(move |_| context.url.with(|url| url.backup.is_none()));
 
     view! {
         <footer>
-            <span class="muted">{count}</span>
+            <span class="muted">{move || is_store.get().then(count)}</span>
             <span class="spacer"></span>
             <span class="pin" data-level=move || is_live().then_some("good")>
                 <i class="dot"></i>{move || if is_live() { "Live at revision " } else { "Revision " }}{revision}
             </span>
             {first}
             {next}
-            <JumpControls listing/>
+            <Show when=move || is_store.get()><JumpControls listing/></Show>
         </footer>
     }
 }

@@ -1,31 +1,38 @@
-//! Keys page: browses folders and keys under a prefix, with a side panel for a key, the editor or bulk actions.
+//! Keys page: browses folders and keys under a prefix, with a side panel for a key, the editor or bulk actions. Its second
+//! tab is `changes`. Every write of many keys, such as a rollback, is previewed by `plan`.
 
 mod bulk;
+mod changes;
 mod code;
 mod draft;
 mod editor;
+mod follow;
 mod history;
 mod jump_controls;
 mod lease_field;
 mod listing;
 mod masking;
 mod panel;
+mod past;
+mod plan;
 mod prefix_panel;
 mod requests;
 mod revision;
 mod rows;
 mod search;
 mod toolbar;
-mod undelete;
 mod upload;
 mod value;
 mod version_diff;
 
+use kvorum_admin_api::backups::OpenBackupRequest;
+use kvorum_admin_api::changes::common_folder;
 use kvorum_admin_api::{ByteString, ErrorCode, KeyListing};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::async_value::AsyncValue;
-use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
 use kvorum_ui_logic::pages::keys::ListingState;
+use kvorum_ui_logic::pages::keys::listing::from_backup;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
@@ -37,19 +44,22 @@ use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, EmptyView, ErrorView, Menu, PageHeader, Skeleton,
 };
-use crate::live_context::use_live;
 use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
 use editor::KeyEditor;
 use listing::Listing;
 use masking::MaskedPrefixesButton;
 use panel::KeyPanel;
+use plan::{PlanDialog, copy_form};
 use prefix_panel::PrefixPanel;
-use revision::{PastBanner, ViewAsOfButton};
+use revision::{BackupKeyPanel, PastBanner, ViewAsOfButton};
 use search::SearchResults;
 use toolbar::Toolbar;
 
-pub(crate) use undelete::{UndeletePage, fetch_undelete_sources};
+pub(crate) use changes::ChangesPage;
+pub(crate) use follow::{Watched, follow_changes};
+pub(crate) use past::fetch_past_sources;
+pub(crate) use requests::changes as fetch_changes;
 
 /// State shared by the page's components.
 #[derive(Clone, Copy)]
@@ -60,8 +70,12 @@ struct KeysContext {
     is_outdated: Memo<bool>,
     /// Incremented to repeat all requests, such as after a write.
     refresh: RwSignal<u32>,
-    /// Incremented with `refresh`, and also whenever the store changes while the page is live.
+    /// Incremented with `refresh`, and also whenever the listed keys change while the page is live.
     live_refresh: RwSignal<u32>,
+    /// Later revision at which the listing is known to be the same.
+    unchanged_until: Memo<Option<i64>>,
+    /// In a backup, the revision before keys under the prefix were deleted.
+    before_deletion: RwSignal<Option<i64>>,
     /// Masked key that the user has revealed. It is not in the URL, so that opening a link reveals nothing.
     revealed: RwSignal<Option<Vec<u8>>>,
 }
@@ -83,15 +97,19 @@ pub(crate) fn KeysPage() -> impl IntoView {
     let auth = use_auth();
     let live_refresh = RwSignal::new(0);
     let answered = RwSignal::new(None);
+    let before_deletion = RwSignal::new(None);
     let listing = use_async_value(listed, live_refresh, move |url| async move {
         auth.check_read(&url.prefix)?;
-        let page = api::keys(&url).await;
+        let page = match &url.backup {
+            Some(point) => backup_page(point, &url, before_deletion).await,
+            None => api::keys(&url).await,
+        };
         if listed.try_get_untracked().as_ref() == Some(&url) {
             answered.set(Some(url));
         }
         page
     });
-    follow_store(url, listing, refresh, live_refresh);
+    let unchanged_until = follow_store(url, listing, refresh, live_refresh);
     let revealed = RwSignal::new(None);
     provide_context(KeysContext {
         url,
@@ -99,6 +117,8 @@ pub(crate) fn KeysPage() -> impl IntoView {
         is_outdated: Memo::new(move |_| answered.get() != Some(listed.get())),
         refresh,
         live_refresh,
+        unchanged_until,
+        before_deletion,
         revealed,
     });
 
@@ -122,26 +142,19 @@ pub(crate) fn KeysPage() -> impl IntoView {
     let panel = move || match opened.get()? {
         OpenPanel::Editor => Some(view! { <KeyEditor/> }.into_any()),
         OpenPanel::Key => Some(view! { <KeyPanel/> }.into_any()),
+        OpenPanel::BackupKey => Some(view! { <BackupKeyPanel/> }.into_any()),
         OpenPanel::Prefix => Some(view! { <PrefixPanel/> }.into_any()),
     };
 
     let confirm = ConfirmContext::provide();
+    let dialog = PlanDialog::provide(refresh);
 
-    let bulk_href = move || {
-        url.with(|url| {
-            KeysUrl {
-                bulk_actions: true,
-                ..url.closed()
-            }
-            .href()
-        })
-    };
-    let new_href = move || url.with(|url| url.closed().editing().href());
+    let new_href = move || url.with(|url| in_store(url).editing().href());
     view! {
         <div class="page keys" class:opened=move || opened.with(Option::is_some)>
             <PageHeader>
                 <ViewAsOfButton/>
-                <Menu label="More actions"><a href=bulk_href>"Bulk actions"</a><MaskedPrefixesButton/></Menu>
+                <PageMenu/>
                 {auth.can_write_any().then(|| view! { <a href=new_href class="button primary">"New key"</a> })}
             </PageHeader>
             <PastBanner/>
@@ -157,42 +170,112 @@ pub(crate) fn KeysPage() -> impl IntoView {
                 {panel}
             </div>
             <ConfirmDialog confirm refresh/>
+            {dialog.view()}
         </div>
     }
 }
 
-/// Increments `live_refresh` after `refresh`, and after the store has changed unless a past revision is shown.
-///
-/// The store's revision arrives once a second, which limits the rate of requests. On a slow link, a change waits for
-/// the listing that is in flight, so requests do not pile up.
+/// Returns the listing without a side panel, and in the store rather than in a backup.
+fn in_store(url: &KeysUrl) -> KeysUrl {
+    KeysUrl {
+        backup: None,
+        ..url.closed()
+    }
+}
+
+#[component]
+fn PageMenu() -> impl IntoView {
+    let url = expect_context::<KeysContext>().url;
+    let (confirm, dialog): (ConfirmContext, PlanDialog) = (expect_context(), expect_context());
+    let auth = use_auth();
+
+    let bulk_href = move || {
+        let bulk = KeysUrl {
+            bulk_actions: true,
+            ..url.with(in_store)
+        };
+        bulk.href()
+    };
+    let can_copy = Memo::new(move |_| {
+        url.with(|url| url.is_live() && !url.prefix.is_empty()) && auth.can_write_any()
+    });
+    let can_rename = move || can_copy.get() && url.with(|url| auth.can_write(&url.prefix));
+    let copy = move |is_rename| {
+        confirm.open(copy_form(
+            dialog,
+            url.get_untracked().prefix,
+            true,
+            is_rename,
+        ))
+    };
+
+    view! {
+        <Menu label="More actions">
+            <a href=bulk_href>"Bulk actions"</a>
+            <Show when=can_rename><button on:click=move |_| copy(true)>"Rename folder…"</button></Show>
+            <Show when=move || can_copy.get()><button on:click=move |_| copy(false)>"Duplicate folder…"</button></Show>
+            <MaskedPrefixesButton/>
+        </Menu>
+    }
+    .into_any()
+}
+
+/// Returns the page that `url` selects in a backup.
+async fn backup_page(
+    point: &OpenBackupRequest,
+    url: &KeysUrl,
+    before_deletion: RwSignal<Option<i64>>,
+) -> Result<KeyListing, ApiError> {
+    let backup = api::backups::open(point).await?;
+    let cursor = url.cursor.as_deref().unwrap_or_default();
+    let page = api::backups::keys(&backup.view, &url.prefix, cursor).await?;
+
+    let _ = before_deletion.try_set(page.before_deletion);
+    Ok(from_backup(&url.prefix, backup.revision, page))
+}
+
+/// Increments `live_refresh` after `refresh`, and after the shown keys have changed unless they are those of the past.
 fn follow_store(
     url: Memo<KeysUrl>,
     listing: RwSignal<AsyncValue<KeyListing>>,
     refresh: RwSignal<u32>,
     live_refresh: RwSignal<u32>,
-) {
-    let revision = use_live().select(|overview| overview.now.store.revision);
-    let is_live = Memo::new(move |_| url.with(|url| url.revision.is_none()));
-    let is_loading = Memo::new(move |_| listing.with(|listing| listing.loading));
-
-    // The effect's value is the revision and the count of `refresh` that have been handled.
-    Effect::new(move |handled: Option<(i64, u32)>| {
-        let now = (revision.get(), refresh.get());
-        let can_follow = !is_loading.get() && is_live.get();
-        let handled = handled.unwrap_or(now);
-
-        if now.1 == handled.1 && (now.0 == handled.0 || !can_follow) {
-            return handled;
+) -> Memo<Option<i64>> {
+    Effect::new(move |before: Option<u32>| {
+        if before.is_some_and(|before| before != refresh.get()) {
+            live_refresh.update(|count| *count += 1);
         }
-        live_refresh.update(|count| *count += 1);
-        now
+        refresh.get()
     });
+
+    let watched = Memo::new(move |_| {
+        let url = url.get();
+        let (is_loading, revision) = listing.with(|listing| {
+            (
+                listing.loading,
+                listing.value.as_ref().map(|page| page.revision),
+            )
+        });
+
+        // A link can select a key that the listing does not show.
+        let key = url.key.as_deref().unwrap_or(&url.prefix);
+        let name = key.strip_prefix(&url.prefix[..]);
+        (url.is_live() && !is_loading).then(|| Watched {
+            prefix: name
+                .map_or(common_folder(&url.prefix, key), |_| &url.prefix)
+                .to_vec(),
+            is_shallow: !url.flat && name.is_some_and(|name| !name.contains(&DELIMITER)),
+            revision,
+        })
+    });
+    follow_changes(watched, live_refresh, 0)
 }
 
 /// Side panel next to the listing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum OpenPanel {
     Key,
+    BackupKey,
     Editor,
     /// Bulk actions for all keys under the prefix.
     Prefix,
@@ -202,6 +285,7 @@ impl OpenPanel {
     fn of(url: &KeysUrl) -> Option<Self> {
         match url.key {
             _ if url.edit => Some(Self::Editor),
+            Some(_) if url.backup.is_some() => Some(Self::BackupKey),
             Some(_) => Some(Self::Key),
             None => url.bulk_actions.then_some(Self::Prefix),
         }
@@ -305,7 +389,7 @@ fn NoKeys() -> impl IntoView {
             ),
         };
 
-        let can_create = url.revision.is_none() && auth.can_write(&key);
+        let can_create = url.is_live() && auth.can_write(&key);
         let action = can_create.then(|| ("Create a key", url.closed().editing().href()));
         let command = format!("kvorum put {} hello", bytes::shell_key(&key));
         view! { <EmptyView title text action command/> }

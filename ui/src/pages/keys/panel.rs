@@ -11,6 +11,7 @@ use leptos::prelude::*;
 use super::KeysContext;
 use super::history::HistorySection;
 use super::masking::MaskedValue;
+use super::plan::{PlanDialog, copy_form};
 use super::prefix_panel::describe_undo;
 use super::upload::UploadButton;
 use super::value::ValueSection;
@@ -163,10 +164,19 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
         }
     };
 
+    let dialog: PlanDialog = expect_context();
+    let copy = move |is_rename| {
+        if let Some(row) = latest.get_untracked() {
+            confirm.open(copy_form(dialog, row.key.bytes(), false, is_rename));
+        }
+    };
+
     view! {
         <Show when=move || latest.with(Option::is_some)>
             {edit}
             <Menu label="More actions for this key">
+                <button on:click=move |_| copy(true)>"Rename…"</button>
+                <button on:click=move |_| copy(false)>"Duplicate…"</button>
                 <UploadButton latest/>
                 <button class="destructive" on:click=delete>"Delete"</button>
             </Menu>

@@ -8,8 +8,10 @@ use kvorum_ui_logic::live::LiveState;
 use kvorum_ui_logic::pages::keys::prefix_panel::describe;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
+use web_sys::HtmlInputElement;
 
 use super::bulk::{Bulk, BulkView};
+use super::plan::PlanDialog;
 use super::{KeysContext, requests};
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
@@ -110,8 +112,15 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
     let is_empty = outline.lines == 0;
     let outline = StoredValue::new((prefix, outline));
     let live = use_live().live;
-    let compare = move |event| {
-        bulk.compare(&event, outline.with_value(|(prefix, _)| prefix.clone()));
+    let dialog: PlanDialog = expect_context();
+    let compare = move |event: leptos::ev::Event| {
+        let input: HtmlInputElement = event_target(&event);
+        let file = input.files().and_then(|files| files.get(0));
+        // Otherwise, selecting the same file again would not fire an event.
+        input.set_value("");
+        if let Some(file) = file {
+            dialog.import(outline.with_value(|(prefix, _)| prefix.clone()), file);
+        }
     };
 
     let delete = move |_| {
@@ -152,7 +161,7 @@ pub(super) fn describe_undo(live: &LiveState) -> &'static str {
         "Space is short, so the history may be compacted within seconds. Only a backup or an export can then bring the \
          data back."
     } else {
-        "Keys without a lease can be undeleted until the history is compacted, and later from a backup."
+        "Keys without a lease can be restored under Changes until the history is compacted, and later from a backup."
     }
 }
 

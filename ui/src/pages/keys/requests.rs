@@ -1,14 +1,15 @@
-//! Keys page requests that span many keys: search, outline, delete, restore and import.
+//! Keys page requests that span many keys: search, outline, delete and changes.
 
 use kvorum_admin_api::Endpoint as _;
-use kvorum_admin_api::queries::{ExportQuery, ImportQuery, SearchQuery};
+use kvorum_admin_api::changes::ChangeList;
+use kvorum_admin_api::queries::{ChangesQuery, ExportQuery, SearchQuery};
 use kvorum_admin_api::{
-    BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, PrefixDeletion,
-    RevisionTime, StopBulkChangeRequest, base64, endpoints,
+    BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, RevisionTime,
+    StopBulkChangeRequest, base64, endpoints,
 };
 use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::keys_url::KeysUrl;
-use web_sys::File;
 
 use crate::api;
 
@@ -60,37 +61,21 @@ pub(super) async fn stop(number: i64) -> Result<Option<BulkChange>, ApiError> {
 
 /// Starts deleting the keys under a prefix that have not been modified since `revision`.
 pub(super) async fn delete(prefix: &[u8], revision: i64) -> Result<Option<BulkChange>, ApiError> {
-    api::call(endpoints::DeletePrefix, &request(prefix, revision)).await
+    let prefix = ByteString::new(prefix);
+    api::call(
+        endpoints::DeletePrefix,
+        &BulkChangeRequest { prefix, revision },
+    )
+    .await
 }
 
-/// Starts restoring the keys under a prefix that existed at `revision` and have since been deleted.
-pub(super) async fn restore(prefix: &[u8], revision: i64) -> Result<Option<BulkChange>, ApiError> {
-    api::call(endpoints::RestorePrefix, &request(prefix, revision)).await
-}
-
-/// Returns the prefix deletions that can be undone, newest first.
-pub(super) async fn deletions() -> Result<Vec<PrefixDeletion>, ApiError> {
-    api::get(endpoints::ListDeletions).await
-}
-
-fn request(prefix: &[u8], revision: i64) -> BulkChangeRequest {
-    BulkChangeRequest {
-        prefix: ByteString::new(prefix),
-        revision,
-    }
-}
-
-/// Previews an import or, given the revision `seen` of a preview, performs it. All keys in the file must start with
-/// `prefix`.
-pub(super) async fn import(
-    file: File,
-    prefix: &[u8],
-    seen: Option<i64>,
-) -> Result<Option<BulkChange>, ApiError> {
-    let query = ImportQuery {
-        expected_revision: seen,
-        prefix: None,
-        prefix64: Some(base64::encode_url(prefix)),
+/// Returns the first page of the changes that a URL selects, or the one before a revision.
+pub(crate) async fn changes(url: &ChangesUrl, before: Option<i64>) -> Result<ChangeList, ApiError> {
+    let query = ChangesQuery {
+        prefix64: Some(base64::encode_url(&url.prefix)),
+        author: url.author.clone(),
+        before,
+        ..ChangesQuery::default()
     };
-    api::upload(endpoints::ImportKeys, &query, file).await
+    api::call(endpoints::ListChanges, &query).await
 }

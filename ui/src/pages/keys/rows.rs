@@ -33,7 +33,7 @@ pub(super) fn KeyTable(
 
     // Only the latest version of a key can be deleted.
     let selectable = Memo::new(move |_| {
-        let is_live = context.url.with(|url| url.revision.is_none());
+        let is_live = context.url.with(KeysUrl::is_live);
         let names = keys.with(|keys| keys.iter().map(|row| row.key.bytes()).collect::<Vec<_>>());
         names
             .into_iter()

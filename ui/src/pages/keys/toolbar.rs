@@ -10,24 +10,31 @@ use crate::components::{Breadcrumbs, LinkTab, LinkTabs};
 #[component]
 pub(super) fn Toolbar() -> impl IntoView {
     let context: KeysContext = expect_context();
+    let is_store = Memo::new(move |_| context.url.with(|url| url.backup.is_none()));
+    let links = Memo::new(move |_| {
+        context
+            .url
+            .with(|url| breadcrumbs(&url.prefix, |folder| url.under(folder).href()))
+    });
+    let choices = choices(context.url);
+
     view! {
         <div class="toolbar">
-            <div class="prefix key-search"><Breadcrumbs links=breadcrumbs(context.url)/><SearchBox/></div>
-            <LinkTabs label="View" choices=choices(context.url)/>
+            <div class="prefix key-search"><Breadcrumbs links/><Show when=move || is_store.get()><SearchBox/></Show></div>
+            <Show when=move || is_store.get()><LinkTabs label="View" choices/></Show>
         </div>
     }
 }
 
 /// Returns links to the parent folders.
-fn breadcrumbs(url: Memo<KeysUrl>) -> Memo<Vec<(String, String)>> {
-    Memo::new(move |_| {
-        url.with(|url| {
-            let mut links = vec![("All keys".to_owned(), url.under(b"").href())];
-            let folders = ancestors(&url.prefix).into_iter();
-            links.extend(folders.map(|(name, prefix)| (name, url.under(&prefix).href())));
-            links
-        })
-    })
+pub(super) fn breadcrumbs(prefix: &[u8], href: impl Fn(&[u8]) -> String) -> Vec<(String, String)> {
+    let mut links = vec![("All keys".to_owned(), href(b""))];
+    links.extend(
+        ancestors(prefix)
+            .into_iter()
+            .map(|(name, folder)| (name, href(&folder))),
+    );
+    links
 }
 
 fn choices(url: Memo<KeysUrl>) -> Memo<Vec<LinkTab>> {

@@ -1,5 +1,6 @@
 //! Diff between the displayed version of a key and another version.
 
+use kvorum_admin_api::changes::{KeyDiff, ValuePreview};
 use kvorum_admin_api::{ErrorCode, KeyDetail, LeaseId, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::keys_url::KeysUrl;
@@ -154,4 +155,37 @@ pub(super) fn ValueDiff(before: Version, after: Version, label: &'static str) ->
         .unwrap_or_else(|| value_text::comparable(&before.value, &after.value));
 
     view! { <Diff before after label/> }
+}
+
+/// Diffs the two versions in a response, which may be masked or cut off.
+pub(super) fn key_diff(diff: &KeyDiff) -> AnyView {
+    let note = |text: &'static str| view! { <p class="empty-text">{text}</p> }.into_any();
+    let values = || diff.before.iter().chain(&diff.after);
+    if diff.is_masked {
+        return note("This value is masked.");
+    }
+    if diff.before.is_none() && diff.after.is_none() {
+        return note("Created and deleted again.");
+    }
+
+    let is_cut = values()
+        .any(|value| value.yaml.is_none() && value.bytes > value.start.bytes().len() as u64);
+    if diff.before == diff.after && !is_cut {
+        return note("Written with the same value.");
+    }
+    if values().all(|value| value.bytes == 0) {
+        return note("Empty value.");
+    }
+
+    let version = |value: Option<&ValuePreview>| Version {
+        value: value.map(|value| value.start.bytes()).unwrap_or_default(),
+        yaml: value.and_then(|value| value.yaml.clone()),
+        ..Version::default()
+    };
+    let (before, after) = (version(diff.before.as_ref()), version(diff.after.as_ref()));
+    view! {
+        {is_cut.then(|| note("Only the start of the value is compared."))}
+        <ValueDiff before after label="Diff"/>
+    }
+    .into_any()
 }

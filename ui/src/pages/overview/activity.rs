@@ -1,11 +1,13 @@
-//! Short lists of the keys that changed last, and of the latest events.
+//! Short lists of the latest changes to keys, and of the latest events.
 
+use kvorum_admin_api::changes::ChangeEntry;
+use kvorum_admin_api::endpoints;
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
 use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::queries::EventsQuery;
-use kvorum_admin_api::{RecentChange, endpoints};
+use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::components::form::sentence;
-use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
+use kvorum_ui_logic::pages::keys::changes::{describe_constant, highlights, title};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -14,76 +16,73 @@ use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
 use crate::components::{RelativeTime, Skeleton, author_badge};
 use crate::last_response::{self, use_polled_value};
+use crate::pages::keys::{Watched, fetch_changes, follow_changes};
 
-const CHANGES_SHOWN: usize = 3;
+const CHANGES_SHOWN: usize = 5;
+const CHANGES_INTERVAL_MS: u64 = 4500;
 const EVENTS_SHOWN: usize = 5;
 const EVENTS_FETCHED: u16 = 20;
 
-/// Both lists are refreshed with the charts. The one of keys requires read access to all of them.
+/// The events are refreshed with the charts. The changes require read access to all keys.
 #[component]
 pub(super) fn Activity() -> impl IntoView {
     let refresh = expect_context::<HistoryContext>().refresh;
     view! {
-        {use_auth().can_read_all().then(|| recent_changes(refresh))}
+        {use_auth().can_read_all().then(recent_changes)}
         {events(refresh)}
     }
 }
 
-fn recent_changes(refresh: RwSignal<u32>) -> AnyView {
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListRecentChanges)
+fn recent_changes() -> AnyView {
+    let refresh = RwSignal::new(0);
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| async {
+        fetch_changes(&ChangesUrl::default(), None).await
     });
     let response = last_response::response(state);
-    let changes = Memo::new(move |_| {
-        response.get().map(|changes| {
-            changes
-                .iter()
-                .take(CHANGES_SHOWN)
-                .cloned()
-                .collect::<Vec<_>>()
+    let watched = Memo::new(move |_| {
+        (!state.with(|state| state.loading)).then(|| Watched {
+            prefix: Vec::new(),
+            is_shallow: false,
+            revision: response.get().map(|list| list.revision),
         })
     });
+    follow_changes(watched, refresh, CHANGES_INTERVAL_MS);
 
-    let row = |change: RecentChange| {
-        let key = change.key.bytes();
-        let url = KeysUrl {
-            history: true,
-            ..KeysUrl::default().under(parent(&key)).open(&key)
-        };
-        view! {
-            <li>
-                <a class="key" class:deleted=change.is_deletion href=url.href()>
-                    {bytes::escaped(&key)}{change.is_deletion.then(|| view! { <span class="sr-only">" (deleted)"</span> })}
-                </a>
-                {author_badge(&change.author)}
-                {change.unix_ms.map(|unix_ms| view! { <RelativeTime unix_ms=unix_ms.cast_signed()/> })}
-            </li>
-        }
-    };
-    let rows = move || {
-        changes
-            .get()
-            .unwrap_or_default()
-            .into_iter()
-            .map(row)
-            .collect_view()
+    let entries =
+        Memo::new(move |_| highlights(&response.get().unwrap_or_default().entries, CHANGES_SHOWN));
+    let constant = Memo::new(move |_| describe_constant(&*response.get()?, b""));
+    let constant_row = move || {
+        let (name, rate) = constant.get()?;
+        Some(
+            view! { <li><a class="key" href="/keys/changes">{name}</a><span class="muted rate-note">{rate}</span></li> },
+        )
     };
 
     view! {
-        <Show when=move || changes.get().is_some_and(|changes| !changes.is_empty())>
+        <Show when=move || !entries.with(Vec::is_empty) || constant.with(Option::is_some)>
             <section class="feed">
-                <header><h2>"Recent changes"</h2><a href="/watches?tail=">"Live tail"</a></header>
-                <ul>{rows}</ul>
+                <header><h2>"Recent changes"</h2><a href="/keys/changes">"All changes"</a></header>
+                <ul>{move || entries.get().iter().map(change_row).collect::<Vec<_>>()}{constant_row}</ul>
             </section>
         </Show>
     }
     .into_any()
 }
 
-/// Returns the folder of a key.
-fn parent(key: &[u8]) -> &[u8] {
-    let end = key.iter().rposition(|byte| *byte == DELIMITER);
-    &key[..end.map_or(0, |end| end + 1)]
+fn change_row(entry: &ChangeEntry) -> AnyView {
+    let url = ChangesUrl::under(&entry.folder.bytes()).select(Some(entry.last_revision));
+    let is_deletion = entry.deleted == entry.key_count();
+
+    view! {
+        <li>
+            <a class="key" class:deleted=is_deletion href=url.href() title=title(entry)>
+                {entry.describe_keys(b"", bytes::escaped)}{is_deletion.then(|| view! { <span class="sr-only">" (deleted)"</span> })}
+            </a>
+            {author_badge(&entry.author)}
+            {entry.last_unix_ms.map(|unix_ms| view! { <RelativeTime unix_ms=unix_ms.cast_signed()/> })}
+        </li>
+    }
+    .into_any()
 }
 
 pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {

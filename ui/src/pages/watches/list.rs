@@ -64,8 +64,7 @@ pub(super) fn WatchList() -> impl IntoView {
         view! {
             <EmptyView
                 title="No active watches"
-                text="A watch delivers each change of a key or prefix to a client. Open one here, or on a member's host:"
-                action=Some(("Open live tail", "/watches?tail=".to_owned()))
+                text="A watch delivers each change of a key or prefix to a client. Open one on a member's host:"
                 command="kvorum watch --prefix /"
             />
         }

@@ -1,11 +1,12 @@
 //! Table of watches, whose rows expand into the clients' connections.
 
+use kvorum_admin_api::ByteString;
 use kvorum_admin_api::format;
+use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::charts::plot::TimeRange;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::pages::watches::cluster::WatchLine;
 use kvorum_ui_logic::pages::watches::groups::{Grouping, Row};
-use kvorum_ui_logic::pages::watches::url::{TailRange, WatchesUrl};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -174,8 +175,8 @@ fn actions(row: Memo<Row>) -> AnyView {
     let is_root = use_auth().is_root();
     let line = Memo::new(move |_| row.with(|row| row.line.clone()));
 
-    // A group has a live tail only if all its parts watch the same.
-    let tail = Memo::new(move |_| {
+    // A group has a link to its changes only if all its parts watch the same.
+    let changes = Memo::new(move |_| {
         row.with(|row| {
             let mut lines = row
                 .line
@@ -184,7 +185,7 @@ fn actions(row: Memo<Row>) -> AnyView {
             let first = lines.next()?;
             lines
                 .all(|line| line.range == first.range)
-                .then(|| tail_href(first))?
+                .then(|| changes_href(first))?
         })
     });
     let can_cancel = Memo::new(move |_| is_root.get() && line.with(Option::is_some));
@@ -203,9 +204,9 @@ fn actions(row: Memo<Row>) -> AnyView {
     });
 
     view! {
-        <Show when=move || can_cancel.get() || tail.with(Option::is_some)>
+        <Show when=move || can_cancel.get() || changes.with(Option::is_some)>
             <Menu label>
-                {move || tail.get().map(|href| view! { <a href=href>"Open in live tail"</a> })}
+                {move || changes.get().map(|href| view! { <a href=href>"Show changes"</a> })}
                 {move || can_cancel.get().then(|| view! { <button class="destructive" on:click=cancel>"Cancel watch"</button> })}
             </Menu>
         </Show>
@@ -213,21 +214,13 @@ fn actions(row: Memo<Row>) -> AnyView {
     .into_any()
 }
 
-/// Returns the URL of the live tail of what a line watches, if that is a key or a prefix.
-fn tail_href(line: &WatchLine) -> Option<String> {
+/// Returns the URL of the changes to what a line watches, if that is a key or a prefix.
+fn changes_href(line: &WatchLine) -> Option<String> {
     let watch = &line.watch;
     let name = watch.key.bytes();
-    let is_key = match watch.range_end.as_ref().map(|end| end.bytes()) {
-        _ if watch.is_range_truncated => return None,
-        None => watch.single_keys == 0,
-        Some(end) if end == bytes::prefix_end(&name) => false,
-        Some(_) => return None,
-    };
-    Some(
-        WatchesUrl::default()
-            .follow(TailRange { name, is_key })
-            .href(),
-    )
+    let end = watch.range_end.as_ref().map(ByteString::bytes);
+    let is_prefix = end.is_none_or(|end| end == bytes::prefix_end(&name));
+    (is_prefix && !watch.is_range_truncated).then(|| ChangesUrl::under(&name).href())
 }
 
 fn confirm_cancel(line: &WatchLine) -> Confirmation {

@@ -251,7 +251,7 @@ fn list_page(
 }
 
 /// Returns the start of a value as text. Bytes that are not UTF-8 are escaped.
-pub(super) fn excerpt(value: &[u8], bytes_max: usize) -> String {
+fn excerpt(value: &[u8], bytes_max: usize) -> String {
     let start = &value[..value.len().min(bytes_max)];
     let mut text = String::new();
 

@@ -1,4 +1,4 @@
-//! Backups page: status, connection test, snapshots, browsing, and restoring keys.
+//! Backups page: status, connection test, snapshots, and browsing.
 //!
 //! A directory target may be local to the member that takes the backups, so every console reads the files through that
 //! member (`source`). They are decrypted and indexed by the console's own member (`browse`).
@@ -6,5 +6,4 @@
 
 pub(crate) mod browse;
 pub(crate) mod handlers;
-pub(crate) mod restore;
 mod source;

@@ -1,9 +1,7 @@
 //! Routes of the bulk operations.
 
 use kvorum_admin::bulk;
-use kvorum_admin_api::{
-    BulkChange, BulkChangeKind, BulkChangeRequest, Empty, StopBulkChangeRequest,
-};
+use kvorum_admin_api::{BulkChange, BulkChangeRequest, Empty, StopBulkChangeRequest};
 
 use crate::call::{Call, requester};
 use crate::error::ApiError;
@@ -36,29 +34,14 @@ pub(crate) async fn stop(
 }
 
 pub(crate) async fn delete(
-    call: Call,
-    request: BulkChangeRequest,
-) -> Result<Option<BulkChange>, ApiError> {
-    start(call, BulkChangeKind::Delete, request).await
-}
-
-pub(crate) async fn restore(
-    call: Call,
-    request: BulkChangeRequest,
-) -> Result<Option<BulkChange>, ApiError> {
-    start(call, BulkChangeKind::Restore, request).await
-}
-
-async fn start(
     Call {
         console,
         caller,
         peer,
         ..
     }: Call,
-    kind: BulkChangeKind,
     request: BulkChangeRequest,
 ) -> Result<Option<BulkChange>, ApiError> {
     let requester = requester(&console.gate, caller, peer)?;
-    Ok(bulk::start(console.admin.clone(), requester, kind, request).await?)
+    Ok(bulk::delete_prefix(console.admin.clone(), requester, request).await?)
 }

@@ -1,116 +1,91 @@
-//! Routes that change keys. Every attempted change is recorded in the audit log.
+//! Routes that list who changed what under a prefix. Each requires read access to the whole prefix.
 
-use std::sync::Arc;
+use kvorum_admin::keys::key_range::KeyInterval;
+use kvorum_admin::keys::store::blocking;
+use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::changes::{ChangeCheck, ChangeDetail, ChangeList};
+use kvorum_admin_api::queries::{ChangeCheckQuery, ChangeQuery, ChangesQuery};
 
-use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::keys::input::{decode_bytes, not_empty};
-use kvorum_admin::keys::store::KeyChange;
-use kvorum_admin::text::quote;
-use kvorum_admin_api::{DeleteKeyRequest, KeyChangeResponse, LeaseId, PutKeyRequest};
-use kvorum_member::ConnectionInfo;
-use kvorum_proto::AuditOperation;
-
-use crate::call::{Call, record, run_to_completion};
+use crate::call::Call;
 use crate::error::ApiError;
+use crate::keys::json_views;
 use crate::keys::masking::key_mask;
-use crate::login::ConsoleCaller;
-use crate::state::ConsoleState;
+use crate::web::query::Validate as _;
 
-/// Body size limit: a 1.5 MiB value in base64, plus headroom. A member that accepts larger values raises it.
-const BODY_BYTES_MAX: usize = 4 << 20;
+/// Number of keys of an entry whose values are sent, and the size limit of each value in bytes.
+const DIFFS_MAX: usize = 50;
+const VALUE_BYTES_MAX: usize = 16 * 1024;
 
-/// Returns the size limit of a request with a key and a value, in bytes.
-pub(crate) fn body_bytes_max(console: &ConsoleState) -> usize {
-    BODY_BYTES_MAX.max(console.member.request_bytes_max().saturating_mul(2))
-}
-
-pub(crate) async fn put(
+pub(crate) async fn list(
     Call {
-        console,
-        caller,
-        peer,
-        ..
+        console, caller, ..
     }: Call,
-    request: PutKeyRequest,
-) -> Result<KeyChangeResponse, ApiError> {
-    let change = KeyChange {
-        key: not_empty(decode_bytes("key", &request.key)?)?,
-        value: Some(decode_bytes("value", &request.value)?),
-        expected_revision: check_expected_revision(request.expected_revision, 0)?,
-    };
-    let lease = request.lease.map(|lease| lease.0);
+    query: ChangesQuery,
+) -> Result<ChangeList, ApiError> {
+    let request = query.validate()?;
+    let range = KeyInterval::prefix(&request.prefix);
 
-    let is_replacement = change.expected_revision != 0;
-    if is_replacement && !request.replace_masked && key_mask(&console.member).is_masked(&change.key)
-    {
-        return Err(ApiError::unprocessable(
-            "the stored value is masked; reveal it before you edit it, or set replace_masked in the request",
-        ));
-    }
-
-    apply(console, caller, peer, change, lease).await
+    let list = console
+        .store
+        .inspect(caller.auth_info(), &range, move |inspector| {
+            inspector.list_changes(&request)
+        });
+    Ok(list.await?)
 }
 
-pub(crate) async fn delete(
+pub(crate) async fn entry(
     Call {
-        console,
-        caller,
-        peer,
-        ..
+        console, caller, ..
     }: Call,
-    request: DeleteKeyRequest,
-) -> Result<KeyChangeResponse, ApiError> {
-    let change = KeyChange {
-        key: not_empty(decode_bytes("key", &request.key)?)?,
-        value: None,
-        expected_revision: check_expected_revision(request.expected_revision, 1)?,
-    };
-    apply(console, caller, peer, change, None).await
-}
+    query: ChangeQuery,
+) -> Result<ChangeDetail, ApiError> {
+    let (prefix, revision) = query.validate()?;
+    let store = &console.store;
+    let range = KeyInterval::prefix(&prefix);
 
-/// Applies and audits a change.
-async fn apply(
-    console: Arc<ConsoleState>,
-    caller: ConsoleCaller,
-    peer: ConnectionInfo,
-    change: KeyChange,
-    lease: Option<i64>,
-) -> Result<KeyChangeResponse, ApiError> {
-    let key = quote(&change.key);
-    let operation = match (&change.value, change.expected_revision) {
-        (None, _) => AuditOperation::KeyDeleted,
-        (Some(_), 0) => AuditOperation::KeyCreated,
-        (Some(_), _) => AuditOperation::KeyChanged,
-    };
+    let found = store.inspect(caller.auth_info(), &range, move |inspector| {
+        inspector.change_entry(&prefix, revision)
+    });
+    let (entry, keys) = found.await?.ok_or_else(|| {
+        let message = format!("no entry of these changes ends at revision {revision}");
+        ApiError::new(ErrorCode::NotFound, message)
+    })?;
 
-    let revision = run_to_completion(async move {
-        let changed = console
-            .store
-            .change_with_lease(&caller.actor(&peer)?, vec![change], lease)
-            .await;
-        let detail = match (&changed, lease) {
-            (Ok(revision), None) => format!("{key} at revision {revision}"),
-            (Ok(revision), Some(0)) => format!("{key} at revision {revision}, without a lease"),
-            (Ok(revision), Some(id)) => {
-                format!("{key} at revision {revision}, lease {}", LeaseId(id))
-            }
-            (Err(_), _) => key,
-        };
-        let attempt = AuditRecord { operation, detail };
-        record(&console.gate, &caller, &peer, attempt, &changed).await?;
-        Ok(changed?)
-    })
-    .await?;
-    Ok(KeyChangeResponse { revision })
-}
+    let mask = key_mask(&console.member);
+    let mut diffs = Vec::new();
+    for (key, span) in keys.into_iter().take(DIFFS_MAX) {
+        let read = |revision| store.get(caller.auth_info(), key.clone(), revision);
+        let versions = [
+            read(span.first - 1).await?.found,
+            read(span.last).await?.found,
+        ];
 
-fn check_expected_revision(revision: i64, min: i64) -> Result<i64, ApiError> {
-    if revision >= min {
-        Ok(revision)
-    } else {
-        Err(ApiError::invalid(format!(
-            "invalid expected_revision {revision}: expected the mod_revision that was read{}",
-            if min == 0 { ", or 0 for a new key" } else { "" }
-        )))
+        let is_masked = mask.is_masked(&key);
+        let diff = blocking(move || {
+            let values = versions
+                .each_ref()
+                .map(|kv| kv.as_ref().map(|kv| &kv.value[..]));
+            Ok(json_views::diff(&key, values, is_masked, VALUE_BYTES_MAX))
+        });
+        diffs.push(diff.await?);
     }
+    Ok(ChangeDetail { entry, diffs })
+}
+
+pub(crate) async fn check(
+    Call {
+        console, caller, ..
+    }: Call,
+    query: ChangeCheckQuery,
+) -> Result<ChangeCheck, ApiError> {
+    let is_shallow = query.shallow;
+    let (prefix, after) = query.validate()?;
+    let range = KeyInterval::prefix(&prefix);
+
+    let check = console
+        .store
+        .inspect(caller.auth_info(), &range, move |inspector| {
+            inspector.check_changes(&prefix, after, is_shallow)
+        });
+    Ok(check.await?)
 }

@@ -16,14 +16,37 @@ pub(super) struct FileLine {
     pub(super) lease: i64,
 }
 
-/// Unknown fields, such as those in etcdctl's output, are ignored.
+/// Key in JSON. Unknown fields, such as those in etcdctl's output, are ignored.
 #[derive(Deserialize)]
-struct JsonLine {
+pub(super) struct JsonLine {
     key: String,
-    #[serde(default)]
-    value: String,
+    /// etcdctl omits an empty value, and all values with `--keys-only`.
+    value: Option<String>,
     #[serde(default)]
     lease: i64,
+}
+
+impl JsonLine {
+    /// Returns `None` if the base64 is invalid.
+    pub(super) fn decode(self) -> Option<ParsedLine> {
+        let line = FileLine {
+            key: base64::decode(&self.key)?,
+            value: base64::decode(self.value.as_deref().unwrap_or_default())?,
+            lease: self.lease,
+        };
+        Some(ParsedLine {
+            line,
+            has_value: self.value.is_some(),
+        })
+    }
+}
+
+/// Line of an import.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ParsedLine {
+    pub(super) line: FileLine,
+    /// False if the value is empty only because the line has none.
+    pub(super) has_value: bool,
 }
 
 impl FileLine {
@@ -46,23 +69,21 @@ impl FileLine {
     }
 
     /// Parses a line in either format.
-    pub(super) fn parse(line: &[u8]) -> Option<Self> {
+    pub(super) fn parse(line: &[u8]) -> Option<ParsedLine> {
         let line = std::str::from_utf8(line).ok()?.trim();
         if line.starts_with('{') {
-            let JsonLine { key, value, lease } = serde_json::from_str(line).ok()?;
-            return Some(Self {
-                key: base64::decode(&key)?,
-                value: base64::decode(&value)?,
-                lease,
-            });
+            return serde_json::from_str::<JsonLine>(line).ok()?.decode();
         }
 
         let (key, rest) = parse_scalar(line)?;
         let (value, rest) = parse_scalar(rest.trim_start().strip_prefix(':')?.trim_start())?;
-        is_blank(rest.as_bytes()).then_some(Self {
-            key,
-            value,
-            lease: 0,
+        is_blank(rest.as_bytes()).then_some(ParsedLine {
+            line: Self {
+                key,
+                value,
+                lease: 0,
+            },
+            has_value: true,
         })
     }
 }
@@ -135,7 +156,8 @@ mod tests {
                 };
                 let text = line.write(format);
                 assert!(!text.contains('\n'), "{text}");
-                assert_eq!(FileLine::parse(text.as_bytes()), Some(line), "{text}");
+                let parsed = FileLine::parse(text.as_bytes());
+                assert_eq!(parsed.map(|parsed| parsed.line), Some(line), "{text}");
             }
         }
     }

@@ -2,17 +2,16 @@
 
 use kvorum_admin::inspect::key_search::KeySearchResult;
 use kvorum_admin::inspect::prefix_listing::KeyListingEntry;
-use kvorum_admin::inspect::{LatestChange, prefix_listing};
+use kvorum_admin::inspect::{prefix_listing, stamps};
 use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::keys::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
 use kvorum_admin::text::truncate_utf8;
+use kvorum_admin_api::changes::{KeyDiff, ValuePreview};
 use kvorum_admin_api::{
-    ByteString, ChangeAuthor, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask,
-    KeyOutline, KeySearchPage, KeySummary, KeyVersion, LeaseId, RecentChange, base64,
+    ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
+    KeySearchPage, KeySummary, KeyVersion, LeaseId, base64,
 };
 use kvorum_core::mvcc::listing_outline::ListingOutline;
-use kvorum_proto::kvorumpb::ChangeStamp;
-use kvorum_proto::kvorumpb::change_stamp::Cause;
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::keys::value_text;
@@ -21,8 +20,8 @@ use crate::keys::value_text;
 const VALUE_BYTES: usize = 256 * 1024;
 /// Value size limit in a key's history, in bytes. Enough to compare two versions.
 const HISTORY_BYTES: usize = 1024;
-/// Key size limit in the list of recent changes, in bytes.
-const RECENT_KEY_BYTES: usize = 512;
+/// Size of the largest Kubernetes object that a diff has as YAML, in bytes.
+const OBJECT_BYTES_MAX: usize = 32 * 1024;
 
 pub(crate) fn listing(
     prefix: &[u8],
@@ -92,8 +91,8 @@ pub(crate) fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> K
         let stamp = version.stamp.as_ref();
         KeyVersion {
             revision: version.revision.main,
-            unix_ms: stamp.and_then(unix_ms),
-            author: stamp.map_or(ChangeAuthor::NotRecorded, author),
+            unix_ms: stamps::unix_ms(stamp),
+            author: stamps::author(stamp),
             change: version
                 .kv
                 .as_ref()
@@ -116,34 +115,44 @@ pub(crate) async fn add_stamps(
 ) -> Result<(), StoreError> {
     let revisions = keys.iter().map(|key| key.mod_revision).collect();
     for (key, stamp) in keys.iter_mut().zip(store.stamps(revisions).await?) {
-        key.unix_ms = stamp.as_ref().and_then(unix_ms);
-        key.author = stamp.as_ref().map(author);
+        key.unix_ms = stamps::unix_ms(stamp.as_ref());
+        key.author = stamp.map(|stamp| stamps::author(Some(&stamp)));
     }
 
     Ok(())
 }
 
-pub(crate) fn recent_change(change: &LatestChange) -> RecentChange {
-    let stamp = change.stamp.as_ref();
-    RecentChange {
-        key: ByteString::new(truncate_utf8(&change.key, RECENT_KEY_BYTES)),
-        is_deletion: change.is_deletion,
-        unix_ms: stamp.and_then(unix_ms),
-        author: stamp.map_or(ChangeAuthor::NotRecorded, author),
-    }
-}
+/// Returns two versions of a key, each cut off after `value_bytes`. Decodes Kubernetes objects, which can take long.
+pub(crate) fn diff(
+    key: &[u8],
+    [before, after]: [Option<&[u8]>; 2],
+    is_masked: bool,
+    value_bytes: usize,
+) -> KeyDiff {
+    let preview = |value: &[u8]| {
+        let shown = if is_masked { &[] } else { value };
+        let is_object = value_text::is_kubernetes_object(shown) && shown.len() <= OBJECT_BYTES_MAX;
+        let is_detailed = value_bytes > PREVIEW_BYTES;
+        ValuePreview {
+            start: ByteString::new(truncate_utf8(shown, value_bytes)),
+            bytes: value.len() as u64,
+            yaml: (is_object && is_detailed)
+                .then(|| value_text::to_yaml(shown))
+                .flatten(),
+        }
+    };
+    let decoded = match (before, after) {
+        _ if is_masked => None,
+        (before, Some(after)) => value_text::describe_change(before, after),
+        (before, None) => before.and_then(value_text::describe),
+    };
 
-fn unix_ms(stamp: &ChangeStamp) -> Option<u64> {
-    u64::try_from(stamp.unix_ms).ok().filter(|time| *time > 0)
-}
-
-fn author(stamp: &ChangeStamp) -> ChangeAuthor {
-    let user = Some(stamp.user.clone()).filter(|user| !user.is_empty());
-    match stamp.cause() {
-        Cause::Write => ChangeAuthor::Client { user },
-        Cause::LeaseRevoked => ChangeAuthor::LeaseRevoked { user },
-        Cause::Local => ChangeAuthor::Local,
-        Cause::LeaseExpired => ChangeAuthor::LeaseExpired,
+    KeyDiff {
+        key: ByteString::new(key),
+        before: before.map(preview),
+        after: after.map(preview),
+        is_masked,
+        decoded,
     }
 }
 

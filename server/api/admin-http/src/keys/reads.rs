@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use kvorum_admin::keys::store::blocking;
 use kvorum_admin::text::quote;
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
-use kvorum_admin_api::{Empty, ErrorCode, KeyDetail, KeyHistory, KeyListing, RecentChange};
+use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
@@ -19,9 +19,6 @@ use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
-
-/// Number of keys in the list of recent changes.
-const RECENT_CHANGES: usize = 8;
 
 pub(crate) async fn keys(
     Call {
@@ -114,21 +111,6 @@ pub(crate) async fn value(
         (header::CACHE_CONTROL, "no-store"),
     ];
     Ok((headers, kv.value).into_response())
-}
-
-pub(crate) async fn recent(
-    Call {
-        console, caller, ..
-    }: Call,
-    _: Empty,
-) -> Result<Vec<RecentChange>, ApiError> {
-    let store = &console.store;
-    let changes = store.latest_changes(caller.auth_info(), RECENT_CHANGES);
-    Ok(changes
-        .await?
-        .iter()
-        .map(json_views::recent_change)
-        .collect())
 }
 
 pub(crate) async fn history(

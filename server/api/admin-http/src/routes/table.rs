@@ -16,14 +16,13 @@ use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, 
 use super::rule::{RouteRule, with_body, with_query};
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::keys::{bulk, changes, deletions, export, import, reads, revisions, search};
+use crate::keys::{bulk, changes, deletions, export, plan, reads, revisions, search, writes};
 use crate::maintenance::{self, snapshots};
 use crate::metrics::{history, overview, timeline, traffic};
 use crate::state::ConsoleState;
-use crate::watches::{list, live_tail};
 use crate::{
     audit_log, backups, ca, health, leases, members, notifications, process_reports, sessions,
-    settings, users,
+    settings, users, watches,
 };
 
 /// Returns the routes of the API, without the check of their access rules.
@@ -125,8 +124,6 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(GetBackupView, Root, backups::browse::status),
     with_body(CloseBackup, Root, backups::browse::close),
     with_query(ListBackupKeys, Root, backups::browse::list),
-    with_body(PreviewRestore, Root, backups::restore::preview),
-    with_body(RestoreKeys, Root, backups::restore::start),
 
     // Notifications
     with_query(ListNotifications, Root, notifications::list),
@@ -152,12 +149,15 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(StopBulkChange, User, bulk::stop),
     with_body(DeletePrefix, User, bulk::delete),
     with_query(ListDeletions, SignedIn, deletions::deletions),
-    with_body(RestorePrefix, User, bulk::restore),
-    with_query(ImportKeys, User, import::import),
-    with_query(ListRecentChanges, SignedIn, reads::recent),
+    with_body(PlanKeys, User, plan::preview),
+    with_body(ApplyPlan, User, plan::apply).accepting(writes::body_bytes_max),
+    with_query(ImportKeys, User, plan::import),
+    with_query(ListChanges, SignedIn, changes::list),
+    with_query(GetChange, SignedIn, changes::entry),
+    with_query(CheckChanges, SignedIn, changes::check),
     with_query(GetKey, SignedIn, reads::key),
-    with_body(PutKey, User, changes::put).accepting(changes::body_bytes_max),
-    with_body(DeleteKey, User, changes::delete).accepting(changes::body_bytes_max),
+    with_body(PutKey, User, writes::put).accepting(writes::body_bytes_max),
+    with_body(DeleteKey, User, writes::delete).accepting(writes::body_bytes_max),
     with_query(DownloadValue, SignedIn, reads::value),
     with_query(GetKeyHistory, SignedIn, reads::history),
 
@@ -167,9 +167,8 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(RenewLease, User, leases::keep_alive),
     with_body(RevokeLease, User, leases::revoke),
     with_query(ListLocks, SignedIn, leases::locks),
-    with_query(ListWatches, SignedIn, list::list),
-    with_body(CancelWatch, Root, list::cancel),
-    with_query(TailKeys, SignedIn, live_tail::tail),
+    with_query(ListWatches, SignedIn, watches::list),
+    with_body(CancelWatch, Root, watches::cancel),
 
     // Users and applications
     with_query(ListUsers, Root, users::list),

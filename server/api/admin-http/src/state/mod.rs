@@ -1,7 +1,6 @@
 //! State that all handlers share.
 
 pub(crate) mod overview_stream;
-pub(crate) mod tail_limit;
 pub(crate) mod view_slots;
 
 use std::sync::Arc;
@@ -21,7 +20,6 @@ use tokio::sync::watch;
 use crate::login::{ConsoleCaller, Gate};
 use crate::options::ConsoleOptions;
 use overview_stream::OverviewStream;
-use tail_limit::TailLimit;
 use view_slots::ViewSlots;
 
 pub(crate) struct ConsoleState {
@@ -30,7 +28,6 @@ pub(crate) struct ConsoleState {
     pub(crate) store: KeyStore,
     pub(crate) feed: Arc<OverviewStream>,
     pub(crate) gate: Arc<Gate>,
-    pub(crate) tails: TailLimit,
     pub(crate) backup_views: ViewSlots,
     pub(crate) public: Option<watch::Receiver<AcmeStatus>>,
 }
@@ -48,7 +45,6 @@ impl ConsoleState {
                 options.https || options.advertised_origin.is_some(),
                 member.clone(),
             )),
-            tails: TailLimit::default(),
             public: options.public.clone(),
             admin,
             member,

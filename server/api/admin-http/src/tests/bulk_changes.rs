@@ -18,11 +18,11 @@ use super::harness::{PASSWORD, TestConsole};
 use super::login::{Browser, assert_error};
 
 const DELETE: &str = "/admin/v1/keys/delete";
-const RESTORE: &str = "/admin/v1/keys/restore";
+const APPLY: &str = "/admin/v1/keys/apply";
 const STOP: &str = "/admin/v1/keys/bulk/stop";
 
 /// Waits for the latest operation to finish.
-async fn finished(browser: &Browser<'_>) -> BulkChange {
+pub(super) async fn finished(browser: &Browser<'_>) -> BulkChange {
     loop {
         let change: BulkChange = browser.get("/admin/v1/keys/bulk").await.json();
         if change.state != BulkChangeState::Running {
@@ -152,12 +152,12 @@ async fn undo_restores_only_deleted_keys() {
         panic!("there was one deletion");
     };
 
-    let undo = json!({"prefix": deletion.prefix, "revision": deletion.revision});
-    browser.post(RESTORE, undo).await;
+    let plan = json!({"key": deletion.prefix, "is_prefix": true, "source": {"revision": deletion.revision}});
+    let undo = json!({"plan": plan, "expected_revision": console.member.handle.status().revision});
+    browser.post(APPLY, undo).await;
     let end = finished(&browser).await;
     assert_eq!(deletions(&browser).await, []);
-    assert_eq!(counts(&end), [1497, 0, 0, 3, 1]);
-    assert_eq!(end.keys, [ByteString::new(b"many/leased")]);
+    assert_eq!(counts(&end), [1497, 0, 0, 4, 0]);
 
     let after = exported(&browser, "prefix=many/").await;
     let differing = before.lines().filter(|line| !after.contains(line)).count();
@@ -173,10 +173,7 @@ async fn undo_restores_only_deleted_keys() {
         .collect();
     assert_eq!(
         recorded[0],
-        (
-            "prefix restored",
-            "ended: 1,497 created, 1 skipped; \"many/\""
-        )
+        ("prefix restored", "ended: 1,497 created; \"many/\"")
     );
     assert_eq!(recorded[1].0, "prefix restored");
 
@@ -188,7 +185,7 @@ async fn undo_restores_only_deleted_keys() {
 }
 
 #[tokio::test]
-async fn import_skips_keys_modified_since_comparison() {
+async fn import_overwrites_no_key_modified_since_comparison() {
     let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
@@ -207,7 +204,10 @@ async fn import_skips_keys_modified_since_comparison() {
         ([0, 0, 0, 6, 0], file.len() as u64)
     );
 
-    let leased = format!("{{\"key\":\"{}\",\"lease\":7}}", base64::encode(b"lock"));
+    let leased = format!(
+        "{{\"key\":\"{}\",\"value\":\"\",\"lease\":7}}",
+        base64::encode(b"lock")
+    );
     let skipped: BulkChange = import(&browser, Some(9), &leased).await.json();
     assert_eq!(counts(&skipped), [0, 0, 0, 0, 1]);
 
@@ -228,12 +228,23 @@ async fn import_skips_keys_modified_since_comparison() {
     let written: BulkChange = import(&browser, Some(compared.revision), &file)
         .await
         .json();
-    assert_eq!(counts(&written), [1, 1, 0, 3, 2]);
+    assert_eq!(
+        (written.state, written.written()),
+        (BulkChangeState::Failed, 0)
+    );
+    assert_eq!(written.keys, [ByteString::new(b"empty")]);
 
-    let skipped = [&b"app/config/x"[..], b"empty"].map(ByteString::new);
-    assert_eq!(written.keys, skipped);
+    // A key that the import would not have written is no obstacle.
+    let query = format!(
+        "expected_revision={}&exclude64={}",
+        compared.revision,
+        base64::encode_url(b"empty")
+    );
+    let path = format!("/admin/v1/keys/import?{query}");
+    let written: BulkChange = browser.post_file(&path, file.clone().into()).await.json();
+    assert_eq!(counts(&written), [1, 1, 0, 5, 0]);
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let recorded = "ended: 1 created, 1 replaced, 2 skipped; first keys: \"app/b\", \"motd\"";
+    let recorded = "ended: 1 created, 1 replaced; first keys: \"app/b\", \"motd\"";
     assert_eq!(log.events[0].detail, recorded);
 
     let last: BulkChange = import(&browser, None, &file).await.json();
@@ -314,7 +325,6 @@ async fn import_fails_at_invalid_line() {
             "{}",
             change.error
         );
-        assert_eq!(change.created, 1);
     }
 
     let long = import(&browser, None, &"x".repeat(5 << 20)).await;
@@ -322,9 +332,57 @@ async fn import_fails_at_invalid_line() {
     for (path, revision, code) in [
         (DELETE, 0, ErrorCode::InvalidArgument),
         (DELETE, 99, ErrorCode::FutureRevision),
-        (RESTORE, 99, ErrorCode::FutureRevision),
     ] {
         let request = json!({"prefix": ByteString::new(b""), "revision": revision});
         assert_error(&browser.post(path, request).await, code, "revision");
     }
+}
+
+#[tokio::test]
+async fn import_deletes_only_with_a_prefix_and_a_complete_file() {
+    let console = TestConsole::with_ada().await;
+    let mut browser = console.browser();
+    browser.sign_in("ada", PASSWORD).await;
+    let before = exported(&browser, "").await;
+    let path = "/admin/v1/keys/import?expected_revision=9&prune=true&prefix=app/";
+
+    let pair = json!({"key": base64::encode(b"app/a"), "value": base64::encode(b"new")});
+    let key_only = json!({"key": pair["key"]});
+    for (file, problem) in [
+        (String::new(), "has no keys"),
+        ("# nothing\n".to_owned(), "has no keys"),
+        (json!({"header": {}}).to_string(), "has no keys"),
+        (json!({"header": {}, "count": 4}).to_string(), "has only 0"),
+        (
+            json!({"kvs": [pair], "more": true}).to_string(),
+            "has only 1",
+        ),
+        (
+            json!({"kvs": [key_only], "count": 1}).to_string(),
+            "no values",
+        ),
+        (key_only.to_string(), "no values"),
+        (
+            format!(r#"{{"header":{{}},"kvs":[{pair}"#),
+            "not the output",
+        ),
+        (format!("{pair}\n{pair}"), "is repeated"),
+        (format!("{pair}\n'motd': ''"), "is not under"),
+    ] {
+        let change: BulkChange = browser.post_file(path, file.into()).await.json();
+        assert!(change.error.contains(problem), "{problem}: {change:?}");
+    }
+
+    let file =
+        serde_json::to_vec_pretty(&json!({"header": {}, "kvs": [pair], "count": 1})).expect("JSON");
+    let everywhere = browser
+        .post_file(path.trim_end_matches("app/"), file.clone())
+        .await;
+    assert_error(&everywhere, ErrorCode::Unprocessable, "requires a prefix");
+    assert_eq!(exported(&browser, "").await, before);
+
+    let change: BulkChange = browser.post_file(path, file).await.json();
+    assert_eq!(counts(&change), [0, 1, 3, 0, 0]);
+    let after = "'app/a': 'new'\n'motd': 'hello again'\n'zoo/ä': '1'\n";
+    assert_eq!(exported(&browser, "format=yaml").await, after);
 }

@@ -1,15 +1,16 @@
 //! Masking of secret values, and the audit of their disclosure.
 
 use axum::http::StatusCode;
+use kvorum_admin_api::plan::KeyPlan;
 use kvorum_admin_api::{
     AuditPage, BulkChange, ByteString, ErrorCode, KeyDetail, KeySearchPage, base64,
 };
 use serde_json::json;
 
+use super::bulk_changes::finished;
 use super::console;
 use super::harness::{DegradedCluster, TestConsole};
 use super::login::{Browser, assert_error};
-use super::watches::{next, tail};
 
 const SECRET: &str = "/registry/secrets/shop/db";
 /// Named like a candidate of an election with lease 1.
@@ -120,15 +121,33 @@ async fn masked_values_cannot_be_guessed_or_written_back() {
 }
 
 #[tokio::test]
-async fn tail_masks_both_values() {
+async fn copying_a_masked_value_counts_as_revealing_it() {
+    let console = TestConsole::before_setup().await;
+    let mut browser = with_secrets(&console).await;
+    console.member.put("guess", VALUE).await;
+    let [secret, guess] = [SECRET, "guess"].map(|key| ByteString::new(key.as_bytes()));
+
+    // In neither direction does the preview confirm the guess.
+    let copy = |from, to| json!({"key": to, "is_prefix": false, "source": {"copy": from}, "overwrite": true});
+    for request in [copy(&guess, &secret), copy(&secret, &guess)] {
+        let response = browser.post("/admin/v1/keys/plan", request).await;
+        let plan: KeyPlan = response.json();
+        assert_eq!((plan.unchanged, plan.overwrite), (0, 1));
+        assert!(!discloses(&response.body));
+    }
+    assert_eq!(disclosures(&browser).await, [""; 0]);
+
+    let request = json!({"plan": copy(&secret, &guess), "expected_revision": 12});
+    browser.post("/admin/v1/keys/apply", request).await;
+    assert_eq!(finished(&browser).await.replaced, 1);
+    let recorded = r#"ada value revealed: "/registry/secrets/shop/db", copied to "guess""#;
+    assert_eq!(disclosures(&browser).await, [recorded]);
+}
+
+#[tokio::test]
+async fn value_is_revealed_without_login() {
     let console = console().await;
     console.member.put(SECRET, VALUE).await;
-    let mut tail = tail(&console, "prefix=/registry/").await.expect("opens");
-    console.member.put(SECRET, VALUE).await;
-
-    let message = next(&mut tail).await;
-    assert!(message.events[0].is_masked && message.events[0].previous.is_some());
-    assert!(!discloses(&serde_json::to_vec(&message).expect("JSON")));
 
     let revealed = format!("/admin/v1/key?key={SECRET}&reveal=true");
     let browser = console.browser();

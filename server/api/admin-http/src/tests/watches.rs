@@ -1,17 +1,12 @@
-//! Listing and canceling watches, and the live tail.
+//! Listing and canceling watches.
 
-use axum::body::{Body, BodyDataStream};
-use axum::http::{Request, StatusCode};
-use futures_util::StreamExt;
-use kvorum_admin_api::{
-    AuditPage, ErrorCode, MemberReport, SessionState, TailMessage, WatchReport,
-};
+use axum::http::StatusCode;
+use kvorum_admin_api::{AuditPage, ErrorCode, MemberReport, SessionState, WatchReport};
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
 use kvorum_telemetry::ClientOrigin;
 use serde_json::json;
-use tower::ServiceExt;
 
 use super::harness::{DegradedCluster, TestConsole};
 use super::login::assert_error;
@@ -159,106 +154,4 @@ async fn canceling_requires_login() {
     assert_error(&response, ErrorCode::Forbidden, "login");
     let session: SessionState = fetch(&console, "/admin/v1/session", &[]).await.json();
     assert_eq!(session, SessionState::LoginDisabled);
-}
-
-/// Opens a live tail.
-pub(super) async fn tail(console: &TestConsole, query: &str) -> Result<BodyDataStream, StatusCode> {
-    let request = Request::get(format!("/admin/v1/watches/tail?{query}"))
-        .header("host", "localhost")
-        .body(Body::empty());
-    let request = request.expect("a valid request");
-    let response = console.router.clone().oneshot(request).await;
-    let response = response.expect("the router cannot fail");
-    match response.status() {
-        StatusCode::OK => Ok(response.into_body().into_data_stream()),
-        status => Err(status),
-    }
-}
-
-/// Returns the next message that has events.
-pub(super) async fn next(tail: &mut BodyDataStream) -> TailMessage {
-    loop {
-        let chunk = tail.next().await.expect("it is open").expect("in memory");
-        let text = std::str::from_utf8(&chunk).expect("events are text");
-        let data = text.lines().find_map(|line| line.strip_prefix("data:"));
-        let message: Option<TailMessage> =
-            data.map(|data| serde_json::from_str(data.trim()).expect("a message"));
-        if let Some(message) = message.filter(|message| !message.events.is_empty()) {
-            return message;
-        }
-    }
-}
-
-#[tokio::test]
-async fn tail_reports_previous_values_and_skipped_events() {
-    let console = console().await;
-    let mut folder = tail(&console, "prefix=app/").await.expect("opens");
-    let mut single = tail(&console, "key=app/a").await.expect("opens");
-    let large = vec![b'x'; 100_000];
-    console.member.put("app/a", &large).await;
-    console.member.put("other", b"1").await;
-    console.member.delete("app/b").await;
-
-    let mut events = next(&mut folder).await.events;
-    if events.len() == 1 {
-        events.extend(next(&mut folder).await.events);
-    }
-
-    let [put, deleted] = &events[..] else {
-        panic!("{events:?}")
-    };
-
-    let value = put.value.as_ref().expect("it was written");
-    assert_eq!((value.start.bytes().len(), value.bytes), (8192, 100_000));
-    let previous = put.previous.as_ref().expect("it existed");
-    assert_eq!(previous.start.text.as_deref(), Some("second"));
-    assert_eq!((deleted.revision, &deleted.value), (12, &None));
-    assert_eq!(next(&mut single).await.events.len(), 1);
-
-    for number in 0..1000 {
-        console
-            .member
-            .put("app/a", format!("{number}").as_bytes())
-            .await;
-    }
-
-    let mut seen = 0;
-    let mut skipped = 0;
-    let mut last = String::new();
-    while last != "999" {
-        let message = next(&mut single).await;
-        assert!(message.events.len() <= 50);
-        seen += message.events.len() as u64;
-        skipped += message.skipped;
-        let latest = message.events.last().and_then(|event| event.value.clone());
-        last = latest.and_then(|value| value.start.text).expect("a number");
-    }
-
-    assert_eq!(seen + skipped, 1000);
-}
-
-#[tokio::test]
-async fn tail_validates_range_and_limits_streams() {
-    let console = console().await;
-    for (invalid, status) in [
-        ("key=a&prefix=a", StatusCode::UNPROCESSABLE_ENTITY),
-        ("key=", StatusCode::UNPROCESSABLE_ENTITY),
-        ("key=a&key64=YQ", StatusCode::UNPROCESSABLE_ENTITY),
-        ("key64=%", StatusCode::BAD_REQUEST),
-    ] {
-        assert_eq!(
-            tail(&console, invalid).await.err(),
-            Some(status),
-            "{invalid}"
-        );
-    }
-
-    let mut open = Vec::new();
-    while let Ok(more) = tail(&console, "prefix=").await {
-        open.push(more);
-    }
-
-    assert_eq!(open.len(), 16);
-    open.pop();
-    assert!(tail(&console, "prefix=").await.is_ok());
 }

@@ -2,13 +2,14 @@
 
 use std::ops::RangeInclusive;
 
+use kvorum_admin::inspect::changes::ChangesRequest;
 use kvorum_admin::inspect::key_search::KeySearchRequest;
 use kvorum_admin::keys::input::not_empty;
 use kvorum_admin::keys::key_range::KeyInterval;
 use kvorum_admin::keys::store::{HEAD_BYTES, PREVIEW_BYTES};
 use kvorum_admin_api::queries::{
-    AccessQuery, ExportQuery, FileFormat, ImportQuery, KeyQuery, KeysQuery, PrefixQuery,
-    SearchQuery, TailQuery, ValueQuery,
+    AccessQuery, ChangeCheckQuery, ChangeQuery, ChangesQuery, ExportQuery, FileFormat, ImportQuery,
+    KeyQuery, KeysQuery, PrefixQuery, SearchQuery, ValueQuery,
 };
 use kvorum_admin_api::{KeyMask, base64};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
@@ -18,6 +19,7 @@ use crate::error::ApiError;
 /// Maximum number of entries per page.
 pub(crate) const LIMIT_MAX: usize = 1000;
 const LIMIT_DEFAULT: usize = 100;
+const ENTRIES_DEFAULT: usize = 50;
 /// Maximum number of changes in the history of a key.
 const CHANGES_MAX: usize = 500;
 /// Maximum number of matches per search page.
@@ -86,18 +88,36 @@ impl Validate for ValueQuery {
     }
 }
 
-impl Validate for TailQuery {
-    type Valid = KeyInterval;
+impl Validate for ChangesQuery {
+    type Valid = ChangesRequest;
 
     fn validate(self) -> Result<Self::Valid, ApiError> {
-        let key = text_or_base64("key", self.key, self.key64)?;
-        match (key, self.prefix.is_some() || self.prefix64.is_some()) {
-            (Some(_), true) => Err(ApiError::unprocessable(
-                "key and prefix are mutually exclusive",
-            )),
-            (Some(key), false) => Ok(KeyInterval::key(not_empty(key)?)),
-            (None, _) => Ok(KeyInterval::prefix(&prefix(self.prefix, self.prefix64)?)),
-        }
+        Ok(ChangesRequest {
+            prefix: prefix(self.prefix, self.prefix64)?,
+            author: self.author,
+            before: positive_revision("before", self.before.unwrap_or(i64::MAX))?,
+            limit: number("limit", self.limit, ENTRIES_DEFAULT, 1..=LIMIT_MAX)?,
+        })
+    }
+}
+
+impl Validate for ChangeQuery {
+    /// The prefix, and the last revision of the entry.
+    type Valid = (Vec<u8>, i64);
+
+    fn validate(self) -> Result<Self::Valid, ApiError> {
+        let revision = positive_revision("revision", self.revision)?;
+        Ok((prefix(self.prefix, self.prefix64)?, revision))
+    }
+}
+
+impl Validate for ChangeCheckQuery {
+    /// The prefix, and the revision that the client has seen.
+    type Valid = (Vec<u8>, i64);
+
+    fn validate(self) -> Result<Self::Valid, ApiError> {
+        let after = positive_revision("after", self.after)?;
+        Ok((prefix(self.prefix, self.prefix64)?, after))
     }
 }
 
@@ -106,13 +126,17 @@ impl Validate for AccessQuery {
     type Valid = (String, KeyInterval);
 
     fn validate(self) -> Result<Self::Valid, ApiError> {
-        let keys = TailQuery {
-            key: self.key,
-            key64: self.key64,
-            prefix: self.prefix,
-            prefix64: self.prefix64,
+        let key = text_or_base64("key", self.key, self.key64)?;
+        let keys = match (key, self.prefix.is_some() || self.prefix64.is_some()) {
+            (Some(_), true) => {
+                return Err(ApiError::unprocessable(
+                    "key and prefix are mutually exclusive",
+                ));
+            }
+            (Some(key), false) => KeyInterval::key(not_empty(key)?),
+            (None, _) => KeyInterval::prefix(&prefix(self.prefix, self.prefix64)?),
         };
-        Ok((self.user, keys.validate()?))
+        Ok((self.user, keys))
     }
 }
 
@@ -152,15 +176,27 @@ impl Validate for SearchQuery {
 }
 
 impl Validate for ImportQuery {
-    /// The revision of the comparison, if there was one, and the prefix of all keys.
-    type Valid = (Option<i64>, Vec<u8>);
+    /// The prefix of all keys, and the keys to leave out.
+    type Valid = (Vec<u8>, Vec<Vec<u8>>);
 
     fn validate(self) -> Result<Self::Valid, ApiError> {
-        let seen = self
-            .expected_revision
-            .map(|seen| revision(Some(seen)))
-            .transpose()?;
-        Ok((seen, prefix(self.prefix, self.prefix64)?))
+        let excluded = self.exclude64.iter().flat_map(|list| list.split(','));
+        let excluded = excluded.map(base64::decode).collect::<Option<_>>();
+        let excluded = excluded.ok_or_else(|| {
+            ApiError::unprocessable("exclude64 must be keys as base64, separated by commas")
+        })?;
+        Ok((prefix(self.prefix, self.prefix64)?, excluded))
+    }
+}
+
+/// Rejects a number that cannot be a revision of the store. `name` is that of the parameter or field.
+pub(crate) fn positive_revision(name: &str, revision: i64) -> Result<i64, ApiError> {
+    if revision >= 1 {
+        Ok(revision)
+    } else {
+        Err(ApiError::invalid(format!(
+            "invalid {name} {revision}: must be a positive number"
+        )))
     }
 }
 

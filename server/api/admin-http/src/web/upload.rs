@@ -6,6 +6,7 @@ use axum::body::{Body, BodyDataStream};
 use bytes::Bytes;
 use futures_util::stream::{Fuse, StreamExt};
 use kvorum_admin::keys::error::StoreError;
+use parking_lot::Mutex;
 
 /// Timeout for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -15,11 +16,13 @@ const DRAIN_BYTES_MAX: usize = 256 << 20;
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Upload in progress.
-pub(crate) struct Upload(Fuse<BodyDataStream>);
+///
+/// The mutex is never locked. A body is not `Sync`, which a future that borrows the upload's reader has to be.
+pub(crate) struct Upload(Mutex<Fuse<BodyDataStream>>);
 
 impl Upload {
     pub(crate) fn new(body: Body) -> Self {
-        Self(body.into_data_stream().fuse())
+        Self(Mutex::new(body.into_data_stream().fuse()))
     }
 
     /// Returns the next chunk, or `None` at the end.
@@ -27,7 +30,7 @@ impl Upload {
     /// # Errors
     /// Returns an error if the client disconnects or pauses for too long.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, StoreError> {
-        let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.0.next()).await;
+        let chunk = tokio::time::timeout(CHUNK_TIMEOUT, self.0.get_mut().next()).await;
         let interrupted =
             |cause: String| StoreError::Unavailable(format!("upload interrupted: {cause}"));
         let chunk = chunk.map_err(|elapsed| interrupted(elapsed.to_string()))?;
@@ -42,7 +45,7 @@ impl Upload {
         let rest = async {
             let mut received = 0;
             while received < DRAIN_BYTES_MAX
-                && let Some(Ok(chunk)) = self.0.next().await
+                && let Some(Ok(chunk)) = self.0.get_mut().next().await
             {
                 received += chunk.len();
             }

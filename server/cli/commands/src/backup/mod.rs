@@ -1,6 +1,6 @@
-//! `kvorum backup`: sets up, shows, tests and takes the backups of a running cluster. `keys` reads and restores keys from them.
+//! `kvorum backup`: sets up, shows, tests and takes the backups of a running cluster. `browse` reads their keys.
 
-mod keys;
+pub(crate) mod browse;
 pub(crate) mod setup;
 
 use std::fmt::Write as _;
@@ -21,10 +21,8 @@ use crate::output::escape::escape_for_terminal;
 use crate::output::progress::Progress;
 use crate::output::report::{JsonFlag, table};
 
-pub(crate) use keys::RestoreKeysArgs;
-
 /// Interval between requests for the progress of an operation.
-const POLL_INTERVAL: Duration = Duration::from_millis(200);
+pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -56,7 +54,7 @@ pub(crate) enum BackupCommand {
         cluster: EndpointArgs,
     },
     /// List the folders and keys at any time or revision in the backups
-    Browse(keys::BrowseArgs),
+    Browse(browse::BrowseArgs),
 }
 
 impl BackupCommand {

@@ -8,12 +8,12 @@ use kvorum_types::Timestamp;
 
 use crate::client::EndpointArgs;
 use crate::output::report::JsonFlag;
-use crate::output::time::parse_time;
+use crate::output::time::parse_past;
 
 #[derive(Debug, Args)]
 pub(crate) struct RevisionAtArgs {
-    /// Time such as "2026-12-01 14:05", local unless it ends in Z or an offset
-    #[arg(value_name = "TIME", value_parser = parse_time)]
+    /// Time such as 10m for ten minutes ago, or "2026-12-01 14:05", local unless it ends in Z or an offset
+    #[arg(value_name = "TIME", value_parser = parse_past)]
     time: Timestamp,
     #[command(flatten)]
     json: JsonFlag,

@@ -1,19 +1,23 @@
 //! `kvorum keys export` and `kvorum keys import`.
 
-use std::io::{self, Read as _};
+use std::ffi::OsString;
+use std::io::{self, IsTerminal as _, Read as _};
+use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use kvorum_admin_api::queries::{ExportQuery, FileFormat, ImportQuery};
-use kvorum_admin_api::{BulkChange, BulkChangeState, endpoints, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
+use super::plan::{PlanArgs, check_ended, show_progress};
+use crate::backup::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
-use crate::output::escape::escape_for_terminal;
-use crate::output::report::JsonFlag;
+use crate::output::escape::escape_key;
+use crate::output::progress::Progress;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
@@ -50,16 +54,19 @@ impl ExportArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// File in either format of `kvorum keys export`; - for standard input
+    /// File from `kvorum keys export` or `etcdctl get -w json`; - for standard input
     file: PathBuf,
+    /// Prefix that all keys of the file must have
+    #[arg(long, value_name = "PREFIX")]
+    prefix: Option<OsString>,
     /// Allow the import to change the values of existing keys
     #[arg(long)]
     overwrite: bool,
-    /// Only show what would change
-    #[arg(long)]
-    dry_run: bool,
+    /// Make the prefix equal to the file: also overwrite, and delete the keys that the file lacks. Asks for confirmation
+    #[arg(long, requires = "prefix")]
+    prune: bool,
     #[command(flatten)]
-    json: JsonFlag,
+    plan: PlanArgs,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
@@ -70,20 +77,48 @@ impl ImportArgs {
             .read()
             .with_context(|| format!("failed to read {}", self.file.display()))?;
         let client = self.cluster.client()?;
+        let query = ImportQuery {
+            prefix64: self
+                .prefix
+                .as_ref()
+                .map(|prefix| base64::encode_url(prefix.as_bytes())),
+            prune: self.prune,
+            ..ImportQuery::default()
+        };
 
         // The comparison also finds invalid lines before anything is written.
-        let mut change = send(&client, None, &file).context("nothing was imported")?;
-        if !self.dry_run {
-            ensure!(
-                self.overwrite || change.replaced == 0,
-                "nothing was imported: the file would change {}\nList them with --dry-run, or add --overwrite.",
-                format::plural(change.replaced, "existing key", "existing keys")
-            );
-            change = send(&client, Some(change.revision), &file)
-                .context("the import may be incomplete")?;
+        let compared = send(&client, &query, &file).context("nothing was imported")?;
+        let plan = compared
+            .plan
+            .clone()
+            .context("this member's version has no preview; upgrade it first")?;
+        let preview = self.plan.preview(plan, &[])?;
+        if self.plan.dry_run {
+            return self
+                .plan
+                .json
+                .render(&compared, |change| summary("Would import", change));
         }
 
-        self.json.render(&change, |change| self.describe(change))
+        ensure!(
+            self.overwrite || self.prune || compared.replaced == 0,
+            "nothing was imported: the file would change {}\nTo allow that, add --overwrite.",
+            format::plural(compared.replaced, "existing key", "existing keys")
+        );
+        if self.prune && preview.total > 0 {
+            self.plan.confirm("Import these changes?", "imported")?;
+        }
+
+        let query = query.applying(preview.plan.expected_revision, &preview.excluded);
+        let change = send_with_progress(&client, &query, &file, preview.total);
+        let change = change.context("the import is not complete; it can be repeated")?;
+        self.plan.json.render(&change, |change| {
+            let skipped = change
+                .keys
+                .iter()
+                .map(|key| format!("skipped: {}\n", escape_key(&key.bytes())));
+            summary("Imported", change) + &skipped.collect::<Vec<_>>().concat()
+        })
     }
 
     fn read(&self) -> Result<Bytes> {
@@ -95,42 +130,53 @@ impl ImportArgs {
         }
         Ok(input.into())
     }
-
-    fn describe(&self, change: &BulkChange) -> String {
-        let (outcome, listed) = if self.dry_run {
-            ("Would import", "would change")
-        } else {
-            ("Imported", "skipped")
-        };
-        let [new, changed, unchanged, skipped] = [
-            change.created,
-            change.replaced,
-            change.unchanged,
-            change.skipped,
-        ]
-        .map(format::count);
-
-        let mut text = format!(
-            "{outcome}: {new} new, {changed} changed, {unchanged} unchanged, {skipped} skipped\n"
-        );
-        for key in &change.keys {
-            let key = escape_for_terminal(&String::from_utf8_lossy(&key.bytes()));
-            text += &format!("{listed}: {key}\n");
-        }
-        text
-    }
 }
 
-fn send(client: &AdminClient, expected_revision: Option<i64>, file: &Bytes) -> Result<BulkChange> {
-    let query = ImportQuery {
-        expected_revision,
-        ..ImportQuery::default()
+fn summary(outcome: &str, change: &BulkChange) -> String {
+    let [new, changed, deleted, unchanged, skipped] = [
+        change.created,
+        change.replaced,
+        change.deleted,
+        change.unchanged,
+        change.skipped,
+    ]
+    .map(format::count);
+
+    let deleted = match change.deleted {
+        0 => String::new(),
+        _ => format!("{deleted} deleted, "),
     };
-    let change = client.upload(endpoints::ImportKeys, &query, file)?;
+    format!(
+        "{outcome}: {new} new, {changed} changed, {deleted}{unchanged} unchanged, {skipped} skipped\n"
+    )
+}
+
+/// Like [`send`], for an import that writes `total` keys. The response follows the last key, so the progress is polled.
+fn send_with_progress(
+    client: &AdminClient,
+    query: &ImportQuery,
+    file: &Bytes,
+    total: u64,
+) -> Result<BulkChange> {
+    std::thread::scope(|scope| {
+        let upload = scope.spawn(|| send(client, query, file));
+
+        let mut progress = Progress::new();
+        while io::stderr().is_terminal() && !upload.is_finished() {
+            // If the member cannot be reached, the upload reports that.
+            let latest = client.get(endpoints::GetBulkChange).ok().flatten();
+            if let Some(change) = latest.filter(|change| change.state == BulkChangeState::Running) {
+                show_progress(&mut progress, &change, total);
+            }
+            std::thread::sleep(POLL_INTERVAL);
+        }
+        upload.join().expect("the upload does not panic")
+    })
+}
+
+fn send(client: &AdminClient, query: &ImportQuery, file: &Bytes) -> Result<BulkChange> {
+    let change = client.upload(endpoints::ImportKeys, query, file)?;
     let change = change.context("the member reports no import")?;
-    match change.state {
-        BulkChangeState::Done => Ok(change),
-        BulkChangeState::Failed => bail!("{}", escape_for_terminal(&change.error)),
-        BulkChangeState::Running | BulkChangeState::Stopped => bail!("the operation was stopped"),
-    }
+    check_ended(&change)?;
+    Ok(change)
 }

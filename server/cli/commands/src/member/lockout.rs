@@ -2,16 +2,16 @@
 
 use std::fmt::Write as _;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, bail};
 use clap::Args;
 use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutReview, REVIEW_DAYS};
 use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::{CertificateSummary, Empty, endpoints, format};
-use kvorum_types::{ParseTimeError, Timestamp};
+use kvorum_types::Timestamp;
 
 use crate::client::{AdminClient, ca_status};
 use crate::output::escape::escape_for_terminal;
-use crate::output::time::parse_time;
+use crate::output::time::parse_past;
 use crate::{confirm, print};
 
 pub(super) const HELP: &str = "\
@@ -28,7 +28,7 @@ pub(crate) struct LockoutArgs {
     #[arg(long)]
     pub(super) compromised: bool,
     /// Show the changes since this long ago (such as 12h), or since this time (RFC 3339) [default: 30d]
-    #[arg(long, value_name = "TIME", requires = "compromised", value_parser = parse_since)]
+    #[arg(long, value_name = "TIME", requires = "compromised", value_parser = parse_past)]
     since: Option<Timestamp>,
     /// Also lock out this item of the review, such as user/mallory; may be repeated
     #[arg(long, value_name = "ITEM", requires = "compromised")]
@@ -44,23 +44,6 @@ pub(crate) struct LockoutArgs {
     done: bool,
 }
 
-/// Parses a time, or a duration before now.
-fn parse_since(text: &str) -> Result<Timestamp> {
-    let Ok(age) = kvorum_member::settings::values::days(text) else {
-        return parse_time(text).map_err(since_error);
-    };
-
-    Ok((Timestamp::now() - age).max(Timestamp::EPOCH))
-}
-
-/// Returns the error for a `--since` that is not a duration. It has no context, because clap does not print causes.
-fn since_error(error: ParseTimeError) -> anyhow::Error {
-    match error {
-        ParseTimeError::InvalidFormat => anyhow!("expected a duration such as 12h, or a time"),
-        ParseTimeError::Nonexistent | ParseTimeError::Ambiguous(..) => error.into(),
-    }
-}
-
 impl LockoutArgs {
     pub(super) fn run(&self, client: &AdminClient, member: &str) -> Result<String> {
         if self.done {
@@ -70,7 +53,7 @@ impl LockoutArgs {
 
         let since = self
             .since
-            .map_or_else(|| parse_since(&format!("{REVIEW_DAYS}d")), Ok)?;
+            .map_or_else(|| parse_past(&format!("{REVIEW_DAYS}d")), Ok)?;
         let query = ReviewQuery {
             member: member.to_owned(),
             since_unix_ms: since.unix_ms(),
@@ -192,20 +175,4 @@ fn describe_report(review: &LockoutReview, report: &LockoutReport) -> Result<Str
         "`kvorum status` warns until you run: kvorum member remove {id} --compromised --done"
     )?;
     Ok(text)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn since_reports_why_a_time_is_rejected() {
-        let ambiguous = ParseTimeError::Ambiguous("+02:00".to_owned(), "+01:00".to_owned());
-        for error in [ambiguous, ParseTimeError::Nonexistent] {
-            assert_eq!(since_error(error.clone()).to_string(), error.to_string());
-        }
-
-        let error = parse_since("yesterday").expect_err("not a time");
-        assert!(error.to_string().contains("a duration such as 12h"));
-    }
 }

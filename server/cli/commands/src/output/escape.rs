@@ -15,6 +15,11 @@ pub(crate) fn escape_for_terminal(name: &str) -> String {
     escaped
 }
 
+/// Like [`escape_for_terminal`], for a key or value that may not be text.
+pub(crate) fn escape_key(key: &[u8]) -> String {
+    std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), escape_for_terminal)
+}
+
 /// Like [`escape_for_terminal`], but keeps line breaks and tabs.
 pub(crate) fn escape_lines(text: &str) -> String {
     let escape_line = |line: &str| {

@@ -1,6 +1,6 @@
 //! Formatting and parsing of times and durations.
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use chrono::{DateTime, Local};
 use kvorum_daemon::config::days;
 use kvorum_types::{ParseTimeError, Timestamp};
@@ -34,9 +34,39 @@ pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ParseTimeError> {
     })
 }
 
+/// Parses a time, or a duration before now.
+pub(crate) fn parse_past(text: &str) -> Result<Timestamp> {
+    if let Ok(age) = days(text) {
+        return Ok((Timestamp::now() - age).max(Timestamp::EPOCH));
+    }
+
+    parse_time(text).map_err(past_error)
+}
+
+/// Returns the error for a text that is not a duration. It has no context, because clap does not print causes.
+fn past_error(error: ParseTimeError) -> anyhow::Error {
+    match error {
+        ParseTimeError::InvalidFormat => {
+            anyhow!("expected a duration such as 12h, or a time such as \"2026-12-01 14:05\"")
+        }
+        ParseTimeError::Nonexistent | ParseTimeError::Ambiguous(..) => error.into(),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn past_reports_why_a_time_is_rejected() {
+        let ambiguous = ParseTimeError::Ambiguous("+02:00".to_owned(), "+01:00".to_owned());
+        for error in [ambiguous, ParseTimeError::Nonexistent] {
+            assert_eq!(past_error(error.clone()).to_string(), error.to_string());
+        }
+
+        let error = parse_past("yesterday").expect_err("not a time");
+        assert!(error.to_string().contains("a duration such as 12h"));
+    }
 
     #[test]
     fn parses_lifetime() {

@@ -1,6 +1,8 @@
 //! Responses of the key browser: listings, single keys and their history.
 
+pub mod changes;
 pub(crate) mod mask;
+pub mod plan;
 
 use kvorum_types::LeaseId;
 use serde::{Deserialize, Serialize};
@@ -66,20 +68,6 @@ pub struct KeySummary {
     /// Who made the last change; `None` if it was imported. A history has it in the version instead.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub author: Option<ChangeAuthor>,
-}
-
-/// Latest change of a key, in the response of `ListRecentChanges`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct RecentChange {
-    /// The key, cut off after 512 bytes. Of a transaction, only one key is listed.
-    pub key: ByteString,
-    /// True if the key was deleted.
-    pub is_deletion: bool,
-    /// Time of the change in Unix milliseconds; `None` if it is unknown.
-    pub unix_ms: Option<u64>,
-    /// Who made the change.
-    pub author: ChangeAuthor,
 }
 
 /// Single key at one revision.
@@ -242,6 +230,21 @@ pub enum ChangeAuthor {
     LeaseExpired,
     /// The change was imported from etcd, which records no users.
     NotRecorded,
+}
+
+impl ChangeAuthor {
+    /// Returns the user's name, or what happened instead.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        match self {
+            Self::Client { user } | Self::LeaseRevoked { user } => {
+                user.as_deref().unwrap_or("anonymous")
+            }
+            Self::Local => "local",
+            Self::LeaseExpired => "lease expired",
+            Self::NotRecorded => "imported",
+        }
+    }
 }
 
 impl std::fmt::Display for ChangeAuthor {

@@ -71,6 +71,8 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::KeysDeleted => "delete keys",
         Op::PrefixDeleted => "delete prefix",
         Op::PrefixRestored => "restore prefix",
+        Op::KeysCopied => "copy keys",
+        Op::KeysRenamed => "rename keys",
         Op::FileCompared => "compare file",
         Op::FileImported => "import file",
         Op::ValueRevealed => "reveal value",

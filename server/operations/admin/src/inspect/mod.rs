@@ -2,6 +2,7 @@
 //!
 //! They own no state, and read through [`StoreReader`]. Each file adds methods to [`Inspector`].
 
+pub mod changes;
 mod compaction_plans;
 mod disk_report;
 pub mod key_search;
@@ -10,7 +11,7 @@ mod lock_report;
 pub mod prefix_listing;
 mod prefix_usage;
 mod revision_times;
-mod stamps;
+pub mod stamps;
 #[cfg(test)]
 mod tests;
 
@@ -19,7 +20,6 @@ use kvorum_admin_api::applications::Denial;
 use kvorum_member::{MemberHandle, StoreReader};
 
 pub use revision_times::RevisionAtTime;
-pub use stamps::LatestChange;
 
 /// Builds the reports of a member. Cheap to create and clone.
 #[derive(Clone, Debug)]

@@ -1,22 +1,21 @@
-//! Key reads, compare-and-swap writes and watches on behalf of a user.
+//! Key reads and compare-and-swap writes on behalf of a user.
 //!
 //! All reads are served from this member's applied state, so the console works without a quorum.
 
 use std::sync::Arc;
 use std::time::Instant;
 
-use bytes::{Buf as _, Bytes};
-use futures_util::stream::{self, Stream};
+use bytes::Bytes;
+use kvorum_admin_api::plan::TxnSize;
+use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
 use kvorum_core::mvcc::listing_outline::ListingOutline;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission, WatchStream};
+use kvorum_member::{AuthInfo, Error, MemberHandle, RequiredPermission};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::compare::TargetUnion;
 use kvorum_proto::etcdserverpb::request_op::Request;
-use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::kvorumpb::ChangeStamp;
-use kvorum_proto::mvccpb::{Event, KeyValue};
-use kvorum_telemetry::ClientOrigin;
+use kvorum_proto::mvccpb::KeyValue;
 use kvorum_telemetry::clients::{TrafficRecorder, TrafficSample};
 use kvorum_telemetry::history::{RequestCounters, RequestType};
 use kvorum_types::Timestamp;
@@ -35,6 +34,9 @@ pub const PREVIEW_BYTES: usize = 120;
 pub const HEAD_BYTES: usize = 768;
 /// Number of times a write is retried after a concurrent change to users or roles.
 const RETRIES: usize = 5;
+/// Upper bounds of what the encoding adds to the key and value of a change, and to a transaction, in bytes.
+const CHANGE_OVERHEAD_BYTES: usize = 64;
+const TXN_OVERHEAD_BYTES: usize = 4096;
 
 /// Change to one key, applied only if the key was not modified since the user read it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +46,27 @@ pub struct KeyChange {
     pub value: Option<Vec<u8>>,
     /// Expected modification revision; 0 if the key must not exist.
     pub expected_revision: i64,
+}
+
+impl KeyChange {
+    /// Returns its share of a transaction, which has the key in the comparison and in the write.
+    #[must_use]
+    pub fn size(&self) -> TxnSize {
+        let value_bytes = self.value.as_ref().map_or(0, Vec::len);
+        TxnSize {
+            operations: 1,
+            bytes: (2 * self.key.len() + value_bytes + CHANGE_OVERHEAD_BYTES) as u64,
+        }
+    }
+}
+
+/// Page of the names of keys.
+#[derive(Debug)]
+pub struct KeyNames {
+    /// Keys in order. There may be none, even if `next` is set.
+    pub keys: Vec<Vec<u8>>,
+    /// Start of the next page; `None` on the last one.
+    pub next: Option<Vec<u8>>,
 }
 
 /// Key from a listing, with its value truncated to [`HEAD_BYTES`].
@@ -139,9 +162,66 @@ impl KeyStore {
         self.check_read(&self.current(auth_info), &KeyInterval::prefix(b""))
     }
 
-    fn check_read(&self, auth_info: &AuthInfo, range: &KeyInterval) -> Result<(), StoreError> {
+    /// Checks that the user may read a range, given [current](Self::current) credentials.
+    pub fn check_read(&self, auth_info: &AuthInfo, range: &KeyInterval) -> Result<(), StoreError> {
         let required = RequiredPermission::read(&range.key, &range.range_end);
         Ok(self.member.authorize(auth_info, &[required])?)
+    }
+
+    /// Returns `true` if the user may write `key`. Each write is checked again when it is applied.
+    pub fn may_write(&self, auth_info: AuthInfo, key: &[u8]) -> bool {
+        let required = [RequiredPermission::write(key, &[])];
+        let auth_info = self.current(auth_info);
+        self.member.authorize(&auth_info, &required).is_ok()
+    }
+
+    /// Runs a report on the blocking pool, if the user may read the keys that it covers.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        auth_info: AuthInfo,
+        range: &KeyInterval,
+        report: impl FnOnce(&Inspector) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.check_read(&self.current(auth_info.clone()), range)?;
+        let inspector = Inspector::new(&self.member);
+        let report = blocking(move || Ok(report(&inspector)?)).await?;
+
+        // The report may include changes from after a revocation.
+        self.check_read(&self.current(auth_info), range)?;
+        Ok(report)
+    }
+
+    /// Returns one page of the keys with `prefix` that existed at `revision`, from the key `from` on. Reads no values.
+    pub fn names(
+        &self,
+        auth_info: AuthInfo,
+        prefix: &[u8],
+        from: &[u8],
+        revision: i64,
+    ) -> Result<KeyNames, StoreError> {
+        self.check_read(&self.current(auth_info), &KeyInterval::prefix(prefix))?;
+        let index = self.member.store().index();
+        let mut scan = KeyScan::new(&index, prefix, from, revision)?;
+
+        let mut keys = Vec::new();
+        scan.page(&index, |live: LiveKey<'_>| {
+            keys.push(live.key.to_vec());
+            ScanStep::NextKey
+        })?;
+        Ok(KeyNames {
+            keys,
+            next: scan.next_key().map(<[u8]>::to_vec),
+        })
+    }
+
+    /// Returns the size of the largest transaction that [`Self::change`] accepts.
+    #[must_use]
+    pub fn txn_limit(&self) -> TxnSize {
+        let bytes = self.member.request_bytes_max();
+        TxnSize {
+            operations: self.member.txn_ops_max() as u64,
+            bytes: bytes.saturating_sub(TXN_OVERHEAD_BYTES) as u64,
+        }
     }
 
     /// Returns one page of a listing.
@@ -271,17 +351,6 @@ impl KeyStore {
         blocking(move || Ok(inspector.stamps(&revisions)?)).await
     }
 
-    /// Returns the keys that were changed last, newest first. Requires read access to all keys.
-    pub async fn latest_changes(
-        &self,
-        auth_info: AuthInfo,
-        limit: usize,
-    ) -> Result<Vec<crate::inspect::LatestChange>, StoreError> {
-        self.check_read_all(auth_info)?;
-        let inspector = Inspector::new(&self.member);
-        blocking(move || Ok(inspector.latest_changes(limit)?)).await
-    }
-
     /// Returns the revision that the store had at a time.
     pub async fn revision_at_time(
         &self,
@@ -299,22 +368,31 @@ impl KeyStore {
 
     /// Applies all changes atomically and returns their revision. A put keeps the key's lease.
     pub async fn change(&self, actor: &Actor, changes: Vec<KeyChange>) -> Result<i64, StoreError> {
-        self.change_with_lease(actor, changes, None).await
+        self.submit(actor, compare_and_swap(changes, None), false)
+            .await
     }
 
-    /// Like [`Self::change`], but with `lease`, attaches the written keys to that lease, or to none if it is 0.
+    /// Applies one change. With `lease`, attaches the key to that lease, or to none if it is 0. A user who may write but
+    /// not read the key can create it, and then overwrites it if it exists.
     pub async fn change_with_lease(
         &self,
         actor: &Actor,
-        changes: Vec<KeyChange>,
+        change: KeyChange,
         lease: Option<i64>,
     ) -> Result<i64, StoreError> {
+        let is_creation = change.value.is_some() && change.expected_revision == 0;
+        self.submit(actor, compare_and_swap(vec![change], lease), is_creation)
+            .await
+    }
+
+    async fn submit(
+        &self,
+        actor: &Actor,
+        request: pb::TxnRequest,
+        may_write_blindly: bool,
+    ) -> Result<i64, StoreError> {
         let auth_info = &actor.auth_info;
-        let first_key = changes.first().map(|change| change.key.clone());
-        let only_creates = changes
-            .iter()
-            .all(|change| change.value.is_some() && change.expected_revision == 0);
-        let request = compare_and_swap(changes, lease);
+        let first_key = request.compare.first().map(|compare| compare.key.clone());
         let bytes = request.encoded_len();
         let mut response = self
             .member
@@ -333,7 +411,7 @@ impl KeyStore {
         }
 
         // Comparisons require read permission. A write-only user cannot have read a version, so write unconditionally.
-        if matches!(response, Err(Error::PermissionDenied)) && only_creates {
+        if matches!(response, Err(Error::PermissionDenied)) && may_write_blindly {
             let unconditional = pb::TxnRequest {
                 compare: Vec::new(),
                 ..request
@@ -359,30 +437,6 @@ impl KeyStore {
         } else {
             Err(StoreError::Conflict)
         }
-    }
-
-    /// Watches a range from the current revision on. Yields non-empty batches of events with previous values, and ends
-    /// if the user loses read access.
-    pub fn watch(
-        &self,
-        auth_info: AuthInfo,
-        client: ClientOrigin,
-        range: &KeyInterval,
-    ) -> Result<impl Stream<Item = Vec<Event>> + Send + use<>, StoreError> {
-        self.check_read(&self.current(auth_info.clone()), range)?;
-
-        let create = pb::WatchCreateRequest {
-            key: range.key.clone().into(),
-            range_end: range.range_end.clone().into(),
-            prev_kv: true,
-            ..Default::default()
-        };
-        let request = pb::WatchRequest {
-            request_union: Some(RequestUnion::CreateRequest(create)),
-        };
-        let mut watch = self.member.watch(client, usize::MAX);
-        watch.request(&self.current(auth_info), request);
-        Ok(stream::unfold(watch, next_events))
     }
 }
 
@@ -434,22 +488,4 @@ fn compare_and_swap(changes: Vec<KeyChange>, lease: Option<i64>) -> pb::TxnReque
     }
 
     request
-}
-
-/// Returns the next events of a watch, or `None` once it is canceled or the member stops.
-async fn next_events(mut watch: WatchStream) -> Option<(Vec<Event>, WatchStream)> {
-    loop {
-        // The member yields responses already encoded for gRPC.
-        let frame = watch.next().await?;
-        let response = pb::WatchResponse::decode(frame.head.chain(frame.body))
-            .inspect_err(|error| tracing::error!(%error, "failed to decode watch response"))
-            .ok()?;
-
-        if response.canceled {
-            return None;
-        }
-        if !response.events.is_empty() {
-            return Some((response.events, watch));
-        }
-    }
 }

@@ -132,16 +132,6 @@ impl BackupView {
         Ok(keys)
     }
 
-    /// Returns the number of existing keys with `prefix`.
-    pub fn count(&self, prefix: &[u8]) -> io::Result<u64> {
-        let mut count = 0;
-        self.scan(prefix, b"", |_, version| {
-            count += u64::from(version.deleted_revision == 0);
-            ControlFlow::Continue(())
-        })?;
-        Ok(count)
-    }
-
     /// Reads the first `bytes_max` bytes of a value.
     pub fn value(&self, version: BackedUpVersion, bytes_max: usize) -> io::Result<Vec<u8>> {
         let bytes = usize::try_from(version.bytes).map_or(bytes_max, |all| all.min(bytes_max));

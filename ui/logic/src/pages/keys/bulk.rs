@@ -32,6 +32,8 @@ pub fn describe(change: &BulkChange) -> String {
         BulkChangeKind::Delete => format!("Deletion of {keys}"),
         BulkChangeKind::Restore => format!("Restore of {keys}"),
         BulkChangeKind::RestoreBackup => format!("Restore of {keys} from a backup"),
+        BulkChangeKind::Copy => format!("Copy to {keys}"),
+        BulkChangeKind::Rename => format!("Rename to {keys}"),
         BulkChangeKind::Compare => "Import preview".to_owned(),
         BulkChangeKind::Import => "Import".to_owned(),
     };
@@ -63,8 +65,8 @@ pub fn counts(change: &BulkChange) -> String {
         _ => [
             (change.deleted, "deleted"),
             (change.created + change.replaced, "written"),
-            (change.skipped + change.unchanged, "skipped"),
-            (0, ""),
+            (change.skipped, "skipped"),
+            (change.unchanged, "unchanged"),
         ],
     };
 
@@ -103,6 +105,7 @@ mod tests {
             unchanged: 0,
             skipped: 3,
             keys: Vec::new(),
+            plan: None,
         };
 
         let text = "Deletion of keys under app/ in progress.";

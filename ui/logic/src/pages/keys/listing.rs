@@ -1,7 +1,7 @@
 //! Parent folder and position of one page of the key listing.
 
-use kvorum_admin_api::KeyListing;
-use kvorum_admin_api::format;
+use kvorum_admin_api::backups::BackupListing;
+use kvorum_admin_api::{ByteString, CommonPrefix, KeyListing, KeySummary, format};
 
 use crate::keys_url::KeysUrl;
 
@@ -34,10 +34,37 @@ pub fn describe_position(page: &KeyListing, position: Option<u64>) -> String {
     format!("{lines} · {keys} under this prefix")
 }
 
+/// Converts a page of a backup at `revision`. The result counts only the keys of that page.
+pub fn from_backup(prefix: &[u8], revision: i64, page: BackupListing) -> KeyListing {
+    let mut listing = KeyListing {
+        prefix: ByteString::new(prefix),
+        revision,
+        next_cursor: page.next_cursor,
+        ..KeyListing::default()
+    };
+
+    for entry in page.entries.into_iter().filter(|entry| entry.keys > 0) {
+        listing.count += entry.keys;
+        if entry.is_folder {
+            listing.folders.push(CommonPrefix {
+                prefix: entry.key,
+                count: entry.keys,
+            });
+        } else {
+            listing.keys.push(KeySummary {
+                key: entry.key,
+                is_masked: entry.value.is_none(),
+                decoded: entry.value,
+                value_bytes: entry.bytes,
+                ..KeySummary::default()
+            });
+        }
+    }
+    listing
+}
+
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::KeySummary;
-
     use super::*;
 
     #[test]

@@ -1,13 +1,15 @@
 //! Keys page: the state of its listing, and the logic of its panels.
 
 pub mod bulk;
+pub mod changes;
 pub mod history;
 pub mod jump_controls;
 pub mod listing;
+pub mod past_sources;
+pub mod plan;
 pub mod prefix_panel;
 pub mod rows;
 pub mod search;
-pub mod undelete;
 
 use kvorum_admin_api::KeyListing;
 

@@ -1,6 +1,4 @@
-//! Watches page: the cluster's watches, their grouping, and the live tail.
+//! Watches page: the cluster's watches and their grouping.
 
 pub mod cluster;
 pub mod groups;
-pub mod tail_lines;
-pub mod url;

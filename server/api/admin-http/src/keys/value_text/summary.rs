@@ -1,4 +1,4 @@
-//! One-line descriptions of Kubernetes objects and their changes, for listings, history and the live tail.
+//! One-line descriptions of Kubernetes objects and their changes, for listings, history and diffs.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use super::{Budget, Node, kubernetes};
 
 /// Size of the largest objects that are compared, in bytes.
 const COMPARED_BYTES_MAX: usize = 64 * 1024;
-/// Number of nodes from which an object is not compared. One message of the live tail decodes up to 100 objects.
+/// Number of nodes from which an object is not compared. One response decodes hundreds of objects.
 const COMPARED_NODES_MAX: usize = 5000;
 /// Length at which the path of a field is truncated, in bytes.
 const PATH_BYTES_MAX: usize = 200;

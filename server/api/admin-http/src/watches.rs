@@ -20,7 +20,7 @@ pub(crate) async fn list(
     allowed.map_err(|error| match error {
         StoreError::Forbidden => ApiError::new(
             ErrorCode::Forbidden,
-            "listing watches requires read access to all keys; use the live tail to follow your own keys",
+            "listing watches requires read access to all keys; open Keys > Changes to follow your own keys",
         ),
         other => other.into(),
     })?;

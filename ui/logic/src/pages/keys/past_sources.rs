@@ -1,18 +1,19 @@
-//! Sources from which deleted keys can be restored: the history and the backups.
+//! Sources of earlier keys: the history and the backups.
 
 use kvorum_admin_api::PrefixDeletion;
 use kvorum_admin_api::backups::RestorableRange;
 
-use crate::undelete_url::{Point, UndeleteUrl};
+use crate::changes_url::ChangesUrl;
 
 /// The revisions from which keys can be restored.
-pub struct UndeleteSources {
+#[derive(Clone, Debug)]
+pub struct PastSources {
     pub compact_revision: i64,
     /// `None` if the user may not read the backups, or their contents are unknown.
     pub backups: Option<Vec<RestorableRange>>,
 }
 
-impl UndeleteSources {
+impl PastSources {
     /// Returns the name of the source that has a revision, or the reason why none has.
     pub fn find(&self, revision: i64) -> Result<&'static str, &'static str> {
         let has_revision =
@@ -28,9 +29,11 @@ impl UndeleteSources {
     /// Returns the label and URL of the link that undoes a deletion, if that is possible.
     pub fn link(&self, deletion: &PrefixDeletion) -> Option<(String, String)> {
         self.find(deletion.revision).ok()?;
-        let href = UndeleteUrl::default()
-            .folder(Point::Revision(deletion.revision), &deletion.prefix.bytes());
-        Some(("Undelete".to_owned(), href))
+        let url = ChangesUrl {
+            roll_back_to: Some(deletion.revision),
+            ..ChangesUrl::under(&deletion.prefix.bytes())
+        };
+        Some(("Roll back".to_owned(), url.href()))
     }
 }
 
@@ -47,7 +50,7 @@ mod tests {
             to_revision: 60,
             to_unix_ms: 0,
         };
-        let sources = UndeleteSources {
+        let sources = PastSources {
             compact_revision: 50,
             backups: Some(vec![range]),
         };

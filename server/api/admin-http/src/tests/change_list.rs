@@ -1,0 +1,137 @@
+//! The list of changes under a prefix.
+
+use kvorum_admin_api::ByteString;
+use kvorum_admin_api::changes::{
+    ChangeCheck, ChangeDetail, ChangeEntry, ChangeList, append_entries,
+};
+use kvorum_admin_api::plan::KeyPlan;
+use serde_json::json;
+
+use super::harness::{PASSWORD, TestConsole, TestMember, member_options, wait_until};
+use super::login::Browser;
+
+async fn list(browser: &Browser<'_>, query: &str) -> ChangeList {
+    browser
+        .get(&format!("/admin/v1/keys/changes?{query}"))
+        .await
+        .json()
+}
+
+fn describe(entry: &ChangeEntry) -> String {
+    let keys = entry.describe_keys(b"app/", |key| key.escape_ascii().to_string());
+    let counts: Vec<_> = entry
+        .counts()
+        .map(|(keys, kind)| format!("{keys} {kind}"))
+        .collect();
+    format!("{}: {keys}: {}", entry.author.name(), counts.join(", "))
+}
+
+/// Writes a key as `ada`.
+async fn create(browser: &mut Browser<'_>, key: &str) {
+    let key = ByteString::new(key.as_bytes());
+    let request = json!({"key": key, "value": ByteString::new(b"1"), "expected_revision": 0});
+    browser.post("/admin/v1/key", request).await;
+}
+
+#[tokio::test]
+async fn entries_are_the_same_from_the_records_and_from_the_index() {
+    let console = TestConsole::with_login(TestMember::start(member_options()).await);
+    let (member, mut browser) = (&console.member, console.sign_up_ada().await);
+    create(&mut browser, "app/a").await;
+    create(&mut browser, "app/b").await;
+    member.put("app/a", b"2").await;
+    member.put("app/a", b"3").await;
+    create(&mut browser, "app/c").await;
+    member.delete("app/b").await;
+    member.put("app/d", b"").await;
+
+    // With many revisions, the index is used.
+    for other_keys in [0, 300] {
+        member.put_many("other/", other_keys).await;
+        let whole = list(&browser, "prefix=app/").await;
+        let entries: Vec<_> = whole.entries.iter().map(describe).collect();
+        assert_eq!(
+            entries,
+            [
+                "local: a, b, d: 1 changed, 1 added, 1 deleted",
+                "ada: a, b, c: 3 added"
+            ]
+        );
+        assert_eq!(
+            list(&browser, "prefix=app/&author=ada").await.entries,
+            whole.entries[1..]
+        );
+
+        // Each page ends inside an entry.
+        let (mut joined, mut next) = (Vec::new(), Some(i64::MAX));
+        while let Some(before) = next {
+            let page = list(&browser, &format!("prefix=app/&limit=1&before={before}")).await;
+            append_entries(&mut joined, page.entries);
+            next = page.next;
+        }
+        let span =
+            |entry: &ChangeEntry| (entry.first_revision, entry.last_revision, entry.key_count());
+        assert!(
+            joined.iter().map(span).eq([(4, 8, 3), (2, 6, 3)]),
+            "{joined:?}"
+        );
+    }
+
+    let detail: ChangeDetail = browser
+        .get("/admin/v1/keys/changes/entry?prefix=app/&revision=8")
+        .await
+        .json();
+    let values = detail.diffs.iter().map(|diff| {
+        [&diff.before, &diff.after]
+            .map(|value| value.as_ref().and_then(|value| value.start.text.as_deref()))
+    });
+    assert!(
+        values.eq([[Some("1"), Some("3")], [Some("1"), None], [None, Some("")]]),
+        "{detail:?}"
+    );
+}
+
+#[tokio::test]
+async fn heartbeat_is_one_row_and_is_left_out_of_a_rollback() {
+    let console = TestConsole::with_ada().await;
+    let (member, mut browser) = (&console.member, console.browser());
+    browser.sign_in("ada", PASSWORD).await;
+    let rollback = json!({"key": ByteString::new(b"app/"), "is_prefix": true, "source": {"revision": 9}, "prune": true});
+    member.put("app/new", b"").await;
+
+    wait_until("the heartbeat is recognized", async || {
+        member.put("app/heartbeat", b"").await;
+
+        let changes = list(&browser, "prefix=app/").await;
+        let plan: KeyPlan = browser
+            .post("/admin/v1/keys/plan", rollback.clone())
+            .await
+            .json();
+        changes.constant_count == 1
+            && changes.entries[0].last_revision == 10
+            && plan.default_exclusions() == [ByteString::new(b"app/heartbeat")]
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn check_reports_only_changes_that_a_listing_shows() {
+    let console = super::console().await;
+    let (member, browser) = (&console.member, console.browser());
+    let has_changed = async |query: &str| {
+        let response = browser
+            .get(&format!("/admin/v1/keys/changes/check?prefix=app/&{query}"))
+            .await;
+        response.json::<ChangeCheck>().has_changed
+    };
+
+    member.put("motd", b"other").await;
+    assert!(!has_changed("after=9").await);
+    assert!(has_changed("after=7").await);
+
+    member.put("app/config/x", b"other").await;
+    assert!(has_changed("after=9").await);
+    assert!(!has_changed("after=9&shallow=true").await);
+    member.delete("app/config/x").await;
+    assert!(has_changed("after=9&shallow=true").await);
+}

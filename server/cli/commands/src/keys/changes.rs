@@ -1,0 +1,146 @@
+//! `kvorum keys changes`: prints who changed what under a prefix.
+
+use std::ffi::OsString;
+use std::fmt::Write as _;
+use std::os::unix::ffi::OsStrExt as _;
+
+use anyhow::Result;
+use clap::{Args, value_parser};
+use kvorum_admin_api::changes::{ChangeEntry, ChangeList, append_entries};
+use kvorum_admin_api::queries::ChangesQuery;
+use kvorum_admin_api::{base64, endpoints, format};
+use kvorum_pki::shell_quote;
+use kvorum_types::Timestamp;
+
+use crate::client::EndpointArgs;
+use crate::output::escape::{escape_for_terminal, escape_key};
+use crate::output::report::{JsonFlag, table};
+use crate::output::time::parse_past;
+
+#[derive(Debug, Args)]
+pub(crate) struct ChangesArgs {
+    /// Prefix of the keys [default: all keys]
+    prefix: Option<OsString>,
+    /// Show only the changes of this user
+    #[arg(long, value_name = "USER")]
+    author: Option<String>,
+    /// Show only the changes since this long ago, such as 10m, or since this time
+    #[arg(long, value_name = "TIME", value_parser = parse_past)]
+    since: Option<Timestamp>,
+    /// Maximum number of entries
+    #[arg(long, value_name = "N", default_value_t = 20, value_parser = value_parser!(u16).range(1..))]
+    limit: u16,
+    #[command(flatten)]
+    json: JsonFlag,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl ChangesArgs {
+    pub(super) fn run(self) -> Result<String> {
+        let client = self.cluster.client()?;
+        let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
+        let mut query = ChangesQuery {
+            prefix64: Some(base64::encode_url(prefix)),
+            author: self.author.clone(),
+            ..ChangesQuery::default()
+        };
+
+        // One more entry shows that there are older ones.
+        let limit = usize::from(self.limit);
+        let mut list = client.call(endpoints::ListChanges, &query)?;
+        while list.next.is_some()
+            && list.entries.len() <= limit
+            && list
+                .entries
+                .last()
+                .is_none_or(|oldest| self.is_recent(oldest))
+        {
+            query.before = list.next;
+            let page = client.call(endpoints::ListChanges, &query)?;
+            append_entries(&mut list.entries, page.entries);
+            list.next = page.next;
+        }
+
+        list.entries.retain(|entry| self.is_recent(entry));
+        let first_omitted = list.entries.get(limit);
+        list.next = first_omitted.map(|entry| entry.last_revision + 1);
+        list.entries.truncate(limit);
+
+        let text = describe(&list, prefix)?;
+        self.json.render(&list, |_| text)
+    }
+
+    fn is_recent(&self, entry: &ChangeEntry) -> bool {
+        let time = entry.last_unix_ms.map(Timestamp::from_unsigned_ms);
+        time >= self.since
+    }
+}
+
+fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
+    let rows = list.entries.iter().map(|entry| row(entry, prefix));
+    let mut text = table(["REVISIONS", "TIME", "USER", "CHANGE", "KEYS"], rows);
+
+    let mut notes = String::new();
+    for constant in &list.constant_keys {
+        let key = escape_key(&constant.key.bytes());
+        let author = escape_for_terminal(&constant.author.to_string());
+        writeln!(
+            notes,
+            "Left out: {key} {} by {author}.",
+            constant.describe_rate()
+        )?;
+    }
+    let unlisted = list.constant_count - list.constant_keys.len() as u64;
+    if unlisted > 0 {
+        writeln!(
+            notes,
+            "Left out: {} more that change constantly.",
+            format::count(unlisted)
+        )?;
+    }
+    if list.next.is_some() {
+        writeln!(notes, "Older entries are not shown; raise --limit.")?;
+    }
+
+    let newest = list.entries.first().filter(|entry| !entry.is_partial);
+    if let Some(newest) = newest.filter(|_| !prefix.is_empty()) {
+        let (prefix, revision) = (shell_quote(&escape_key(prefix)), newest.first_revision - 1);
+        writeln!(notes, "To roll back to before the newest entry:")?;
+        writeln!(
+            notes,
+            "  kvorum keys restore --prefix {prefix} --revision {revision} --prune"
+        )?;
+    }
+
+    if !notes.is_empty() {
+        write!(text, "\n{notes}")?;
+    }
+    Ok(text)
+}
+
+fn row(entry: &ChangeEntry, prefix: &[u8]) -> [String; 5] {
+    let revisions = match (entry.first_revision, entry.last_revision) {
+        (first, last) if entry.is_partial => format!("<{first}-{last}"),
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    };
+    let time = entry
+        .first_unix_ms
+        .map(|unix_ms| format::moment(unix_ms.cast_signed()));
+
+    let counts = [
+        ("~", entry.changed),
+        ("+", entry.added),
+        ("-", entry.deleted),
+    ];
+    let counts = counts.iter().filter(|(_, keys)| *keys > 0);
+    let counts: Vec<_> = counts.map(|(sign, keys)| format!("{sign}{keys}")).collect();
+    [
+        revisions,
+        time.unwrap_or_else(|| "unknown".to_owned()),
+        entry.author.to_string(),
+        counts.join(" "),
+        entry.describe_keys(prefix, escape_key),
+    ]
+}

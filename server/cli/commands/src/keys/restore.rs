@@ -1,0 +1,220 @@
+//! `kvorum keys restore`: brings back keys from the history or the backups.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use kvorum_admin_api::plan::{KeyPlan, KeySource, PlanRequest};
+use kvorum_admin_api::queries::RevisionQuery;
+use kvorum_admin_api::{ByteString, ErrorCode, PrefixDeletion, endpoints};
+use kvorum_settings::BACKUP_TARGET;
+use serde::Serialize;
+
+use super::plan::{PlanArgs, counts};
+use crate::backup::browse::PointArgs;
+use crate::client::{AdminClient, ClientError};
+use crate::output::escape::escape_key;
+
+const AFTER_HELP: &str = "\
+With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
+from the backups. Without either, undoes the latest deletion of 100 or more keys that included KEY.
+
+Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless
+--yes is given. A key that changes after the preview is never overwritten, and keys with a lease
+are left alone. Only --prune deletes keys.";
+
+#[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
+pub(crate) struct RestoreArgs {
+    /// Key, or prefix with --prefix
+    key: OsString,
+    /// Restore all keys that start with KEY
+    #[arg(long)]
+    prefix: bool,
+    /// Also replace the values of existing keys; by default only missing keys are restored
+    #[arg(long)]
+    overwrite: bool,
+    /// Roll back completely: also overwrite, and delete the keys that did not exist then
+    #[arg(long)]
+    prune: bool,
+    /// Restore this key although it changes constantly; may be repeated
+    #[arg(long, value_name = "KEY")]
+    include: Vec<OsString>,
+    #[command(flatten)]
+    plan: PlanArgs,
+    #[command(flatten)]
+    point: PointArgs,
+}
+
+/// Output of `kvorum keys restore --json`.
+#[derive(Serialize)]
+struct RestoreReport<'a> {
+    /// Revision that the keys were read from.
+    revision: i64,
+    created: u64,
+    overwritten: u64,
+    deleted: u64,
+    preview: &'a KeyPlan,
+}
+
+impl RestoreArgs {
+    pub(super) fn run(mut self) -> Result<String> {
+        let client = self.point.cluster.client()?;
+        self.choose_default_point(&client)?;
+
+        // The backup stays open until the end.
+        let view;
+        let (revision, source) = if let Some(revision) = self.revision_in_history(&client)? {
+            (revision, KeySource::Revision(revision))
+        } else {
+            view = self.point.open(&client)?;
+            (view.revision, KeySource::Backup(view.id.clone()))
+        };
+        let request = PlanRequest {
+            key: ByteString::new(self.key.as_bytes()),
+            is_prefix: self.prefix,
+            source,
+            overwrite: self.overwrite || self.prune,
+            prune: self.prune,
+        };
+
+        let plan = client.call(endpoints::PlanKeys, &request)?;
+        ensure!(
+            plan.differing() + plan.unchanged + plan.leased > 0,
+            "{} does not exist at revision {revision}\nIf it was deleted, choose an earlier time or revision, which \
+             `kvorum keys changes` or `kvorum backup browse` shows.",
+            escape_key(self.key.as_bytes())
+        );
+        if !self.plan.json.is_set {
+            crate::print(&format!("From revision {revision}:\n"));
+        }
+        let preview = self.plan.preview(plan, &self.include)?;
+
+        let mut report = RestoreReport {
+            revision,
+            created: 0,
+            overwritten: 0,
+            deleted: 0,
+            preview: &preview.plan,
+        };
+        if preview.total == 0 || self.plan.dry_run {
+            let advice = match (preview.total, preview.plan.keep) {
+                (0, 0) => {
+                    "Nothing to restore. To go back to an earlier state, use --at or --revision.\n"
+                }
+                (0, _) => "No key is missing. To replace the current values, add --overwrite.\n",
+                _ => "",
+            };
+            return self.plan.json.render(&report, |_| advice.to_owned());
+        }
+
+        self.plan.confirm("Restore these keys?", "restored")?;
+        // A relative time would select another revision when the command is repeated.
+        let change = preview.apply(&client, request).map_err(|error| {
+            anyhow::anyhow!(
+                "{error:#}\nTo try again, repeat the command with --revision {revision}."
+            )
+        })?;
+
+        (report.created, report.overwritten) = (change.created, change.replaced);
+        report.deleted = change.deleted;
+        let before = preview.plan.expected_revision;
+        self.plan.json.render(&report, |_| {
+            format!(
+                "Restored: {}.\nTo undo this, use --revision {before} --prune.\n",
+                counts(&change)
+            )
+        })
+    }
+
+    /// Selects the revision before the latest large deletion, unless the user has chosen a point.
+    fn choose_default_point(&mut self, client: &AdminClient) -> Result<()> {
+        if self.point.at.is_some() || self.point.revision.is_some() {
+            return Ok(());
+        }
+        ensure!(!self.prune, "--prune requires --at or --revision");
+
+        // The latest backup is no default: it has either the deletion, or a state of up to 10 seconds before it.
+        if self.point.timeline.is_none() {
+            let deletions = client.get(endpoints::ListDeletions)?;
+            let revision = before_deletion(&deletions, self.key.as_bytes(), self.prefix).context(
+                "no large deletion of these keys is recorded\nSpecify when they existed, with --at or --revision; \
+                 `kvorum keys history KEY` shows that.",
+            )?;
+            self.point.revision = Some(revision);
+        }
+        Ok(())
+    }
+
+    /// Returns the revision to restore from, if the store's own history has it. Returns `None` for the backups.
+    fn revision_in_history(&self, client: &AdminClient) -> Result<Option<i64>> {
+        let point = &self.point;
+        // The same revision of another timeline has other keys.
+        if point.timeline.is_some() {
+            return Ok(None);
+        }
+
+        let query = match point.at {
+            Some(time) => RevisionQuery::at_time(time.unix_ms()),
+            None => RevisionQuery {
+                revision: point.revision,
+                unix_s: None,
+            },
+        };
+        let reason = match client.call(endpoints::FindRevision, &query) {
+            // The store was empty at any earlier time, so a mistyped year would delete all keys.
+            Ok(found) if point.at.is_some() && found.revision == 1 => {
+                "that time precedes the first change".to_owned()
+            }
+            Ok(found) => return Ok(Some(found.revision)),
+            Err(ClientError::Rejected {
+                code: ErrorCode::Compacted | ErrorCode::NotFound | ErrorCode::FutureRevision,
+                message,
+            }) => message,
+            Err(error) => return Err(error.into()),
+        };
+
+        let backups = client.get(endpoints::GetBackupOverview)?;
+        ensure!(
+            backups.setting(BACKUP_TARGET).is_some(),
+            "there are no backups, so only the history can be used: {reason}"
+        );
+        Ok(None)
+    }
+}
+
+/// Returns the revision before the newest deletion that affected this key or prefix. `deletions` are newest first.
+fn before_deletion(deletions: &[PrefixDeletion], key: &[u8], is_prefix: bool) -> Option<i64> {
+    let overlaps = |deletion: &&PrefixDeletion| {
+        let deleted = deletion.prefix.bytes();
+        key.starts_with(&deleted) || (is_prefix && deleted.starts_with(key))
+    };
+    deletions
+        .iter()
+        .find(overlaps)
+        .map(|deletion| deletion.revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn default_is_the_newest_deletion_that_affected_the_keys() {
+        let deletions =
+            [("jobs/", 30), ("shop/a/", 20), ("shop/", 10)].map(|(prefix, revision)| {
+                PrefixDeletion {
+                    prefix: ByteString::new(prefix.as_bytes()),
+                    revision,
+                    unix_ms: 0,
+                    user: String::new(),
+                }
+            });
+
+        assert_eq!(before_deletion(&deletions, b"shop/", true), Some(20));
+        assert_eq!(before_deletion(&deletions, b"shop/", false), Some(10));
+        assert_eq!(before_deletion(&deletions, b"shop/b", false), Some(10));
+        assert_eq!(before_deletion(&deletions, b"web/", true), None);
+    }
+}

@@ -1,0 +1,254 @@
+//! Plans: the writes that turn the current keys into those of a source. A rollback, a restore, an import, a copy and a
+//! rename differ only in the source.
+
+use std::iter::Sum;
+use std::ops::Add;
+
+use serde::{Deserialize, Serialize};
+
+use super::ChangeAuthor;
+use super::changes::KeyDiff;
+use crate::{ByteString, format};
+
+/// Where the wanted keys come from.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum KeySource {
+    /// The same keys at this revision of the store's history.
+    Revision(i64),
+    /// The same keys in the open backup with this ID. Requires the root role.
+    Backup(String),
+    /// This other key or prefix.
+    Copy(ByteString),
+    /// This other key or prefix. Each of its keys is deleted in the transaction that writes the new one.
+    Rename(ByteString),
+}
+
+/// Request to compare keys with a source.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct PlanRequest {
+    /// The key to write, or the prefix of the keys.
+    pub key: ByteString,
+    /// True if `key` is a prefix.
+    pub is_prefix: bool,
+    /// Where the wanted keys come from.
+    pub source: KeySource,
+    /// True to also replace the values of existing keys. By default, only missing keys are written.
+    #[serde(default)]
+    pub overwrite: bool,
+    /// True to also delete the keys that the source lacks. Not with an empty prefix, a copy or a rename.
+    #[serde(default)]
+    pub prune: bool,
+}
+
+/// Request to apply a plan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct ApplyPlanRequest {
+    /// The request that returned the plan.
+    pub plan: PlanRequest,
+    /// `expected_revision` of the plan. No key that changed after it is written.
+    #[cfg_attr(feature = "openapi", schema(minimum = 1))]
+    pub expected_revision: i64,
+    /// Keys to leave out, usually including those that have an `obstacle`.
+    #[serde(default)]
+    pub exclude: Vec<ByteString>,
+}
+
+/// What a plan does with a key that differs from the source.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum PlanAction {
+    /// Creates it.
+    Create,
+    /// Replaces its value.
+    Overwrite,
+    /// Deletes it.
+    Delete,
+    /// Nothing, because the request does not allow overwriting.
+    Keep,
+}
+
+/// Reason to leave a key out of a plan.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    /// The key changes constantly, so it would probably change again before the plan is applied.
+    ChangesConstantly,
+    /// The user may not write it.
+    PermissionDenied,
+}
+
+impl Obstacle {
+    /// Returns the name for display.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::ChangesConstantly => "changes constantly",
+            Self::PermissionDenied => "no write permission",
+        }
+    }
+}
+
+/// Size of a transaction.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct TxnSize {
+    /// Number of puts and deletes.
+    pub operations: u64,
+    /// Upper bound of the encoded size, in bytes.
+    pub bytes: u64,
+}
+
+impl TxnSize {
+    /// Returns `true` if neither number exceeds that of `limit`.
+    #[must_use]
+    pub const fn fits(self, limit: Self) -> bool {
+        self.operations <= limit.operations && self.bytes <= limit.bytes
+    }
+}
+
+impl Add for TxnSize {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        Self {
+            operations: self.operations + other.operations,
+            bytes: self.bytes + other.bytes,
+        }
+    }
+}
+
+impl Sum for TxnSize {
+    fn sum<I: Iterator<Item = Self>>(sizes: I) -> Self {
+        sizes.fold(Self::default(), Add::add)
+    }
+}
+
+/// The differences between the current keys and a source. The numbers include the keys that have an obstacle.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct KeyPlan {
+    /// Revision of the store that the source was compared with.
+    pub expected_revision: i64,
+    /// Number of keys to create.
+    pub create: u64,
+    /// Number of keys to overwrite.
+    pub overwrite: u64,
+    /// Number of keys to delete, without the old names of a rename.
+    pub delete: u64,
+    /// Number of keys that keep their value, because the request does not allow overwriting.
+    pub keep: u64,
+    /// Number of keys that need no change.
+    pub unchanged: u64,
+    /// Number of keys that are left alone because they have a lease, now or in the source.
+    pub leased: u64,
+    /// The first 200 keys of each action, and up to 1,000 that have an obstacle.
+    pub keys: Vec<PlannedKey>,
+    /// Size of the writes that are not in `keys`.
+    pub unlisted: TxnSize,
+    /// Size of the largest transaction.
+    pub limit: TxnSize,
+    /// True if kube-apiserver owns some of the keys to write.
+    pub has_kubernetes: bool,
+}
+
+/// Key in a [`KeyPlan`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PlannedKey {
+    /// The key, from its current value to the wanted one.
+    pub diff: KeyDiff,
+    /// What the plan does with it.
+    pub action: PlanAction,
+    /// Reason to leave it out.
+    pub obstacle: Option<Obstacle>,
+    /// Its latest change, if the history has it.
+    pub last_change: Option<LastChange>,
+    /// Size of its writes.
+    pub size: TxnSize,
+}
+
+/// Latest change of a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct LastChange {
+    /// Revision of the change.
+    pub revision: i64,
+    /// Its time in Unix milliseconds; `None` if it is unknown.
+    pub unix_ms: Option<u64>,
+    /// Who made it.
+    pub author: ChangeAuthor,
+}
+
+/// What remains of a plan after some keys were left out.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct PlanSelection {
+    /// Number of keys to write.
+    pub keys: u64,
+    /// True if they fit into one transaction.
+    pub is_atomic: bool,
+}
+
+impl PlanSelection {
+    /// Says what happens if a key changes after the preview.
+    #[must_use]
+    pub const fn describe(self) -> &'static str {
+        if self.is_atomic {
+            "One transaction. If one of these keys changes first, nothing is written."
+        } else {
+            "Too large for one transaction, so clients will see intermediate states. A key that changes first is \
+             skipped. If interrupted, it can be repeated."
+        }
+    }
+}
+
+impl KeyPlan {
+    /// Returns the number of keys that differ from the source.
+    #[must_use]
+    pub const fn differing(&self) -> u64 {
+        self.create + self.overwrite + self.delete + self.keep
+    }
+
+    /// Returns the keys that have an obstacle.
+    #[must_use]
+    pub fn default_exclusions(&self) -> Vec<ByteString> {
+        let hindered = self.keys.iter().filter(|key| key.obstacle.is_some());
+        hindered.map(|key| key.diff.key.clone()).collect()
+    }
+
+    /// Returns what remains without the `excluded` ones of the listed keys.
+    #[must_use]
+    pub fn select(&self, excluded: &[ByteString]) -> PlanSelection {
+        let writes = self
+            .keys
+            .iter()
+            .filter(|key| key.action != PlanAction::Keep);
+        let (left_out, selected): (Vec<_>, Vec<_>) =
+            writes.partition(|key| excluded.contains(&key.diff.key));
+
+        let size = self.unlisted + selected.iter().map(|key| key.size).sum();
+        PlanSelection {
+            keys: self.create + self.overwrite + self.delete - left_out.len() as u64,
+            is_atomic: size.fits(self.limit),
+        }
+    }
+
+    /// Counts the keys that need no decision, such as `249 unchanged, 2 with a lease left alone`. Empty for none.
+    #[must_use]
+    pub fn describe_untouched(&self) -> String {
+        let counts = [
+            (self.unchanged, "unchanged"),
+            (self.leased, "with a lease left alone"),
+        ];
+        let counts = counts.iter().filter(|(keys, _)| *keys > 0);
+        let counts = counts.map(|(keys, label)| format!("{} {label}", format::count(*keys)));
+        counts.collect::<Vec<_>>().join(", ")
+    }
+}

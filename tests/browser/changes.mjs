@@ -1,0 +1,178 @@
+// Finds the bad deployment of `kvorum demo` and rolls it back, then uses the rest of the Changes page.
+//
+//   node changes.mjs KVORUM SCREENSHOT_DIR
+
+import { execFileSync, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { audit } from "./audit.mjs";
+import { Browser, chooseFromMenu, pageHeading } from "./browser.mjs";
+import { check, expect, finish } from "./checks.mjs";
+
+const PASSWORD = "a password for the test";
+const CLICKS_MAX = 5;
+
+const [binary, out] = process.argv.slice(2);
+mkdirSync(out, { recursive: true });
+
+const demo = spawn(binary, ["demo"], { stdio: ["ignore", "pipe", "inherit"] });
+process.on("exit", () => demo.kill());
+const printed = await new Promise((found, failed) => {
+  let output = "";
+  demo.stdout.on("data", (chunk) => (output += chunk).includes("Press Ctrl-C") && found(output));
+  demo.on("exit", () => failed(new Error(`the demo exited: ${output}`)));
+});
+const base = printed.match(/http:\/\/127\.0\.0\.1:\d+/)[0];
+const env = { ...process.env, KVORUM_DATA_DIR: printed.match(/--data-dir '?([^'\s]+)/)[1] };
+const kvorum = (...args) => execFileSync(binary, args, { env, encoding: "utf8" });
+const exported = (prefix, ...args) => kvorum("keys", "export", prefix, ...args);
+
+kvorum("user", "add", `ada:${PASSWORD}`);
+kvorum("user", "grant-role", "ada", "root");
+
+const browser = await Browser.launch(base);
+const { page } = browser;
+const dialog = page.getByRole("dialog");
+const entries = page.getByRole("list", { name: "Changes, newest first" });
+const button = (name) => page.getByRole("button", { name, exact: true });
+const field = (name) => page.getByLabel(name, { exact: true });
+
+/** Takes screenshots in both themes at three widths, and audits the page in each theme. */
+async function capture(name) {
+  for (const colorScheme of ["dark", "light"]) {
+    await page.emulateMedia({ colorScheme });
+    for (const width of [390, 1024, 1440]) {
+      await page.setViewportSize({ width, height: 900 });
+      await page.screenshot({ path: join(out, `changes-${name}-${colorScheme}-${width}.png`) });
+      expect(await page.evaluate(() => document.documentElement.scrollWidth <= innerWidth), `too wide at ${width}`);
+    }
+    await audit(page);
+  }
+}
+
+await page.goto(base);
+await field("User").fill("ada");
+await field("Password").fill(PASSWORD);
+await page.keyboard.press("Enter");
+await pageHeading(page, "Overview").waitFor();
+
+const deployed = page.locator(".feed li", { has: page.getByText("deploy", { exact: true }) });
+let good;
+let bad;
+
+await check("undoes the bad deployment from the Overview", async () => {
+  while (exported("/config/").includes("tax-rates"));
+  bad = exported("/config/");
+  const first = JSON.parse(kvorum("get", "/config/checkout", "-w", "json")).kvs[0].mod_revision;
+  good = exported("/config/", "--revision", `${first - 1}`);
+  expect(bad.includes("db.staging") && !good.includes("staging"), "the demo has no bad deployment");
+
+  let clicks = 0;
+  const click = (locator) => (clicks++, locator.click());
+  await deployed.waitFor();
+  await page.screenshot({ path: join(out, "changes-overview.png") });
+  await click(deployed.getByRole("link"));
+  await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
+  await page.locator("ins").getByText("db.staging.example.com").waitFor();
+  await click(button("Roll back to before this…"));
+  await dialog.getByText("timeout_s: 4 → 45").waitFor();
+  await click(button("Roll back 4 keys"));
+  await dialog.getByText("Done: 2 overwritten, 1 created, 1 deleted.").waitFor();
+
+  expect(exported("/config/") === good, "the folder differs from its earlier state");
+  expect(clicks <= CLICKS_MAX, `${clicks} clicks`);
+  await button("Close").click();
+  return `${clicks} clicks`;
+});
+
+await check("rolls back the rollback, unless a key changes after the preview", async () => {
+  await entries.getByRole("link", { name: /ada/ }).click();
+  await page.getByRole("heading", { name: "ada changed 4 keys" }).waitFor();
+  await button("Roll back to before this…").click();
+  await button("Roll back 4 keys").waitFor();
+  kvorum("put", "/config/tax-rates", '{"standard":19,"reduced":7}');
+  await button("Roll back 4 keys").click();
+  await dialog.getByText(/tax-rates" changed after the preview, so nothing was written/).waitFor();
+  expect(exported("/config/") === good, "a key was written");
+
+  await button("Preview again").click();
+  await button("Roll back 4 keys").click();
+  await button("Close").click();
+  expect(exported("/config/") === bad, "the rollback was not undone");
+});
+
+await check("sets a heartbeat aside, and marks a later change", async () => {
+  kvorum("put", "/config/log-level", "debug");
+  const loop = 'while "$0" put /config/heartbeat "$(date +%s)" >/dev/null; do sleep 1; done';
+  const heartbeat = spawn("sh", ["-c", loop, binary], { env, stdio: "ignore" });
+  try {
+    await page.getByText(/changes every .*, and is left out below/).waitFor();
+    await entries.getByRole("link", { name: /deploy/ }).click();
+    await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
+    await capture("entry");
+
+    await button("Roll back to before this…").click();
+    await dialog.getByRole("row", { name: /log-level Restore debug → info a later change by local/ }).waitFor();
+    await dialog.getByRole("row", { name: /heartbeat Keep .* changes constantly/ }).waitFor();
+    await capture("roll-back");
+    await field("Include log-level").uncheck();
+    await button("Roll back 4 keys").click();
+    await button("Close").click();
+
+    await page.goBack();
+    await capture("list");
+  } finally {
+    heartbeat.kill();
+  }
+  const kept = exported("/config/");
+  expect(kept.includes("heartbeat") && kept.includes("debug") && !kept.includes("staging"), kept);
+});
+
+await check("filters by user", async () => {
+  await field("User").selectOption("rollout");
+  await entries.getByRole("link", { name: /deploy/ }).waitFor({ state: "detached" });
+  await entries.getByRole("link", { name: /rollout/ }).first().waitFor();
+});
+
+await check("duplicates a folder and renames a key", async () => {
+  await page.goto(`${base}/keys?prefix=/routes/`);
+  await chooseFromMenu(page, "More actions", "Duplicate folder…");
+  await field("New name").fill("/staging");
+  await button("Preview").click();
+  await button("Copy 2 keys").click();
+  await dialog.getByRole("link", { name: "Open" }).click();
+  await page.waitForURL(/staging/);
+
+  await page.getByRole("link", { name: "api.example.com" }).click();
+  await chooseFromMenu(page, "More actions for this key", "Rename…");
+  await field("New name").fill("/staging/api.example.org");
+  await button("Preview").click();
+  await button("Rename 1 key").click();
+  await button("Close").click();
+  const expected = exported("/routes/").replaceAll("/routes/", "/staging/").replace("api.example.com", "api.example.org");
+  expect(exported("/staging/") === expected, exported("/staging/"));
+});
+
+await check("does not download an unchanged folder again, but follows a change", async () => {
+  await page.goto(`${base}/keys?prefix=/staging/`);
+  await page.getByRole("link", { name: "api.example.org" }).waitFor();
+  const listings = [];
+  page.on("request", (request) => request.url().includes("/admin/v1/keys?") && listings.push(request.url()));
+
+  // The demo writes other keys all the time.
+  for (let checks = 0; checks < 3; checks++) await page.waitForResponse(/keys\/changes\/check/);
+  expect(listings.length === 0, listings.join("\n"));
+  kvorum("put", "/staging/late", "1");
+  await page.getByRole("link", { name: "late", exact: true }).waitFor();
+});
+
+await check("no browser errors", async () => {
+  const errors = [...browser.errors, ...(await browser.violations())];
+  expect(errors.length === 0, errors.join("\n"));
+});
+
+await browser.close();
+demo.kill();
+await once(demo, "exit");
+finish("changes", out);

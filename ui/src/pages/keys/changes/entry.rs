@@ -1,0 +1,133 @@
+//! Side panel with the diffs of one entry.
+
+use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, KeyDiff};
+use kvorum_admin_api::format;
+use kvorum_ui_logic::async_value::AsyncValue;
+use kvorum_ui_logic::changes_url::ChangesUrl;
+use kvorum_ui_logic::icons::IconName;
+use kvorum_ui_logic::pages::keys::changes::{history_href, parent, rollback_scope, title};
+use kvorum_ui_logic::text::bytes;
+use leptos::prelude::*;
+
+use crate::auth::use_auth;
+use crate::components::{ErrorView, Icon, Skeleton};
+use crate::pages::keys::past::Past;
+use crate::pages::keys::plan::{PlanDialog, Rollback};
+use crate::pages::keys::version_diff::key_diff;
+use crate::time_zone;
+
+#[component]
+pub(super) fn EntryPanel(
+    url: Memo<ChangesUrl>,
+    detail: RwSignal<AsyncValue<Option<ChangeDetail>>>,
+    refresh: RwSignal<u32>,
+) -> impl IntoView {
+    // Memoized, so that a request in flight does not redraw the diffs.
+    let shown = Memo::new(move |_| {
+        detail.with(|detail| (detail.value.clone().flatten(), detail.failure.clone()))
+    });
+    let content = move || match shown.get() {
+        (Some(detail), _) => untrack(|| content(url, &detail)),
+        (None, Some(failure)) => {
+            let latest = url.with(|url| url.select(None).href());
+            view! { <ErrorView failure refresh latest/> }.into_any()
+        }
+        (None, None) => view! { <Skeleton lines=6/> }.into_any(),
+    };
+
+    let is_loading = move || detail.with(|detail| detail.loading);
+    view! { <article class="card panel entry" aria-label="Selected change" class:stale=is_loading>{content}</article> }.into_any()
+}
+
+fn content(url: Memo<ChangesUrl>, ChangeDetail { entry, diffs }: &ChangeDetail) -> AnyView {
+    let prefix = url.get_untracked().prefix;
+    let sections: Vec<_> = diffs
+        .iter()
+        .map(|diff| section(diff, parent(&prefix)))
+        .collect();
+    let unlisted = entry.key_count() - diffs.len() as u64;
+
+    let (key, is_prefix) = rollback_scope(&prefix, entry);
+    // The point before a partial entry would be in the middle of it.
+    let can_roll_back = use_auth().can_write(&key) && !entry.is_partial;
+    let rollback = Rollback {
+        key,
+        is_prefix,
+        past: Past::History(entry.first_revision - 1),
+        entry: Some(entry.clone()),
+    };
+    let dialog: PlanDialog = expect_context();
+    let span = entry.clone();
+
+    view! {
+        <header>
+            <a href=move || url.with(|url| url.select(None).href()) class="ghost square back" aria-label="Back to list">
+                <Icon shape=IconName::Back/>
+            </a>
+            <div><h2>{title(entry)}</h2><p class="muted small">{move || describe_span(&span)}</p></div>
+            {can_roll_back.then(|| view! {
+                <button on:click=move |_| dialog.roll_back(rollback.clone())>"Roll back to before this…"</button>
+            })}
+        </header>
+        <div class="diffs">
+            {entry.is_partial.then(|| view! {
+                <p class="empty-text">"These changes began even earlier. To roll them back, choose a time."</p>
+            })}
+            {sections}
+            {(unlisted > 0).then(|| view! {
+                <p class="empty-text">{format::plural(unlisted, "more key is", "more keys are")}" not shown."</p>
+            })}
+        </div>
+    }
+    .into_any()
+}
+
+/// Formats the times and revisions of an entry.
+fn describe_span(entry: &ChangeEntry) -> String {
+    let range = |first: String, last: String| {
+        if first == last {
+            first
+        } else {
+            format!("{first} to {last}")
+        }
+    };
+    let noun = if entry.first_revision == entry.last_revision {
+        "revision"
+    } else {
+        "revisions"
+    };
+    let revisions = range(
+        format::signed(entry.first_revision),
+        format::signed(entry.last_revision),
+    );
+
+    match entry.first_unix_ms.zip(entry.last_unix_ms) {
+        Some((first, last)) => format!(
+            "{} · {noun} {revisions}",
+            range(time_zone::short(first), time_zone::short(last))
+        ),
+        None => format!("At {noun} {revisions}"),
+    }
+}
+
+fn section(diff: &KeyDiff, parent: &[u8]) -> AnyView {
+    let key = diff.key.bytes();
+    let name = bytes::escaped(bytes::last_segment(&key, parent));
+    let badge = match (&diff.before, &diff.after) {
+        (_, None) => {
+            Some(view! { <span class="badge" data-level="critical">"deleted"</span> }.into_any())
+        }
+        (None, _) => Some(view! { <span class="badge">"added"</span> }.into_any()),
+        _ => None,
+    };
+
+    view! {
+        <header>
+            <h3 class="key">{name.clone()}</h3>
+            {badge}
+            <a href=history_href(&key) aria-label=format!("History of {name}")>"History"</a>
+        </header>
+        {key_diff(diff)}
+    }
+    .into_any()
+}

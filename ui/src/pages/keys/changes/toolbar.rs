@@ -1,0 +1,135 @@
+//! Selects the folder and the user whose changes are listed.
+
+use std::collections::BTreeSet;
+
+use kvorum_admin_api::ByteString;
+use kvorum_admin_api::changes::ChangeList;
+use kvorum_ui_logic::changes_url::ChangesUrl;
+use kvorum_ui_logic::text::bytes;
+use leptos::ev::SubmitEvent;
+use leptos::prelude::*;
+use leptos_router::NavigateOptions;
+use leptos_router::hooks::use_navigate;
+
+use crate::auth::use_auth;
+use crate::components::Breadcrumbs;
+use crate::pages::keys::toolbar::breadcrumbs;
+use crate::shortcuts::SEARCH_ID;
+
+/// Incrementing `resume` makes a paused list live again.
+#[component]
+pub(super) fn Toolbar(
+    url: Memo<ChangesUrl>,
+    list: Memo<ChangeList>,
+    is_paused: Signal<bool>,
+    resume: RwSignal<u32>,
+) -> impl IntoView {
+    let navigate = StoredValue::new_local(use_navigate());
+    let go = move |to: ChangesUrl| {
+        navigate.with_value(|navigate| navigate(&to.href(), NavigateOptions::default()))
+    };
+    let under = move |prefix: &[u8]| ChangesUrl {
+        author: url.with(|url| url.author.clone()),
+        ..ChangesUrl::under(prefix)
+    };
+    let links = Memo::new(move |_| breadcrumbs(&url.get().prefix, |folder| under(folder).href()));
+
+    let typed = RwSignal::new(String::new());
+    let descend = move |event: SubmitEvent| {
+        event.prevent_default();
+        let (prefix, text) = (
+            url.get_untracked().prefix,
+            typed.get_untracked().into_bytes(),
+        );
+        let is_complete = text.starts_with(&prefix) || text.starts_with(b"/");
+        go(untrack(|| {
+            under(&if is_complete {
+                text
+            } else {
+                [prefix, text].concat()
+            })
+        }));
+        typed.set(String::new());
+    };
+
+    // The filter hides the other users, so every name that was seen stays on offer.
+    let authors = Memo::new(move |seen: Option<&BTreeSet<String>>| {
+        let mut names = seen.cloned().unwrap_or_default();
+        list.with(|list| {
+            let constant = list.constant_keys.iter().map(|key| &key.author);
+            let authors = list
+                .entries
+                .iter()
+                .map(|entry| &entry.author)
+                .chain(constant);
+            names.extend(authors.map(|author| author.name().to_owned()));
+        });
+        names.extend(url.get().author);
+        names
+    });
+    let option = move |name: String| {
+        let (value, wanted) = (name.clone(), name.clone());
+        let is_selected = move || url.with(|url| url.author.as_ref() == Some(&wanted));
+        view! { <option value=value prop:selected=is_selected>{name}</option> }
+    };
+    let filter = move |event| {
+        go(ChangesUrl {
+            author: Some(event_target_value(&event)).filter(|name| !name.is_empty()),
+            ..ChangesUrl::under(&url.get_untracked().prefix)
+        });
+    };
+
+    let status = move || {
+        if is_paused.get() {
+            view! { <button on:click=move |_| resume.update(|count| *count += 1)>"Resume live updates"</button> }.into_any()
+        } else {
+            view! { <span class="pin small" data-level="good"><i class="dot"></i>"Live"</span> }
+                .into_any()
+        }
+    };
+
+    view! {
+        <div class="toolbar">
+            <div class="prefix key-search">
+                <Breadcrumbs links/>
+                <form on:submit=descend>
+                    <input id=SEARCH_ID aria-label="Prefix" placeholder="Enter a subfolder or a prefix" autocomplete="off" spellcheck="false" prop:value=typed on:input=move |event| typed.set(event_target_value(&event))/>
+                </form>
+            </div>
+            <select aria-label="User" on:change=filter>
+                <option value="" prop:selected=move || url.with(|url| url.author.is_none())>"All users"</option>
+                <For each=move || authors.get() key=String::clone children=option/>
+            </select>
+            {status}
+        </div>
+    }
+    .into_any()
+}
+
+/// Shown instead of a forbidden prefix.
+#[component]
+pub(super) fn ReadableFolders(url: Memo<ChangesUrl>) -> impl IntoView {
+    let readable = use_auth().readable();
+    if let [only] = &readable[..]
+        && url.with_untracked(|url| url.prefix.is_empty())
+    {
+        let (navigate, to) = (use_navigate(), ChangesUrl::under(&only.bytes()).href());
+        let options = NavigateOptions {
+            replace: true,
+            ..NavigateOptions::default()
+        };
+        request_animation_frame(move || navigate(&to, options));
+    }
+
+    let link = |prefix: &ByteString| {
+        let prefix = prefix.bytes();
+        view! { <li><a href=ChangesUrl::under(&prefix).href()><code>{bytes::escaped(&prefix)}</code></a></li> }
+    };
+    let text = if readable.is_empty() {
+        "Ask an administrator for a role with read access."
+    } else {
+        "You have read access to these prefixes:"
+    };
+    view! { <div class="notice"><h2>"Choose a folder"</h2><p>{text}</p><ul>{readable.iter().map(link).collect_view()}</ul></div> }
+        .into_any()
+}
