@@ -217,7 +217,7 @@ fn peer_bytes(server: &Server) -> Result<u64> {
 }
 
 /// Runs a load for `--seconds`, without a warm-up.
-fn run(trial: &Trial, mut load: Load) -> Result<CallStats> {
+pub(super) fn run(trial: &Trial, mut load: Load) -> Result<CallStats> {
     load.set_phase(Phase::Measure);
     load.run_for(trial.args.durations().measured)?;
     load.set_phase(Phase::Drain);

@@ -5,6 +5,7 @@
 //! its metrics with their goals, and returns one value per metric.
 
 mod cgroup;
+mod changes;
 mod cleanup;
 mod disk;
 mod everyday;
@@ -66,6 +67,8 @@ pub(crate) enum Scenario {
     Listings,
     /// Pages of 500 and counts out of --keys (1 million)
     Paging,
+    /// kvorum's list of changes for a quiet folder, after --keys (1 million) revisions of other keys
+    Changes,
     /// Three members with mutual TLS, and 256 clients with an application's role that connect to all
     DefaultSetup,
     /// Traffic between three idle members
@@ -95,6 +98,7 @@ impl Scenario {
         Self::Overwrites,
         Self::Listings,
         Self::Paging,
+        Self::Changes,
         Self::DefaultSetup,
         Self::Idle,
         Self::Large,
@@ -122,7 +126,7 @@ impl Scenario {
 
     fn applies_to(self, contender: Contender) -> bool {
         match contender {
-            Contender::Etcd => !matches!(self, Self::MemoryLimit | Self::Scale),
+            Contender::Etcd => !matches!(self, Self::MemoryLimit | Self::Changes | Self::Scale),
             Contender::TunedEtcd => self.is_light(),
             Contender::Kvorum => true,
         }
@@ -144,6 +148,7 @@ impl Scenario {
             Self::Overwrites => everyday::OVERWRITE_METRICS,
             Self::Listings => everyday::LISTING_METRICS,
             Self::Paging => paging::METRICS,
+            Self::Changes => changes::METRICS,
             Self::DefaultSetup => heavy::DEFAULT_SETUP_METRICS,
             Self::Idle => everyday::IDLE_METRICS,
             Self::Large => scale::LARGE_METRICS,
@@ -167,6 +172,7 @@ impl Scenario {
             Self::Overwrites => everyday::overwrites(trial),
             Self::Listings => everyday::listings(trial),
             Self::Paging => paging::run(trial),
+            Self::Changes => changes::run(trial),
             Self::DefaultSetup => heavy::default_setup(trial),
             Self::Idle => everyday::idle(trial),
             Self::Large => scale::large(trial),
@@ -206,7 +212,7 @@ pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Results> {
 
     ensure!(
         !jobs.is_empty(),
-        "memory-limit and scale measure only kvorum; remove --alone etcd"
+        "memory-limit, changes and scale measure only kvorum; remove --alone etcd"
     );
     if jobs.iter().any(|(scenario, ..)| scenario.needs_root()) {
         ensure_root()?;
