@@ -120,7 +120,8 @@ await check("sets a heartbeat aside, and marks a later change", async () => {
     await button("Roll back 4 keys").click();
     await button("Close").click();
 
-    await page.goBack();
+    await page.getByRole("link", { name: "Changes", exact: true }).click();
+    await page.waitForURL((url) => !url.searchParams.has("entry"));
     await capture("list");
   } finally {
     heartbeat.kill();
