@@ -47,7 +47,7 @@ fn put(browser: &mut Browser, key: &str, value: &str, seen: &Value) -> Value {
 fn finished(browser: &mut Browser) -> Value {
     until(|| {
         let change = browser.get("/admin/v1/keys/bulk").body;
-        (change["state"] == "done")
+        (change["state"] != "running")
             .then(|| change.clone())
             .ok_or(change)
     })

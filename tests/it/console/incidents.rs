@@ -154,7 +154,9 @@ fn edited_export_overwrites_only_on_request() {
     let changes = run("keys changes app/ --since 10m");
     let (_, advice) = changes.trim_end().rsplit_once("kvorum ").expect(&changes);
     run(&format!("{advice} --yes"));
-    assert!(!run("keys export").contains("app/limit"));
+    let revision = advice.split(' ').rev().nth(1).expect(advice);
+    let earlier = run(&format!("keys export --revision {revision}"));
+    assert_eq!(run("keys export"), earlier);
 }
 
 #[test]
