@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
-use std::io::IsTerminal as _;
 use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -16,7 +15,7 @@ use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, endpoints, forma
 use crate::backup::POLL_INTERVAL;
 use crate::client::AdminClient;
 use crate::output::escape::{escape_for_terminal, escape_key};
-use crate::output::progress::Progress;
+use crate::output::progress::{Progress, Unit};
 use crate::output::report::{JsonFlag, table};
 
 /// Number of characters of a value that a preview shows, and of those before the first difference.
@@ -228,10 +227,7 @@ impl Preview {
 
 /// Shows on a terminal how many of `total` keys an operation has written.
 pub(super) fn show_progress(progress: &mut Progress, change: &BulkChange, total: u64) {
-    if std::io::stderr().is_terminal() {
-        let [done, total] = [change.written(), total].map(format::count);
-        progress.show(&format!("Wrote {done} of {total} keys"));
-    }
+    progress.count("writing keys", Unit::Items, change.written(), Some(total));
 }
 
 /// Fails if an operation failed or was stopped.

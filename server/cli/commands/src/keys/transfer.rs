@@ -45,9 +45,16 @@ impl ExportArgs {
                 FileFormat::Yaml
             }),
         };
-        self.cluster
-            .client()?
-            .download(endpoints::ExportKeys, &query, &mut io::stdout())?;
+        let client = self.cluster.client()?;
+
+        // On a terminal, the keys themselves show the progress.
+        if io::stdout().is_terminal() {
+            client.download(endpoints::ExportKeys, &query, &mut io::stdout())?;
+        } else {
+            let mut progress = Progress::new();
+            let mut output = progress.writer("exporting keys", None, io::stdout());
+            client.download(endpoints::ExportKeys, &query, &mut output)?;
+        }
         Ok(String::new())
     }
 }
@@ -87,7 +94,10 @@ impl ImportArgs {
         };
 
         // The comparison also finds invalid lines before anything is written.
+        let progress = Progress::of("comparing the file with the current keys");
         let compared = send(&client, &query, &file).context("nothing was imported")?;
+        drop(progress);
+
         let plan = compared
             .plan
             .clone()
