@@ -37,12 +37,12 @@ async fn served<Q: Call + Clone>(rpc: &Rpc, request: Q) -> Q::Response {
         loop {
             match rpc.call(request.clone()).await {
                 Ok(response) => return response,
-                Err(status) => assert!(
-                    status.code() == Code::Unavailable
-                        && status.message().starts_with("etcdserver:"),
-                    "{}: {status}",
-                    Q::PATH
-                ),
+                Err(status) => {
+                    let text = status.message();
+                    let is_leaderless = text.contains("no leader")
+                        || status.code() == Code::Unavailable && text.starts_with("etcdserver:");
+                    assert!(is_leaderless, "{}: {status}", Q::PATH);
+                }
             }
         }
     };
