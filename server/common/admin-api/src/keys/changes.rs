@@ -81,7 +81,8 @@ impl ChangeEntry {
         };
 
         let is_complete = self.key_count() == self.keys.len() as u64;
-        if !is_complete && self.folder.bytes().len() > parent.len() {
+        // A lone slash would say nothing.
+        if !is_complete && self.folder.bytes().len() > parent.len().max(1) {
             return name(&self.folder) + "…";
         }
 
