@@ -611,8 +611,8 @@ impl StateMachine {
     pub fn restore(&mut self, store: &MvccStore, restored: &crate::backend::RecoveredState) {
         self.restore_tables(restored);
         // The lease table does not store its keys. Each key's record names its lease.
-        for (key, latest) in store.live_keys().filter(|(_, l)| l.lease != 0) {
-            self.lessor.attach(LeaseId(latest.lease), key);
+        for (key, lease) in store.leased_keys() {
+            self.lessor.attach(lease, &key);
         }
     }
 

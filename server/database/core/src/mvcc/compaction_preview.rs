@@ -42,7 +42,7 @@ impl CompactionPreview {
         };
 
         let keys = (Bound::Included(&from[..]), Bound::Unbounded);
-        for (visited, (key, index)) in store.index.range::<[u8], _>(keys).enumerate() {
+        for (visited, (key, index)) in store.index.range(keys).enumerate() {
             if visited == PAGE_KEYS {
                 self.from = Some(key.to_vec());
                 return true;

@@ -58,7 +58,7 @@ fn evaluate_compare(store: &MvccStore, compare: &pb::Compare) -> Result<bool, Ba
 
     let mut any = false;
     if let Some(bounds) = interval.bounds() {
-        for (_, index) in store.index.range::<[u8], _>(bounds) {
+        for (_, index) in store.index.range(bounds) {
             let Some(latest) = index.latest() else {
                 continue;
             };

@@ -1,7 +1,5 @@
 //! Flushes and compactions, split into small steps for the store thread.
 
-use std::ops::Bound;
-
 use super::encoding::key_of;
 use super::key_index::KeyIndex;
 use super::recent_records::SLOT_BYTES;
@@ -28,7 +26,7 @@ pub struct FlushPlan {
 /// Position of an index compaction.
 #[derive(Clone, Debug, Default)]
 pub struct CompactionCursor {
-    next: Option<Box<[u8]>>,
+    next: Option<Vec<u8>>,
     /// Compact revision.
     pub at: i64,
 }
@@ -160,22 +158,21 @@ impl MvccStore {
         keys: usize,
         removed: &mut Vec<Revision>,
     ) -> bool {
-        let from = cursor.next.take();
-        let start = from.as_deref().map_or(Bound::Unbounded, Bound::Included);
-        let mut removed_keys: Vec<Box<[u8]>> = Vec::new();
-        let walk = self.index.range_mut::<[u8], _>((start, Bound::Unbounded));
+        let from = cursor.next.take().unwrap_or_default();
+        let mut removed_keys = Vec::new();
+        let walk = self.index.iter_mut_from(&from);
         for (visited, (key, index)) in walk.enumerate() {
             if visited == keys {
-                cursor.next = Some(key.clone());
+                cursor.next = Some(key.to_vec());
                 break;
             }
             if index.compact(cursor.at, removed) {
-                removed_keys.push(key.clone());
+                removed_keys.push(key.to_vec());
             }
         }
 
+        self.index.remove_all(&removed_keys);
         for key in removed_keys {
-            self.index.remove(&key);
             self.counts.on_removed(&key);
             self.key_bytes -= key.len();
         }

@@ -84,6 +84,6 @@ impl MvccStore {
     /// Returns `true` if any key exists at main revision `at`.
     #[must_use]
     pub fn has_keys_at(&self, at: i64) -> bool {
-        self.index.values().any(|k| k.revision_at(at).is_some())
+        self.index.iter().any(|(_, k)| k.revision_at(at).is_some())
     }
 }

@@ -3,28 +3,37 @@
 //! Records arrive in revision order, which is random for keys. Sorting them once and building the tree bottom-up takes
 //! a third of the time of a million random inserts. Under a tight memory limit, they are merged in batches.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
+use std::ops::Range;
 use std::sync::Arc;
 
 use super::encoding::KeyValueMeta;
 use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
+use super::key_map::KeyMap;
 use super::store::MvccStore;
 use crate::backend::RecordReader;
 use crate::types::{Index, Revision, Term};
 
 /// Memory of a change that is waiting to be sorted, without its key. The sort needs half as much again.
-const CHANGE_BYTES: usize = size_of::<(Box<[u8]>, LatestVersion)>() * 3 / 2;
+const CHANGE_BYTES: usize = size_of::<Change>() * 3 / 2;
+
+/// Change that is not in the index yet.
+#[derive(Debug)]
+struct Change {
+    /// Location of the key in `batch_keys`.
+    key: Range<usize>,
+    version: LatestVersion,
+}
 
 /// Collects records and builds the key index.
 #[derive(Debug)]
 pub struct IndexBuilder {
-    index: BTreeMap<Box<[u8]>, KeyIndex>,
+    index: KeyMap,
     key_bytes: usize,
-    /// Changes that are not in `index` yet, and their memory.
-    batch: Vec<(Box<[u8]>, LatestVersion)>,
-    batch_bytes: usize,
+    batch: Vec<Change>,
+    /// Keys of the batch. One buffer returns to the system as a whole, whereas small allocations would share their pages
+    /// with the index.
+    batch_keys: Vec<u8>,
     /// Sum of all batches, including records that were only counted.
     total_bytes: usize,
     bytes_max: usize,
@@ -53,10 +62,10 @@ impl IndexBuilder {
     #[must_use]
     pub fn with_limit(bytes_max: usize) -> Self {
         Self {
-            index: BTreeMap::new(),
+            index: KeyMap::default(),
             key_bytes: 0,
             batch: Vec::new(),
-            batch_bytes: 0,
+            batch_keys: Vec::new(),
             total_bytes: 0,
             bytes_max,
             overflow: None,
@@ -82,43 +91,50 @@ impl IndexBuilder {
             return;
         }
 
-        let latest = LatestVersion {
+        let version = LatestVersion {
             revision,
             create_revision: meta.create_revision,
             version: if tombstone { 0 } else { meta.version },
             lease: meta.lease,
         };
-        self.batch.push((meta.key.into(), latest));
-        self.batch_bytes += CHANGE_BYTES + meta.key.len();
-        if self.batch_bytes > self.bytes_max / 8 {
+        let start = self.batch_keys.len();
+        self.batch_keys.extend_from_slice(meta.key);
+        let key = start..self.batch_keys.len();
+        self.batch.push(Change { key, version });
+
+        if self.batch.len() * CHANGE_BYTES + self.batch_keys.len() > self.bytes_max / 8 {
             self.merge_batch();
         }
     }
 
     fn merge_batch(&mut self) {
+        let keys = std::mem::take(&mut self.batch_keys);
+        let key_of = |change: &Change| &keys[change.key.clone()];
         let mut batch = std::mem::take(&mut self.batch);
-        self.batch_bytes = 0;
         // The sort is stable, so the changes of one key stay in revision order.
-        batch.sort_by(|a, b| a.0.cmp(&b.0));
+        batch.sort_by(|a, b| key_of(a).cmp(key_of(b)));
 
-        if self.index.is_empty() {
-            let changes = batch.into_iter().peekable();
-            self.index = KeyIndexIter { changes }.collect();
-            self.key_bytes = self.index.keys().map(|key| key.len()).sum();
+        let by_key = batch.chunk_by(|a, b| key_of(a) == key_of(b));
+        let by_key = by_key.map(|changes| (key_of(&changes[0]), changes));
+        if self.index.len() == 0 {
+            self.index =
+                KeyMap::from_sorted(by_key.map(|(key, changes)| (key, new_entry(changes))));
+            self.key_bytes = self.index.iter().map(|(key, _)| key.len()).sum();
         } else {
-            for (key, change) in batch {
-                let entry = self.index.entry(key);
-                if let Entry::Vacant(new) = &entry {
-                    self.key_bytes += new.key().len();
+            for (key, changes) in by_key {
+                if let Some(entry) = self.index.get_mut(key) {
+                    restore(entry, changes);
+                } else {
+                    self.index.insert(key, new_entry(changes));
+                    self.key_bytes += key.len();
                 }
-                entry.or_default().restore(change);
             }
         }
 
         let bytes = index_bytes(self.index.len(), self.key_bytes, self.count);
         if bytes > self.bytes_max {
             self.overflow = Some((bytes, self.total_bytes));
-            self.index.clear();
+            self.index = KeyMap::default();
         }
     }
 
@@ -163,8 +179,8 @@ impl IndexBuilder {
 
         let live = store
             .index
-            .values()
-            .filter(|k| k.latest().is_some())
+            .iter()
+            .filter(|(_, k)| k.latest().is_some())
             .count();
         let current = self.max_revision.max(compact.unwrap_or(0)).max(1);
         store.restore_counters(current, compact, live as u64, applied);
@@ -172,21 +188,14 @@ impl IndexBuilder {
     }
 }
 
-/// Iterator that groups sorted changes by key.
-struct KeyIndexIter<I: Iterator<Item = (Box<[u8]>, LatestVersion)>> {
-    changes: std::iter::Peekable<I>,
+fn new_entry(changes: &[Change]) -> KeyIndex {
+    let mut entry = KeyIndex::default();
+    restore(&mut entry, changes);
+    entry
 }
 
-impl<I: Iterator<Item = (Box<[u8]>, LatestVersion)>> Iterator for KeyIndexIter<I> {
-    type Item = (Box<[u8]>, KeyIndex);
-
-    fn next(&mut self) -> Option<Self::Item> {
-        let (key, first) = self.changes.next()?;
-        let mut index = KeyIndex::default();
-        index.restore(first);
-        while let Some((_, next)) = self.changes.next_if(|(k, _)| *k == key) {
-            index.restore(next);
-        }
-        Some((key, index))
+fn restore(entry: &mut KeyIndex, changes: &[Change]) {
+    for change in changes {
+        entry.restore(change.version);
     }
 }

@@ -33,10 +33,10 @@ impl MvccStore {
     ) -> Option<Vec<u8>> {
         let end = prefix_range_end(prefix);
         let bounds = bounds(prefix.max(from), end.as_deref())?;
-        let mut entries = self.index.range::<[u8], _>(bounds);
+        let mut entries = self.index.range(bounds);
 
         for (key, index) in entries.by_ref().take(PAGE_KEYS) {
-            visit(key, last_change(index, at));
+            visit(&key.to_vec(), last_change(index, at));
         }
         entries.next().map(|(key, _)| key.to_vec())
     }

@@ -30,7 +30,7 @@ impl OlderChange {
 }
 
 /// All retained changes of one key. The latest is stored inline, with the metadata that compares and keys-only reads
-/// need, so that most keys take one tree slot and no allocation besides the key.
+/// need, so that most keys take no allocation of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyIndex {
     current: Revision,
@@ -217,10 +217,12 @@ impl KeyIndex {
     }
 }
 
-/// Estimates the memory of an index with this number of keys, total key length and number of changes, in bytes.
+/// Estimates the memory of an index with this number of keys, total key length and number of changes, in bytes. Keys
+/// count in full, because what their common prefixes save changes with every key that is added or removed.
 pub(super) fn index_bytes(keys: usize, key_bytes: usize, changes: usize) -> usize {
-    /// A slot in a B-tree whose nodes are about two thirds full, and the rounding of the key's allocation.
-    const KEY_BYTES: usize = (size_of::<Box<[u8]>>() + size_of::<KeyIndex>()) * 3 / 2 + 8;
+    /// The key map needs up to 72 bytes. But this estimate decides which puts are accepted, and a member with 0.1.0 must
+    /// hold them too. It also has to exceed what a tombstone adds, so that deletes cannot double the estimate.
+    const KEY_BYTES: usize = 104;
     /// A slot in a vector that is about two thirds full.
     const CHANGE_BYTES: usize = size_of::<OlderChange>() * 3 / 2;
     /// The header and the unused initial capacity of a key's vector.

@@ -19,7 +19,7 @@ const SKIP_COST: usize = 8;
 /// Key that exists at the revision of the scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LiveKey<'s> {
-    /// Key, borrowed from the index.
+    /// Key, borrowed for the duration of the visit.
     pub key: &'s [u8],
     /// Revision of its record.
     pub revision: Revision,
@@ -90,10 +90,10 @@ impl KeyScan {
     ///
     /// # Errors
     /// Returns `Compacted` if the revision was compacted since the start.
-    pub fn page<'s>(
+    pub fn page(
         &mut self,
-        store: &'s MvccStore,
-        mut visit: impl FnMut(LiveKey<'s>) -> ScanStep,
+        store: &MvccStore,
+        mut visit: impl FnMut(LiveKey<'_>) -> ScanStep,
     ) -> Result<bool, Error> {
         if self.revision < store.compacted() {
             return Err(Error::Compacted);
@@ -104,7 +104,7 @@ impl KeyScan {
             let Some(bounds) = bounds(&from, self.end.as_deref()) else {
                 break;
             };
-            for (key, index) in store.index.range::<[u8], _>(bounds) {
+            for (key, index) in store.index.range(bounds) {
                 if budget == 0 {
                     self.from = Some(key.to_vec());
                     return Ok(true);
@@ -118,8 +118,9 @@ impl KeyScan {
                 // Use the index metadata only if it belongs to the same generation. The value may have changed since.
                 let latest = index.latest();
                 let latest = latest.filter(|latest| latest.create_revision <= self.revision);
+                let key = key.to_vec();
                 let step = visit(LiveKey {
-                    key,
+                    key: &key,
                     revision,
                     lease: latest.map_or(0, |latest| latest.lease),
                     create_revision: latest.map_or(0, |latest| latest.create_revision),

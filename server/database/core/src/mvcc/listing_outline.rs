@@ -78,8 +78,7 @@ impl OutlineScan {
     pub fn page(&mut self, store: &MvccStore) -> Result<bool, Error> {
         let outline = &mut self.outline;
         let group = &mut self.group;
-        let mut last = None;
-        let more = self.scan.page(store, |live| {
+        self.scan.page(store, |live| {
             if let Some((prefix, visited)) = group
                 && live.key.starts_with(prefix)
             {
@@ -94,15 +93,9 @@ impl OutlineScan {
             let prefix_len = common_prefix_len(live.key, self.prefix_len, &self.delimiter);
             let entry = prefix_len.and_then(|len| live.key.get(..len));
             *group = entry.map(|prefix| (prefix.to_vec(), 1));
-            last = Some(entry.unwrap_or(live.key));
             outline.add(entry, live);
             ScanStep::NextKey
-        })?;
-        if let Some(last) = last {
-            self.outline.last = Some(last.to_vec());
-        }
-
-        Ok(more)
+        })
     }
 
     /// Returns the outline.
@@ -120,6 +113,7 @@ impl ListingOutline {
         if self.entries == 0 {
             self.first = Some(entry.to_vec());
         }
+        self.last = Some(entry.to_vec());
 
         if self.entries.is_multiple_of(self.distance) {
             if self.marks.len() == MARKS_MAX {

@@ -14,6 +14,7 @@ pub mod interval;
 mod key_changes;
 mod key_counts;
 pub mod key_index;
+mod key_map;
 pub mod key_scan;
 pub mod listing_outline;
 pub mod logical_size;

@@ -40,7 +40,7 @@ impl UsageScan {
     pub fn extent(&self, store: &MvccStore) -> Option<(Vec<u8>, Vec<u8>)> {
         let mut keys = store
             .index
-            .range::<[u8], _>(bounds(&self.from, self.end.as_deref())?)
+            .range(bounds(&self.from, self.end.as_deref())?)
             .map(|(key, _)| key.to_vec());
         let first = keys.next()?;
         let last = keys.next_back().unwrap_or_else(|| first.clone());
@@ -51,10 +51,7 @@ impl UsageScan {
     pub fn page(&mut self, store: &MvccStore) -> Option<Vec<KeyVersions>> {
         let mut page = Vec::new();
         let mut versions = 0;
-        for (key, index) in store
-            .index
-            .range::<[u8], _>(bounds(&self.from, self.end.as_deref())?)
-        {
+        for (key, index) in store.index.range(bounds(&self.from, self.end.as_deref())?) {
             let positions = 0..index.change_count();
             page.push(KeyVersions {
                 key: key.to_vec(),

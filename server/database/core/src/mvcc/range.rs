@@ -200,21 +200,21 @@ impl<'r> RangeScan<'r> {
         let from = next.as_deref().map_or(from, Bound::Included);
 
         let rows_needed = self.rows_needed();
-        for (visited, (key, index)) in store.index.range::<[u8], _>((from, to)).enumerate() {
+        for (visited, (key, index)) in store.index.range((from, to)).enumerate() {
             if self.taken_rows + self.rows.len() >= rows_needed {
                 if self.counts_all {
-                    self.count_page(store, (Bound::Included(key), to));
+                    self.count_page(store, (Bound::Included(&key.to_vec()), to));
                 }
                 break;
             }
             if visited == PAGE_KEYS {
-                self.next = Some(key.clone());
+                self.next = Some(key.to_vec().into());
                 break;
             }
 
             if let Some(revision) = index.revision_before(self.end) {
                 self.count += 1;
-                self.collect(store, key, index, revision);
+                self.collect(store, || key.to_vec(), index, revision);
             }
         }
 
@@ -235,18 +235,25 @@ impl<'r> RangeScan<'r> {
         if let Some(revision) = index.revision_before(self.end) {
             self.count = 1;
             if self.rows_needed() > 0 {
-                self.collect(store, key, index, revision);
+                self.collect(store, || key.to_vec(), index, revision);
             }
         }
     }
 
-    fn collect(&mut self, store: &MvccStore, key: &[u8], index: &KeyIndex, revision: Revision) {
+    /// Adds a row. `key` is only called if the pair is built from the index.
+    fn collect(
+        &mut self,
+        store: &MvccStore,
+        key: impl FnOnce() -> Vec<u8>,
+        index: &KeyIndex,
+        revision: Revision,
+    ) {
         let meta = self.index_metadata(index, revision);
         let kv = match meta {
             Some(latest) => Some(encoding::encode(
                 &mut self.arena,
                 &KeyValueRef {
-                    key,
+                    key: &key(),
                     create_revision: latest.create_revision,
                     mod_revision: revision.main,
                     version: latest.version,

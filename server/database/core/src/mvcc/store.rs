@@ -3,7 +3,6 @@
 //! Writers lock it for a few commands at a time, readers for one page. Values that are not in memory are read from the
 //! state store without locking it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -11,12 +10,13 @@ use bytes::{Bytes, BytesMut};
 use super::encoding::{self, KeyValueRef};
 use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
+use super::key_map::KeyMap;
 use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
 use super::stamp::{self, Cause};
 use super::state_digest::{HistoryPosition, StateDigest};
 use crate::backend::{BackendError, MetadataWrite, Record, RecordReader};
-use crate::types::{Index, Revision, Term};
+use crate::types::{Index, LeaseId, Revision, Term};
 
 /// Meta key of the last scheduled compact revision.
 pub const META_SCHEDULED_COMPACT: &str = "scheduled_compact_revision";
@@ -50,7 +50,7 @@ pub(super) struct AppliedState {
 
 /// In-memory part of the multi-version store: key index, latest records and counters.
 pub struct MvccStore {
-    pub(super) index: BTreeMap<Box<[u8]>, KeyIndex>,
+    pub(super) index: KeyMap,
     pub(super) counts: KeyCounts,
     /// Total length of the keys in the index.
     pub(super) key_bytes: usize,
@@ -106,8 +106,8 @@ impl MvccStore {
     #[must_use]
     pub fn new(records: Arc<dyn RecordReader>, recent_bytes: usize) -> Self {
         Self {
-            index: BTreeMap::new(),
-            counts: KeyCounts::new(&BTreeMap::new()),
+            index: KeyMap::default(),
+            counts: KeyCounts::new(&KeyMap::default()),
             key_bytes: 0,
             recent: RecentRecords::new(Revision::last_of(1), recent_bytes),
             records,
@@ -337,16 +337,15 @@ impl MvccStore {
     ) -> Option<LatestVersion> {
         let revision = write.next();
         let entries = self.index.len();
-        // Try `get_mut` first, because `entry` would allocate a copy of an existing key.
-        let entry = match self.index.get_mut(key) {
-            Some(entry) => entry,
-            None => {
-                self.key_bytes += key.len();
-                self.index.entry(key.into()).or_default()
-            }
+        let (before, after) = if let Some(entry) = self.index.get_mut(key) {
+            (entry.latest(), entry.put(revision, lease))
+        } else {
+            let mut entry = KeyIndex::default();
+            let after = entry.put(revision, lease);
+            self.index.insert(key, entry);
+            self.key_bytes += key.len();
+            (None, after)
         };
-        let before = entry.latest();
-        let after = entry.put(revision, lease);
         if before.is_none() {
             let is_new_entry = self.index.len() > entries;
             self.counts
@@ -448,10 +447,11 @@ impl MvccStore {
         self.recent = RecentRecords::new(flushed, self.recent.budget_bytes());
     }
 
-    /// Returns the live keys with their latest versions.
-    pub fn live_keys(&self) -> impl Iterator<Item = (&[u8], LatestVersion)> {
-        self.index
-            .iter()
-            .filter_map(|(k, i)| i.latest().map(|l| (k.as_ref(), l)))
+    /// Returns the live keys that have a lease, with its ID.
+    pub fn leased_keys(&self) -> impl Iterator<Item = (Vec<u8>, LeaseId)> {
+        self.index.iter().filter_map(|(key, entry)| {
+            let lease = entry.latest()?.lease;
+            (lease != 0).then(|| (key.to_vec(), LeaseId(lease)))
+        })
     }
 }

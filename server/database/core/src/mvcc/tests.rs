@@ -395,10 +395,14 @@ fn index_builder_respects_limit() {
     // With this limit, the index is built in several batches.
     let bytes = store.index_bytes();
     let rebuilt = builder(bytes).finish(Arc::new(EmptyReader), 0, None, (Index(1), Term(1)));
-    assert_eq!(
-        (&rebuilt.index, rebuilt.index_bytes()),
-        (&store.index, bytes)
-    );
+    let entries = |store: &MvccStore| -> Vec<_> {
+        let entries = store.index.iter();
+        entries
+            .map(|(key, entry)| (key.to_vec(), entry.clone()))
+            .collect()
+    };
+    assert_eq!(entries(&rebuilt), entries(&store));
+    assert_eq!(rebuilt.index_bytes(), bytes);
 
     for bytes_max in [bytes - 1, bytes / 10] {
         let error = builder(bytes_max).check_limit().expect_err("too large");

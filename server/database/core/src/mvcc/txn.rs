@@ -168,12 +168,12 @@ impl<'a> WriteTxn<'a> {
     ) -> Result<pb::DeleteRangeResponse, BackendError> {
         self.run_ops.deletes += 1;
         self.run_ops.ranges += u64::from(r.prev_kv);
-        let mut keys: Vec<Box<[u8]>> = Vec::new();
+        let mut keys: Vec<Vec<u8>> = Vec::new();
         if let Some(bounds) = Interval::new(&r.key, &r.range_end).bounds() {
-            let live = self.store.index.range::<[u8], _>(bounds);
+            let live = self.store.index.range(bounds);
             keys.extend(
                 live.filter(|(_, i)| i.latest().is_some())
-                    .map(|(k, _)| k.clone()),
+                    .map(|(k, _)| k.to_vec()),
             );
         }
 

@@ -12,9 +12,8 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::interval::KeyBounds;
 use super::key_index::KeyIndex;
+use super::key_map::KeyMap;
 use crate::types::Revision;
-
-type Entries = BTreeMap<Box<[u8]>, KeyIndex>;
 
 /// Number of entries above which a block is split in two.
 const BLOCK_ENTRIES_MAX: usize = 512;
@@ -68,13 +67,13 @@ pub(super) struct KeyCounts {
 
 impl KeyCounts {
     /// Counts an existing index.
-    pub(super) fn new(index: &Entries) -> Self {
+    pub(super) fn new(index: &KeyMap) -> Self {
         let mut blocks = BTreeMap::new();
         let (mut start, mut block) = (Box::default(), Block::default());
 
-        for (key, entry) in index {
+        for (key, entry) in index.iter() {
             if block.entries == BLOCK_ENTRIES_MAX / 2 {
-                let start = std::mem::replace(&mut start, key.clone());
+                let start = std::mem::replace(&mut start, key.to_vec().into());
                 blocks.insert(start, std::mem::take(&mut block));
             }
             block = block.plus(Block::of(entry));
@@ -91,13 +90,7 @@ impl KeyCounts {
     }
 
     /// Records that a key was created at `main`. `is_new_entry` is false if `index` still had its tombstone.
-    pub(super) fn on_created(
-        &mut self,
-        index: &Entries,
-        key: &[u8],
-        main: i64,
-        is_new_entry: bool,
-    ) {
+    pub(super) fn on_created(&mut self, index: &KeyMap, key: &[u8], main: i64, is_new_entry: bool) {
         let (start, block) = self.block_of(key);
         block.entries += usize::from(is_new_entry);
         block.live += 1;
@@ -106,12 +99,13 @@ impl KeyCounts {
             return;
         }
 
-        let mut entries = index.range::<[u8], _>((Included(start), Unbounded));
-        let lower = entries.by_ref().take(BLOCK_ENTRIES_MAX / 2);
+        let entries = || index.range((Included(start), Unbounded));
+        let lower = entries().take(BLOCK_ENTRIES_MAX / 2);
         let lower = lower.fold(Block::default(), |sum, (_, entry)| {
             sum.plus(Block::of(entry))
         });
-        let (middle, _) = entries.next().expect("the block has more entries");
+        let middle = entries().nth(lower.entries).map(|(key, _)| key.to_vec());
+        let middle = middle.expect("the block has more entries");
 
         let upper = Block {
             entries: block.entries - lower.entries,
@@ -119,7 +113,7 @@ impl KeyCounts {
             changed_at: main,
         };
         *block = lower;
-        self.blocks.insert(middle.clone(), upper);
+        self.blocks.insert(middle.into(), upper);
     }
 
     /// Records that a key was deleted at `main`.
@@ -150,7 +144,7 @@ impl KeyCounts {
     /// after `visits_max` entries of those.
     pub(super) fn count<'a>(
         &'a self,
-        index: &Entries,
+        index: &KeyMap,
         (from, to): KeyBounds<'_>,
         end: Revision,
         visits_max: usize,
@@ -158,7 +152,7 @@ impl KeyCounts {
         let mut count = KeyCount::default();
         let mut visits = 0;
         let mut scan = |count: &mut KeyCount<'_>, bounds: KeyBounds<'_>| {
-            for (_, entry) in index.range::<[u8], _>(bounds) {
+            for (_, entry) in index.range(bounds) {
                 count.live += usize::from(entry.revision_before(end).is_some());
                 count.entries += 1;
                 visits += 1;

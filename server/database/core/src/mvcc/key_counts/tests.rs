@@ -61,7 +61,7 @@ fn counts_match_a_scan_at_every_revision() {
             for revision in [past, store.current()] {
                 let (from, to) = (key(below(KEYS / 2)), key(below(2 * KEYS)));
                 let expected = store.index.iter().filter(|(key, entry)| {
-                    (&from[..]..&to[..]).contains(&&key[..])
+                    (&from[..]..&to[..]).contains(&&key.to_vec()[..])
                         && entry.revision_at(revision).is_some()
                 });
                 let expected = expected.count();

@@ -147,7 +147,7 @@ impl PrefixScan {
     /// to continue.
     fn scan(&mut self, store: &MvccStore, from: &[u8], lock_budget: &mut usize) -> Option<Vec<u8>> {
         let end = prefix_range_end(&self.request.prefix);
-        for (key, index) in store.index.range::<[u8], _>(bounds(from, end.as_deref())?) {
+        for (key, index) in store.index.range(bounds(from, end.as_deref())?) {
             if *lock_budget == 0 {
                 return Some(key.to_vec());
             }
@@ -164,6 +164,7 @@ impl PrefixScan {
                 continue;
             };
 
+            let key = &key.to_vec();
             let len = common_prefix_len(key, self.request.prefix.len(), &self.request.delimiter);
             let prefix = len.map(|len| &key[..len]);
             self.add(key, revision, prefix);

@@ -1,0 +1,102 @@
+//! Compares the map with the standard library's, under random changes.
+
+use super::*;
+use crate::mvcc::tests::numbers;
+use crate::types::Revision;
+
+type Model = BTreeMap<Vec<u8>, KeyIndex>;
+
+/// Returns a key from a small alphabet, so that many keys are prefixes of others. A few are longer than a block.
+fn random_key(below: &mut impl FnMut(usize) -> usize) -> Vec<u8> {
+    let mut key = vec![b'/'; [0, 3, 40, 2000][below(4)]];
+    key.extend((0..=below(7)).map(|_| [0, b'a', 0xff][below(3)]));
+    if below(200) == 0 {
+        key.resize(70_000, b'a');
+    }
+    key
+}
+
+fn value(main: i64) -> KeyIndex {
+    let mut value = KeyIndex::default();
+    value.put(Revision::first_of(main), 0);
+    value
+}
+
+fn assert_same_range(map: &KeyMap, model: &Model, bounds: KeyBounds<'_>) {
+    let expected = model.range::<[u8], _>(bounds);
+    let expected = expected.map(|(key, value)| (key.clone(), value));
+    let found = || map.range(bounds).map(|(key, value)| (key.to_vec(), value));
+
+    assert!(found().eq(expected.clone()));
+    assert!(found().next_back() == expected.clone().next_back());
+}
+
+#[test]
+fn behaves_like_a_btree_map() {
+    let mut below = numbers(1);
+    let (mut map, mut model) = (KeyMap::default(), Model::new());
+
+    for main in 1..6000 {
+        let key = random_key(&mut below);
+        assert_eq!(map.get(&key), model.get(&key));
+        match map.get_mut(&key) {
+            Some(existing) => *existing = value(main),
+            None => map.insert(&key, value(main)),
+        }
+        model.insert(key, value(main));
+
+        let mut ends = [random_key(&mut below), random_key(&mut below)];
+        ends.sort();
+        let [from, to] = [&ends[0][..], &ends[1][..]];
+        match below(200) {
+            0 => map = KeyMap::from_sorted(model.clone().into_iter()),
+            1..5 => {
+                let following = model.range::<[u8], _>((Included(from), Unbounded));
+                let removed = following.step_by(1 + below(3)).take(1 << below(9));
+                let removed: Vec<_> = removed.map(|(key, _)| key.clone()).collect();
+                map.remove_all(&removed);
+                model.retain(|key, _| removed.binary_search(key).is_err());
+            }
+            5..10 => {
+                for (key, changed) in map.iter_mut_from(from).take(100) {
+                    *changed = value(main);
+                    assert!(key.to_vec()[..] >= *from);
+                }
+                let following = model.range_mut::<[u8], _>((Included(from), Unbounded));
+                following
+                    .take(100)
+                    .for_each(|(_, changed)| *changed = value(main));
+            }
+            10..40 if from < to => {
+                let start = [Included(from), Excluded(from), Unbounded][below(3)];
+                let end = [Included(to), Excluded(to), Unbounded][below(3)];
+                assert_same_range(&map, &model, (start, end));
+            }
+            _ => {}
+        }
+        assert_eq!(map.len(), model.len());
+    }
+
+    assert_same_range(&map, &model, (Unbounded, Unbounded));
+}
+
+/// Each block has a fixed cost, so small ones could exceed the estimate of the index's memory.
+#[test]
+fn blocks_stay_half_full_in_any_order() {
+    const KEYS: usize = 4001;
+    let key = |number: usize| format!("{number:04}").into_bytes();
+    let orders: [fn(usize) -> usize; 3] = [|n| n, |n| KEYS - 1 - n, |n| n * 1237 % KEYS];
+
+    for order in orders {
+        let mut map = KeyMap::default();
+        for number in (0..KEYS).map(order) {
+            map.insert(&key(number), value(1));
+        }
+        assert!(map.blocks.len() <= KEYS / BLOCK_ENTRIES);
+
+        for number in (0..KEYS).map(order).filter(|number| number % 20 != 0) {
+            map.remove_all(&[key(number)]);
+        }
+        assert!(map.blocks.len() <= map.len() / BLOCK_ENTRIES);
+    }
+}
