@@ -6,12 +6,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures_util::stream::{self, BoxStream, StreamExt as _};
+use futures_util::stream::{self, BoxStream, Stream, StreamExt as _, TryStreamExt as _};
 use hyper::body::Incoming;
 use hyper::server::conn::http2;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
+use kvorum_core::replica::PeerChannel;
 use kvorum_net::stream_socket::{Acceptor, set_nodelay};
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection as Reason, HandshakeRequest,
@@ -41,6 +42,7 @@ use crate::history_feed::FeedPosition;
 use crate::inbound_connections::AcceptedCall;
 use crate::metrics::label;
 use crate::outbound::{PINGS, ping_ticks};
+use crate::repetition::PreviousMessage;
 use crate::requests::JoinOrigin;
 use crate::tls::{PeerTls, PresentedCertificate, RemoteParty, wait_revoked};
 use crate::transport_state::TransportState;
@@ -341,9 +343,13 @@ impl PeerService {
     /// Receives messages for as long as the response stream is polled.
     fn receive(&self, request: Request<Streaming<PeerMessage>>, kind: CallKind) -> Pongs {
         let from = self.check_member(request.metadata(), kind)?;
-        let ticks = ping_ticks(self.state.idle_timeout());
+        let ticks = ping_ticks(idle_timeout(&self.state, kind));
         let position = matches!(kind, CallKind::Control).then(FeedPosition::default);
-        let receiver = (self.state.clone(), request.into_inner(), ticks, position);
+        let mut previous = PreviousMessage::default();
+        let messages = request
+            .into_inner()
+            .map_ok(move |message| previous.expand(message));
+        let receiver = (self.state.clone(), messages, ticks, position);
         let pongs = stream::unfold(receiver, move |mut receiver| async move {
             let (state, messages, ticks, position) = &mut receiver;
             let mut pong = next_pong(state, from, messages, ticks).await?;
@@ -382,7 +388,7 @@ type Pongs = Result<Response<ResponseStream<PeerPong>>, Status>;
 async fn next_pong(
     state: &TransportState,
     from: MemberId,
-    messages: &mut Streaming<PeerMessage>,
+    messages: &mut (impl Stream<Item = Result<PeerMessage, Status>> + Unpin),
     ticks: &mut Interval,
 ) -> Option<Result<PeerPong, Status>> {
     let pong = |is_echo| PeerPong {
@@ -393,10 +399,10 @@ async fn next_pong(
     loop {
         let received = tokio::select! {
             biased;
-            received = messages.message() => received,
+            received = messages.next() => received,
             _ = ticks.tick() => return Some(Ok(pong(false))),
         };
-        let message = match received.transpose()? {
+        let message = match received? {
             Ok(PeerMessage { body: None }) => {
                 // No keep-alive is needed while the pings arrive on time.
                 ticks.reset_after(ticks.period() * 3 / 2);
@@ -421,6 +427,14 @@ async fn next_pong(
     }
 }
 
+fn idle_timeout(state: &TransportState, kind: CallKind) -> Duration {
+    match kind {
+        CallKind::Control => state.stream_timeout(PeerChannel::Control),
+        CallKind::Append => state.stream_timeout(PeerChannel::Append),
+        _ => state.idle_timeout().max(IDLE_TIMEOUT),
+    }
+}
+
 /// Counts the bytes received from a peer and returns once the connection has been idle for too long. Counts ticks
 /// instead of elapsed time, so that a pause of this process is not mistaken for an unresponsive peer.
 async fn wait_idle(
@@ -429,10 +443,7 @@ async fn wait_idle(
     kind: CallKind,
     received: &AtomicU64,
 ) -> TransportError {
-    let limit = match kind {
-        CallKind::Control | CallKind::Append => state.idle_timeout(),
-        _ => state.idle_timeout().max(IDLE_TIMEOUT),
-    };
+    let limit = idle_timeout(state, kind);
     let total = state.metrics.received_bytes.with_label_values(&label(from));
     let mut ticks = ping_ticks(limit);
     let mut idle_ticks = 0;

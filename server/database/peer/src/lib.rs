@@ -12,7 +12,7 @@
 //! that the peer is unreachable and resends what it needs. Send queues are bounded in bytes, and excess messages are
 //! dropped in the same way.
 //!
-//! Both ends of a stream send periodic pings, and a connection that is idle for two election timeouts is closed. The
+//! Both ends of a stream send periodic pings, and a control stream that is idle for two election timeouts is closed. The
 //! certificates identify both ends of a connection.
 
 mod addresses;
@@ -27,6 +27,7 @@ mod inbound;
 mod inbound_connections;
 mod metrics;
 mod outbound;
+mod repetition;
 mod requests;
 mod rpc;
 mod runtime_thread;

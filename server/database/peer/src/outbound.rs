@@ -7,9 +7,11 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use futures_util::{Stream, StreamExt as _};
 use kvorum_core::feature_level::SupportedLevels;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
-use kvorum_proto::kvorumpb::{HandshakeRejection, PeerPong};
+use kvorum_core::types::FeatureLevel;
+use kvorum_proto::kvorumpb::{HandshakeRejection, PeerMessage, PeerPong};
 use kvorum_types::Timestamp;
 use tokio::net::TcpStream;
 use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
@@ -20,6 +22,7 @@ use crate::connection::{Call, PeerClient, call_peer, is_refused, is_untrusted, r
 use crate::error::{TransportError, describe};
 use crate::history_feed::FeedPosition;
 use crate::metrics::label;
+use crate::repetition::PreviousMessage;
 use crate::send_queue::{QueueInput, QueuedMessages};
 use crate::tls::{wait_renewed, wait_revoked};
 use crate::transport_state::{RemotePeer, TransportState};
@@ -70,8 +73,10 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
             }
         };
 
-        let (input, stream) = messages;
-        let call = call_peer(&state, &peer, move || stream.clone(), invoke).await;
+        let (input, queued) = messages;
+        let receiver = peer.clone();
+        let stream = move || shortened(queued.clone(), receiver.clone(), channel);
+        let call = call_peer(&state, &peer, stream, invoke).await;
         peer.status.lock().is_untrusted = call.as_ref().is_err_and(is_untrusted);
         let address = call.as_ref().ok().and_then(|call| call.address);
         let (failure, reason) = match call {
@@ -141,6 +146,22 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
     }
 }
 
+/// Returns the messages of one call, with repetitions in their short form.
+fn shortened(
+    messages: QueuedMessages,
+    peer: Arc<RemotePeer>,
+    channel: PeerChannel,
+) -> impl Stream<Item = PeerMessage> {
+    // The build is from the first pong of the control stream. The append stream may already lead to another process.
+    let is_supported = move || {
+        let is_new = |build: &PeerBuild| build.levels.max >= FeatureLevel::V0_2;
+        channel == PeerChannel::Control && peer.status.lock().build.as_ref().is_some_and(is_new)
+    };
+
+    let mut previous = PreviousMessage::default();
+    messages.map(move |message| previous.shorten(message, &is_supported))
+}
+
 fn log_failed_attempt(peer: &str, failure: &str, reason: HandshakeRejection, is_lasting: bool) {
     // Scripts wait for etcd's text in this field.
     let (error, detail) = match reason {
@@ -187,7 +208,7 @@ async fn send(
     let mut renewed = pin!(wait_renewed(call.certificate.as_ref()));
     let round_trip = &state.metrics.round_trip;
     let round_trip = round_trip.with_label_values(&label(peer.id));
-    let mut ticks = ping_ticks(state.idle_timeout());
+    let mut ticks = ping_ticks(state.stream_timeout(channel));
 
     // Count ticks instead of elapsed time, so that a pause of this process is not mistaken for an unresponsive peer.
     let mut idle_ticks = 0;
@@ -251,7 +272,7 @@ async fn send(
         }
     }
 
-    Err(TransportError::Unresponsive(state.idle_timeout()))
+    Err(TransportError::Unresponsive(state.stream_timeout(channel)))
 }
 
 /// Returns `true` if a pong is known to be recent. The first one answers the call, which began at `called`, and an echo

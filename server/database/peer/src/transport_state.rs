@@ -241,6 +241,17 @@ impl TransportState {
         (self.options.election_timeout * 2).max(Duration::from_millis(500))
     }
 
+    /// Returns the idle timeout of a message stream, which also determines how often it is pinged.
+    ///
+    /// The control stream and the kernel detect a lost peer, so the append stream needs only half of the pings. With
+    /// fewer, 0.1.0 would close it.
+    pub(crate) fn stream_timeout(&self, channel: PeerChannel) -> Duration {
+        match channel {
+            PeerChannel::Control => self.idle_timeout(),
+            PeerChannel::Append => self.idle_timeout() * 2,
+        }
+    }
+
     /// Returns how long a stopping member waits for its queued messages to be sent.
     pub(crate) fn drain_timeout(&self) -> Duration {
         (self.options.election_timeout / 5).max(Duration::from_millis(200))

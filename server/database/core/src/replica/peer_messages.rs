@@ -135,7 +135,10 @@ impl Replica {
                 self.on_silence_report(from, report, now_ms);
                 Ok(())
             }
-            None => Err(MessageError::Malformed("message has no body".into())),
+            // The transport replaces a valid repetition with the message that it stands for.
+            Some(Body::Repetition(_)) | None => {
+                Err(MessageError::Malformed("message has no body".into()))
+            }
         }
     }
 
