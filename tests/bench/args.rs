@@ -131,6 +131,12 @@ pub(crate) struct Args {
     /// Keep the servers' data and logs
     #[arg(long)]
     pub(crate) keep: bool,
+    /// Run as the server of the floor scenario
+    #[arg(long, hide = true)]
+    pub(crate) serve_floor: Option<SocketAddr>,
+    /// Directory with the certificates of that server; without it, connections are unencrypted
+    #[arg(long, hide = true, requires = "serve_floor")]
+    pub(crate) floor_certificates: Option<PathBuf>,
 }
 
 impl Args {

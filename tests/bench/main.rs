@@ -9,6 +9,7 @@ mod args;
 mod call_stats;
 mod client;
 mod edge;
+mod floor_server;
 mod footprint;
 mod keyspace;
 mod lease;
@@ -51,6 +52,14 @@ fn main() -> Result<()> {
     let args = Args::read()?;
     if args.render {
         return recorded::render(Path::new("."));
+    }
+
+    if let Some(address) = args.serve_floor {
+        return floor_server::serve(
+            address,
+            args.floor_certificates.as_deref(),
+            args.value_bytes,
+        );
     }
 
     if let Some(address) = args.endpoint {

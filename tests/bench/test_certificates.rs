@@ -13,8 +13,9 @@ use std::io::Write as _;
 use anyhow::{Context as _, Result};
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SanType};
 use rustls::{
-    ClientConfig, RootCertStore,
+    ClientConfig, RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, pem::PemObject as _},
+    server::WebPkiClientVerifier,
 };
 
 /// Certificate files for a server, and the TLS configuration for its clients.
@@ -71,13 +72,10 @@ impl TestCertificates {
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
     ) -> Result<Self> {
-        let mut roots = RootCertStore::empty();
-        roots.add(CertificateDer::from_pem_file(dir.join(CA))?)?;
-
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
-            .with_root_certificates(roots)
+            .with_root_certificates(roots(dir)?)
             .with_client_auth_cert(chain, key)?;
         client.alpn_protocols = vec![b"h2".to_vec()];
 
@@ -98,6 +96,26 @@ impl TestCertificates {
     }
 }
 
+/// Returns the configuration of a server with the certificates in `dir`. It requires a client certificate.
+pub(crate) fn server_config(dir: &Path) -> Result<ServerConfig> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let clients = WebPkiClientVerifier::builder_with_provider(roots(dir)?.into(), provider.clone());
+    let chain = vec![CertificateDer::from_pem_file(dir.join(CHAIN))?];
+    let key = PrivateKeyDer::from_pem_file(dir.join(KEY))?;
+
+    let builder =
+        ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    Ok(builder
+        .with_client_cert_verifier(clients.build()?)
+        .with_single_cert(chain, key)?)
+}
+
+fn roots(dir: &Path) -> Result<RootCertStore> {
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_file(dir.join(CA))?)?;
+    Ok(roots)
+}
+
 fn write(path: &Path, text: &str) -> Result<()> {
     let file = fs::File::options()
         .write(true)
@@ -113,7 +131,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
-    use rustls::{ServerConfig, ServerConnection, Stream, server::WebPkiClientVerifier};
+    use rustls::{ServerConnection, Stream};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
 
@@ -122,23 +140,7 @@ mod tests {
 
     /// Echo server that requires a client certificate, like the real servers.
     fn echo(certificates: &TestCertificates, listener: TcpListener) {
-        let pem = |name| certificates.dir.join(name);
-        let mut roots = RootCertStore::empty();
-        let root = CertificateDer::from_pem_file(pem(CA)).expect("a certificate");
-        roots.add(root).expect("a root");
-
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let clients =
-            WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider.clone());
-        let chain = vec![CertificateDer::from_pem_file(pem(CHAIN)).expect("a certificate")];
-        let key = PrivateKeyDer::from_pem_file(pem(KEY)).expect("a key");
-        let config = ServerConfig::builder_with_provider(provider)
-            .with_safe_default_protocol_versions()
-            .expect("the usual versions")
-            .with_client_cert_verifier(clients.build().expect("roots"))
-            .with_single_cert(chain, key)
-            .expect("a pair");
-
+        let config = server_config(&certificates.dir).expect("a configuration");
         let (mut socket, _) = listener.accept().expect("a client");
         let mut tls = ServerConnection::new(Arc::new(config)).expect("a configuration");
         let mut stream = Stream::new(&mut tls, &mut socket);

@@ -44,7 +44,11 @@ pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
     let server = Server::start(trial.binary.clone(), trial.dir, 1, false)?;
     for number in 0..FOLDER_KEYS * VERSIONS {
         let key = format!("{FOLDER}{}", number % FOLDER_KEYS);
-        let put = pb::PutRequest { key: key.into(), value: "value".into(), ..pb::PutRequest::default() };
+        let put = pb::PutRequest {
+            key: key.into(),
+            value: "value".into(),
+            ..pb::PutRequest::default()
+        };
         call_once(&server.endpoint(), async |client| client.put(put).await)?;
     }
 

@@ -49,10 +49,15 @@ pub(super) const CLUSTER_METRICS: &[Metric] = &[Metric(
 
 #[rustfmt::skip]
 pub(super) const DEFAULT_SETUP_METRICS: &[Metric] = &[
-    Metric("Default setup, 256 clients: puts/s", Goal::RatioAtLeast(4.0)),
+    Metric("Default setup, 256 clients: puts/s", Goal::RatioAtLeast(6.0)),
     Metric("Default setup, 256 clients: put latency (p99), ms", Goal::RatioAtMost(0.5)),
-    Metric("Default setup, 256 clients: gets/s", Goal::RatioAtLeast(4.0)),
+    Metric("Default setup, 256 clients: gets/s", Goal::RatioAtLeast(6.0)),
 ];
+
+pub(super) const RENEWAL_METRICS: &[Metric] = &[Metric(
+    "256 clients: lease renewals/s",
+    Goal::RatioAtLeast(3.0),
+)];
 
 pub(super) const CLIENTS: u32 = 256;
 pub(super) const CONNECTIONS: u32 = 16;
@@ -140,6 +145,13 @@ pub(super) fn default_setup(trial: &Trial) -> Result<Vec<f64>> {
     Ok(vec![put.per_second, put.p99_us / 1e3, get?.per_second])
 }
 
+pub(super) fn renewals(trial: &Trial) -> Result<Vec<f64>> {
+    let server = Server::start(trial.binary.clone(), trial.dir, 1, false)?;
+    Ok(vec![
+        measure_workload(trial, &server, Workload::Lease)?.per_second,
+    ])
+}
+
 pub(super) fn start_with_keys(trial: &Trial, members: usize) -> Result<Server> {
     let server = Server::start(trial.binary.clone(), trial.dir, members, false)?;
     measure::fill(&server.leader()?, trial.args.options(Workload::Put))?;
@@ -159,7 +171,7 @@ pub(super) fn measure_clients(
     measure_via(trial, server, TargetMembers::Leader, options, clients)
 }
 
-fn measure_via(
+pub(super) fn measure_via(
     trial: &Trial,
     server: &Server,
     via: TargetMembers,

@@ -10,6 +10,7 @@ mod cleanup;
 mod disk;
 mod everyday;
 mod faults;
+mod floor;
 mod heavy;
 mod memory_limit;
 mod paging;
@@ -71,9 +72,13 @@ pub(crate) enum Scenario {
     Changes,
     /// Three members with mutual TLS, and 256 clients with an application's role that connect to all
     DefaultSetup,
+    /// One member with 256 clients that renew leases
+    Renewals,
+    /// The loads of default-setup and renewals on a server with kvorum's HTTP/2 and TLS libraries that does nothing
+    Floor,
     /// Traffic between three idle members
     Idle,
-    /// Three members with --keys (3 million): gets, a restart and a new member
+    /// Three members that grow to --keys (3 million): gets, restarts and new members
     Large,
     /// Three members of kvorum with --keys (10 million) and 10,000 watch connections; only runs by name
     Scale,
@@ -100,6 +105,8 @@ impl Scenario {
         Self::Paging,
         Self::Changes,
         Self::DefaultSetup,
+        Self::Renewals,
+        Self::Floor,
         Self::Idle,
         Self::Large,
     ];
@@ -126,7 +133,10 @@ impl Scenario {
 
     fn applies_to(self, contender: Contender) -> bool {
         match contender {
-            Contender::Etcd => !matches!(self, Self::MemoryLimit | Self::Changes | Self::Scale),
+            Contender::Etcd => !matches!(
+                self,
+                Self::MemoryLimit | Self::Changes | Self::Floor | Self::Scale
+            ),
             Contender::TunedEtcd => self.is_light(),
             Contender::Kvorum => true,
         }
@@ -150,6 +160,8 @@ impl Scenario {
             Self::Paging => paging::METRICS,
             Self::Changes => changes::METRICS,
             Self::DefaultSetup => heavy::DEFAULT_SETUP_METRICS,
+            Self::Renewals => heavy::RENEWAL_METRICS,
+            Self::Floor => floor::METRICS,
             Self::Idle => everyday::IDLE_METRICS,
             Self::Large => scale::LARGE_METRICS,
             Self::Scale => scale::SCALE_METRICS,
@@ -174,6 +186,8 @@ impl Scenario {
             Self::Paging => paging::run(trial),
             Self::Changes => changes::run(trial),
             Self::DefaultSetup => heavy::default_setup(trial),
+            Self::Renewals => heavy::renewals(trial),
+            Self::Floor => floor::run(trial),
             Self::Idle => everyday::idle(trial),
             Self::Large => scale::large(trial),
             Self::Scale => scale::scale(trial),
@@ -212,7 +226,7 @@ pub(crate) fn run(args: &Args, binaries: &[ServerBinary]) -> Result<Results> {
 
     ensure!(
         !jobs.is_empty(),
-        "memory-limit, changes and scale measure only kvorum; remove --alone etcd"
+        "memory-limit, changes, floor and scale measure only kvorum; remove --alone etcd"
     );
     if jobs.iter().any(|(scenario, ..)| scenario.needs_root()) {
         ensure_root()?;

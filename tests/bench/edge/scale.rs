@@ -2,6 +2,7 @@
 
 use std::{
     collections::BTreeSet,
+    ops::Range,
     thread,
     time::{Duration, Instant},
 };
@@ -30,6 +31,14 @@ use crate::{
 
 #[rustfmt::skip]
 pub(super) const LARGE_METRICS: &[Metric] = &[
+    Metric("Small store, three members: keys", Goal::None),
+    Metric("Small store: random gets/s", Goal::RatioAtLeast(4.0)),
+    Metric("Small store: server CPU time per get, µs", Goal::None),
+    Metric("Medium store, three members: keys", Goal::None),
+    Metric("Medium store: random gets/s", Goal::RatioAtLeast(4.0)),
+    Metric("Medium store: server CPU time per get, µs", Goal::None),
+    Metric("Medium store: anonymous memory after a restart, MiB", Goal::RatioAtMost(0.45)),
+    Metric("Medium store: a new member becomes a voter, s", Goal::RatioAtMost(0.33)),
     Metric("Large store, three members: keys", Goal::None),
     Metric("Large store: random gets/s", Goal::RatioAtLeast(4.0)),
     Metric("Large store: server CPU time per get, µs", Goal::None),
@@ -57,24 +66,34 @@ const WATCHES_MAX: u64 = 10_000;
 /// Time for a server to release the memory that it needed to start.
 const SETTLE_TIME: Duration = Duration::from_secs(6);
 
+/// Grows one cluster to a thirtieth, a third and all of the keys, and measures at each size.
 pub(super) fn large(trial: &Trial) -> Result<Vec<f64>> {
-    let keys = trial.args.keys.unwrap_or(3_000_000);
+    let large = trial.args.keys.unwrap_or(3_000_000);
+    let (small, medium) = (large.div_ceil(30), large.div_ceil(3));
     let mut server = Server::start(trial.binary.clone(), trial.dir, 3, false)?;
-    put_in_batches(trial, &server, keys, KeyNumber)?;
+
+    let mut values = Vec::from(grow_and_read(trial, &server, 0..small)?);
+    for added in [small..medium, medium..large] {
+        values.extend(grow_and_read(trial, &server, added)?);
+        let [_, restarted_mib, join_s] = restart_and_replace(&mut server)?;
+        values.extend([restarted_mib, join_s]);
+    }
+    Ok(values)
+}
+
+/// Adds keys, and returns the number of all keys, the random gets per second among them, and the CPU time of one.
+fn grow_and_read(trial: &Trial, server: &Server, added: Range<u64>) -> Result<[f64; 3]> {
+    let Range { start, end: keys } = added;
+    put_in_batches(trial, server, keys - start, move |number| {
+        KeyNumber(start + number)
+    })?;
 
     let options = RunOptions {
         keys,
         ..trial.args.options(Workload::Get)
     };
-    let gets = measure_clients(trial, &server, options, CLIENTS)?;
-    let [_, restarted_mib, join_s] = restart_and_replace(&mut server)?;
-    Ok(vec![
-        keys as f64,
-        gets.per_second,
-        cpu_us(&gets)?,
-        restarted_mib,
-        join_s,
-    ])
+    let gets = measure_clients(trial, server, options, CLIENTS)?;
+    Ok([keys as f64, gets.per_second, cpu_us(&gets)?])
 }
 
 pub(super) fn scale(trial: &Trial) -> Result<Vec<f64>> {

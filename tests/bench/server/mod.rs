@@ -1,6 +1,7 @@
 //! Servers started by the benchmark: a real etcd and kvorum, both with durable writes, on loopback.
 
 mod default_setup;
+mod floor;
 
 use std::{
     collections::BTreeSet,
