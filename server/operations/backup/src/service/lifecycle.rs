@@ -208,6 +208,7 @@ impl ConfigWatcher {
     /// Waits for a valid configuration that differs from `current`.
     async fn next(&mut self, current: Option<&BackupConfig>) -> Option<BackupConfig> {
         loop {
+            let is_ready = self.handle.is_ready();
             let view = self.settings.view();
             let key = settings::backup_key(&view, &self.host).unwrap_or_default();
             self.handle
@@ -233,6 +234,13 @@ impl ConfigWatcher {
                 Ok(_) => {
                     // Cannot fail, as `self.settings` keeps the sender alive.
                     let _ = self.changes.changed().await;
+                }
+                // A member that has just joined has its own settings before those of the cluster, such as the recovery key.
+                Err(_) if !is_ready => {
+                    tokio::select! {
+                        () = self.handle.ready() => {}
+                        _ = tokio::time::timeout(RETRY_INTERVAL, self.changes.changed()) => {}
+                    }
                 }
                 Err(error) => {
                     let reason = Some(error.to_string());
