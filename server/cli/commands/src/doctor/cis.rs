@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_daemon::config::{HostSettings, ListenUrl, Scheme, TlsFilePaths, check_leaf};
-use kvorum_daemon::host::file_owner::{OTHERS, group, mode, user};
+use kvorum_daemon::host::file_owner::{OTHERS, group, ids, mode, user};
 use kvorum_pki::{safe_path, shell_quote};
 use kvorum_storage::data_dir::PKI;
 use x509_parser::pem::Pem;
@@ -127,7 +127,17 @@ fn config_mode(input: &CheckInput<'_>) -> Verdict {
         0o040 if member_ids(input).is_some_and(|(_, gid)| gid == metadata.gid()) => Ok(format!(
             "{name} has mode {mode:o}, and belongs to the member's group"
         )),
-        _ => bail!("{name} has mode {mode:o}; run chmod 600 {}", quoted(path)),
+        _ => {
+            let file = quoted(path);
+            // With mode 600, the member could not read another user's file.
+            match member_ids(input).filter(|(uid, _)| ![0, metadata.uid()].contains(uid)) {
+                Some((_, gid)) => bail!(
+                    "{name} has mode {mode:o}; run chgrp {} {file} && chmod 640 {file}",
+                    group(gid)
+                ),
+                None => bail!("{name} has mode {mode:o}; run chmod 600 {file}"),
+            }
+        }
     }
 }
 
@@ -146,7 +156,8 @@ fn config_owner(input: &CheckInput<'_>) -> Verdict {
         Ok(format!("{name} is owned by {owner}"))
     } else {
         bail!(
-            "{name} is owned by {owner}; run chown root:root {}",
+            "{name} is owned by {owner}; run chown root:{} {}",
+            group(member_gid),
             quoted(path)
         )
     }
@@ -155,7 +166,10 @@ fn config_owner(input: &CheckInput<'_>) -> Verdict {
 /// Returns the member's user and group IDs, taken from its data directory.
 fn member_ids(input: &CheckInput<'_>) -> Option<(u32, u32)> {
     let dir = fs::metadata(&input.settings.data_dir).ok()?;
-    Some((dir.uid(), dir.gid()))
+
+    // `chown USER` leaves a directory that root has created in root's group.
+    let own = ids(&user(dir.uid())).filter(|_| dir.gid() == 0);
+    Some(own.unwrap_or((dir.uid(), dir.gid())))
 }
 
 fn data_mode(input: &CheckInput<'_>) -> Verdict {

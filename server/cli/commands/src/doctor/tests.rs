@@ -168,6 +168,17 @@ fn mixed_ownership_fails() {
     assert!(failed[0].1.contains("chown -R"), "{failed:?}");
     assert!(set_owner(&file, 65_534));
     assert_eq!(dir.failures(&flags), []);
+
+    // The member reads root's file through its own group, even if its directory is in root's.
+    chown(dir.path_of("data"), None, Some(0)).expect("is root");
+    dir.chmod("kvorum.toml", 0o644);
+    let failed = dir.failures(&flags);
+    assert!(failed[0].1.contains("chmod 640"), "{failed:?}");
+    chown(dir.path_of("kvorum.toml"), None, Some(65_534)).expect("is root");
+    dir.chmod("kvorum.toml", 0o640);
+    assert_eq!(dir.failures(&flags), []);
+
+    dir.chmod("kvorum.toml", 0o600);
     assert!(set_owner(&dir.path_of("kvorum.toml"), 1));
 
     let failed = dir.failures(&flags);
