@@ -87,6 +87,7 @@ pub(crate) struct MessageStream {
     reservation: ReservationState,
     /// Memory reservation of the last message, until the next one is polled.
     last_reservation: Option<MemoryReservation>,
+    may_be_compressed: bool,
     /// Timeout of the current message.
     timer: Option<Pin<Box<Sleep>>>,
     /// True if a message must arrive, even if none of it has been received.
@@ -110,6 +111,7 @@ impl MessageStream {
             memory: Arc::clone(&limiter.memory),
             reservation: ReservationState::NotRequested,
             last_reservation: None,
+            may_be_compressed: encoding != Encoding::Identity,
             timer: None,
             is_required: false,
             truncated_code: Code::Internal,
@@ -135,7 +137,7 @@ impl MessageStream {
         let message = self.next().await?;
         let message = message.ok_or_else(|| Status::new(Code::Unknown, "EOF"))?;
 
-        // A message that was compressed or converted from JSON shows its size only now.
+        // A message that arrived in one piece has no reservation yet.
         let reserved = self.last_reservation.take();
         let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
         let missing = (message.len() * MESSAGE_COPIES).saturating_sub(reservation.bytes());
@@ -172,6 +174,9 @@ impl MessageStream {
                     };
                 self.timer = None;
                 self.is_required = false;
+                if self.may_be_compressed {
+                    self.charge_decompressed(message.len())?;
+                }
                 return Poll::Ready(Ok(Some(message)));
             }
 
@@ -188,6 +193,20 @@ impl MessageStream {
                 Poll::Ready(Some(Ok(chunk))) => self.frames.push(chunk),
             }
         }
+    }
+
+    /// Charges a message that shows its size only once it is in memory. It cannot wait, because a few kilobytes from the
+    /// client would hold megabytes outside the pool meanwhile.
+    fn charge_decompressed(&mut self, message_bytes: usize) -> Result<(), Status> {
+        let reserved = self.last_reservation.take();
+        let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
+        let missing = (message_bytes * MESSAGE_COPIES).saturating_sub(reservation.bytes());
+        if !reservation.try_grow(missing) {
+            return Err(Error::MemoryLimit.into());
+        }
+
+        self.last_reservation = Some(reservation);
+        Ok(())
     }
 
     /// Ready once memory for the current message is reserved, or none is needed.
