@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::transcode::{JsonSplitter, TranscodeError};
 use crate::error::{Code, Status};
-use crate::limits::receive::{MessageLimits, RECEIVE_FREE_BYTES};
+use crate::limits::receive::{MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES};
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -131,6 +131,8 @@ impl JsonBody {
             let rest = self.body.size_hint().upper();
             let rest = rest.and_then(|bytes| usize::try_from(bytes).ok());
             let bytes = rest.map_or(max, |rest| max.min(buffered_bytes.saturating_add(rest)));
+            // The call keeps this reservation, so that it need not wait again. Base64 has three bytes in four characters.
+            let bytes = bytes.min(self.limits.message_bytes_max) * MESSAGE_COPIES / 4 * 3;
             let reserved = Arc::clone(&self.memory).reserve_exact(bytes).await;
             self.reservation = Some(reserved.map_err(|error| BodyError::Limit(error.into()))?);
         }

@@ -35,8 +35,11 @@ pub(crate) const JSON_RESPONSE_COPIES: u8 = 4;
 /// Request body of a call.
 pub(crate) enum RequestBody {
     Http2(Incoming),
-    /// Messages with their prefixes, from the JSON gateway.
-    Gateway(LocalBoxStream<'static, Result<Bytes, Status>>),
+    /// Messages with their prefixes, from the JSON gateway, and the memory for the first one.
+    Gateway(
+        LocalBoxStream<'static, Result<Bytes, Status>>,
+        Option<Box<MemoryReservation>>,
+    ),
 }
 
 impl RequestBody {
@@ -44,7 +47,7 @@ impl RequestBody {
     pub(crate) const fn response_copies(&self) -> u8 {
         match self {
             Self::Http2(_) => 1,
-            Self::Gateway(_) => JSON_RESPONSE_COPIES,
+            Self::Gateway(..) => JSON_RESPONSE_COPIES,
         }
     }
 
@@ -52,7 +55,7 @@ impl RequestBody {
     fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
         let body = match self {
             Self::Http2(body) => body,
-            Self::Gateway(messages) => return messages.as_mut().poll_next(task),
+            Self::Gateway(messages, _) => return messages.as_mut().poll_next(task),
         };
         loop {
             match ready!(Pin::new(&mut *body).poll_frame(task)) {
@@ -99,17 +102,22 @@ pub(crate) struct MessageStream {
 impl MessageStream {
     /// Creates the message stream of a streaming call.
     pub(crate) fn new(
-        body: RequestBody,
+        mut body: RequestBody,
         limits: &MessageLimits,
         limiter: &Arc<ClientLimiter>,
         encoding: Encoding,
     ) -> Self {
+        let reserved = match &mut body {
+            RequestBody::Http2(_) => None,
+            RequestBody::Gateway(_, reserved) => reserved.take(),
+        };
+
         Self {
             body,
             frames: MessageDecoder::new(limits.message_bytes_max, encoding),
             limits: *limits,
             memory: Arc::clone(&limiter.memory),
-            reservation: ReservationState::NotRequested,
+            reservation: reserved.map_or(ReservationState::NotRequested, ReservationState::Held),
             last_reservation: None,
             may_be_compressed: encoding != Encoding::Identity,
             timer: None,
@@ -140,8 +148,10 @@ impl MessageStream {
         // A message that arrived in one piece has no reservation yet.
         let reserved = self.last_reservation.take();
         let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
-        let missing = (message.len() * MESSAGE_COPIES).saturating_sub(reservation.bytes());
-        reservation.grow(missing).await?;
+        let bytes = message.len() * MESSAGE_COPIES;
+        // For JSON, the size was an estimate.
+        reservation.shrink_to(bytes);
+        reservation.grow(bytes - reservation.bytes()).await?;
         Ok((message, reservation))
     }
 

@@ -70,9 +70,11 @@ pub(super) async fn handle(
             let bytes = json.len();
             let convert = move || transcode::to_wire(&json, &request);
             let message = transcode::run(bytes, convert).await?;
-            drop(memory);
             let message = framing::with_prefix(&message)?;
-            RequestBody::Gateway(stream::iter([Ok(message)]).boxed_local())
+            RequestBody::Gateway(
+                stream::iter([Ok(message)]).boxed_local(),
+                memory.map(Box::new),
+            )
         };
 
         let open_calls = Arc::clone(info.limiter.through_gateway());
@@ -114,7 +116,7 @@ fn requests(descriptor: MessageDescriptor, json_body: JsonBody) -> RequestBody {
             Ok(None) | Err(BodyError::Malformed(_)) => None,
         }
     });
-    RequestBody::Gateway(messages.boxed_local())
+    RequestBody::Gateway(messages.boxed_local(), None)
 }
 
 /// Converts HTTP headers to gRPC metadata: the token, the user agent and headers with the metadata prefix.
