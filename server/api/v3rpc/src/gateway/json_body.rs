@@ -5,12 +5,15 @@ use std::{borrow::Cow, pin::Pin, sync::Arc};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::Body;
+use kvorum_core::Error;
 use kvorum_member::{MemoryClient, MemoryReservation};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use super::transcode::{JsonSplitter, TranscodeError};
 use crate::error::{Code, Status};
-use crate::limits::receive::{MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES};
+use crate::limits::receive::{
+    MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES, RECEIVE_STALL_TIMEOUT,
+};
 
 pub(crate) type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
@@ -140,8 +143,21 @@ impl JsonBody {
         Ok(())
     }
 
+    /// Receives more of the body. Fails if the client stops sending while other requests wait for the reserved memory.
     async fn receive(&mut self) -> Result<(), BodyError> {
-        match self.body.frame().await {
+        let frame = loop {
+            let Some(reservation) = &self.reservation else {
+                break self.body.frame().await;
+            };
+            if let Ok(frame) = timeout(RECEIVE_STALL_TIMEOUT, self.body.frame()).await {
+                break frame;
+            }
+            if reservation.must_give_way(true) {
+                return Err(BodyError::Limit(Error::MemoryLimit.into()));
+            }
+        };
+
+        match frame {
             None => self.has_ended = true,
             Some(Err(_)) => return Err(BodyError::Transport),
             Some(Ok(frame)) => {

@@ -24,7 +24,9 @@ use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::grpc::framing::{MessageDecoder, PREFIX_BYTES};
 use crate::limits::client::ClientLimiter;
-use crate::limits::receive::{MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES};
+use crate::limits::receive::{
+    MESSAGE_COPIES, MessageLimits, RECEIVE_FREE_BYTES, RECEIVE_STALL_TIMEOUT,
+};
 
 /// Minimum transfer rate of a client, after the initial timeout.
 const BYTES_PER_SECOND_MIN: u64 = 16 * 1024;
@@ -91,6 +93,8 @@ pub(crate) struct MessageStream {
     /// Memory reservation of the last message, until the next one is polled.
     last_reservation: Option<MemoryReservation>,
     may_be_compressed: bool,
+    /// Started when a message with a reservation waits for more bytes, and dropped when they arrive.
+    stall_timer: Option<Pin<Box<Sleep>>>,
     /// Timeout of the current message.
     timer: Option<Pin<Box<Sleep>>>,
     /// True if a message must arrive, even if none of it has been received.
@@ -120,6 +124,7 @@ impl MessageStream {
             reservation: reserved.map_or(ReservationState::NotRequested, ReservationState::Held),
             last_reservation: None,
             may_be_compressed: encoding != Encoding::Identity,
+            stall_timer: None,
             timer: None,
             is_required: false,
             truncated_code: Code::Internal,
@@ -192,7 +197,10 @@ impl MessageStream {
 
             ready!(self.poll_reservation(task))?;
             match self.body.poll_data(task) {
-                Poll::Pending => return self.poll_timeout(task),
+                Poll::Pending => {
+                    self.check_stalled(task)?;
+                    return self.poll_timeout(task);
+                }
                 Poll::Ready(None) if self.frames.is_between_messages() => {
                     return Poll::Ready(Ok(None));
                 }
@@ -200,7 +208,10 @@ impl MessageStream {
                     return Poll::Ready(Err(Status::new(self.truncated_code, "unexpected EOF")));
                 }
                 Poll::Ready(Some(Err(status))) => return Poll::Ready(Err(status)),
-                Poll::Ready(Some(Ok(chunk))) => self.frames.push(chunk),
+                Poll::Ready(Some(Ok(chunk))) => {
+                    self.stall_timer = None;
+                    self.frames.push(chunk);
+                }
             }
         }
     }
@@ -237,6 +248,23 @@ impl MessageStream {
         }
 
         Poll::Ready(Ok(()))
+    }
+
+    /// Fails if the client has stopped sending while other requests wait for the memory of its message.
+    fn check_stalled(&mut self, task: &mut Context<'_>) -> Result<(), Status> {
+        let ReservationState::Held(reservation) = &self.reservation else {
+            return Ok(());
+        };
+
+        let start = || Box::pin(sleep(RECEIVE_STALL_TIMEOUT));
+        let timer = self.stall_timer.get_or_insert_with(start);
+        while timer.as_mut().poll(task).is_ready() {
+            if reservation.must_give_way(true) {
+                return Err(Error::MemoryLimit.into());
+            }
+            *timer = start();
+        }
+        Ok(())
     }
 
     /// Ready with an error if a message has not arrived in time.

@@ -252,7 +252,7 @@ impl MemoryReservation {
         self.client.pool.state.lock().ledger.ceiling_bytes()
     }
 
-    /// Returns `true` if a response that is being sent must be abandoned: a stalled one if others wait for its memory, and
+    /// Returns `true` if a message in transit must be abandoned: a stalled one if others wait for its memory, and
     /// any if keys or leases have taken that memory.
     #[must_use]
     pub fn must_give_way(&self, is_stalled: bool) -> bool {
