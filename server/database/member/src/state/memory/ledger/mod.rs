@@ -201,10 +201,20 @@ impl Ledger {
         } else {
             account.last_turn
         };
-        account.last_turn = after + 1;
+        // A request that has had its turn continues first. At the end of the line, it would hold what those ahead need.
+        // That turn does not cover a much larger response, or a flood of listings would pass all other clients.
+        let claim = self.claims.entry(id).or_default();
+        let has_had_turn = claim.held_bytes - claim.overtaking_bytes > total_bytes / 4;
+        let turn = if has_had_turn {
+            current_turn
+        } else {
+            after + 1
+        };
+
+        account.last_turn = after.max(turn);
         account.waiting += 1;
-        self.claims.entry(id).or_default().turn = Some(after + 1);
-        self.line.insert((after + 1, id), total_bytes);
+        claim.turn = Some(turn);
+        self.line.insert((turn, id), total_bytes);
         true
     }
 

@@ -193,6 +193,16 @@ fn small_request_overtakes_the_listing_that_waits_for_its_own_client() {
 }
 
 #[test]
+fn running_request_grows_before_new_ones_start() {
+    let mut model = Model::new();
+    let [first, second, _waiting] = [3000; 3].map(|bytes| model.start(0, bytes));
+    model.grow(first, 2000);
+
+    model.end(second);
+    assert_eq!(model.running(), [first]);
+}
+
+#[test]
 fn requests_give_way_to_stored_memory() {
     let mut ledger = Ledger::new(CAPACITY, 800);
     let [first, second] = [1, 2].map(|number| ClaimId {
