@@ -157,6 +157,9 @@ impl MessageStream {
         // For JSON, the size was an estimate.
         reservation.shrink_to(bytes);
         reservation.grow(bytes - reservation.bytes()).await?;
+
+        // The copies for the disk and for the peers are gone once a write has been applied.
+        reservation.set_reusable_bytes(message.len() * 2);
         Ok((message, reservation))
     }
 

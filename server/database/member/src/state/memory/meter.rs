@@ -13,7 +13,7 @@ const PASSES_MAX: usize = 100;
 /// Counts the memory of a response, over all passes of its read.
 pub(crate) struct ResponseMeter<'a> {
     reservation: &'a mut MemoryReservation,
-    /// What the request held before, for its message.
+    /// What the request still needs for its message.
     base_bytes: usize,
     /// Memory of the response so far in this pass.
     bytes: usize,
@@ -26,7 +26,7 @@ pub(crate) struct ResponseMeter<'a> {
 impl<'a> ResponseMeter<'a> {
     pub(crate) const fn new(reservation: &'a mut MemoryReservation) -> Self {
         Self {
-            base_bytes: reservation.bytes(),
+            base_bytes: reservation.retained_bytes(),
             reservation,
             bytes: 0,
             peak_bytes: 0,

@@ -146,6 +146,7 @@ impl MemoryClient {
             client: Arc::clone(self),
             number: None,
             bytes: 0,
+            reusable_bytes: 0,
             response_copies: 1,
             waited: Duration::ZERO,
         }
@@ -218,6 +219,7 @@ pub struct MemoryReservation {
     /// Number of its claim in the ledger, once it is charged.
     number: Option<u64>,
     bytes: usize,
+    reusable_bytes: usize,
     response_copies: u8,
     waited: Duration,
 }
@@ -227,6 +229,16 @@ impl MemoryReservation {
     /// from the start, so that it need not wait while it holds the response.
     pub const fn set_response_copies(&mut self, copies: u8) {
         self.response_copies = copies;
+    }
+
+    /// Declares how many of the reserved bytes the request no longer needs when its response is read.
+    pub const fn set_reusable_bytes(&mut self, bytes: usize) {
+        self.reusable_bytes = bytes;
+    }
+
+    /// Returns the part of the reservation that the response cannot use, in bytes.
+    pub(super) const fn retained_bytes(&self) -> usize {
+        self.bytes.saturating_sub(self.reusable_bytes)
     }
 
     /// Returns the memory for each byte of the response.
