@@ -46,11 +46,15 @@ pub(super) struct Preview {
 }
 
 impl PlanArgs {
+    /// Returns the keys that the user has left out.
+    pub(super) fn excluded(&self) -> Vec<ByteString> {
+        self.exclude.iter().map(named).collect()
+    }
+
     /// Leaves out keys, and prints the plan unless the output is JSON. `included` are written although they change
     /// constantly.
     pub(super) fn preview(&self, plan: KeyPlan, included: &[OsString]) -> Result<Preview> {
-        let named = |key: &OsString| ByteString::new(key.as_bytes());
-        let mut excluded: Vec<_> = self.exclude.iter().map(named).collect();
+        let mut excluded = self.excluded();
         let included: Vec<_> = included.iter().map(named).collect();
 
         let mut denied = None;
@@ -95,6 +99,10 @@ impl PlanArgs {
         );
         Ok(())
     }
+}
+
+fn named(key: &OsString) -> ByteString {
+    ByteString::new(key.as_bytes())
 }
 
 fn describe(plan: &KeyPlan, excluded: &[ByteString]) -> Result<String> {

@@ -98,11 +98,12 @@ impl ImportArgs {
         let compared = send(&client, &query, &file).context("nothing was imported")?;
         drop(progress);
 
-        let plan = compared
-            .plan
-            .clone()
-            .context("this member's version has no preview; upgrade it first")?;
-        let preview = self.plan.preview(plan, &[])?;
+        // A member of 0.1.0 returns no plan, and rejects --prune and --exclude.
+        let excluded = self.plan.excluded();
+        let total = match compared.plan.clone() {
+            Some(plan) => self.plan.preview(plan, &[])?.total,
+            None => compared.created + compared.replaced,
+        };
         if self.plan.dry_run {
             return self
                 .plan
@@ -115,12 +116,12 @@ impl ImportArgs {
             "nothing was imported: the file would change {}\nTo allow that, add --overwrite.",
             format::plural(compared.replaced, "existing key", "existing keys")
         );
-        if self.prune && preview.total > 0 {
+        if self.prune && total > 0 {
             self.plan.confirm("Import these changes?", "imported")?;
         }
 
-        let query = query.applying(preview.plan.expected_revision, &preview.excluded);
-        let change = send_with_progress(&client, &query, &file, preview.total);
+        let query = query.applying(compared.revision, &excluded);
+        let change = send_with_progress(&client, &query, &file, total);
         let change = change.context("the import is not complete; it can be repeated")?;
         self.plan.json.render(&change, |change| {
             let skipped = change
