@@ -121,7 +121,10 @@ fn edited_export_overwrites_only_on_request() {
                 .contains("Overwrite  app/limit")
         );
 
-        member.run_ok(&["keys", "import", &file, "--overwrite"]);
+        assert_eq!(
+            member.run_ok(&["keys", "import", &file, "--overwrite"]),
+            "Imported: 0 new, 1 changed, 0 unchanged, 0 skipped\n"
+        );
         assert_eq!(
             member.run_ok(&["keys", "export"]),
             format!("'app/limit': '{value}'\n")

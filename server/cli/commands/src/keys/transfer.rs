@@ -98,9 +98,13 @@ impl ImportArgs {
         let compared = send(&client, &query, &file).context("nothing was imported")?;
         drop(progress);
 
-        // A member of 0.1.0 returns no plan, and rejects --prune and --exclude.
+        // The preview has values, which a script's plain import must not write to its log.
         let excluded = self.plan.excluded();
-        let total = match compared.plan.clone() {
+        let is_plain = !self.plan.dry_run && !self.prune && excluded.is_empty();
+        let is_previewed = !is_plain || io::stdout().is_terminal();
+
+        // A member of 0.1.0 returns no plan, and rejects --prune and --exclude.
+        let total = match compared.plan.clone().filter(|_| is_previewed) {
             Some(plan) => self.plan.preview(plan, &[])?.total,
             None => compared.created + compared.replaced,
         };
@@ -113,7 +117,7 @@ impl ImportArgs {
 
         ensure!(
             self.overwrite || self.prune || compared.replaced == 0,
-            "nothing was imported: the file would change {}\nTo allow that, add --overwrite.",
+            "nothing was imported: the file would change {}\nList them with --dry-run, or add --overwrite.",
             format::plural(compared.replaced, "existing key", "existing keys")
         );
         if self.prune && total > 0 {
