@@ -89,6 +89,7 @@ operations! {
     MemberUpdated "member updated",
     MembersRelocated "members relocated",
     MemberRestartRequested "member restart requested",
+    RestartRequested "restart requested",
     LeadershipTransferred "leadership transferred",
     UpgradeFinalized "upgrade finalized",
     ClusterRecovered "cluster recovered",

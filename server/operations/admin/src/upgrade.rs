@@ -29,7 +29,11 @@ pub async fn restart(
         let plan = plan(&admin).await;
         let member = plan.members.iter().find(|member| member.id == id);
         let attempt = AuditRecord {
-            operation: AuditOperation::MemberRestartRequested,
+            operation: if request.same_binary {
+                AuditOperation::RestartRequested
+            } else {
+                AuditOperation::MemberRestartRequested
+            },
             detail: match member {
                 Some(member) => format!("{}, id {id}", member.name),
                 None => format!("id {id}"),

@@ -48,6 +48,7 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::MemberUpdated => "update member",
         Op::MembersRelocated => "relocate members",
         Op::MemberRestartRequested => "request member restart",
+        Op::RestartRequested => "request restart",
         Op::LeadershipTransferred => "transfer leadership",
         Op::UpgradeFinalized => "finalize upgrade",
         Op::ClusterRecovered => "recover cluster",

@@ -212,6 +212,7 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
         | Op::MemberReplaced
         | Op::MemberUpdated
         | Op::MembersRelocated
+        | Op::RestartRequested
         | Op::LockoutStarted
         | Op::LockoutFinished => EventKind::Membership,
         Op::MemberRestartRequested | Op::UpgradeFinalized => EventKind::Upgrade,

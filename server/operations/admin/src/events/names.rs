@@ -91,6 +91,7 @@ pub(super) const fn has_ids(operation: AuditOperation) -> bool {
             | Op::MemberRestartRequested
             | Op::MemberUpdated
             | Op::MembersRelocated
+            | Op::RestartRequested
             | Op::RevocationRemoved
             | Op::WatchCanceled
     )
