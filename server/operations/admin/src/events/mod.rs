@@ -219,8 +219,6 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
         Op::ClusterRecovered
         | Op::RecoveryFinished
         | Op::PrefixRestored
-        | Op::KeysCopied
-        | Op::KeysRenamed
         | Op::KeysRestoredFromBackup => EventKind::Recovery,
         Op::SettingChanged | Op::SettingUnset => EventKind::Setting,
         Op::KeysDeleted | Op::PrefixDeleted | Op::HistoryCompacted => EventKind::Deletion,
