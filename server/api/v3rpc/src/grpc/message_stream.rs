@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures_util::{future::LocalBoxFuture, stream::LocalBoxStream};
 use hyper::body::{Body as _, Incoming};
 use kvorum_core::Error;
-use kvorum_member::{MemoryClient, MemoryReservation};
+use kvorum_member::MemoryReservation;
 use tokio::time::{Sleep, sleep};
 
 use crate::error::{Code, Status};
@@ -88,7 +88,7 @@ pub(crate) struct MessageStream {
     body: RequestBody,
     frames: MessageDecoder,
     limits: MessageLimits,
-    memory: Arc<MemoryClient>,
+    limiter: Arc<ClientLimiter>,
     reservation: ReservationState,
     /// Memory reservation of the last message, until the next one is polled.
     last_reservation: Option<MemoryReservation>,
@@ -120,7 +120,7 @@ impl MessageStream {
             body,
             frames: MessageDecoder::new(limits.message_bytes_max, encoding),
             limits: *limits,
-            memory: Arc::clone(&limiter.memory),
+            limiter: Arc::clone(limiter),
             reservation: reserved.map_or(ReservationState::NotRequested, ReservationState::Held),
             last_reservation: None,
             may_be_compressed: encoding != Encoding::Identity,
@@ -152,7 +152,7 @@ impl MessageStream {
 
         // A message that arrived in one piece has no reservation yet.
         let reserved = self.last_reservation.take();
-        let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
+        let mut reservation = reserved.unwrap_or_else(|| self.limiter.memory.reserve());
         let bytes = message.len() * MESSAGE_COPIES;
         // For JSON, the size was an estimate.
         reservation.shrink_to(bytes);
@@ -223,7 +223,7 @@ impl MessageStream {
     /// client would hold megabytes outside the pool meanwhile.
     fn charge_decompressed(&mut self, message_bytes: usize) -> Result<(), Status> {
         let reserved = self.last_reservation.take();
-        let mut reservation = reserved.unwrap_or_else(|| self.memory.reserve());
+        let mut reservation = reserved.unwrap_or_else(|| self.limiter.memory.reserve());
         let missing = (message_bytes * MESSAGE_COPIES).saturating_sub(reservation.bytes());
         if !reservation.try_grow(missing) {
             return Err(Error::MemoryLimit.into());
@@ -239,7 +239,7 @@ impl MessageStream {
             && let Some(message_bytes) = self.frames.incomplete_bytes()
             && message_bytes > RECEIVE_FREE_BYTES
         {
-            let reserving = Arc::clone(&self.memory).reserve_exact(message_bytes * MESSAGE_COPIES);
+            let reserving = Arc::clone(&self.limiter).reserve_message(message_bytes);
             self.reservation = ReservationState::Waiting(Box::pin(reserving));
         }
 

@@ -12,12 +12,14 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
-use kvorum_member::{MemoryClient, MemoryPool};
+use kvorum_core::Error;
+use kvorum_member::{MemoryClient, MemoryPool, MemoryReservation};
 use kvorum_net::address_prefix;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::access::client_identity::ClientIdentity;
 use crate::limits::limit_error::{ClientLimitError, SNAPSHOTS_MAX};
+use crate::limits::receive::{MESSAGE_COPIES, WAITING_BYTES_MAX, stream_window_bytes};
 use crate::limits::unread_responses::UnreadResponses;
 
 /// Queued calls per concurrent call. With the default limit, the queue holds all streams of one connection.
@@ -85,6 +87,9 @@ pub(crate) struct ClientLimiter {
     calls: Semaphore,
     queued_calls: Semaphore,
     queued_bytes: Semaphore,
+    /// What the client can send of its messages that wait for memory.
+    waiting_bytes: Semaphore,
+    window_bytes: u32,
     open_streams: AtomicUsize,
     /// Account in the memory pool.
     pub(crate) memory: Arc<MemoryClient>,
@@ -95,7 +100,7 @@ pub(crate) struct ClientLimiter {
 }
 
 impl ClientLimiter {
-    fn new(limits: ClientLimits, memory: Arc<MemoryClient>) -> Self {
+    fn new(limits: ClientLimits, pool: &Arc<MemoryPool>) -> Self {
         let semaphore = |max: usize| Semaphore::new(max.clamp(1, Semaphore::MAX_PERMITS));
         Self {
             limits,
@@ -103,12 +108,30 @@ impl ClientLimiter {
             queued_calls: semaphore(limits.queued_calls),
             queued_bytes: semaphore(limits.queued_bytes),
             open_streams: AtomicUsize::new(0),
-            memory,
+            waiting_bytes: semaphore(WAITING_BYTES_MAX),
+            window_bytes: stream_window_bytes(pool.capacity_bytes()),
+            memory: pool.client(),
             unread: UnreadResponses::new(limits.unread_bytes),
             snapshots: semaphore(SNAPSHOTS_MAX),
             through_gateway: Arc::new(semaphore(limits.through_gateway)),
             range_streams: Arc::new(semaphore(RANGE_STREAMS_MAX)),
         }
+    }
+
+    /// Reserves the memory for a partly received message. Fails if too many of them are waiting already.
+    pub(crate) async fn reserve_message(
+        self: Arc<Self>,
+        message_bytes: usize,
+    ) -> Result<MemoryReservation, Error> {
+        let bytes = u32::try_from(message_bytes).unwrap_or(u32::MAX);
+        let bytes = bytes.min(self.window_bytes);
+        let _waiting = self
+            .waiting_bytes
+            .try_acquire_many(bytes)
+            .map_err(|_| Error::MemoryLimit)?;
+
+        let memory = Arc::clone(&self.memory);
+        memory.reserve_exact(message_bytes * MESSAGE_COPIES).await
     }
 
     /// Returns `true` if the queue is more than half full.
@@ -272,7 +295,7 @@ impl ClientLimiters {
             clients.reserve(remaining);
         }
 
-        let limiter = Arc::new(ClientLimiter::new(self.limits, self.pool.client()));
+        let limiter = Arc::new(ClientLimiter::new(self.limits, &self.pool));
         clients.insert(client, Arc::downgrade(&limiter));
         limiter
     }

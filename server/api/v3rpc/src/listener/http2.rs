@@ -34,6 +34,7 @@ use crate::gateway;
 use crate::grpc::message_stream::RequestBody;
 use crate::grpc::response_writer::{self, LargeCall};
 use crate::grpc::{framing, headers};
+use crate::limits::receive::stream_window_bytes;
 use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
 use crate::listener::io_turn::IoTurn;
@@ -42,9 +43,6 @@ use crate::route::Rpc;
 use crate::services::reflection;
 use crate::shutdown::ShutdownSignal;
 
-/// Range of the receive window of a stream. A client can send this much of a message that still waits for memory.
-const STREAM_WINDOW_BYTES_MIN: u32 = 64 * 1024;
-const STREAM_WINDOW_BYTES_MAX: u32 = 1024 * 1024;
 /// Receive window of the connection. h2 allows half of it for buffered small messages, at 256 bytes each, and a client
 /// may renew thousands of leases at once on one stream.
 const WINDOW_BYTES: u32 = 16 * 1024 * 1024;
@@ -101,7 +99,7 @@ where
     let options = &cx.options;
     let connection = http2::Builder::new(calls.executor().clone())
         .auto_date_header(false)
-        .initial_stream_window_size(stream_window_bytes(&cx))
+        .initial_stream_window_size(stream_window_bytes(cx.handle.memory().capacity_bytes()))
         .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(options.max_concurrent_streams.min(CALLS_MAX))
         .max_header_list_size(HEADER_BYTES_MAX)
@@ -138,12 +136,6 @@ where
     };
     close(socket, outcome.is_err()).await;
     outcome
-}
-
-/// Returns a window with which hundreds of waiting messages fit into a small part of the memory pool.
-fn stream_window_bytes(cx: &IoContext) -> u32 {
-    let bytes = u32::try_from(cx.handle.memory().capacity_bytes() / 2048).unwrap_or(u32::MAX);
-    bytes.clamp(STREAM_WINDOW_BYTES_MIN, STREAM_WINDOW_BYTES_MAX)
 }
 
 /// Flushes the final frames, such as a GOAWAY with its reason.
