@@ -17,6 +17,10 @@ use crate::error::AdminError;
 use crate::process::executable::{OTHER_BINARY, UpgradeReport};
 use crate::queries::MemberQuery;
 
+/// Held from a restart's plan until its member reports that it is restarting. Otherwise, two requests that arrive together
+/// would each find the other's member healthy.
+static RESTART_LOCK: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
+
 /// Restarts a member if a fresh plan allows it, and records the attempt.
 pub async fn restart(
     admin: Admin,
@@ -26,6 +30,7 @@ pub async fn restart(
     let id = request.member_id;
 
     run_to_completion(async move {
+        let _exclusive = RESTART_LOCK.lock().await;
         let plan = plan(&admin).await;
         let member = plan.members.iter().find(|member| member.id == id);
         let attempt = AuditRecord {
