@@ -208,7 +208,7 @@ fn restore_revives_no_lease_and_keeps_the_recorded_ones() {
         let prepared = PreparedRestore::open(&dir.location(), &key, None, point);
         let restoring = prepared
             .expect("is covered")
-            .run(restore_options(&data_dir));
+            .run(restore_options(&data_dir), |_| {});
         let count = restoring.expect("is intact").leases;
 
         runtime.block_on(async {
