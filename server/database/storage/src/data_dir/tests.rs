@@ -269,7 +269,7 @@ fn only_expendable_files_are_deleted_for_their_space() {
         delete_expendable(&path).expect("delete"),
         Some(last.clone())
     );
-    assert_eq!(replaced_directories(&path), [kept.clone()]);
+    assert_eq!(replaced_directories(&path), std::slice::from_ref(&kept));
 
     // As 0.1.0 has left it.
     fs::create_dir(&last).expect("create");
@@ -292,7 +292,7 @@ fn reinstating_keeps_the_current_member_and_can_be_resumed() {
     let second = dir.reinstate(&first).expect("move").expect("has a member");
     assert_eq!(content(&path), ["first"; 2]);
     assert_eq!(content(&second), ["second"; 2]);
-    assert_eq!(replaced_directories(&path), [second.clone()]);
+    assert_eq!(replaced_directories(&path), std::slice::from_ref(&second));
 
     // The way back is interrupted after its first file.
     dir.set_aside(true).expect("move");
