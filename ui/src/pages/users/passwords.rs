@@ -3,7 +3,7 @@
 use js_sys::{Function, Reflect, Uint8Array};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::FormOutcome;
-use kvorum_ui_logic::pages::users::new_user::{PasswordSeed, Passwords};
+use kvorum_ui_logic::pages::users::passwords::{PasswordSeed, Passwords};
 use leptos::prelude::*;
 use wasm_bindgen::{JsCast as _, JsValue};
 

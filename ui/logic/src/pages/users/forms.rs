@@ -6,7 +6,7 @@ use kvorum_admin_api::{
 };
 
 use super::changes::{ROOT, command, is_last_root, revoke_last_root};
-use super::new_user::Passwords;
+use super::passwords::Passwords;
 use super::roles::{role_names, summarize_role};
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;

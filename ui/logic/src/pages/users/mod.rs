@@ -4,6 +4,7 @@ pub mod access;
 pub mod changes;
 pub mod forms;
 pub mod new_user;
+pub mod passwords;
 pub mod roles;
 pub mod tables;
 pub mod url;

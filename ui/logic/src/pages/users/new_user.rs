@@ -4,9 +4,10 @@ use kvorum_admin_api::{GrantedAccess, RoleSummary, Secret, UserChange, UsersResp
 
 use super::changes::ROOT;
 use super::forms::{apply_all, commands, prefix_permission, role_changes, role_picker};
+use super::passwords::Passwords;
 use crate::api::ApiError;
 use crate::components::dialogs::confirm::SendChange;
-use crate::components::dialogs::confirm::form::{Form, FormField, FormOutcome, FormValues};
+use crate::components::dialogs::confirm::form::{Form, FormField, FormValues};
 
 const VIEWER: &str = "viewer";
 const EDITOR: &str = "editor";
@@ -21,33 +22,6 @@ const KINDS: [(&str, &str); 4] = [
 
 /// What the user enters as the prefix to mean all keys. An empty field is too easily an oversight.
 const ALL_KEYS: &str = "*";
-
-/// 32 characters, without those that look alike.
-const ALPHABET: &[u8; 32] = b"abcdefghijkmnpqrstuvwxyz23456789";
-
-/// Random bytes for one password, of which 100 bits are used.
-pub type PasswordSeed = [u8; 20];
-
-/// The parts of handling a generated password that need a browser.
-#[derive(Clone, Copy)]
-pub struct Passwords {
-    /// Returns bytes from a cryptographically secure generator.
-    pub seed: fn() -> Result<PasswordSeed, ApiError>,
-    /// Returns the outcome that shows a user's name and password.
-    pub show: fn(String, String) -> FormOutcome,
-}
-
-impl Passwords {
-    /// Returns a password such as `k7mqx-2pdwa-h4zte-9cbvn`, which can be read out and typed.
-    pub(super) fn generate(self) -> Result<String, ApiError> {
-        let letter = |byte: &u8| char::from(ALPHABET[usize::from(*byte) % ALPHABET.len()]);
-        let seed = (self.seed)()?;
-        let groups = seed
-            .chunks(5)
-            .map(|group| group.iter().map(letter).collect());
-        Ok(groups.collect::<Vec<String>>().join("-"))
-    }
-}
 
 /// Returns the form that adds a user.
 pub fn form(store: &UsersResponse, send: SendChange<UserChange>, passwords: Passwords) -> Form {

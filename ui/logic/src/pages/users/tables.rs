@@ -6,7 +6,7 @@ use kvorum_admin_api::{
 
 use super::changes::{ROOT, action, guard_last_root, is_last_root, is_root};
 use super::forms;
-use super::new_user::Passwords;
+use super::passwords::Passwords;
 use super::roles::{access, format_range, is_application, role_names, summarize_role};
 use super::url::role_href;
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
