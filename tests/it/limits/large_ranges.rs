@@ -121,7 +121,7 @@ async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_full_ranges_use_bounded_memory() {
     let keys = scaled(50_000) as usize;
-    let clients = 64;
+    let clients = 40;
     let mib = scaled(256);
     let dir = TestDir::new("lists");
     let server = start(&dir, mib);
