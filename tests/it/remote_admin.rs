@@ -17,7 +17,8 @@ use serde_json::{Value, json};
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
 const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, member rejoin, member verify, demo, doctor, restore, migrate, \
-    snapshot, ca create, recover inspect, recover force-single, recover reinstate, app renew, admin renew, ctl";
+    snapshot, ca create, recover inspect, recover force-single, recover reinstate, app renew, admin renew, \
+    app set-groups, put, get, del, watch, ctl";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {

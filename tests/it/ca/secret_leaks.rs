@@ -472,7 +472,7 @@ fn no_leaks_in_the_log_and_the_bundle_of_a_site() {
     use_services(&host, &mut canaries);
     use_process(&host, &mut canaries, &mut Outputs::default());
     canaries.add_keys(&path(&host, "shop/shop.key"));
-    let token = host.run_ok(&["token", "create"]);
+    let token = host.run_ok(&["token", "create", "--role", "learner"]);
     canaries.add(
         "a join token",
         token_of(&token).split('.').nth(2).expect("a secret"),
