@@ -69,15 +69,21 @@ async fn keys_and_leases_must_fit_into_the_other_members() {
         stored_bytes: 0,
         standing_bytes: capacity_bytes,
     };
-    handle.set_peer_memory(&[(2, Some(full))]);
+    let nearly_full = MemoryUsage {
+        standing_bytes: capacity_bytes - 4096,
+        ..full
+    };
+    handle.set_peer_memory(&[(2, Some(nearly_full))]);
     assert_eq!(grant(3600).await, Some(Error::TooManyLeases));
     assert_eq!(grant(60).await, None, "locks keep working");
+
+    handle.set_peer_memory(&[(2, Some(full))]);
     put_until(Some(Error::NoSpace)).await;
 
     // A member that is down has no watchers.
     handle.set_peer_memory(&[(2, None)]);
-    assert_eq!(grant(3600).await, None);
     put_until(None).await;
+    assert_eq!(grant(3600).await, None);
 
     // It still has its limit, until it is removed.
     handle.set_peer_memory(&[(2, Some(MemoryUsage::default()))]);
