@@ -24,7 +24,8 @@ const printed = await new Promise((found, failed) => {
   demo.on("exit", () => failed(new Error(`the demo exited: ${output}`)));
 });
 const base = printed.match(/http:\/\/127\.0\.0\.1:\d+/)[0];
-const env = { ...process.env, KVORUM_DATA_DIR: printed.match(/--data-dir '?([^'\s]+)/)[1] };
+// Hashing a password can take longer than the default timeout on a busy host.
+const env = { ...process.env, ETCDCTL_COMMAND_TIMEOUT: "60s", KVORUM_DATA_DIR: printed.match(/--data-dir '?([^'\s]+)/)[1] };
 const kvorum = (...args) => execFileSync(binary, args, { env, encoding: "utf8" });
 const exported = (prefix, ...args) => kvorum("keys", "export", prefix, ...args);
 

@@ -105,7 +105,7 @@ await step("shows both sides of a conflict and the original value", "3-conflict"
   await button("Review").click();
   await browser.expectingErrors(async () => {
     await button("Save").click();
-    await page.getByRole("alert").getByText("This key was modified at revision").waitFor();
+    await page.getByRole("alert").getByText(/This key was modified by \S+ at revision/).waitFor();
   });
   const changed = async (name) => {
     const group = page.getByRole("group", { name });

@@ -279,7 +279,7 @@ impl SeededConsole {
 
         let file = json!({"key": URL_SAFE_NO_PAD.encode(&key), "value": ""});
         let compared = root.post("/admin/v1/keys/import", &file).body;
-        assert_eq!(compared["replaced"], 1, "{compared}");
+        assert_eq!(compared["plan"]["leased"], 1, "{compared}");
 
         Self {
             server,
