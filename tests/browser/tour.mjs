@@ -3,8 +3,8 @@
 //   node tests/browser/tour.mjs http://127.0.0.1:2382 target/browser [--key app/config/checkout] [--brief]
 //
 // Requires `npm ci` in this directory and Chromium (CHROMIUM, default /usr/bin/chromium). The member needs some keys,
-// such as those from seed.sh. Writes screenshots to the output directory. Accessibility audits take most of the time,
-// so --brief audits only the light theme, and not the manual's longest page.
+// such as those from seed.sh. Writes screenshots to the output directory. The whole tour keeps a core busy for minutes,
+// so --brief covers only the Overview and the key browser.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -22,7 +22,7 @@ if (!base || !out) {
 }
 const wantedKey = flags[0] === "--key" ? flags[1] : undefined;
 const isBrief = flags.includes("--brief");
-const themes = isBrief ? ["light"] : ["light", "dark"];
+const themes = ["light", "dark"];
 mkdirSync(out, { recursive: true });
 
 const browser = await Browser.launch(base);
@@ -62,8 +62,10 @@ await check("overview and members match the API", async () => {
   }
 });
 
-await checkMembers(browser, base, out);
-await checkHistory(browser, base, out);
+if (!isBrief) {
+  await checkMembers(browser, base, out);
+  await checkHistory(browser, base, out);
+}
 
 await check("navigates by keyboard", async () => {
   await page.keyboard.press("g");
@@ -164,6 +166,8 @@ await check("reports an unreadable revision", async () => {
   });
 });
 
+if (isBrief) await end();
+
 for (const theme of themes) {
   await page.goto(base);
   await chooseTheme(theme);
@@ -207,7 +211,7 @@ await check("manual is linked and accessible", async () => {
     await sidebar.getByRole("link", { name: "Settings" }).click();
     await heading("Settings").waitFor();
     await sidebar.getByRole("link", { name: "Metrics" }).waitFor();
-    if (!isBrief) notes.push(await audit(page));
+    notes.push(await audit(page));
     await page.screenshot({ path: join(out, `manual-${theme}.png`) });
   }
   return notes.join("; ");
@@ -262,16 +266,20 @@ await check("leaks no elements on repeated navigation", async () => {
     return page.evaluate(() => document.querySelectorAll("*").length);
   };
   const before = await navigate(3);
-  const after = await navigate(isBrief ? 5 : 20);
+  const after = await navigate(20);
   expect(after - before < 40, `${before} elements became ${after}`);
   return `${before} elements, then ${after}`;
 });
 
-await check("no browser errors", async () => {
-  const violations = await browser.violations();
-  const errors = [...browser.errors, ...violations];
-  expect(errors.length === 0, errors.join("\n"));
-});
+await end();
 
-await browser.close();
-finish("browser", out);
+async function end() {
+  await check("no browser errors", async () => {
+    const violations = await browser.violations();
+    const errors = [...browser.errors, ...violations];
+    expect(errors.length === 0, errors.join("\n"));
+  });
+
+  await browser.close();
+  finish("browser", out);
+}

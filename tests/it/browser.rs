@@ -229,7 +229,7 @@ impl Scripts {
         if fs::read(&installed).ok().as_ref() != Some(&lock_file) {
             let mut npm = Command::new(npm);
             npm.current_dir(&dir)
-                .args(["ci", "--no-audit", "--no-fund"]);
+                .args(["ci", "--no-audit", "--no-fund", "--fetch-timeout=60000"]);
             if let Err(error) = succeeded(&output(allow_downloads(&mut npm))) {
                 println!("{error}");
                 skip("Playwright", "failed to download it with npm");
@@ -283,16 +283,8 @@ fn setup_link(member: &Member) -> String {
     printed.lines().next().expect("a link").to_owned()
 }
 
+/// Runs a script. It writes straight to the test's log, which therefore shows how far it came if it is killed.
 fn run(command: &mut Command) {
-    let output = command.output().expect("the interpreter starts");
-    println!(
-        "{}",
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat())
-    );
-
-    assert!(
-        output.status.success(),
-        "{:?} failed",
-        command.get_args().next()
-    );
+    let status = command.status().expect("the interpreter starts");
+    assert!(status.success(), "{:?} failed", command.get_args().next());
 }
