@@ -40,7 +40,7 @@ pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
 /// Why a member's files are rejected by the cluster that a majority of the fleet's hosts serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MajorityRejection {
-    /// The files are from another site or from before this one started anew, or the addresses lead to another site.
+    /// The files are from another site or from before this one was reset, or the addresses lead to another site.
     OtherCa,
     /// The cluster has removed the member.
     Removed,

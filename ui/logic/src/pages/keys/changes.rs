@@ -47,7 +47,7 @@ pub fn rollback_scope(prefix: &[u8], entry: &ChangeEntry) -> (Vec<u8>, bool) {
     }
 }
 
-/// Returns up to `limit` entries, newest first. Each user's latest one takes precedence, so that a busy user hides nobody.
+/// Returns up to `limit` entries, newest first. Each user's latest one takes precedence, so that a busy user hides no other.
 pub fn highlights(entries: &[ChangeEntry], limit: usize) -> Vec<ChangeEntry> {
     let is_repeated = |position: &usize| {
         let mut newer = entries[..*position].iter();
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_user_hides_nobody() {
+    fn busy_user_hides_no_other() {
         let entries = [("cron", 9), ("cron", 8), ("cron", 7), ("ada", 6)];
         let entries = entries.map(|(user, revision)| entry(user, revision, &["a"]));
 

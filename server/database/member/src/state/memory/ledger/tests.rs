@@ -1,4 +1,4 @@
-//! Random requests against a model that only knows what each request was told.
+//! Random requests against a model that only knows the outcome of each request.
 
 use super::*;
 
