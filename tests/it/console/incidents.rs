@@ -1,7 +1,9 @@
 //! What the admin API reports about a full store, a large deletion and a forced recovery.
 
 use std::fs;
+use std::io::Read as _;
 use std::net::TcpStream;
+use std::process::Stdio;
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use kvorum_tests::member::Member;
@@ -137,7 +139,17 @@ fn edited_export_overwrites_only_on_request() {
     fs::write(&file, from_etcdctl).expect("the directory is writable");
     run("put app/extra 1");
     run(&format!("keys import {file} --overwrite"));
-    run("keys restore app/ --prefix --revision 2 --overwrite --yes");
+    assert_eq!(run("keys export"), "'app/extra': '1'\n'app/limit': '10'\n");
+
+    // A key that is left out needs no --overwrite, and a script's log gets no values.
+    run("put app/limit 30");
+    run(&format!("keys import {file} --exclude app/limit"));
+    assert_eq!(
+        run("keys restore app/ --prefix --revision 2 --overwrite --yes"),
+        "Overwrite      app/limit\n\
+         From revision 2: 0 to create, 1 to overwrite, 0 unchanged, 0 skipped (leased).\n\
+         Restored: 0 created, 1 overwritten.\n"
+    );
     assert_eq!(run("keys export"), "'app/extra': '1'\n'app/limit': '10'\n");
 
     let prune = format!("keys import {file} --prefix app/ --prune");
@@ -160,6 +172,31 @@ fn edited_export_overwrites_only_on_request() {
     let revision = advice.split(' ').rev().nth(1).expect(advice);
     let earlier = run(&format!("keys export --revision {revision}"));
     assert_eq!(run("keys export"), earlier);
+}
+
+#[test]
+fn interrupted_export_cannot_be_imported() {
+    let dir = TestDir::new("incident-export");
+    let mut member = Member::plain(&dir).started();
+    fill(&member, "app/", 400, 10_000);
+
+    // The export cannot finish while its output is not read.
+    let mut export = member.cli(&["keys", "export"]);
+    let mut export = export.stdout(Stdio::piped()).spawn().expect("starts");
+    let mut output = export.stdout.take().expect("a pipe");
+    let mut exported = vec![0];
+    output.read_exact(&mut exported).expect("the export begins");
+    member.kill();
+    output.read_to_end(&mut exported).expect("the export ends");
+    assert!(!export.wait().expect("the export ends").success());
+    assert!(exported.ends_with(b"the export failed here\n"));
+
+    member.start();
+    let file = dir.path().join("app.yaml").display().to_string();
+    fs::write(&file, exported).expect("the directory is writable");
+    let import = member.run_cli(&["keys", "import", &file, "--prefix=app/", "--prune", "--yes"]);
+    assert!(!import.status.success(), "{import:?}");
+    assert_eq!(member.run_ok(&["keys", "export"]).lines().count(), 400);
 }
 
 #[test]

@@ -33,6 +33,12 @@ pub(crate) struct CopyArgs {
 impl CopyArgs {
     /// `source` makes it a copy or a rename.
     pub(super) fn run(self, source: fn(ByteString) -> KeySource) -> Result<String> {
+        let is_folder = |name: &OsString| name.as_bytes().ends_with(b"/");
+        if self.prefix && is_folder(&self.from) && !is_folder(&self.to) {
+            let to = escape_key(self.to.as_bytes());
+            eprintln!("warning: the keys lose the slash after their folder; to keep it, use {to}/");
+        }
+
         let client = self.cluster.client()?;
         let request = PlanRequest {
             key: ByteString::new(self.to.as_bytes()),

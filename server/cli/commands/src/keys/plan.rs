@@ -2,6 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
+use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -51,9 +52,25 @@ impl PlanArgs {
         self.exclude.iter().map(named).collect()
     }
 
+    /// Returns `true` without a terminal, unless a flag refers to the preview. The preview has values, which a script
+    /// must not write to its log unasked.
+    pub(super) fn is_plain_script(&self) -> bool {
+        !self.dry_run && self.exclude.is_empty() && !io::stdout().is_terminal()
+    }
+
     /// Leaves out keys, and prints the plan unless the output is JSON. `included` are written although they change
     /// constantly.
     pub(super) fn preview(&self, plan: KeyPlan, included: &[OsString]) -> Result<Preview> {
+        self.preview_with(plan, included, describe)
+    }
+
+    /// Like [`Self::preview`], with a function that formats the plan and the keys that are left out.
+    pub(super) fn preview_with(
+        &self,
+        plan: KeyPlan,
+        included: &[OsString],
+        describe: impl FnOnce(&KeyPlan, &[ByteString]) -> Result<String>,
+    ) -> Result<Preview> {
         let mut excluded = self.excluded();
         let included: Vec<_> = included.iter().map(named).collect();
 
@@ -114,14 +131,7 @@ fn describe(plan: &KeyPlan, excluded: &[ByteString]) -> Result<String> {
             .map(|key| row(key, excluded.contains(&key.diff.key)));
         text += &table(["ACTION", "KEY", "DIFFERENCE"], rows);
     }
-    let unlisted = plan.differing() - plan.keys.len() as u64;
-    if unlisted > 0 {
-        writeln!(
-            text,
-            "and {}",
-            format::plural(unlisted, "more key", "more keys")
-        )?;
-    }
+    text += &describe_unlisted(plan);
 
     let selection = plan.select(excluded);
     let counts = [
@@ -139,6 +149,14 @@ fn describe(plan: &KeyPlan, excluded: &[ByteString]) -> Result<String> {
         )?;
     }
     Ok(text)
+}
+
+/// Returns a line that counts the keys that a plan does not list, if there are any.
+pub(super) fn describe_unlisted(plan: &KeyPlan) -> String {
+    match plan.differing() - plan.keys.len() as u64 {
+        0 => String::new(),
+        keys => format!("and {}\n", format::plural(keys, "more key", "more keys")),
+    }
 }
 
 fn row(key: &PlannedKey, is_excluded: bool) -> [String; 3] {
@@ -195,6 +213,14 @@ fn difference(diff: &KeyDiff) -> String {
 }
 
 impl Preview {
+    /// Returns the number of existing keys that get another value.
+    pub(super) fn overwritten(&self) -> u64 {
+        let is_spared = |key: &&PlannedKey| {
+            key.action == PlanAction::Overwrite && self.excluded.contains(&key.diff.key)
+        };
+        self.plan.overwrite - self.plan.keys.iter().filter(is_spared).count() as u64
+    }
+
     /// Applies the plan that `request` returned, and waits until the member has written all of it.
     pub(super) fn apply(&self, client: &AdminClient, request: PlanRequest) -> Result<BulkChange> {
         let request = ApplyPlanRequest {

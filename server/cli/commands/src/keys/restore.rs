@@ -5,13 +5,13 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::{Context as _, Result, ensure};
 use clap::Args;
-use kvorum_admin_api::plan::{KeyPlan, KeySource, PlanRequest};
+use kvorum_admin_api::plan::{KeyPlan, KeySource, PlanAction, PlanRequest, PlannedKey};
 use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ByteString, ErrorCode, PrefixDeletion, endpoints};
 use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
-use super::plan::{PlanArgs, counts};
+use super::plan::{PlanArgs, counts, describe_unlisted};
 use crate::backup::browse::PointArgs;
 use crate::client::{AdminClient, ClientError};
 use crate::output::escape::escape_key;
@@ -86,10 +86,22 @@ impl RestoreArgs {
              `kvorum keys changes` or `kvorum backup browse` shows.",
             escape_key(self.key.as_bytes())
         );
-        if !self.plan.json.is_set {
-            crate::print(&format!("From revision {revision}:\n"));
-        }
-        let preview = self.plan.preview(plan, &self.include)?;
+        let is_script = self.plan.is_plain_script() && !self.prune && self.include.is_empty();
+        let preview = if is_script {
+            self.plan.preview_with(plan, &[], |plan, excluded| {
+                Ok(describe_for_script(
+                    plan,
+                    excluded,
+                    revision,
+                    self.overwrite,
+                ))
+            })?
+        } else {
+            if !self.plan.json.is_set {
+                crate::print(&format!("From revision {revision}:\n"));
+            }
+            self.plan.preview(plan, &self.include)?
+        };
 
         let mut report = RestoreReport {
             revision,
@@ -121,10 +133,9 @@ impl RestoreArgs {
         report.deleted = change.deleted;
         let before = preview.plan.expected_revision;
         self.plan.json.render(&report, |_| {
-            format!(
-                "Restored: {}.\nTo undo this, use --revision {before} --prune.\n",
-                counts(&change)
-            )
+            let undo = format!("To undo this, use --revision {before} --prune.\n");
+            let advice = if is_script { "" } else { &undo };
+            format!("Restored: {}.\n{advice}", counts(&change))
         })
     }
 
@@ -182,6 +193,36 @@ impl RestoreArgs {
         );
         Ok(None)
     }
+}
+
+/// Lists the keys of a plan without their values, in the form that scripts know from 0.1.0.
+fn describe_for_script(
+    plan: &KeyPlan,
+    excluded: &[ByteString],
+    revision: i64,
+    is_overwriting: bool,
+) -> String {
+    let line = |key: &PlannedKey| {
+        let action = match key.action {
+            _ if excluded.contains(&key.diff.key) => "Keep current",
+            PlanAction::Create => "Create",
+            PlanAction::Overwrite => "Overwrite",
+            PlanAction::Delete => "Delete",
+            PlanAction::Keep => "Keep current",
+        };
+        format!("{action:<13}  {}\n", escape_key(&key.diff.key.bytes()))
+    };
+    let keys = plan.keys.iter().map(line).collect::<String>() + &describe_unlisted(plan);
+
+    let different = if is_overwriting {
+        format!("{} to overwrite", plan.overwrite)
+    } else {
+        format!("{} kept with their current value", plan.keep)
+    };
+    format!(
+        "{keys}From revision {revision}: {} to create, {different}, {} unchanged, {} skipped (leased).\n",
+        plan.create, plan.unchanged, plan.leased
+    )
 }
 
 /// Returns the revision before the newest deletion that affected this key or prefix. `deletions` are newest first.

@@ -19,6 +19,9 @@ use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_key;
 use crate::output::progress::Progress;
 
+/// End of an export that has failed. It is no valid line, so an import rejects the file.
+const INCOMPLETE_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
+
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
     /// Prefix of the keys [default: all keys]
@@ -50,11 +53,18 @@ impl ExportArgs {
         // On a terminal, the keys themselves show the progress.
         if io::stdout().is_terminal() {
             client.download(endpoints::ExportKeys, &query, &mut io::stdout())?;
-        } else {
-            let mut progress = Progress::new();
-            let mut output = progress.writer("exporting keys", None, io::stdout());
-            client.download(endpoints::ExportKeys, &query, &mut output)?;
+            return Ok(String::new());
         }
+
+        let mut progress = Progress::new();
+        let mut output = progress.writer("exporting keys", None, io::stdout());
+        let result = client.download(endpoints::ExportKeys, &query, &mut output);
+        if result.is_err() && progress.done() > 0 {
+            // A file that ends after a line looks complete, and an import with --prune would delete the keys that it lacks.
+            crate::print(INCOMPLETE_EXPORT);
+        }
+
+        result?;
         Ok(String::new())
     }
 }
@@ -98,15 +108,14 @@ impl ImportArgs {
         let compared = send(&client, &query, &file).context("nothing was imported")?;
         drop(progress);
 
-        // The preview has values, which a script's plain import must not write to its log.
-        let excluded = self.plan.excluded();
-        let is_plain = !self.plan.dry_run && !self.prune && excluded.is_empty();
-        let is_previewed = !is_plain || io::stdout().is_terminal();
-
         // A member of 0.1.0 returns no plan, and rejects --prune and --exclude.
-        let total = match compared.plan.clone().filter(|_| is_previewed) {
-            Some(plan) => self.plan.preview(plan, &[])?.total,
-            None => compared.created + compared.replaced,
+        let is_previewed = self.prune || !self.plan.is_plain_script();
+        let (total, overwritten) = match compared.plan.clone().filter(|_| is_previewed) {
+            Some(plan) => {
+                let preview = self.plan.preview(plan, &[])?;
+                (preview.total, preview.overwritten())
+            }
+            None => (compared.created + compared.replaced, compared.replaced),
         };
         if self.plan.dry_run {
             return self
@@ -116,15 +125,15 @@ impl ImportArgs {
         }
 
         ensure!(
-            self.overwrite || self.prune || compared.replaced == 0,
+            self.overwrite || self.prune || overwritten == 0,
             "nothing was imported: the file would change {}\nList them with --dry-run, or add --overwrite.",
-            format::plural(compared.replaced, "existing key", "existing keys")
+            format::plural(overwritten, "existing key", "existing keys")
         );
         if self.prune && total > 0 {
             self.plan.confirm("Import these changes?", "imported")?;
         }
 
-        let query = query.applying(compared.revision, &excluded);
+        let query = query.applying(compared.revision, &self.plan.excluded());
         let change = send_with_progress(&client, &query, &file, total);
         let change = change.context("the import is not complete; it can be repeated")?;
         self.plan.json.render(&change, |change| {
