@@ -14,7 +14,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures_util::{future::LocalBoxFuture, stream::LocalBoxStream};
+use futures_util::{future::LocalBoxFuture, stream, stream::LocalBoxStream};
 use hyper::body::{Body as _, Incoming};
 use kvorum_core::Error;
 use kvorum_member::MemoryReservation;
@@ -174,6 +174,9 @@ impl MessageStream {
         let text =
             "cardinality violation: received no request message from non-client-streaming RPC";
         let message = self.next().await?;
+
+        // HTTP/2 would buffer whatever else the client sends, for as long as the call lasts.
+        self.body = RequestBody::Gateway(Box::pin(stream::empty()), None);
         message.ok_or_else(|| Status::internal(text))
     }
 

@@ -9,9 +9,11 @@ use std::collections::HashMap;
 use std::mem;
 use std::net::IpAddr;
 use std::ops::Deref;
+use std::pin::pin;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
+use futures_util::FutureExt as _;
 use kvorum_core::Error;
 use kvorum_member::{MemoryClient, MemoryPool, MemoryReservation};
 use kvorum_net::address_prefix;
@@ -19,7 +21,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::access::client_identity::ClientIdentity;
 use crate::limits::limit_error::{ClientLimitError, SNAPSHOTS_MAX};
-use crate::limits::receive::{MESSAGE_COPIES, WAITING_BYTES_MAX, stream_window_bytes};
+use crate::limits::receive::{
+    MESSAGE_COPIES, WAITING_BYTES_MAX, all_waiting_bytes_max, stream_window_bytes,
+};
 use crate::limits::unread_responses::UnreadResponses;
 
 /// Queued calls per concurrent call. With the default limit, the queue holds all streams of one connection.
@@ -89,6 +93,8 @@ pub(crate) struct ClientLimiter {
     queued_bytes: Semaphore,
     /// What the client can send of its messages that wait for memory.
     waiting_bytes: Semaphore,
+    /// The same, for all clients together.
+    all_waiting_bytes: Arc<Semaphore>,
     window_bytes: u32,
     open_streams: AtomicUsize,
     /// Account in the memory pool.
@@ -100,7 +106,11 @@ pub(crate) struct ClientLimiter {
 }
 
 impl ClientLimiter {
-    fn new(limits: ClientLimits, pool: &Arc<MemoryPool>) -> Self {
+    fn new(
+        limits: ClientLimits,
+        pool: &Arc<MemoryPool>,
+        all_waiting_bytes: Arc<Semaphore>,
+    ) -> Self {
         let semaphore = |max: usize| Semaphore::new(max.clamp(1, Semaphore::MAX_PERMITS));
         Self {
             limits,
@@ -109,6 +119,7 @@ impl ClientLimiter {
             queued_bytes: semaphore(limits.queued_bytes),
             open_streams: AtomicUsize::new(0),
             waiting_bytes: semaphore(WAITING_BYTES_MAX),
+            all_waiting_bytes,
             window_bytes: stream_window_bytes(pool.capacity_bytes()),
             memory: pool.client(),
             unread: UnreadResponses::new(limits.unread_bytes),
@@ -123,15 +134,22 @@ impl ClientLimiter {
         self: Arc<Self>,
         message_bytes: usize,
     ) -> Result<MemoryReservation, Error> {
+        let memory = Arc::clone(&self.memory);
+        let mut reserving = pin!(memory.reserve_exact(message_bytes * MESSAGE_COPIES));
+        if let Some(result) = reserving.as_mut().now_or_never() {
+            return result;
+        }
+
         let bytes = u32::try_from(message_bytes).unwrap_or(u32::MAX);
         let bytes = bytes.min(self.window_bytes);
-        let _waiting = self
-            .waiting_bytes
-            .try_acquire_many(bytes)
-            .map_err(|_| Error::MemoryLimit)?;
-
-        let memory = Arc::clone(&self.memory);
-        memory.reserve_exact(message_bytes * MESSAGE_COPIES).await
+        // Each client may have one, so that a flood from others rejects no occasional message.
+        let is_first = self.waiting_bytes.available_permits() == WAITING_BYTES_MAX;
+        let own = self.waiting_bytes.try_acquire_many(bytes);
+        let all = self
+            .all_waiting_bytes
+            .try_acquire_many(if is_first { 0 } else { bytes });
+        let _waiting = own.ok().zip(all.ok()).ok_or(Error::MemoryLimit)?;
+        reserving.await
     }
 
     /// Returns `true` if the queue is more than half full.
@@ -268,14 +286,17 @@ impl<S: Deref<Target = ClientLimiter>> Drop for OpenStreamGuard<S> {
 pub(crate) struct ClientLimiters {
     limits: ClientLimits,
     pool: Arc<MemoryPool>,
+    all_waiting_bytes: Arc<Semaphore>,
     clients: Mutex<HashMap<ClientKey, Weak<ClientLimiter>>>,
 }
 
 impl ClientLimiters {
     pub(crate) fn new(limits: ClientLimits, pool: &Arc<MemoryPool>) -> Self {
+        let all_waiting_bytes = all_waiting_bytes_max(pool.capacity_bytes());
         Self {
             limits,
             pool: Arc::clone(pool),
+            all_waiting_bytes: Arc::new(Semaphore::new(all_waiting_bytes)),
             clients: Mutex::default(),
         }
     }
@@ -295,7 +316,12 @@ impl ClientLimiters {
             clients.reserve(remaining);
         }
 
-        let limiter = Arc::new(ClientLimiter::new(self.limits, &self.pool));
+        let all_waiting_bytes = Arc::clone(&self.all_waiting_bytes);
+        let limiter = Arc::new(ClientLimiter::new(
+            self.limits,
+            &self.pool,
+            all_waiting_bytes,
+        ));
         clients.insert(client, Arc::downgrade(&limiter));
         limiter
     }
@@ -326,7 +352,7 @@ impl LimiterClasses {
 
 #[cfg(test)]
 mod tests {
-    use futures_util::FutureExt as _;
+    use std::time::Duration;
 
     use super::*;
     use crate::error::{Code, Status};
@@ -334,7 +360,7 @@ mod tests {
     const KIB: usize = 1024;
 
     fn new_limiters(limits: ClientLimits) -> ClientLimiters {
-        let pool = MemoryPool::new(1024 * KIB, 0, std::time::Duration::ZERO, drop);
+        let pool = MemoryPool::new(1024 * KIB, 0, Duration::ZERO, drop);
         ClientLimiters::new(limits, &pool)
     }
 
@@ -401,6 +427,29 @@ mod tests {
 
         drop((permit, queue));
         assert!(limiter.acquire_call(0).now_or_never().is_some());
+    }
+
+    #[tokio::test]
+    async fn waiting_messages_of_all_clients_are_bounded() {
+        const MIB: usize = 1 << 20;
+
+        let pool = MemoryPool::new(32 * MIB, 0, Duration::from_secs(60), drop);
+        let limiters = ClientLimiters::new(ClientLimits::calls_only(1), &pool);
+        let _held = pool.client().reserve_exact(24 * MIB).await.expect("fits");
+
+        // Returns the messages of a new client that are waiting. Each has 64 KiB in its window.
+        let flood = |address: &str| {
+            let limiter = limiters.get(client(address));
+            let send = |_| Box::pin(Arc::clone(&limiter).reserve_message(3 * MIB));
+            let mut messages: Vec<_> = (0..300).map(send).collect();
+            messages.retain_mut(|message| message.now_or_never().is_none());
+            messages
+        };
+        let floods = ["10.0.0.1", "10.0.0.2", "10.0.0.3"].map(flood);
+        assert_eq!(floods.each_ref().map(Vec::len), [224, 34, 1]);
+
+        let small = limiters.get(client("10.0.0.4")).reserve_message(8192);
+        small.await.expect("it need not wait");
     }
 
     #[test]

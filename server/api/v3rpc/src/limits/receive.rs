@@ -16,6 +16,12 @@ const STREAM_WINDOW_BYTES_MAX: u32 = 1024 * 1024;
 /// connection, the messages that they wait for could not arrive, and neither could renewals.
 pub(crate) const WAITING_BYTES_MAX: usize = 14 << 20;
 
+/// Returns what the waiting messages of all clients may have in their windows, in bytes. The pool does not count them. One
+/// client cannot take all of it.
+pub(crate) fn all_waiting_bytes_max(pool_bytes: usize) -> usize {
+    (pool_bytes / 16).max(16 << 20)
+}
+
 /// Returns a window with which hundreds of waiting messages fit into a small part of the memory pool.
 pub(crate) fn stream_window_bytes(pool_bytes: usize) -> u32 {
     let bytes = u32::try_from(pool_bytes / 2048).unwrap_or(u32::MAX);
