@@ -14,3 +14,8 @@ pub(crate) fn status_bytes(pid: u32, name: &str) -> u64 {
     let kib = line.split_whitespace().nth(1).expect("a number");
     kib.parse::<u64>().expect("a number") * 1024
 }
+
+/// Returns the peak of the anonymous memory, in bytes. The rest of the resident peak is the binary.
+pub(super) fn peak_anonymous_bytes(pid: u32) -> u64 {
+    status_bytes(pid, "VmHWM") - status_bytes(pid, "RssFile")
+}

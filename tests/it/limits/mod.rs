@@ -4,6 +4,7 @@
 
 mod hostile_requests;
 mod large_ranges;
+mod large_values;
 pub(crate) mod memory_usage;
 mod ordinary_mixes;
 mod slow_watchers;

@@ -90,20 +90,69 @@ pub trait RecordReader: Send + Sync {
     /// Returns an error if the read fails or the record's checksum does not match.
     fn get(&self, revision: Revision) -> Result<Option<Record>, BackendError>;
 
-    /// Returns the records at `revisions`, in that order.
+    /// Returns the records at `revisions`, in that order. May end early, after the record with which their key-value
+    /// pairs exceed `bytes_max`.
     ///
     /// # Errors
     /// Returns the same errors as `get`.
-    fn get_many(&self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, BackendError> {
-        revisions.iter().map(|r| self.get(*r)).collect()
+    fn get_many(
+        &self,
+        revisions: &[Revision],
+        bytes_max: usize,
+    ) -> Result<Vec<Option<Record>>, BackendError> {
+        read_up_to(revisions, bytes_max, |revision| self.get(revision))
     }
 
-    /// Returns up to `limit` records with `from <= revision <= to`, in order.
+    /// Returns up to `limit` records with `from <= revision <= to`, in order. May end earlier, as [`ScanSize`] says.
     ///
     /// # Errors
     /// Returns the same errors as `get`.
     fn scan(&self, from: Revision, to: Revision, limit: usize)
     -> Result<Vec<Record>, BackendError>;
+}
+
+/// Ends a scan by its size, because a limit that suits small records would load gigabytes of large ones.
+#[derive(Debug, Default)]
+pub struct ScanSize {
+    bytes: usize,
+    main: i64,
+}
+
+impl ScanSize {
+    /// Size of the key-value pairs after which a scan ends with the next revision.
+    const BYTES: usize = 1 << 20;
+
+    /// Counts the next record. Returns `true` if it starts a revision, and the earlier ones are large enough. A scan ends
+    /// with that record, which shows that the revisions before it are complete.
+    pub fn is_last(&mut self, record: &Record) -> bool {
+        let is_last = self.bytes > Self::BYTES && record.revision.main != self.main;
+        self.bytes += record.kv.len();
+        self.main = record.revision.main;
+        is_last
+    }
+}
+
+/// Implements [`RecordReader::get_many`] with a function that reads one record.
+///
+/// # Errors
+/// Returns the first error of `read`.
+pub fn read_up_to<E>(
+    revisions: &[Revision],
+    bytes_max: usize,
+    mut read: impl FnMut(Revision) -> Result<Option<Record>, E>,
+) -> Result<Vec<Option<Record>>, E> {
+    let mut records = Vec::with_capacity(revisions.len());
+    let mut bytes = 0;
+    for revision in revisions {
+        let record = read(*revision)?;
+        bytes += record.as_ref().map_or(0, |record| record.kv.len());
+        records.push(record);
+        if bytes > bytes_max {
+            break;
+        }
+    }
+
+    Ok(records)
 }
 
 /// Write to the lease or meta table, committed in the same transaction as the applied index.

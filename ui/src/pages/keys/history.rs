@@ -63,7 +63,7 @@ pub(super) fn HistorySection(
             (Some(history), _) if history.versions.is_empty() => view! { <p class="muted">"No history is retained for this key."</p> }.into_any(),
             (Some(history), _) if !history.is_truncated => compaction_note(history).into_any(),
             (Some(_), _) if limit.get() < LIMITS[1] => view! { <button on:click=move |_| limit.set(LIMITS[1])>"Show older changes"</button> }.into_any(),
-            (Some(_), _) => view! { <p class="muted small">"The latest "{LIMITS[1]}" changes are shown."</p> }.into_any(),
+            (Some(history), _) => view! { <p class="muted small">"The latest "{history.versions.len()}" changes are shown."</p> }.into_any(),
             (None, Some(failure)) => view! { <ErrorView failure=failure.clone() refresh=changed latest=String::new()/> }.into_any(),
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
         })

@@ -52,7 +52,8 @@ pub(crate) async fn range_stream(
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
         let mut reservation = limiter.memory.reserve();
-        reservation.grow(chunk_bytes).await?;
+        // The last key-value pair may be as large as the rest.
+        reservation.grow(2 * chunk_bytes).await?;
 
         let chunk = chunks.next().await?;
         drop(permit);
@@ -61,7 +62,8 @@ pub(crate) async fn range_stream(
         let message = chunk_frame(&chunk, header)?;
         drop(chunk);
 
-        // A single key-value pair may exceed the chunk size.
+        // A pair is larger still if `max-request-bytes` was once higher.
+        reservation.shrink_to(message.len());
         let missing = message.len().saturating_sub(reservation.bytes());
         reservation.grow(missing).await?;
         let response = EncodedResponse::with_reservation(message, reservation);

@@ -70,24 +70,40 @@ impl RangeRow {
     }
 }
 
-/// Returns the encoded pairs of `rows`, in order. Loads those that are not in memory from the state store.
+/// Returns the encoded pairs of `rows`, in order, and loads those that are not in memory from the state store. Ends early,
+/// but not before the first row, once they exceed `bytes_max`: the size of a pair is unknown until it is loaded.
 ///
 /// # Errors
 /// Returns an error if the state store cannot be read, or if a record was compacted since the row was found.
-pub fn fetch(rows: &[RangeRow], records: &Arc<dyn RecordReader>) -> Result<Vec<Bytes>, ReadError> {
+pub fn fetch(
+    rows: &[RangeRow],
+    records: &dyn RecordReader,
+    bytes_max: usize,
+) -> Result<Vec<Bytes>, ReadError> {
     let missing = rows.iter().filter(|row| row.kv.is_none());
     let missing: Vec<Revision> = missing.map(|row| row.revision).collect();
     let stored = match missing.as_slice() {
         [] => Vec::new(),
-        revisions => records.get_many(revisions)?,
+        revisions => records.get_many(revisions, bytes_max)?,
     };
+
     let mut stored = stored.into_iter();
     let mut kvs = Vec::with_capacity(rows.len());
+    let mut bytes = 0;
     for row in rows {
-        kvs.push(match &row.kv {
+        let kv = match &row.kv {
             Some(kv) => kv.clone(),
-            None => stored.next().flatten().ok_or(Error::Compacted)?.kv,
-        });
+            None => match stored.next() {
+                Some(record) => record.ok_or(Error::Compacted)?.kv,
+                None => break,
+            },
+        };
+
+        bytes += kv.len();
+        kvs.push(kv);
+        if bytes > bytes_max {
+            break;
+        }
     }
 
     Ok(kvs)
@@ -113,6 +129,8 @@ pub struct RangeScan<'r> {
 
 /// Number of keys visited per page.
 pub const PAGE_KEYS: usize = 1000;
+/// Size of the keys at which a page ends earlier. A request for only the keys copies them before memory is reserved.
+const PAGE_KEY_BYTES: usize = 256 * 1024;
 
 impl<'r> RangeScan<'r> {
     /// Starts a read at a fixed revision.
@@ -200,6 +218,7 @@ impl<'r> RangeScan<'r> {
         let from = next.as_deref().map_or(from, Bound::Included);
 
         let rows_needed = self.rows_needed();
+        let mut key_bytes = 0;
         for (visited, (key, index)) in store.index.range((from, to)).enumerate() {
             if self.taken_rows + self.rows.len() >= rows_needed {
                 if self.counts_all {
@@ -207,13 +226,14 @@ impl<'r> RangeScan<'r> {
                 }
                 break;
             }
-            if visited == PAGE_KEYS {
+            if visited == PAGE_KEYS || key_bytes > PAGE_KEY_BYTES {
                 self.next = Some(key.to_vec().into());
                 break;
             }
 
             if let Some(revision) = index.revision_before(self.end) {
                 self.count += 1;
+                key_bytes += key.len();
                 self.collect(store, || key.to_vec(), index, revision);
             }
         }
@@ -305,6 +325,17 @@ impl<'r> RangeScan<'r> {
         std::mem::take(&mut self.rows)
     }
 
+    /// Loads the pair of a scan that has collected exactly one row, so that its size is known.
+    ///
+    /// # Errors
+    /// Returns the errors of [`fetch`].
+    pub fn load_single_row(&mut self, records: &dyn RecordReader) -> Result<(), ReadError> {
+        if let [row @ RangeRow { kv: None, .. }] = self.rows.as_mut_slice() {
+            row.kv = Some(records.get(row.revision)?.ok_or(Error::Compacted)?.kv);
+        }
+        Ok(())
+    }
+
     /// Loads the pairs of the collected rows one by one, as long as `fits` accepts them. Returns `true` if it accepted all.
     pub(super) fn load_while(
         &mut self,
@@ -328,10 +359,24 @@ impl<'r> RangeScan<'r> {
     /// # Errors
     /// Returns an error if the state store cannot be read, or if a record was compacted during the read.
     pub fn finish(self, records: &Arc<dyn RecordReader>) -> Result<RangeResult, ReadError> {
-        let kvs = fetch(&self.rows, records)?;
+        self.finish_within(&**records, usize::MAX)
+    }
+
+    /// Like [`Self::finish`], but the result ends once it exceeds `bytes_max`, and then has `more` set. For requests that
+    /// neither sort nor filter.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::finish`].
+    pub fn finish_within(
+        self,
+        records: &dyn RecordReader,
+        bytes_max: usize,
+    ) -> Result<RangeResult, ReadError> {
+        let kvs = fetch(&self.rows, records, bytes_max)?;
+        let is_cut = kvs.len() < self.rows.len();
         let limit = usize::try_from(self.request.limit).ok().filter(|l| *l > 0);
         let mut kvs = filter_and_sort(self.request, kvs);
-        let more = !self.request.count_only && limit.is_some_and(|l| kvs.len() > l);
+        let more = is_cut || !self.request.count_only && limit.is_some_and(|l| kvs.len() > l);
         kvs.truncate(limit.unwrap_or(usize::MAX));
         if self.request.keys_only {
             kvs.iter_mut().for_each(strip_value);

@@ -1,6 +1,6 @@
 //! Cancels watchers that have lost their read permission.
 
-use super::hub::{ControlResponse, WatchHub, Watcher};
+use super::hub::{WatchHub, Watcher};
 use crate::auth::AuthStore;
 use crate::error::Error;
 
@@ -33,18 +33,10 @@ impl WatchHub {
         };
         let watchers = self.watchers_mut().iter();
         let canceled: Vec<_> = watchers
-            .filter_map(|(key, w)| lost_permission(w).map(|error| (*key, w.stream, w.id, error)))
+            .filter_map(|(key, w)| lost_permission(w).map(|error| (*key, error)))
             .collect();
-        for (key, stream, id, error) in canceled {
-            self.remove(key);
-            let response = ControlResponse {
-                revision: current,
-                id,
-                canceled: true,
-                reason: cancel_reason(error).into(),
-                ..ControlResponse::default()
-            };
-            self.push_control_response(stream, &response);
+        for (key, error) in canceled {
+            self.cancel_with_reason(key, current, cancel_reason(error));
         }
     }
 }

@@ -17,6 +17,8 @@ const EVENT_PREV_KV: u8 = 0x1a;
 
 /// Size above which a response ends at the next revision boundary, in bytes.
 const RESPONSE_BYTES: usize = 1 << 20;
+/// Size of the previous values above which an apply pass is not encoded at once, in bytes.
+const PASS_PREVIOUS_BYTES_MAX: usize = 4 << 20;
 
 #[derive(Clone, Copy, Debug)]
 struct EventBoundary {
@@ -29,6 +31,7 @@ struct EventBoundary {
 pub(super) struct EncodedEvents {
     buffer: BytesMut,
     boundaries: Vec<EventBoundary>,
+    previous_bytes: usize,
 }
 
 /// Events of one response.
@@ -67,6 +70,7 @@ impl EncodedEvents {
             self.buffer.put_u8(EVENT_PREV_KV);
             encode_varint(prev.len() as u64, &mut self.buffer);
             self.buffer.put_slice(prev);
+            self.previous_bytes += prev.len();
         }
 
         self.boundaries.push(EventBoundary {
@@ -77,6 +81,16 @@ impl EncodedEvents {
 
     pub(super) fn is_empty(&self) -> bool {
         self.boundaries.is_empty()
+    }
+
+    /// Returns the size of the previous key-value pairs.
+    pub(super) const fn previous_bytes(&self) -> usize {
+        self.previous_bytes
+    }
+
+    /// Returns `true` if all events are older than this revision.
+    pub(super) fn ends_before(&self, main: i64) -> bool {
+        self.boundaries.last().is_none_or(|last| last.main < main)
     }
 
     /// Splits the events into responses at revision boundaries. For watchers that allow fragments, also splits a
@@ -113,14 +127,19 @@ impl EncodedEvents {
     }
 }
 
-/// Encodes the events of an apply pass for all watchers with this selector.
+/// Encodes the events of an apply pass for all watchers with this selector. Returns `None` if their previous values are
+/// too large, which a few small deletes can cause. The watchers then read the pass from history, in parts.
 pub(super) fn encode_events(
     selector: &WatchSelector,
     events: &[&Event],
     history: &dyn HistoryReader,
-) -> Result<EncodedEvents, BackendError> {
+) -> Result<Option<EncodedEvents>, BackendError> {
     let mut encoded = EncodedEvents::default();
     for e in events {
+        if encoded.previous_bytes > PASS_PREVIOUS_BYTES_MAX {
+            return Ok(None);
+        }
+
         let r = &e.record;
         let prev = match e.prev.filter(|_| selector.prev_kv) {
             // The key changed twice in one transaction: the previous pair is the one before the transaction.
@@ -133,7 +152,7 @@ pub(super) fn encode_events(
         encoded.push(r.revision.main, r.tombstone, &r.kv, prev.as_deref());
     }
 
-    Ok(encoded)
+    Ok(Some(encoded))
 }
 
 /// Returns `false` for the first put of a generation. It has no previous pair, even if the key existed at the previous

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::backend::{BackendError, Record};
+use crate::backend::{BackendError, Record, ScanSize};
 use crate::mvcc::MvccStore;
 use crate::types::Revision;
 
@@ -19,7 +19,10 @@ impl HistoryPage {
     /// Removes an incomplete last revision from scanned records. `limit` and `to` are the parameters of the scan.
     #[must_use]
     pub fn from_scan(mut records: Vec<Record>, limit: usize, to: i64) -> Self {
-        if records.len() < limit {
+        let mut size = ScanSize::default();
+        if let Some(last) = records.iter().position(|record| size.is_last(record)) {
+            records.truncate(last + 1);
+        } else if records.len() < limit {
             return Self {
                 records,
                 complete_to: to,
@@ -76,7 +79,7 @@ pub trait HistoryReader {
     /// Returns the compact revision.
     fn compacted(&self) -> i64;
 
-    /// Returns about `limit` records of the main revisions `from` to `to`, ending at a revision boundary. If
+    /// Returns about `limit` records or 1 MiB of the main revisions `from` to `to`, ending at a revision boundary. If
     /// `complete_to` is less than `from`, the history cannot be read at the moment; try again later.
     ///
     /// # Errors

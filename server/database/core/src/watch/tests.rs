@@ -7,7 +7,7 @@ use pb::watch_request::RequestUnion;
 use prost::Message;
 
 use super::event_encoding::EncodedEvents;
-use super::{EventBatch, StreamId, WatchHub, WatchResponseHeader};
+use super::{EventBatch, HistoryReader as _, StreamId, WatchHub, WatchResponseHeader};
 use crate::backend::{BackendError, Record, RecordReader};
 use crate::mvcc::MvccStore;
 use crate::types::{Revision, Term};
@@ -235,4 +235,63 @@ fn reports_and_cancels_lagging_watcher() {
     let end = responses.last().expect("a response");
     assert!(end.canceled && end.cancel_reason == "enough", "{end:?}");
     assert!(responses.len() > 2, "earlier responses remain readable");
+}
+
+#[test]
+fn large_previous_values_arrive_in_parts_unless_one_revision_has_too_many() {
+    let mut fixture = Fixture::new();
+    fixture.hub.set_previous_bytes_max(3 << 20);
+    let keys: Vec<String> = (10..30).map(|number| format!("k{number}")).collect();
+    for key in &keys {
+        let batch = fixture.put(key, &vec![0; 600_000]);
+        fixture.publish(&batch);
+    }
+    fixture.request(RequestUnion::CreateRequest(pb::WatchCreateRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: true,
+        ..Default::default()
+    }));
+
+    // One apply pass overwrites ten keys one by one, and then the other ten in one revision.
+    let first = fixture.store.current() + 1;
+    let mut events = Vec::new();
+    for keys in keys[..10].chunks(1).chain([&keys[10..]]) {
+        let mut write = fixture.store.begin();
+        for key in keys {
+            fixture.store.put(&mut write, key.as_bytes(), b"", 0);
+        }
+        fixture.store.commit(&write);
+        events.extend(write.events);
+    }
+    fixture.publish(&EventBatch {
+        first,
+        last: fixture.store.current(),
+        term: Term(1),
+        events,
+    });
+
+    let mut responses = fixture.responses();
+    while fixture.hub.has_unsynced() {
+        fixture.hub.sync_watchers(&fixture.store).expect("reads");
+        let part = fixture.responses();
+        assert!(part.iter().map(|r| r.events.len()).sum::<usize>() <= 2);
+        responses.extend(part);
+    }
+
+    let events = responses.iter().flat_map(|response| &response.events);
+    let previous = events.map(|event| event.prev_kv.as_ref().expect("it has one").key.clone());
+    assert_eq!(previous.collect::<Vec<_>>(), keys[..10]);
+    assert!(responses.last().is_some_and(|last| last.canceled));
+}
+
+#[test]
+fn history_page_ends_by_size_after_a_whole_revision() {
+    let mut fixture = Fixture::new();
+    for _ in 0..5 {
+        fixture.put("a", &vec![0; 600_000]);
+    }
+
+    let page = fixture.store.page(2, 6, 1000).expect("reads");
+    assert_eq!((page.records.len(), page.complete_to), (2, 3));
 }

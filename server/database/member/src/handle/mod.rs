@@ -74,8 +74,8 @@ impl MemberHandle {
             term: Term(shared.published.term.load(Ordering::SeqCst)),
         };
 
-        let buffer_bytes = shared.options.watch_buffer_bytes;
-        let watch_service = WatchService::new(header, buffer_bytes, &shared.auth, channel.clone());
+        let watch_service =
+            WatchService::new(header, &shared.options, &shared.auth, channel.clone());
         let watch_service = Arc::new(watch_service);
         shared.io_threads.add_watch_service(watch_service.clone());
 

@@ -12,9 +12,8 @@ use kvorum_core::watch::HistoryReader;
 use crate::handle::MaintenanceHandle;
 use crate::state::store::history::StoreHistory;
 
-/// Maximum number of records per page, and the page size above which the next page is made smaller.
+/// Maximum number of records per page.
 const PAGE_RECORDS: usize = 4096;
-const PAGE_BYTES: usize = 1 << 20;
 
 /// Hash of the store at a revision, with the parameters needed to reproduce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -106,42 +105,33 @@ impl MaintenanceHandle<'_> {
         has_keys: bool,
     ) -> Result<(), Error> {
         let mut from = 1;
-        let mut limit = PAGE_RECORDS / 64;
         while from <= at {
             if self.handle.shared.is_stopping() {
                 return Err(Error::Stopped);
             }
 
-            let result = self.hash_page(hasher, from, at, has_keys, limit);
-            let (next, bytes) = result.map_err(|e| self.handle.storage_failed(e))?;
-            from = next;
-            limit = if bytes > PAGE_BYTES {
-                (limit / 4).max(1)
-            } else {
-                (limit * 2).min(PAGE_RECORDS)
-            };
+            let result = self.hash_page(hasher, from, at, has_keys);
+            from = result.map_err(|e| self.handle.storage_failed(e))?;
             tokio::task::yield_now().await;
         }
 
         Ok(())
     }
 
-    /// Hashes one page. Returns the start of the next one and the bytes hashed.
+    /// Hashes one page. Returns the start of the next one.
     fn hash_page(
         self,
         hasher: &mut KvHasher,
         from: i64,
         to: i64,
         has_keys: bool,
-        limit: usize,
-    ) -> Result<(i64, usize), BackendError> {
-        let page = StoreHistory(&self.handle.shared.store).page(from, to, limit)?;
+    ) -> Result<i64, BackendError> {
+        let page = StoreHistory(&self.handle.shared.store).page(from, to, PAGE_RECORDS)?;
         let store = self.handle.shared.store.read();
         for record in &page.records {
             hasher.add(record, store.hash_includes(record, to, has_keys));
         }
-        let bytes = page.records.iter().map(|record| record.kv.len()).sum();
-        Ok((page.complete_to + 1, bytes))
+        Ok(page.complete_to + 1)
     }
 
     /// Returns the hash of everything this member stores. It may differ between members with equal content.

@@ -28,9 +28,8 @@ use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 
 /// Chunk size of a large response. A larger key-value pair gets its own chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
-/// Rows in the first batch. Small, because each row may have the maximum request size and no memory is reserved yet.
-const BATCH_ROWS: usize = 2;
-/// Target batch size. The row count is halved above it and doubled below half of it.
+/// Limits of a batch. It is loaded before its memory is reserved, and may exceed the size by one key-value pair.
+const BATCH_ROWS: usize = 500;
 const BATCH_BYTES: usize = 256 * 1024;
 /// Field number of the pairs in a `RangeResponse`.
 const KVS_FIELD: u32 = 2;
@@ -107,15 +106,18 @@ impl MemberHandle {
         request: &pb::RangeRequest,
         meter: &mut ResponseMeter<'_>,
     ) -> Result<RangeOutput, Error> {
-        let (scan, more) = {
+        let (mut scan, more) = {
             let store = self.shared.store.read();
             let mut scan = RangeScan::new(&store, request)?;
             let more = scan.page(&store)?;
             (scan, more)
         };
-        if !more && is_small(scan.rows()) {
+        if !more {
             let records = self.shared.store.cached_records();
-            return Ok(RangeOutput::Small(self.finish(scan, &records)?));
+            self.check_missing_record(scan.revision(), scan.load_single_row(&*records))?;
+            if is_small(scan.rows()) {
+                return Ok(RangeOutput::Small(self.finish(scan, &records)?));
+            }
         }
 
         // Boxed to keep the futures of small reads small, as those return above.
@@ -150,36 +152,21 @@ impl MemberHandle {
         sink: &mut impl RowSink,
         meter: &mut ResponseMeter<'_>,
     ) -> Result<(), Error> {
-        let mut done = 0;
-        let mut batch = BATCH_ROWS;
-        while let Some(rest) = rows.get(done..)
-            && !rest.is_empty()
-        {
-            // Yield to other connections if this task has used up its scheduler budget.
-            consume_budget().await;
-            let end = batch.min(rest.len());
-            let kvs = self.fetch_now(&rest[..end], at)?;
-            let bytes: usize = kvs.iter().map(Bytes::len).sum();
+        let records = self.shared.store.cached_records();
+        let mut rest = rows;
+        while !rest.is_empty() {
+            let batch = &rest[..rest.len().min(BATCH_ROWS)];
+            let kvs = self.check_missing_record(at, fetch(batch, &*records, BATCH_BYTES))?;
+            rest = &rest[kvs.len()..];
             sink.push(kvs, meter)?;
-            done += end;
-            // A batch of full size takes as long as dozens of small requests, so let those go first.
-            if bytes >= BATCH_BYTES / 2 {
+
+            // A full batch takes as long as dozens of small requests, so let those go first.
+            if !rest.is_empty() {
                 tokio::task::yield_now().await;
             }
-
-            batch = match bytes {
-                size if size > BATCH_BYTES => (batch / 2).max(1),
-                size if size < BATCH_BYTES / 2 => batch * 2,
-                _ => batch,
-            };
         }
 
         Ok(())
-    }
-
-    fn fetch_now(&self, rows: &[RangeRow], at: i64) -> Result<Vec<Bytes>, Error> {
-        let records = self.shared.store.cached_records();
-        self.check_missing_record(at, fetch(rows, &records))
     }
 
     /// Interprets a missing record. That is expected after a compaction past the read revision, or after a snapshot has

@@ -17,7 +17,7 @@ use crate::handle::MemberHandle;
 
 /// Key-value pairs in the first chunk. Small, so that it arrives quickly. (etcd 3.7: initialStreamChunkLimit)
 const FIRST_PAIRS: i64 = 10;
-/// Key-value pairs per read. Their sizes are unknown in advance, and each may have the maximum request size.
+/// Key-value pairs per read.
 const PAIRS: i64 = 16;
 /// Number of reads after which the task yields.
 const READS_PER_YIELD: u32 = 64;
@@ -130,7 +130,7 @@ impl RangeStream {
         for reads in 1_u32.. {
             let first = self.sent == 0;
             self.request.limit = if first { FIRST_PAIRS } else { PAIRS }.min(self.remaining);
-            let result = self.read(false).await?;
+            let result = self.read(self.chunk_bytes - bytes).await?;
             let pairs = i64::try_from(result.kvs.len()).unwrap_or(i64::MAX);
             self.sent += pairs;
             self.remaining -= pairs;
@@ -171,12 +171,13 @@ impl RangeStream {
     /// Returns the number of remaining keys.
     async fn count(&mut self) -> Result<i64, Error> {
         self.request.count_only = true;
-        Ok(self.read(true).await?.count)
+        Ok(self.read(0).await?.count)
     }
 
-    async fn read(&self, with_count: bool) -> Result<RangeResult, Error> {
+    /// Reads the next pairs, up to the first that exceeds `bytes_max`.
+    async fn read(&self, bytes_max: usize) -> Result<RangeResult, Error> {
         let start = Instant::now();
-        let read = self.read_pairs(with_count).await;
+        let read = self.read_pairs(bytes_max).await;
         self.handle
             .shared
             .telemetry
@@ -185,18 +186,20 @@ impl RangeStream {
         read
     }
 
-    async fn read_pairs(&self, with_count: bool) -> Result<RangeResult, Error> {
+    async fn read_pairs(&self, bytes_max: usize) -> Result<RangeResult, Error> {
         let shared = &self.handle.shared;
         let records = shared.store.cached_records();
         let mut scan = RangeScan::new(&shared.store.read(), &self.request)?;
-        if !with_count {
+        if !self.request.count_only {
             scan = scan.without_count();
         }
 
         while scan.page(&shared.store.read())? {
             tokio::task::yield_now().await;
         }
-        self.handle.finish(scan, &records)
+        let at = scan.revision();
+        self.handle
+            .check_missing_record(at, scan.finish_within(&*records, bytes_max))
     }
 
     fn key_after(&self, pair: &Bytes) -> Result<Bytes, Error> {

@@ -32,7 +32,7 @@ impl MemberHandle {
 
 impl<'a> StoreReader<'a> {
     /// Number of key-value pairs read per batch. Small, because each may be large and only its start is kept.
-    pub const READ_BATCH: usize = 16;
+    pub const READ_BATCH: usize = 4;
 
     /// Locks the key index. Writes wait until the result is dropped, so read one page of keys per call.
     #[must_use]
@@ -84,7 +84,7 @@ impl<'a> StoreReader<'a> {
         let stored = match missing.as_slice() {
             [] => Vec::new(),
             batch => records
-                .get_many(batch)
+                .get_many(batch, usize::MAX)
                 .map_err(|error| self.handle.storage_failed(error))?,
         };
         let mut stored = stored.into_iter();
@@ -125,7 +125,7 @@ impl<'a> StoreReader<'a> {
             let missing = batch.iter().zip(&recent).filter(|(_, kv)| kv.is_none());
             let missing: Vec<Revision> = missing.map(|(revision, _)| *revision).collect();
             let stored = records
-                .get_many(&missing)
+                .get_many(&missing, usize::MAX)
                 .map_err(|error| self.handle.storage_failed(error))?;
 
             let mut stored = stored.into_iter();
@@ -138,7 +138,8 @@ impl<'a> StoreReader<'a> {
         Ok(sizes)
     }
 
-    /// Returns the latest `limit` retained changes of a key, including deletions, oldest first.
+    /// Returns the latest `limit` retained changes of a key, including deletions, newest first. Returns fewer if they
+    /// would take more than a quarter of the memory pool. Also returns `true` if there are older ones.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the key or the state store has failed.
@@ -147,10 +148,11 @@ impl<'a> StoreReader<'a> {
         caller: &AuthInfo,
         key: &[u8],
         limit: usize,
-    ) -> Result<Vec<RetainedChange>, Error> {
+    ) -> Result<(Vec<RetainedChange>, bool), Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
-        let versions = StoreHistory(&self.handle.shared.store).versions(key, limit);
+        let bytes_max = self.handle.memory().capacity_bytes() / 4;
+        let versions = StoreHistory(&self.handle.shared.store).versions(key, limit, bytes_max);
         let versions = versions.map_err(|error| self.handle.storage_failed(error))?;
         self.handle.finish_read(caller, permit, required)?;
         Ok(versions)

@@ -6,7 +6,7 @@
 
 use std::ops::Bound;
 
-use kvorum_core::backend::Record;
+use kvorum_core::backend::{Record, ScanSize, read_up_to};
 use kvorum_core::types::Revision;
 use redb::ReadableTable;
 
@@ -22,7 +22,7 @@ impl StateStore {
     /// Returns an error if the disk fails, a checksum does not match, or the record is at a wrong position in the
     /// file.
     pub fn record(&self, revision: Revision) -> Result<Option<Record>, StorageError> {
-        let mut found = self.record_list(&[revision])?;
+        let mut found = self.record_list(&[revision], usize::MAX)?;
         Ok(found.pop().flatten())
     }
 
@@ -30,22 +30,26 @@ impl StateStore {
     ///
     /// # Errors
     /// Returns the same errors as `record`.
-    pub fn record_list(&self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, StorageError> {
+    pub fn record_list(
+        &self,
+        revisions: &[Revision],
+        bytes_max: usize,
+    ) -> Result<Vec<Option<Record>>, StorageError> {
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
         let table = txn
             .open_table(RECORDS)
             .map_err(|e| self.redb_error("open", e.into()))?;
-        let look_up = |revision: &Revision| {
+        let look_up = |revision: Revision| {
             let value = table
                 .get(revision)
                 .map_err(|e| self.storage_error("read", e))?;
             match value {
-                Some(value) => self.copy_record(*revision, value.value()).map(Some),
-                None => self.check_absence(&table, *revision).map(|()| None),
+                Some(value) => self.copy_record(revision, value.value()).map(Some),
+                None => self.check_absence(&table, revision).map(|()| None),
             }
         };
-        revisions.iter().map(look_up).collect()
+        read_up_to(revisions, bytes_max, look_up)
     }
 
     /// Returns up to `limit` records with `from <= revision <= to`; see `RecordReader::scan`.
@@ -73,6 +77,7 @@ impl StateStore {
             .range(from..=to)
             .map_err(|e| self.storage_error("read", e))?;
         let mut records: Vec<Record> = Vec::new();
+        let mut size = ScanSize::default();
         for item in range.take(limit) {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let record = self.copy_record(key.value(), value.value())?;
@@ -80,7 +85,12 @@ impl StateStore {
             if last >= Some(record.revision) || record.revision < from || record.revision > to {
                 return Err(self.out_of_order());
             }
+
+            let is_last = size.is_last(&record);
             records.push(record);
+            if is_last {
+                return Ok(records);
+            }
         }
 
         if records.len() < limit {

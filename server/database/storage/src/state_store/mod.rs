@@ -505,8 +505,12 @@ impl RecordReader for StateStore {
         Ok(self.record(revision)?)
     }
 
-    fn get_many(&self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, BackendError> {
-        Ok(self.record_list(revisions)?)
+    fn get_many(
+        &self,
+        revisions: &[Revision],
+        bytes_max: usize,
+    ) -> Result<Vec<Option<Record>>, BackendError> {
+        Ok(self.record_list(revisions, bytes_max)?)
     }
 
     fn scan(

@@ -328,12 +328,11 @@ impl KeyStore {
 
         // Versions that are not cached are read from disk one by one.
         blocking(move || {
-            let versions = member.store().key_history(&auth_info, &key, limit + 1)?;
+            let (changes, is_truncated) = member.store().key_history(&auth_info, &key, limit)?;
             let status = member.status();
-            let is_truncated = versions.len() > limit;
 
             Ok(KeyRevisions {
-                changes: versions.into_iter().rev().take(limit).collect(),
+                changes,
                 is_truncated,
                 compact_revision: status.compact_revision,
                 current_revision: status.revision,

@@ -1,19 +1,21 @@
 //! Catch-up of unsynced watchers, which read history because they start in the past or their clients read too slowly.
 
 use super::{ControlResponse, WatchHub, WatcherKey};
-use crate::backend::{BackendError, Record};
+use crate::backend::BackendError;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::encoding::key_of;
 use crate::watch::event_encoding::{EncodedEvents, has_previous};
-use crate::watch::history::HistoryReader;
+use crate::watch::history::{HistoryPage, HistoryReader};
 
 /// Maximum number of records per page of history, and of watchers that share a page.
-pub(super) const PAGE_RECORDS: usize = 1000;
+const PAGE_RECORDS: usize = 1000;
 const PAGE_WATCHERS: usize = 512;
-/// Size above which the next page is made shorter, in bytes.
-const PAGE_BYTES: usize = 1 << 20;
 /// Maximum size of the events encoded in one call, in bytes, so that other tasks on the thread can run.
 const ENCODED_BYTES_MAX: usize = 1 << 20;
+
+/// Reason for canceling a watcher whose next response cannot be built.
+const PREVIOUS_TOO_LARGE: &str = "kvorum: the previous values of one revision do not fit into memory-limit; watch \
+                                  without prev_kv, or from a later revision";
 
 impl WatchHub {
     /// Sends the next page of history to unsynced watchers. Returns `true` if there is more to do.
@@ -38,14 +40,11 @@ impl WatchHub {
             return Ok(self.has_unsynced());
         }
 
-        let page = history.page(from, to, self.page_records.max(1))?;
-        self.adjust_page_size(&page.records);
-        let current = history.current();
+        let page = history.page(from, to, PAGE_RECORDS)?;
         let mut encoded = 0;
         for (next, key) in runnable {
             if next <= page.complete_to && encoded < ENCODED_BYTES_MAX {
-                encoded += self.replay(key, next, &page.records, current, history)?;
-                self.advance(key, page.complete_to + 1);
+                encoded += self.replay(key, next, &page, history)?;
             }
         }
 
@@ -79,16 +78,6 @@ impl WatchHub {
         runnable
     }
 
-    /// Adapts the page length to the size of the records. A thousand of the largest would take gigabytes.
-    fn adjust_page_size(&mut self, records: &[Record]) {
-        let bytes: usize = records.iter().map(|r| r.kv.len()).sum();
-        if bytes > PAGE_BYTES {
-            self.page_records = (self.page_records / 4).max(1);
-        } else if bytes < PAGE_BYTES / 4 {
-            self.page_records = (self.page_records * 2).clamp(1, PAGE_RECORDS);
-        }
-    }
-
     fn advance(&mut self, key: WatcherKey, next: i64) {
         if let Some(w) = self.watchers.get(&key) {
             self.unsynced.remove(&(w.next_revision, key));
@@ -96,13 +85,12 @@ impl WatchHub {
         }
     }
 
-    /// Queues the events of a page that match a watcher. Returns their size in bytes.
+    /// Queues the events of a page that match a watcher, and advances it. Returns their size in bytes.
     fn replay(
         &mut self,
         key: WatcherKey,
         next: i64,
-        records: &[Record],
-        current: i64,
+        page: &HistoryPage,
         history: &dyn HistoryReader,
     ) -> Result<usize, BackendError> {
         let Some(w) = self.watchers.get(&key) else {
@@ -111,13 +99,25 @@ impl WatchHub {
 
         let interval = w.selector.interval();
         let mut encoded_events = EncodedEvents::default();
-        for r in records.iter().filter(|r| r.revision.main >= next) {
-            let k = key_of(&r.kv);
+        let mut complete_to = page.complete_to;
+        for r in page.records.iter().filter(|r| r.revision.main >= next) {
+            let (k, main) = (key_of(&r.kv), r.revision.main);
             if !interval.contains(k) || !w.selector.accepts(r.tombstone) {
                 continue;
             }
 
-            let main = r.revision.main;
+            // The size of the page says nothing about that of the previous values.
+            if encoded_events.previous_bytes() > ENCODED_BYTES_MAX
+                && encoded_events.ends_before(main)
+            {
+                complete_to = main - 1;
+                break;
+            }
+            if encoded_events.previous_bytes() > self.previous_bytes_max {
+                self.cancel_with_reason(key, history.current(), PREVIOUS_TOO_LARGE);
+                return Ok(encoded_events.previous_bytes());
+            }
+
             let prev = if w.selector.prev_kv && has_previous(r) {
                 history.pair_at(k, main - 1)?
             } else {
@@ -134,10 +134,34 @@ impl WatchHub {
                 .map_or(usize::MAX, |s| s.fragment_bytes);
             let fragments = encoded_events.split(w.fragment.then_some(size));
             encoded = fragments.iter().map(|fragment| fragment.bytes.len()).sum();
-            self.send(key, &fragments, Some(current));
+            self.send(key, &fragments, Some(history.current()));
         }
 
+        self.advance(key, complete_to + 1);
         Ok(encoded)
+    }
+
+    /// Removes a watcher, and sends the reason to its client.
+    pub(in crate::watch) fn cancel_with_reason(
+        &mut self,
+        key: WatcherKey,
+        revision: i64,
+        reason: &str,
+    ) {
+        let Some(w) = self.watchers.get(&key) else {
+            return;
+        };
+
+        let (stream, id) = (w.stream, w.id);
+        self.remove(key);
+        let response = ControlResponse {
+            revision,
+            id,
+            canceled: true,
+            reason: reason.to_owned(),
+            ..ControlResponse::default()
+        };
+        self.push_control_response(stream, &response);
     }
 
     /// Cancels watchers whose next revision is compacted. In etcd, they stay registered and block progress

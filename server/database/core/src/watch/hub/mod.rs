@@ -20,7 +20,6 @@ use crate::mutants::{self, Mutant};
 use crate::mvcc::Event;
 use crate::mvcc::encoding::key_of;
 use crate::types::{ClusterId, MemberId, Term, WatchId};
-use catch_up::PAGE_RECORDS;
 
 pub use status::{HubStatus, StreamStatus, WatcherLag, WatcherStatus};
 
@@ -105,7 +104,7 @@ pub struct WatchHub {
     /// Unsynced watchers whose streams are full.
     blocked: BlockedWatchers,
     buffer_usage: BufferUsage,
-    page_records: usize,
+    previous_bytes_max: usize,
     last_stream: u64,
     last_watcher: u64,
     /// Time of the current request, in milliseconds.
@@ -123,7 +122,7 @@ impl WatchHub {
         Self {
             header,
             buffer_usage: BufferUsage::new(BUFFERED_BYTES_MAX),
-            page_records: PAGE_RECORDS / 64,
+            previous_bytes_max: usize::MAX,
             ..Self::default()
         }
     }
@@ -131,6 +130,12 @@ impl WatchHub {
     /// Limits the buffered responses of all streams. Above the limit, each stream gets a much smaller buffer.
     pub fn set_buffered_bytes_max(&mut self, bytes: usize) {
         self.buffer_usage = BufferUsage::new(bytes);
+    }
+
+    /// Sets the size of the previous values in one revision above which a watcher that requests them is canceled. A
+    /// revision is encoded as a whole, and deleting one prefix can make the entire store its previous values.
+    pub const fn set_previous_bytes_max(&mut self, bytes: usize) {
+        self.previous_bytes_max = bytes;
     }
 
     /// Sets the term for response headers.
@@ -397,7 +402,7 @@ impl WatchHub {
         history: &dyn HistoryReader,
     ) -> Result<(), BackendError> {
         let first = events.first().map_or(0, |e| e.record.revision.main);
-        let mut shared: BTreeMap<Option<usize>, Vec<EventFragment>> = BTreeMap::new();
+        let mut shared: BTreeMap<Option<usize>, Option<Vec<EventFragment>>> = BTreeMap::new();
         for key in self.groups.watchers(selector).collect::<Vec<_>>() {
             let Some(w) = self.watchers.get(&key) else {
                 continue;
@@ -406,29 +411,36 @@ impl WatchHub {
                 continue;
             };
             // Do not buffer without bound for a slow client. The watcher resumes from history at this batch.
+            let resume_at = w.next_revision.max(self.revision + 1);
             if stream.is_full(&self.buffer_usage) {
-                let next = w.next_revision.max(self.revision + 1);
-                self.unsync(key, next);
+                self.unsync(key, resume_at);
                 continue;
             }
 
             let fragment = w.fragment.then_some(stream.fragment_bytes);
-            if w.next_revision <= first {
-                let fragments = match shared.entry(fragment) {
-                    Entry::Occupied(cached) => cached.into_mut(),
-                    Entry::Vacant(new) => {
-                        new.insert(encode_events(selector, events, history)?.split(fragment))
-                    }
-                };
-                self.send(key, fragments, None);
+            let encode = |events: &[&Event]| {
+                let encoded = encode_events(selector, events, history);
+                encoded.map(|encoded| encoded.map(|encoded| encoded.split(fragment)))
+            };
+
+            let own;
+            let fragments = if w.next_revision <= first {
+                match shared.entry(fragment) {
+                    Entry::Occupied(cached) => &*cached.into_mut(),
+                    Entry::Vacant(new) => &*new.insert(encode(events)?),
+                }
             } else {
                 // The watcher starts inside or after this batch, so it cannot share the group's encoding.
                 let start = events
                     .iter()
                     .position(|e| e.record.revision.main >= w.next_revision);
-                let rest = &events[start.unwrap_or(events.len())..];
-                let fragments = encode_events(selector, rest, history)?.split(fragment);
-                self.send(key, &fragments, None);
+                own = encode(&events[start.unwrap_or(events.len())..])?;
+                &own
+            };
+
+            match fragments {
+                Some(fragments) => self.send(key, fragments, None),
+                None => self.unsync(key, resume_at),
             }
         }
 

@@ -82,20 +82,28 @@ impl StoreHistory<'_> {
         Ok(time.filter(|time| *time > Timestamp::EPOCH))
     }
 
-    /// Returns the latest `limit` retained changes of a key, oldest first.
+    /// Returns the latest `limit` retained changes of a key, newest first, or fewer once they exceed `bytes_max`. Also
+    /// returns `true` if there are older ones.
     pub(crate) fn versions(
         &self,
         key: &[u8],
         limit: usize,
-    ) -> Result<Vec<RetainedChange>, BackendError> {
+        bytes_max: usize,
+    ) -> Result<(Vec<RetainedChange>, bool), BackendError> {
         let changes = self.0.read().history(key);
         let mut versions = Vec::new();
+        let mut bytes = 0;
 
-        for change in changes.iter().skip(changes.len().saturating_sub(limit)) {
+        for change in changes.iter().rev() {
+            if versions.len() == limit || bytes > bytes_max {
+                return Ok((versions, true));
+            }
+
             // Compacted since the index was read: no longer part of the history.
             let Some(record) = self.any_record(change.revision, change.revision)? else {
                 continue;
             };
+            bytes += record.kv.len();
             versions.push(RetainedChange {
                 revision: change.revision,
                 kv: KeyValue::decode(record.kv)
@@ -105,7 +113,7 @@ impl StoreHistory<'_> {
             });
         }
 
-        Ok(versions)
+        Ok((versions, false))
     }
 }
 

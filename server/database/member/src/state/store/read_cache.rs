@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use kvorum_core::Revision;
-use kvorum_core::backend::{BackendError, Record, RecordReader};
+use kvorum_core::backend::{BackendError, Record, RecordReader, read_up_to};
 use kvorum_core::mvcc::encoding::ARENA_BYTES;
 use kvorum_host::rw_lock::RwLock;
 
@@ -118,12 +118,22 @@ impl Entries {
 
 impl RecordReader for ReadCache {
     fn get(&self, revision: Revision) -> Result<Option<Record>, BackendError> {
-        Ok(self.get_many(&[revision])?.pop().flatten())
+        if let Some(record) = self.entries.read().get(revision) {
+            return Ok(Some(record));
+        }
+
+        let record = self.source.get(revision)?;
+        Ok(record.inspect(|record| self.entries.write().offer(record)))
     }
 
-    fn get_many(&self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, BackendError> {
+    fn get_many(
+        &self,
+        revisions: &[Revision],
+        bytes_max: usize,
+    ) -> Result<Vec<Option<Record>>, BackendError> {
         let entries = self.entries.read();
-        let mut records: Vec<_> = revisions.iter().map(|at| entries.get(*at)).collect();
+        let cached = |revision| Ok::<_, BackendError>(entries.get(revision));
+        let mut records = read_up_to(revisions, bytes_max, cached)?;
         drop(entries);
 
         let missing = revisions
@@ -136,7 +146,12 @@ impl RecordReader for ReadCache {
         }
 
         // No lock is held while the disk is read.
-        let loaded = self.source.get_many(&missing)?;
+        let loaded = self.source.get_many(&missing, bytes_max)?;
+        let mut gaps = (0..records.len()).filter(|index| records[*index].is_none());
+        if let Some(first_unread) = gaps.nth(loaded.len()) {
+            records.truncate(first_unread);
+        }
+
         let mut entries = self.entries.write();
         for (slot, record) in records.iter_mut().filter(|slot| slot.is_none()).zip(loaded) {
             *slot = record.inspect(|record| entries.offer(record));
@@ -192,8 +207,8 @@ mod tests {
             let revisions: Vec<_> = range.map(Revision::first_of).collect();
             for batch in revisions.chunks(10) {
                 assert_eq!(
-                    cache.get_many(batch).ok(),
-                    Source::default().get_many(batch).ok()
+                    cache.get_many(batch, usize::MAX).ok(),
+                    Source::default().get_many(batch, usize::MAX).ok()
                 );
             }
             source.0.swap(0, Ordering::Relaxed)
@@ -207,6 +222,20 @@ mod tests {
 
         cache.resize(0);
         assert_eq!([misses(1..50), misses(1..50)], [49, 49]);
+    }
+
+    #[test]
+    fn ends_at_the_size_without_a_gap() {
+        let (cache, misses) = cache();
+        misses(2..3);
+        misses(7..8);
+
+        // Three records that are loaded exceed the size, and the cached one among them is returned too.
+        let revisions: Vec<_> = (1..10).map(Revision::first_of).collect();
+        assert_eq!(
+            cache.get_many(&revisions, 20).ok(),
+            Source::default().get_many(&revisions[..4], usize::MAX).ok()
+        );
     }
 
     #[test]
