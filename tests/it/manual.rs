@@ -24,13 +24,14 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 30] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 32] = [
     "backup-and-recovery.md",
     "backup/lost-majority.md",
     "backup/replace-member.md",
     "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
+    "fleet-reference.md",
     "fleets.md",
     "guarantees.md",
     "guides/arbiter.md",
@@ -42,6 +43,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 30] = [
     "guides/sizing.md",
     "health-checks.md",
     "index.md",
+    "members.md",
     "metrics.md",
     "performance.md",
     "project/compatibility.md",
