@@ -39,6 +39,14 @@ struct Claim {
     turn: Option<u64>,
 }
 
+/// A request in line. It keeps what it holds for as long as it waits.
+#[derive(Clone, Copy, Debug)]
+struct Waiter {
+    held_bytes: usize,
+    /// What it wants to hold.
+    total_bytes: usize,
+}
+
 #[derive(Clone, Copy, Debug, Default)]
 struct Account {
     held_bytes: usize,
@@ -72,8 +80,8 @@ pub(super) struct Ledger {
     overtaking_bytes: usize,
     claims: BTreeMap<ClaimId, Claim>,
     accounts: BTreeMap<ClientId, Account>,
-    /// Waiting requests by turn, each with the total that it wants to hold.
-    line: BTreeMap<(u64, ClaimId), usize>,
+    /// Waiting requests by turn.
+    line: BTreeMap<(u64, ClaimId), Waiter>,
     blocked: Blocked,
 }
 
@@ -214,7 +222,11 @@ impl Ledger {
         account.last_turn = after.max(turn);
         account.waiting += 1;
         claim.turn = Some(turn);
-        self.line.insert((turn, id), total_bytes);
+        let waiter = Waiter {
+            held_bytes: claim.held_bytes,
+            total_bytes,
+        };
+        self.line.insert((turn, id), waiter);
         true
     }
 
@@ -252,14 +264,21 @@ impl Ledger {
         // What the first in line needs, plus what those behind it hold: all of them, and those of its own client.
         let mut first: Option<(ClientId, usize, usize)> = None;
 
-        let line: Vec<_> = self
-            .line
-            .iter()
-            .map(|(key, bytes)| (key.1, *bytes))
-            .collect();
-        for (id, total_bytes) in line {
-            if total_bytes > self.ceiling_bytes() {
+        // For each client, the smallest amount that it has failed to get in this pass.
+        let mut denied_bytes: BTreeMap<ClientId, usize> = BTreeMap::new();
+        let ceiling_bytes = self.ceiling_bytes();
+
+        let line = std::mem::take(&mut self.line);
+        for (&(_, id), waiter) in &line {
+            let (held_bytes, total_bytes) = (waiter.held_bytes, waiter.total_bytes);
+            if total_bytes > ceiling_bytes {
                 outcomes.push((id, Err(Error::ResponseTooLarge)));
+                continue;
+            }
+
+            // This pass runs after every change, so the thousands of requests of a flood must cost almost nothing.
+            let denied = denied_bytes.entry(id.client).or_insert(usize::MAX);
+            if held_bytes == 0 && total_bytes >= *denied {
                 continue;
             }
             if self.try_hold(id, total_bytes) {
@@ -267,12 +286,11 @@ impl Ledger {
                 continue;
             }
 
-            let missing_bytes = self.missing_bytes(id, total_bytes);
+            let missing_bytes = total_bytes - held_bytes;
             if let Some((client, all_bytes, own_bytes)) = &mut first {
-                let held_bytes = total_bytes - missing_bytes;
                 let held_by_own = if *client == id.client { held_bytes } else { 0 };
                 if *all_bytes + held_bytes > self.room_bytes()
-                    || *own_bytes + held_by_own > self.ceiling_bytes()
+                    || *own_bytes + held_by_own > ceiling_bytes
                 {
                     outcomes.push((id, Err(Error::MemoryLimit)));
                     continue;
@@ -283,6 +301,7 @@ impl Ledger {
                 first = Some((id.client, total_bytes, total_bytes));
             }
 
+            *denied = missing_bytes.min(*denied);
             if !self.is_within_ceiling(id.client, missing_bytes) {
                 self.blocked.on_themselves.insert(id.client);
             } else if !self.blocked.concerns(id.client) {
@@ -290,6 +309,7 @@ impl Ledger {
             }
         }
 
+        self.line = line;
         for (id, _) in &outcomes {
             self.dequeue(*id);
         }
