@@ -1,9 +1,11 @@
 //! Lease service.
 
+use std::future::poll_fn;
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Poll, ready};
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesOrdered;
+use futures_util::future::{MaybeDone, maybe_done};
 use kvorum_core::Error;
 use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb::*;
@@ -82,33 +84,49 @@ pub(crate) async fn keep_alive(
         renewed.map_err(Status::from)
     };
 
-    let mut renewals = FuturesOrdered::new();
+    // Not a `FuturesOrdered`, which polls its task a second time for each renewal that is alone in it.
+    let mut renewals: Vec<Pin<Box<MaybeDone<_>>>> = Vec::new();
     let mut is_open = true;
-    let mut unsent: Vec<Result<LeaseKeepAliveResponse, Status>> = Vec::new();
-    loop {
+    while is_open {
         // A call is not polled while its client does not read, so send only when no renewal is in flight. Otherwise a
         // stalled client would hold the renewals' call permits.
-        if renewals.is_empty() {
-            for renewed in unsent.drain(..) {
-                out.send_message(&renewed?).await?;
+        poll_fn(|task| {
+            let mut done = 0;
+            for renewal in &mut renewals {
+                done += usize::from(renewal.as_mut().poll(task).is_ready());
             }
-        }
 
-        let may_receive = is_open && unsent.is_empty() && renewals.len() < RENEWALS_IN_FLIGHT_MAX;
-        tokio::select! {
-            biased;
-            Some(renewed) = renewals.next() => unsent.push(renewed),
-            received = messages.next(), if may_receive => {
+            // Receiving pauses at the first result, or a busy stream would never send.
+            while is_open && done == 0 && renewals.len() < RENEWALS_IN_FLIGHT_MAX {
                 // An error is reported after the responses to all earlier requests.
+                let received = ready!(messages.poll_next(task));
                 let request = received.transpose().map(|message| {
                     let message = message?;
                     out.count_received(message.len());
                     decode_streamed(message)
                 });
                 is_open = matches!(request, Some(Ok(_)));
-                renewals.extend(request.map(renew));
+
+                if let Some(request) = request {
+                    let mut renewal = Box::pin(maybe_done(renew(request)));
+                    done += usize::from(renewal.as_mut().poll(task).is_ready());
+                    renewals.push(renewal);
+                }
             }
-            else => return Ok(()),
+
+            if done == renewals.len() {
+                Poll::Ready(())
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+
+        for mut renewal in renewals.drain(..) {
+            let renewed = renewal.as_mut().take_output().expect("it is done");
+            out.send_message(&renewed?).await?;
         }
     }
+
+    Ok(())
 }
