@@ -83,9 +83,9 @@ fn large_responses_are_queued() {
     const CALLERS: usize = 12;
     const MIB: u64 = 1 << 20;
 
-    let target = start_kvorum("gateway-large", &["--memory-limit=192MiB"]);
+    let target = start_kvorum("gateway-large", &["--memory-limit=96MiB"]);
     let value = "A".repeat(1_000_000);
-    for number in 0..24 {
+    for number in 0..10 {
         let put = format!(r#"{{"key":"a2{number:02}","value":"{value}"}}"#);
         let response = Curl::post_large(&target, "/v3/kv/put", put.as_bytes());
         assert_eq!(response.status, 200, "{}", response.body);
@@ -110,15 +110,15 @@ fn large_responses_are_queued() {
         responses.map(|response| response.body.len()).collect()
     });
     assert!(
-        lengths.iter().all(|bytes| *bytes > 24_000_000),
+        lengths.iter().all(|bytes| *bytes > 10_000_000),
         "{lengths:?}"
     );
 
     let growth = status_bytes(target.process().pid(), "VmHWM") - before;
-    // Each response takes 18 MB as protobuf and 24 MB as JSON, so all at once would exceed 500 MB.
+    // Each response takes 7.5 MB as protobuf and 10 MB as JSON, so all at once would exceed 200 MB.
     println!("{CALLERS} large responses used {} MiB", growth / MIB);
     assert!(
-        growth < 250 * MIB,
+        growth < 96 * MIB,
         "resident memory grew by {} MiB",
         growth / MIB
     );
