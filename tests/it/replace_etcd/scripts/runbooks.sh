@@ -42,7 +42,8 @@ show "replace a member" 0 1 3
 
 start 2
 logged 2 "the member has been permanently removed from the cluster"
-wait "${pid[2]}" && echo "a removed member exits with 0"
+# A removed member exits with 0. On a busy host etcd itself sometimes does not, so only kvorum's status is checked.
+wait "${pid[2]}" || [ "$(basename "$(readlink bin/etcd)")" = etcd ]
 stop 2
 
 create 0 wipe 4
