@@ -3,6 +3,8 @@
 //! Every member must apply a committed entry, and does so again at each replay. A write that is too expensive can
 //! therefore only be rejected before it is proposed. The estimate is for the store as it is then.
 
+use std::collections::BTreeMap;
+
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command;
 use pb::compare::CompareTarget;
@@ -21,8 +23,11 @@ const DELETION_BYTES: usize = 512;
 const COPIES_PER_VALUE: usize = 3;
 /// Number of index entries that a request may visit besides its largest range, which takes about 0.1 s.
 const VISITS_MAX: usize = 4_000_000;
-/// Number of visits that take as long as loading a value.
+/// Number of visits that take as long as loading a small value.
 const VISITS_PER_VALUE: usize = 500;
+/// Size of a value that counts as one more visit. A request can thus load about 250 MB, which allows one compare of the
+/// largest value for each of etcd's 128 operations.
+const BYTES_PER_VISIT: usize = 64;
 
 /// Returns the memory that a write needs beyond its own size, in bytes: for the keys that it deletes, and for the values
 /// that it copies because of `ignore_value`. Both branches of a transaction count.
@@ -56,6 +61,9 @@ struct Cost<'a> {
     visits: usize,
     /// Visits of the most expensive operation. A single one is always served, as in etcd.
     largest_visits: usize,
+    has_value_compare: bool,
+    /// Sizes of the values that this estimate has loaded.
+    value_bytes: BTreeMap<Revision, usize>,
 }
 
 impl<'a> Cost<'a> {
@@ -66,18 +74,14 @@ impl<'a> Cost<'a> {
             copied_bytes: 0,
             visits: 0,
             largest_visits: 0,
+            has_value_compare: false,
+            value_bytes: BTreeMap::new(),
         }
     }
 
     fn add_txn(&mut self, txn: &pb::TxnRequest) -> Result<(), ReadError> {
         for compare in &txn.compare {
-            let (entries, live) = self.count(&compare.key, &compare.range_end);
-            let loads = if compare.target == CompareTarget::Value as i32 {
-                live
-            } else {
-                0
-            };
-            self.visit(entries + loads * VISITS_PER_VALUE)?;
+            self.add_compare(compare)?;
         }
 
         for op in txn.success.iter().chain(&txn.failure) {
@@ -91,12 +95,47 @@ impl<'a> Cost<'a> {
         Ok(())
     }
 
+    fn add_compare(&mut self, compare: &pb::Compare) -> Result<(), ReadError> {
+        let (entries, live) = self.count(&compare.key, &compare.range_end);
+        if compare.target != CompareTarget::Value as i32 {
+            return Ok(self.visit(entries)?);
+        }
+        self.visit(entries + live * VISITS_PER_VALUE)?;
+
+        // The index does not know the size of a value. The first compare is not measured, so that the usual
+        // compare-and-swap loads its value only once.
+        let is_first = !std::mem::replace(&mut self.has_value_compare, true);
+        let interval = Interval::new(&compare.key, &compare.range_end);
+        let Some(bounds) = interval.bounds().filter(|_| !is_first) else {
+            return Ok(());
+        };
+
+        let store = self.store;
+        for (_, index) in store.index.range(bounds) {
+            if let Some(latest) = index.latest() {
+                self.add_value(latest.revision)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Counts the time that the size of a value adds to loading it, and returns that size in bytes.
+    fn add_value(&mut self, revision: Revision) -> Result<usize, ReadError> {
+        let bytes = match self.value_bytes.get(&revision) {
+            Some(bytes) => *bytes,
+            None => self.store.load_latest(revision)?.len(),
+        };
+        self.value_bytes.insert(revision, bytes);
+        self.visit(bytes / BYTES_PER_VISIT)?;
+        Ok(bytes)
+    }
+
     fn add_put(&mut self, put: &pb::PutRequest) -> Result<(), ReadError> {
         if put.ignore_value
             && let Some(latest) = self.store.latest(&put.key)
         {
             self.visit(VISITS_PER_VALUE)?;
-            self.copied_bytes += self.store.load_latest(latest.revision)?.len();
+            self.copied_bytes += self.add_value(latest.revision)?;
         }
         Ok(())
     }
@@ -131,5 +170,42 @@ impl<'a> Cost<'a> {
             return Err(Error::TooManyKeys);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::mvcc::tests::EmptyReader;
+
+    #[test]
+    fn repeated_compares_are_limited_by_the_size_of_their_values() {
+        let mut store = MvccStore::new(Arc::new(EmptyReader), usize::MAX);
+        let mut write = store.begin();
+        store.put(&mut write, b"large", &vec![0; 1_500_000], 0);
+        store.put(&mut write, b"small", &[0; 100], 0);
+        store.commit(&write);
+
+        let is_rejected = |key: &'static str, range_end: &'static str, compares: usize| {
+            let compare = pb::Compare {
+                target: CompareTarget::Value.into(),
+                key: key.into(),
+                range_end: range_end.into(),
+                ..Default::default()
+            };
+            let txn = command::Op::Txn(pb::TxnRequest {
+                compare: vec![compare; compares],
+                ..Default::default()
+            });
+            let cost = memory_bytes(&store, &txn);
+            matches!(cost, Err(ReadError::Rejected(Error::TooManyKeys)))
+        };
+
+        assert!(!is_rejected("large", "", 128));
+        assert!(!is_rejected("small", "", 4096));
+        assert!(is_rejected("large", "", 256));
+        assert!(is_rejected("a", "m", 256));
     }
 }
