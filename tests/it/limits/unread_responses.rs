@@ -15,12 +15,12 @@ use crate::metrics::text::fetch;
 use crate::support::compare::{get, put};
 
 const KEY: &str = "large";
-const VALUE_BYTES: usize = 200_000;
-const CALLS: usize = 2_000;
+const VALUE_BYTES: usize = 400_000;
+const CALLS: usize = 1_000;
 /// A quarter of what the responses would take.
 const GROWTH_MAX: u64 = 100 << 20;
 /// Number of concurrent reads by another client.
-const READS: usize = 50;
+const READS: usize = 25;
 
 /// Sends the calls and never reads from the socket, for as long as the returned value lives.
 async fn call_and_never_read(server: &Member, method: &str) -> impl Sized + use<> {
