@@ -1,10 +1,13 @@
-//! The data directory, snapshot and backup that `tests/fixtures/write.sh` wrote at feature level 1.
+//! The data directory, snapshot and backup that `tests/fixtures/write.sh` wrote at each feature level.
 
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::member::Member;
 use kvorum_tests::until::until;
 
 use crate::support::files::unpack_fixture;
+
+const FROM_SNAPSHOT: &[&str] = &["restore", "--from=snapshot.db", "--pki-dir=data/pki"];
+const FROM_BACKUPS: &[&str] = &["restore", "--from=backups", "--recovery-key=recovery.key"];
 
 fn assert_prints(member: &Member, command: &str, expected: &str) {
     let args: Vec<_> = command.split(' ').collect();
@@ -34,8 +37,8 @@ fn check_content(member: &Member) {
     member.run_ok(&["put", "written", "v"]);
 }
 
-fn check_restore(args: &[&str]) {
-    let dir = unpack_fixture("level-1");
+fn check_restore(fixture: &str, args: &[&str]) {
+    let dir = unpack_fixture(fixture);
     let member = Member::with_ca(&dir, "restored");
     let mut restore = member.cli_with_settings(args);
     succeeded(&output(restore.current_dir(dir.path()))).expect("restores");
@@ -43,9 +46,8 @@ fn check_restore(args: &[&str]) {
     check_content(&member.started());
 }
 
-#[test]
-fn level_1_data_directory_opens() {
-    let dir = unpack_fixture("level-1");
+fn check_data_directory(fixture: &str) {
+    let dir = unpack_fixture(fixture);
     let mut member = Member::with_ca(&dir, "data");
     member.run_ok(&["member", "verify"]);
     member.start();
@@ -61,11 +63,31 @@ fn level_1_data_directory_opens() {
 }
 
 #[test]
+fn level_1_data_directory_opens() {
+    check_data_directory("level-1");
+}
+
+#[test]
 fn level_1_snapshot_restores() {
-    check_restore(&["restore", "--from=snapshot.db", "--pki-dir=data/pki"]);
+    check_restore("level-1", FROM_SNAPSHOT);
 }
 
 #[test]
 fn level_1_backup_restores() {
-    check_restore(&["restore", "--from=backups", "--recovery-key=recovery.key"]);
+    check_restore("level-1", FROM_BACKUPS);
+}
+
+#[test]
+fn level_2_data_directory_opens() {
+    check_data_directory("level-2");
+}
+
+#[test]
+fn level_2_snapshot_restores() {
+    check_restore("level-2", FROM_SNAPSHOT);
+}
+
+#[test]
+fn level_2_backup_restores() {
+    check_restore("level-2", FROM_BACKUPS);
 }
