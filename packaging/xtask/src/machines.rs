@@ -2,7 +2,7 @@
 //! manual's commands and the portability tests with the installed binary.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
@@ -14,6 +14,8 @@ use crate::workspace::Workspace;
 
 /// Functions that all scenarios use.
 const HOSTS: &str = include_str!("machines/hosts.sh");
+/// What the scenarios for a fleet have in common.
+const FLEET: &str = include_str!("machines/fleet.sh");
 /// Debian packages on each host.
 const PACKAGES: &str = "cloud-init,curl,dbus,dnsmasq-base,iproute2,rpm,sudo,systemd,systemd-sysv";
 
@@ -32,12 +34,17 @@ pub(crate) struct Options {
     /// Run only this scenario
     #[arg(long, value_name = "SCENARIO")]
     only: Option<Scenario>,
+    /// Debian package of the previous release, for the scenario `upgrade`
+    #[arg(long, value_name = "FILE", required_if_eq("only", "upgrade"))]
+    previous: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum Scenario {
     /// The README's site from installation to purge, with the commands of the manual
     Site,
+    /// A site's upgrade from the previous release and its rollback, under load
+    Upgrade,
     /// `init` and `join`, power loss, upgrade, purge, restore and recovery
     Interactive,
     /// Formation from identical user data, and the replacement of each host
@@ -47,16 +54,36 @@ enum Scenario {
 }
 
 impl Scenario {
-    fn run(self, repo: &Workspace, package: &Path, machines: &Path) -> Result<()> {
-        let steps = match self {
-            Self::Site => include_str!("machines/site.sh"),
-            Self::Interactive => include_str!("machines/interactive.sh"),
-            Self::CloudInit => include_str!("machines/cloud_init.sh"),
-            Self::OtherPackages => include_str!("machines/other_packages.sh"),
+    fn run(
+        self,
+        repo: &Workspace,
+        options: &Options,
+        package: &Path,
+        machines: &Path,
+    ) -> Result<()> {
+        let steps: &[&str] = match self {
+            Self::Site => &[HOSTS, FLEET, include_str!("machines/site.sh")],
+            Self::Upgrade => &[HOSTS, FLEET, include_str!("machines/upgrade.sh")],
+            Self::Interactive => &[HOSTS, include_str!("machines/interactive.sh")],
+            Self::CloudInit => &[HOSTS, include_str!("machines/cloud_init.sh")],
+            Self::OtherPackages => &[HOSTS, include_str!("machines/other_packages.sh")],
         };
 
         let mut script = repo.command("unshare");
-        script.args(["--net", "sh", "-c", &[HOSTS, steps].concat(), "machines"]);
+        if matches!(self, Self::Upgrade) {
+            let Some(previous) = &options.previous else {
+                eprintln!("machines: skipped the scenario upgrade, which requires --previous");
+                return Ok(());
+            };
+
+            let path = fs::canonicalize(previous);
+            let path = path.with_context(|| format!("failed to find {}", previous.display()))?;
+            install::required(repo, &[install::GO])?;
+            script.env("PREVIOUS_PACKAGE", path);
+            script.env("ETCDCTL", install::etcd(repo)?.with_file_name("etcdctl"));
+        }
+
+        script.args(["--net", "sh", "-c", &steps.concat(), "machines"]);
         let status = script.arg(package).arg(machines).status();
         let status = status.context("failed to start unshare")?;
         ensure!(status.success(), "the scenario {self:?} failed ({status})");
@@ -77,10 +104,10 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let machines = repo.target("machines");
     install::debian_root(repo, &machines.join("debian"), PACKAGES)?;
     if let Some(scenario) = options.only {
-        return scenario.run(repo, &package, &machines);
+        return scenario.run(repo, options, &package, &machines);
     }
     for scenario in Scenario::value_variants() {
-        scenario.run(repo, &package, &machines)?;
+        scenario.run(repo, options, &package, &machines)?;
     }
 
     install::required(repo, TEST_TOOLS)?;
