@@ -50,12 +50,11 @@ export async function checkEditing(browser, base, capture) {
     await panel.getByText("no longer valid JSON").waitFor();
     await button("Back").click();
     await value.fill('{\n  "limit": 20,\n  "open": true\n}');
-    await browser.expectingErrors(async () => {
-      await value.press("Control+Enter");
-      await button("Overwrite").waitFor();
-    });
-    expect(text(await read(KEY)).includes("false"), "their change was overwritten without asking");
-    await button("Overwrite").click();
+    await button("Review").click();
+    expect((await panel.locator("del").innerText()).includes("10"), "the old line is not shown");
+    expect((await panel.locator("ins").innerText()).includes("20"), "the new line is not shown");
+    const auditResult = await capture("key-review");
+    await button("Save").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("20"), "nothing was saved");
     return auditResult;
@@ -74,9 +73,12 @@ export async function checkEditing(browser, base, capture) {
     expect((await theirs.innerText()).includes("false"), "their change is not shown");
     const auditResult = await capture("key-conflict");
     await button("Continue editing").click();
-    await button("Review").click();
-    expect((await panel.locator("del").allInnerTexts()).join().includes("false"), "compared with the wrong version");
-    await button("Save").click();
+    await browser.expectingErrors(async () => {
+      await value.press("Control+Enter");
+      await button("Overwrite").waitFor();
+    });
+    expect(text(await read(KEY)).includes("false"), "their change was overwritten without asking");
+    await button("Overwrite").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("30"), "nothing was saved");
     return auditResult;
