@@ -3,6 +3,7 @@
 use kvorum_admin_api::availability::Outage;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_ui_logic::charts::outages;
+use kvorum_ui_logic::pages::overview::tiles;
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
@@ -20,9 +21,11 @@ pub(super) fn AvailabilityLine() -> impl IntoView {
     // The outages are polled, and the live state is ahead of them by up to a minute.
     let lacks_quorum = use_live().select(|overview| {
         let mut checks = overview.checks.iter();
-        checks.any(|check| {
+        let is_critical = checks.any(|check| {
             check.name == CheckName::Quorum && check.severity == CheckSeverity::Critical
-        })
+        });
+        // The tiles say so before the check has ended its grace period.
+        is_critical || tiles::lacks_quorum(overview)
     });
     let is_behind = Memo::new(move |_| {
         let is_listed = availability

@@ -17,6 +17,11 @@ use crate::components::tile::Stat;
 const RECENT_CHANGE_MS: u64 = 3_600_000;
 const NO_DATA: &str = "no data in this range";
 
+/// Returns `true` if the member has no leader, and too few voters to elect one.
+pub fn lacks_quorum(overview: &Overview) -> bool {
+    overview.raft.leader_id.is_none() && !Quorum::of(&overview.members).is_met()
+}
+
 /// Returns the rate of puts, deletions and transactions.
 pub fn writes_per_s(point: &HistoryPoint) -> f64 {
     let requests = point.requests;
@@ -114,7 +119,7 @@ impl TileStats {
 
         // Without a quorum, the member's state may be outdated, and blocked writes have no latency.
         let leader = leader(overview, changes, range.time);
-        if overview.raft.leader_id.is_none() && !Quorum::of(&overview.members).is_met() {
+        if lacks_quorum(overview) {
             return Self {
                 leader,
                 ..Self::missing("no quorum")
