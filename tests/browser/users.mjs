@@ -104,6 +104,8 @@ export async function checkUsers(browser, base, capture) {
   });
 
   await check("revokes a role, and deletes a user and a role", async () => {
+    // An open access check would report that its user no longer exists.
+    await page.goto(page.url().split("?")[0]);
     await button("Edit users: tour").click();
     await dialog.getByLabel("eve").uncheck();
     await confirm("Save", "etcdctl user revoke-role eve tour");
