@@ -219,12 +219,18 @@ impl BulkPermit {
             _ => "ended",
         };
 
-        // An import has no prefix that identifies the affected keys.
-        let keys = match change.kind {
-            BulkChangeKind::Import => format!("first keys: {changed}"),
-            _ => quote(&change.prefix.bytes()),
+        let counts = if counts.is_empty() {
+            "no changes".to_owned()
+        } else {
+            counts.join(", ")
         };
-        let detail = format!("{end}: {}; {keys}", counts.join(", "));
+
+        // An import has no prefix that identifies the affected keys.
+        let detail = match change.kind {
+            BulkChangeKind::Import if changed.is_empty() => format!("{end}: {counts}"),
+            BulkChangeKind::Import => format!("{end}: {counts}; first keys: {changed}"),
+            _ => format!("{end}: {counts}; {}", quote(&change.prefix.bytes())),
+        };
 
         // Audit before publishing: a client that sees the final status must also find the event, from which undo is
         // offered.

@@ -249,6 +249,10 @@ async fn import_overwrites_no_key_modified_since_comparison() {
 
     let last: BulkChange = import(&browser, None, &file).await.json();
     assert_eq!(counts(&last), [1, 1, 0, 5, 0]);
+    import(&browser, Some(last.revision), "").await;
+    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    assert_eq!(log.events[0].detail, "ended: no changes");
+
     let early = import(&browser, Some(i64::MAX), &file).await;
     assert_error(&early, ErrorCode::FutureRevision, "revision");
 }
