@@ -279,7 +279,8 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     session.ok("keys import /dev/null");
     assert!(session.ok("keys changes").contains("motd"));
     session.ok("keys copy motd greeting --yes");
-    session.ok("keys rename greeting welcome --dry-run");
+    let preview = session.ok("keys rename greeting welcome --dry-run");
+    assert!(preview.contains("deletes greeting"), "{preview}");
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 

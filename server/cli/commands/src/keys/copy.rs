@@ -55,6 +55,16 @@ impl CopyArgs {
             escape_key(self.from.as_bytes())
         );
         let preview = self.plan.preview(plan, &[])?;
+        // The plan lists only the new names.
+        if matches!(request.source, KeySource::Rename(_)) && !self.plan.json.is_set {
+            let from = escape_key(self.from.as_bytes());
+            crate::print(&if self.prefix {
+                format!("Each renamed key will be deleted from {from}.\n")
+            } else {
+                format!("Renaming deletes {from}.\n")
+            });
+        }
+
         if self.plan.dry_run {
             return self.plan.json.render(&preview.plan, |_| String::new());
         }
