@@ -195,8 +195,8 @@ async fn source_member(shared: &Shared, address: SocketAddr, front: u16) -> Opti
     let pids = shared.pids().clone();
     let known: Vec<u32> = pids.values().copied().collect();
 
-    // The lookup reads all sockets of the host, which can take a second. On the proxy's thread, a reconnecting member
-    // would therefore stall all other links and cause an election.
+    // The lookup reads all descriptors of the members. On the proxy's thread, a reconnecting member would therefore
+    // delay all other links.
     let lookup = spawn_blocking(move || peer_lookup::holder(&known, address.port(), front));
     let holder = lookup.await.expect("the lookup does not panic")?;
 

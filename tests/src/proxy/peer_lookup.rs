@@ -1,12 +1,18 @@
 //! Finds the process at the other end of a connection in the kernel's tables.
 
-use std::fs;
+use std::net::Ipv4Addr;
+use std::{fs, io};
+
+use rustix::io::Errno;
+use rustix::net::{
+    AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, netlink, recv, send, socket_with,
+};
 
 /// Returns the process in `pids` that owns the loopback socket with these ports, directly or through a child (as
 /// `strace` does).
 pub(super) fn holder(pids: &[u32], local_port: u16, remote_port: u16) -> Option<u32> {
-    let table = fs::read_to_string("/proc/net/tcp").ok()?;
-    let socket = format!("socket:[{}]", inode(&table, local_port, remote_port)?);
+    let inode = inode(local_port, remote_port).expect("the kernel supports sock_diag")?;
+    let socket = format!("socket:[{inode}]");
     pids.iter()
         .copied()
         .find(|pid| holds(*pid, &socket).unwrap_or(false) || child_holds(*pid, &socket))
@@ -21,19 +27,61 @@ fn child_holds(pid: u32, socket: &str) -> bool {
         .any(|child| holds(child, socket).unwrap_or(false))
 }
 
-/// Finds the socket's inode in a table in the format of `/proc/net/tcp`.
-fn inode(table: &str, local_port: u16, remote_port: u16) -> Option<&str> {
-    let local = format!(":{local_port:04X}");
-    let remote = format!(":{remote_port:04X}");
-    table.lines().skip(1).find_map(|line| {
-        let fields: Vec<&str> = line.split_ascii_whitespace().collect();
-        let is_match = fields.get(1)?.ends_with(&local) && fields.get(2)?.ends_with(&remote);
-        is_match.then(|| fields.get(9).copied())?
-    })
+/// Returns the inode of the loopback socket with these ports, if it exists. The formats are those of `sock_diag(7)`.
+///
+/// `/proc/net/tcp` is simpler, but lists all sockets of the host. On a busy one, members reconnect faster than it can be
+/// read, and the waiting lookups then starve every test.
+#[allow(clippy::host_endian_bytes, reason = "netlink uses the host's order")]
+fn inode(local_port: u16, remote_port: u16) -> io::Result<Option<u32>> {
+    const REQUEST_BYTES: u32 = 72;
+    const SOCK_DIAG_BY_FAMILY: u16 = 20;
+    const NLM_F_REQUEST: u16 = 1;
+    const AF_INET: u8 = 2;
+    const IPPROTO_TCP: u8 = 6;
+    const ERROR_OFFSET: usize = 16;
+    const INODE_OFFSET: usize = 84;
+
+    let address = [Ipv4Addr::LOCALHOST.octets(), [0; 4], [0; 4], [0; 4]];
+    let request = [
+        // `nlmsghdr`, without a sequence number and a sender.
+        &REQUEST_BYTES.to_ne_bytes()[..],
+        &SOCK_DIAG_BY_FAMILY.to_ne_bytes(),
+        &NLM_F_REQUEST.to_ne_bytes(),
+        &[0; 8],
+        // `inet_diag_req_v2`, for a socket in any state.
+        &[AF_INET, IPPROTO_TCP, 0, 0],
+        &[0xff; 4],
+        // `inet_diag_sockid`, with any interface and any cookie.
+        &local_port.to_be_bytes(),
+        &remote_port.to_be_bytes(),
+        address.as_flattened(),
+        address.as_flattened(),
+        &[0; 4],
+        &[0xff; 8],
+    ];
+
+    let kernel = socket_with(
+        AddressFamily::NETLINK,
+        SocketType::DGRAM,
+        SocketFlags::CLOEXEC,
+        Some(netlink::SOCK_DIAG),
+    )?;
+    let mut response = [0; 128];
+    send(&kernel, &request.concat(), SendFlags::empty())?;
+    recv(&kernel, &mut response, RecvFlags::empty())?;
+
+    let field = |offset: usize| *response[offset..].first_chunk().expect("within the buffer");
+    if response[4..6] == SOCK_DIAG_BY_FAMILY.to_ne_bytes() {
+        return Ok(Some(u32::from_ne_bytes(field(INODE_OFFSET))));
+    }
+    match Errno::from_raw_os_error(-i32::from_ne_bytes(field(ERROR_OFFSET))) {
+        Errno::NOENT => Ok(None),
+        error => Err(error.into()),
+    }
 }
 
 /// An error means that the process has exited or is exiting.
-fn holds(pid: u32, socket: &str) -> std::io::Result<bool> {
+fn holds(pid: u32, socket: &str) -> io::Result<bool> {
     for entry in fs::read_dir(format!("/proc/{pid}/fd"))? {
         // A descriptor may be closed between the listing and the readlink.
         let target = fs::read_link(entry?.path());
@@ -46,7 +94,7 @@ fn holds(pid: u32, socket: &str) -> std::io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use std::net::{Ipv4Addr, TcpListener, TcpStream};
+    use std::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -60,6 +108,6 @@ mod tests {
         let found = holder(&pids, local.port(), remote.port());
         assert_eq!(found, Some(std::process::id()));
         assert_eq!(holder(&[], local.port(), remote.port()), None);
-        assert_eq!(holder(&pids, remote.port(), 1), None);
+        assert_eq!(holder(&pids, local.port(), 1), None);
     }
 }
