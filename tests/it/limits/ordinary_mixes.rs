@@ -13,7 +13,7 @@ use kvorum_tests::scale::{scaled, seed_or};
 use kvorum_tests::until::{until, until_async};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
-use tonic::Code;
+use tonic::{Code, Status};
 
 use super::small_cluster::{LARGE_VALUE_BYTES, assert_within_limit, fill, start};
 use crate::support::compare::{get, op, put, range, txn};
@@ -32,21 +32,35 @@ async fn connect(member: SocketAddr, application: u64) -> Rpc {
 }
 
 /// Repeats a call only if an overloaded test host has lost the leader or timed out.
-async fn served<Q: Call + Clone>(rpc: &Rpc, request: Q) -> Q::Response {
+async fn repeated<T, F>(name: &str, call: impl Fn() -> F) -> T
+where
+    F: Future<Output = Result<T, Status>>,
+{
     let attempts = async {
         loop {
-            match rpc.call(request.clone()).await {
+            match call().await {
                 Ok(response) => return response,
                 Err(status) => {
                     let text = status.message();
                     let is_leaderless = text.contains("no leader")
                         || status.code() == Code::Unavailable && text.starts_with("etcdserver:");
-                    assert!(is_leaderless, "{}: {status}", Q::PATH);
+                    assert!(is_leaderless, "{name}: {status}");
                 }
             }
         }
     };
     timeout(CALL_TIMEOUT, attempts).await.expect("not starved")
+}
+
+async fn served<Q: Call + Clone>(rpc: &Rpc, request: Q) -> Q::Response {
+    repeated(Q::PATH, || rpc.call(request.clone())).await
+}
+
+/// Renews a lease on a new stream, and returns its TTL.
+async fn renew(rpc: &Rpc, id: i64) -> Result<i64, Status> {
+    let mut renewals = rpc.open();
+    renewals.send(pb::LeaseKeepAliveRequest { id }).await;
+    Ok(renewals.next().await?.ttl)
 }
 
 /// Opens a stream with 80 watchers, the first of which watches `key`.
@@ -103,9 +117,7 @@ async fn work(rpc: Rpc, mut random: Rng, mib: u64) {
                 let id = served(&rpc, pb::LeaseGrantRequest { ttl: 60, id: 0 })
                     .await
                     .id;
-                let mut renewals = rpc.open();
-                renewals.send(pb::LeaseKeepAliveRequest { id }).await;
-                assert_eq!(renewals.next().await.expect("renewed").ttl, 60);
+                assert_eq!(repeated("renewal", || renew(&rpc, id)).await, 60);
             }
             _ => drop(served(&rpc, get("small/0")).await),
         }
