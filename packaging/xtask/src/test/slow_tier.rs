@@ -53,7 +53,7 @@ pub(super) type Step = (&'static str, fn(&mut Session) -> Result<()>);
 const STEPS: &[Step] = &[
     ("seeds", fresh_seeds),
     ("clients", |session| slow_tests(session, CLIENT_TESTS, &[])),
-    ("browser", |session| slow_tests(session, CONSOLE_TESTS, &[])),
+    ("browser", console_tests),
     ("scenarios", remaining_slow_tests),
     ("soak", soak_tests),
     ("chaos", chaos_run),
@@ -100,6 +100,18 @@ fn slow_tests(session: &mut Session, names: &[&str], except: &[&str]) -> Result<
         },
         &[],
     )
+}
+
+/// Runs a quarter as many tests at once as the other steps, which is one per CPU by default.
+///
+/// A browser keeps a CPU busy. More of them would starve the members, and cause elections that the scripts do not expect.
+fn console_tests(session: &mut Session) -> Result<()> {
+    let jobs = session.limits.jobs;
+    session.limits.jobs = jobs.div_ceil(4);
+
+    let result = slow_tests(session, CONSOLE_TESTS, &[]);
+    session.limits.jobs = jobs;
+    result
 }
 
 /// Runs the slow tests that no other step selects.
