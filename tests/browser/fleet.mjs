@@ -74,12 +74,16 @@ async function capture(name) {
 
 /** Confirms the open dialog. A change is rejected for a few seconds after a member has connected, so it is repeated. */
 async function confirm(name) {
-  const isClosed = () => dialog.waitFor({ state: "hidden", timeout: 3000 }).then(() => true, () => false);
   await browser.expectingErrors(async () => {
-    for (let attempts = 0; attempts === 0 || !(await isClosed()); attempts++) {
-      expect(attempts < 10, await dialog.innerText());
-      if (await button(name, dialog).isEnabled()) await button(name, dialog).click();
+    for (let attempts = 1; ; attempts++) {
+      const responded = page.waitForResponse((response) => response.request().method() !== "GET");
+      const [response] = await Promise.all([responded, button(name, dialog).click()]);
+      if (response.ok()) break;
+
+      expect(attempts < 10, await response.text());
+      await page.waitForTimeout(3000);
     }
+    await dialog.waitFor({ state: "hidden" });
   }, /status of 409/);
 }
 
