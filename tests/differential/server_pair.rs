@@ -13,7 +13,7 @@ use crate::{
 
 /// Small enough for random transactions to reach it.
 pub(crate) const MAX_TXN_OPS: usize = 8;
-/// Minimum lease TTL that results from the election timeout below.
+/// Minimum lease TTL that results from the election timeouts below.
 pub(crate) const MIN_LEASE_TTL_S: i64 = 1;
 
 /// Quota for scenarios that test NOSPACE.
@@ -63,8 +63,10 @@ impl ServerPair {
             shared.push("--auto-compaction-retention=0".to_owned());
         }
 
+        // Unlike etcd, kvorum extends all leases after a pause of one election timeout, which a busy host can cause. Its
+        // timeout is therefore as long as `MIN_LEASE_TTL_S` allows.
         let kvorum = Member::plain(&dir)
-            .flags(["--heartbeat-interval=10ms", "--election-timeout=100ms"])
+            .flags(["--heartbeat-interval=10ms", "--election-timeout=660ms"])
             .flags(&shared);
 
         // Cluster and member IDs are derived from the peer URL. With kvorum's default URL, both servers get the same.
