@@ -219,10 +219,12 @@ impl BulkPermit {
             _ => "ended",
         };
 
-        let counts = if counts.is_empty() {
-            "no changes".to_owned()
-        } else {
-            counts.join(", ")
+        // A transaction that has timed out is not counted, but may still commit.
+        let counts = match (result, counts.is_empty()) {
+            (Ok(()), true) => "no changes".to_owned(),
+            (Ok(()), false) => counts.join(", "),
+            (Err(_), true) => "no confirmed changes".to_owned(),
+            (Err(_), false) => format!("at least {}", counts.join(", ")),
         };
 
         // An import has no prefix that identifies the affected keys.

@@ -253,6 +253,10 @@ async fn import_overwrites_no_key_modified_since_comparison() {
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
     assert_eq!(log.events[0].detail, "ended: no changes");
 
+    import(&browser, Some(last.revision), "key,value").await;
+    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    assert_eq!(log.events[0].detail, "ended: no confirmed changes");
+
     let early = import(&browser, Some(i64::MAX), &file).await;
     assert_error(&early, ErrorCode::FutureRevision, "revision");
 }
