@@ -54,7 +54,7 @@ pub struct ApplyResult {
     pub request_id: RequestId,
     /// Store revision after the command, for the response header.
     pub revision: i64,
-    /// Result for the client.
+    /// Result for the client; [`Error::Timeout`] for a duplicate, which is skipped.
     pub result: Result<CommandResult, Error>,
     /// Changed keys, all with the same main revision.
     pub events: Vec<Event>,
@@ -247,7 +247,9 @@ impl StateMachine {
                 }
                 Err(error) => Err(ReadError::Rejected(error)),
             },
-            None => Ok(CommandResult::Done),
+            // A duplicate still has a client if this member received the first copy in a snapshot. Results are not
+            // stored, so that client gets the error that leaves the outcome open.
+            None => Err(ReadError::Rejected(Error::Timeout)),
         };
 
         let result = match result {

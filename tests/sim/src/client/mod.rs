@@ -241,6 +241,7 @@ impl Simulation {
     ) -> Outcome {
         match response {
             ReplicaResponse::Applied(Ok(result)) => applied(result),
+            ReplicaResponse::Applied(Err(Error::Timeout)) => Outcome::Unknown,
             ReplicaResponse::Applied(Err(e)) => Outcome::Failed(e),
             ReplicaResponse::Renewed(ttl) => Outcome::Done(ttl),
             ReplicaResponse::LeaseTimeToLive(left) => {
@@ -640,8 +641,6 @@ fn applied(result: CommandResult) -> Outcome {
         CommandResult::DeleteRange(r) => Outcome::Keys(Reply::DeleteRange(r)),
         CommandResult::Txn(r) => Outcome::Keys(Reply::Txn(r)),
         CommandResult::LeaseGrant(r) => Outcome::Done(r.ttl),
-        // The command was already applied, and its result is no longer available.
-        CommandResult::Done => Outcome::Unknown,
         // The simulated client does not read the rest of a large response.
         CommandResult::Partial(_) => Outcome::Unknown,
         _ => Outcome::Done(0),

@@ -172,7 +172,7 @@ impl Replica {
     /// Ends the pending request of a command, and returns `true` if its client waits on this process. The request ID alone
     /// is not sufficient, because other members and earlier runs may use the same ID.
     ///
-    /// There is no response to a duplicate: the client received one for the first application.
+    /// Of several copies of a command, only the first one that this member applies has a client.
     fn take_waiting_client(&mut self, command: &Command, term: Term) -> bool {
         let is_own = match &command.proposal_id {
             Some(id) => {

@@ -15,6 +15,7 @@ use kvorum_types::Timestamp;
 use sha2::{Digest, Sha256};
 
 use crate::handle::MemberHandle;
+use crate::state::replica_channel::mismatched_response;
 
 /// Lifetime of a setup link.
 pub const LINK_LIFETIME_MS: i64 = 15 * 60 * 1000;
@@ -94,8 +95,7 @@ impl MemberHandle {
         let command = Command::Console(Box::new(change));
         match self.propose(caller, command).await? {
             CommandResult::Console(result) => Ok(result?),
-            // If the entry arrived in a snapshot, its result is unknown.
-            _ => Err(Error::Timeout.into()),
+            _ => mismatched_response(),
         }
     }
 

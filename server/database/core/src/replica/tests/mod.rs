@@ -9,8 +9,14 @@ mod leases;
 mod untrusted_peers;
 mod upgrade;
 
-use kvorum_proto::kvorumpb::{ElectionCause, MemberChange, MemberOp, NewMember, member_op};
+use kvorum_proto::etcdserverpb::PutRequest;
+use kvorum_proto::kvorumpb::{
+    Command, ElectionCause, MemberChange, MemberOp, NewMember, command::Op, member_op,
+    peer_message::Body,
+};
 
+use super::forwarding::PendingRequest;
+use super::peer_messages::message;
 use super::{ReplicaRequest, ReplicaResponse};
 use crate::command_result::CommandResult;
 use crate::error::Error;
@@ -215,6 +221,38 @@ fn duplicate_forward_is_applied_once() {
     cluster.ticks(3);
     assert_eq!(cluster.revision(leader), before + 1);
     cluster.assert_equal();
+}
+
+/// If the first copy of a retried write reaches a member in a snapshot, its client is still waiting when the second one is skipped.
+#[test]
+fn write_whose_result_was_missed_times_out() {
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let leader = cluster.elect();
+    let follower = cluster.other_than(leader);
+
+    // The follower's next proposal is applied before it has a client, which leaves the same state as such a snapshot.
+    let requests = &cluster.replica(follower).pending_requests;
+    let sequence = requests.proposal_id(0).floor;
+    let command = Command {
+        op: Some(Op::Put(PutRequest::new("k", "v"))),
+        ..Command::default()
+    };
+    for forward in requests.messages(vec![(sequence, PendingRequest::Command(command))]) {
+        cluster.receive(leader, MemberId(follower), message(Body::Forward(forward)));
+    }
+    cluster.ticks(3);
+    let revision = cluster.revision(leader);
+
+    let id = cluster.put(follower, "k", "v");
+    let response = cluster.response(follower, id);
+    assert_eq!(cluster.revision(leader), revision);
+    assert!(
+        matches!(
+            response,
+            Some(ReplicaResponse::Applied(Err(Error::Timeout)))
+        ),
+        "{response:?}"
+    );
 }
 
 #[test]
