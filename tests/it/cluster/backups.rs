@@ -249,6 +249,21 @@ async fn status_shows_backups_without_quorum() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn backup_succeeds_right_after_a_failover() {
+    let _guard = lock_cluster().await;
+    let target = TestDir::new("failover-target");
+    let flag = format!("--backup-target={}", target.path().display());
+    let key = BackupKeys::new(&target).member_flag();
+    let mut cluster = Cluster::start_with("failover-backups", 3, &[&flag, &key]);
+    let leader = cluster.wait_for_stable_leader().await;
+    until(|| succeeded(&cluster.members[leader].run_cli(&["backup", "now"])));
+
+    cluster.kill(leader);
+    let successor = cluster.leader_other_than(leader).await;
+    cluster.members[successor].run_ok(&["backup", "now"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_leader_does_not_write_to_a_bare_mount_point() {
     let _guard = lock_cluster().await;
     let dir = TestDir::new("unmounted-share");

@@ -5,7 +5,7 @@ pub(crate) mod setup;
 
 use std::fmt::Write as _;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use clap::Subcommand;
@@ -23,6 +23,8 @@ use crate::output::report::{JsonFlag, table};
 
 /// Interval between requests for the progress of an operation.
 pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// Maximum wait for a member to take over the backups, which takes about a second after a start or an election.
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum BackupCommand {
@@ -153,7 +155,23 @@ fn list(client: &AdminClient, json: JsonFlag) -> Result<String> {
     Ok(text)
 }
 
+/// Returns once a member takes the backups, if any are configured, or after [`TAKEOVER_TIMEOUT`].
+fn wait_for_backup_member(client: &AdminClient) -> Result<()> {
+    let deadline = Instant::now() + TAKEOVER_TIMEOUT;
+    loop {
+        let overview = client.get(endpoints::GetBackupOverview)?;
+        let is_configured = overview.setting(BACKUP_TARGET).is_some();
+        let is_active = overview.state.is_some_and(|state| !state.report.is_paused);
+        if is_active || !is_configured || Instant::now() >= deadline {
+            return Ok(());
+        }
+
+        std::thread::sleep(POLL_INTERVAL);
+    }
+}
+
 pub(crate) fn back_up(client: &AdminClient) -> Result<String> {
+    wait_for_backup_member(client)?;
     let (_, before) = state(client)?;
     let Empty {} = client.call(endpoints::RequestBackup, &Empty {})?;
 
