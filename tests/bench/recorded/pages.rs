@@ -45,7 +45,7 @@ const README: Selection = &[
     ("Failover after the leader's process crashes (longest of 5), s", (Everyday, FAILOVER.1)),
     ("Disk writes at 7 puts per second, GB per day", FLASH),
     ("Memory with one million keys, MiB", (Footprint, "RSS after load, MiB")),
-    ("Memory with 256 writers on 100,000 keys, MiB", (OneMember, "put 256: RSS, MiB")),
+    ("Disk writes with one busy client, bytes per put", (OneMember, "put 1: written, B")),
 ];
 
 #[rustfmt::skip]
