@@ -32,6 +32,27 @@ fn revoking_unknown_certificate_requires_flag() {
 }
 
 #[test]
+fn revocation_suggests_another_serial_only_for_an_unlisted_one() {
+    let dir = TestDir::new("revoked-again");
+    let member = Member::with_ca(&dir, "a").started();
+    let out = dir.path().join("clients");
+    let out = out.to_string_lossy();
+    member.run_ok(&["app", "add", "shop", "--all-keys", "--out-dir", &out]);
+
+    let list = member.run_ok(&["cert", "list"]);
+    let row = list.lines().find(|row| row.contains(" shop "));
+    let (serial, _) = row.and_then(|row| row.split_once(' ')).expect("a row");
+
+    // Like an expired certificate, this one is then listed but not accepted.
+    member.run_ok(&["cert", "revoke", "--user", "shop"]);
+    let output = member.run_ok(&["cert", "revoke", serial]);
+    assert!(!output.contains("kvorum cert list"), "{output}");
+
+    let output = member.run_ok(&["cert", "revoke", "--unlisted", &"1".repeat(32)]);
+    assert!(output.contains("kvorum cert list"), "{output}");
+}
+
+#[test]
 fn does_not_issue_for_revoked_user() {
     let dir = TestDir::new("made-in-vain");
     let member = Member::with_ca(&dir, "a").started();

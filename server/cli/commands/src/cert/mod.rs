@@ -158,8 +158,10 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
     let (target, name) = revocation_target(args)?;
     let client = args.cluster.client()?;
     let listed = ca_status(&client)?.certificates;
+    let lookup = revoke_check::check(&target, &listed);
+    let is_listed = lookup.is_ok();
     if !allow_unlisted {
-        revoke_check::check(&target, &listed)?;
+        lookup?;
     }
 
     let affected = RevocationScopes::new(&listed).affected(&target);
@@ -167,7 +169,7 @@ fn revoke(args: &RevokeArgs, allow_unlisted: bool, with_renewals: bool) -> Resul
     let Empty {} = client.call(endpoints::Revoke, &request)?;
 
     let mut text = format!("{name} is revoked on all members\n");
-    if affected.is_empty() && request.serial.is_some() {
+    if !is_listed && request.serial.is_some() {
         text += "  no accepted key has this serial number; to end a client's access, revoke the one in `kvorum cert list`\n";
     }
     for certificate in affected {
