@@ -313,14 +313,14 @@ fn large_put(key: &str) -> pb::PutRequest {
 /// values.
 async fn fill_and_empty(rpc: &Rpc) -> usize {
     let mut written = 0;
-    let rejected = until_async(async || {
+    let rejected = loop {
         match rpc.call(large_put(&format!("k/{written:06}"))).await {
             Ok(_) => written += 1,
-            Err(status) => return Ok(status),
+            Err(status) => break status,
         }
-        Err("writes are still accepted")
-    });
-    assert_eq!(rejected.await.message(), NO_SPACE);
+        assert!(written < 1_000, "accepted more than the disk holds");
+    };
+    assert_eq!(rejected.message(), NO_SPACE);
 
     let all = pb::DeleteRangeRequest {
         range_end: b"k0".to_vec().into(),
