@@ -23,10 +23,16 @@ fn start(dir: &TestDir, input: &Path) -> (Process, [PathBuf; 3]) {
     ]);
     command.arg(kvorum_bin()).arg(input);
     let demo = Process::spawn(command, "kvorum demo");
+
+    // The start takes long on a busy host, so the cluster and its sample data each get a timeout of their own.
+    let root = until(|| {
+        let entries = fs::read_dir(dir.path()).expect("the directory exists");
+        let mut roots = entries.map(|entry| entry.expect("readable").path());
+        let formed = roots.find(|root| root.join("shop.crt").exists());
+        formed.ok_or_else(|| demo.log())
+    });
     demo.wait_log(|line| line.contains("Press Ctrl-C"));
 
-    let mut entries = fs::read_dir(dir.path()).expect("the directory exists");
-    let root = entries.next().expect("an entry").expect("readable").path();
     let mode = fs::metadata(&root).expect("exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o700);
     (
