@@ -16,10 +16,11 @@ use crate::support::compare::{get, put};
 
 const KEY: &str = "large";
 const VALUE_BYTES: usize = 400_000;
-const CALLS: usize = 1_000;
-/// A quarter of what the responses would take.
+/// The reads below come from the same address, so they queue behind these calls, and are rejected after 20 s.
+const CALLS: usize = 500;
+/// Half of what the responses would take.
 const GROWTH_MAX: u64 = 100 << 20;
-/// Number of concurrent reads by another client.
+/// Number of reads on another connection meanwhile.
 const READS: usize = 25;
 
 /// Sends the calls and never reads from the socket, for as long as the returned value lives.
