@@ -14,6 +14,8 @@ const VALUE_CHARS_MAX: usize = 60;
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
     /// The key, which may have been deleted
+    // The ID `key` belongs to the flag `--key`.
+    #[arg(id = "name", value_name = "KEY")]
     key: String,
     #[command(flatten)]
     json: JsonFlag,

@@ -28,6 +28,8 @@ are left alone. Only --prune deletes keys.";
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct RestoreArgs {
     /// Key, or prefix with --prefix
+    // The ID `key` belongs to the flag `--key`.
+    #[arg(id = "name", value_name = "KEY")]
     key: OsString,
     /// Restore all keys that start with KEY
     #[arg(long)]
