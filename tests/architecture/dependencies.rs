@@ -47,6 +47,7 @@ const SERVER: &[&str] = &[
 const TEST_SUPPORT: &[&str] = &[
     "kvorum-chaos",
     "kvorum-oracle",
+    "kvorum-test-support",
     "kvorum-tests",
     "workspace-hack",
 ];
@@ -392,22 +393,34 @@ const RULES: &[Rule] = &[
         deny_transitive: ASYNC,
     },
     Rule {
+        krate: "kvorum-test-support",
+        workspace: &[],
+        only: Some(&["fastrand", "tempfile"]),
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
         krate: "kvorum-tests",
-        workspace: SERVER,
+        workspace: &["kvorum-core", "kvorum-proto", "kvorum-test-support"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-bench",
-        workspace: &["kvorum-proto", "kvorum-tests"],
+        workspace: &["kvorum-proto", "kvorum-test-support", "kvorum-tests"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],
     },
     Rule {
         krate: "kvorum-chaos",
-        workspace: &["kvorum-oracle", "kvorum-proto", "kvorum-tests"],
+        workspace: &[
+            "kvorum-oracle",
+            "kvorum-proto",
+            "kvorum-test-support",
+            "kvorum-tests",
+        ],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],
@@ -418,7 +431,6 @@ const RULES: &[Rule] = &[
             "kvorum-admin-api",
             "kvorum-core",
             "kvorum-etcd-files",
-            "kvorum-member",
             "kvorum-oracle",
             "kvorum-peer",
             "kvorum-pki",

@@ -1,39 +1,12 @@
 //! Keys and values of a run: fixed sizes, seeded choice, incompressible values.
 
 use bytes::Bytes;
+use kvorum_test_support::Rng;
 
 /// Prefix of all benchmark keys.
 pub(crate) const PREFIX: &[u8; 10] = b"bench/key/";
 const KEY_BYTES: usize = 36;
 const POOL_BYTES: usize = 1 << 16;
-
-/// SplitMix64: short, seeded, and good enough to spread keys.
-#[derive(Clone, Debug)]
-pub(crate) struct SplitMix64(u64);
-
-impl SplitMix64 {
-    pub(crate) fn new(seed: u64) -> Self {
-        Self(seed)
-    }
-
-    pub(crate) fn next(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut mixed = self.0;
-        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        mixed ^ (mixed >> 31)
-    }
-
-    /// Returns an independent generator, such as one for each client.
-    pub(crate) fn split(&mut self) -> Self {
-        Self(self.next())
-    }
-
-    /// Returns a number below `end`.
-    pub(crate) fn below(&mut self, end: u64) -> u64 {
-        ((u128::from(self.next()) * u128::from(end)) >> 64) as u64
-    }
-}
 
 /// Position of a key in the keyspace.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -70,17 +43,17 @@ pub(crate) struct Values {
 }
 
 impl Values {
-    pub(crate) fn new(value_bytes: usize, random: &mut SplitMix64) -> Self {
+    pub(crate) fn new(value_bytes: usize, random: &mut Rng) -> Self {
         let words = (POOL_BYTES + value_bytes).div_ceil(8);
         let pool = (0..words)
-            .flat_map(|_| random.next().to_be_bytes())
+            .flat_map(|_| random.u64(..).to_be_bytes())
             .collect();
         Self { pool, value_bytes }
     }
 
     /// Returns a value from a random offset in the pool.
-    pub(crate) fn pick(&self, random: &mut SplitMix64) -> Bytes {
-        let at = random.below(POOL_BYTES as u64) as usize;
+    pub(crate) fn pick(&self, random: &mut Rng) -> Bytes {
+        let at = random.u64(..POOL_BYTES as u64) as usize;
         self.pool.slice(at..at + self.value_bytes)
     }
 }
@@ -100,15 +73,15 @@ mod tests {
 
     #[test]
     fn random_numbers_are_deterministic_and_bounded() {
-        let mut a = SplitMix64::new(7);
-        let mut b = SplitMix64::new(7);
-        let values = Values::new(256, &mut SplitMix64::new(1));
+        let mut a = Rng::with_seed(7);
+        let mut b = Rng::with_seed(7);
+        let values = Values::new(256, &mut Rng::with_seed(1));
         for _ in 0..10_000 {
-            let number = a.below(1000);
+            let number = a.u64(..1000);
             assert!(number < 1000);
-            assert_eq!(number, b.below(1000));
+            assert_eq!(number, b.u64(..1000));
             assert_eq!(values.pick(&mut a).len(), 256);
-            b.below(POOL_BYTES as u64);
+            b.u64(..POOL_BYTES as u64);
         }
     }
 }

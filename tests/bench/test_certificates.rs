@@ -131,6 +131,7 @@ mod tests {
     use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
+    use kvorum_test_support::TempDir;
     use rustls::{ServerConnection, Stream};
     use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
     use tokio::net::TcpStream;
@@ -152,7 +153,8 @@ mod tests {
 
     #[tokio::test]
     async fn connects_with_mutual_tls() {
-        let dir = std::env::temp_dir().join(format!("kvorum-bench-tls-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("bench-tls");
         let certificates = TestCertificates::generate(&dir).expect("certificates");
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a free port");
         let address = listener.local_addr().expect("bound");
@@ -170,6 +172,5 @@ mod tests {
         assert_eq!(&received, b"ping");
 
         server.join().expect("server thread");
-        fs::remove_dir_all(&dir).expect("remove directory");
     }
 }

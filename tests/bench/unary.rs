@@ -6,10 +6,11 @@ use std::sync::{
 };
 
 use anyhow::{Result, ensure};
+use kvorum_test_support::Rng;
 
 use crate::{
     client::Client,
-    keyspace::{KeyNumber, SplitMix64, Values},
+    keyspace::{KeyNumber, Values},
     load::{Load, Recorder},
     request,
     response::{self, RangeExpectation, Revision},
@@ -41,7 +42,7 @@ enum Call {
 
 /// Adds one client for each connection number in `clients`.
 pub(crate) fn spawn(load: &mut Load, options: RunOptions, clients: &[usize]) {
-    let mut random = SplitMix64::new(options.seed);
+    let mut random = Rng::with_seed(options.seed);
     let values = Values::new(options.value_bytes, &mut random);
     let next_key = Arc::new(AtomicU64::new(0));
 
@@ -50,7 +51,7 @@ pub(crate) fn spawn(load: &mut Load, options: RunOptions, clients: &[usize]) {
             let client = UnaryClient {
                 client,
                 options,
-                random: random.split(),
+                random: random.fork(),
                 values: values.clone(),
                 next_key: next_key.clone(),
                 seen: Revision(0),
@@ -63,7 +64,7 @@ pub(crate) fn spawn(load: &mut Load, options: RunOptions, clients: &[usize]) {
 struct UnaryClient {
     client: Client,
     options: RunOptions,
-    random: SplitMix64,
+    random: Rng,
     values: Values,
     /// The next key to fill, shared by all clients.
     next_key: Arc<AtomicU64>,
@@ -96,7 +97,7 @@ impl UnaryClient {
         match self.options.workload {
             Workload::Put => Call::Put,
             Workload::Txn => Call::Txn,
-            Workload::Mix if self.random.below(100) >= MIX_GETS_PERCENT => Call::Txn,
+            Workload::Mix if self.random.u64(..100) >= MIX_GETS_PERCENT => Call::Txn,
             _ => Call::Range,
         }
     }
@@ -112,7 +113,7 @@ impl UnaryClient {
             Workload::Range(keys) => keys,
             _ => 1,
         };
-        let first = self.random.below(self.options.keys - keys + 1);
+        let first = self.random.u64(..self.options.keys - keys + 1);
         Some((KeyNumber(first), keys))
     }
 

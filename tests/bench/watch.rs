@@ -14,12 +14,13 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Buf as _;
+use kvorum_test_support::Rng;
 use tokio::sync::{Notify, SetOnce};
 use tokio_stream::StreamExt as _;
 
 use crate::{
     client::Client,
-    keyspace::{KeyNumber, SplitMix64, Values},
+    keyspace::{KeyNumber, Values},
     load::{Load, Recorder},
     request,
     response::{self, Revision},
@@ -60,7 +61,7 @@ pub(crate) fn spawn(
         "watch needs values of at least {TAG_BYTES} bytes"
     );
 
-    let mut random = SplitMix64::new(options.seed);
+    let mut random = Rng::with_seed(options.seed);
     let fan_out = Arc::new(FanOut {
         keys: options.keys,
         values: Values::new(options.value_bytes, &mut random),
@@ -78,9 +79,7 @@ pub(crate) fn spawn(
 
     for (number, &connection) in putters.iter().enumerate() {
         load.spawn(connection, |client, recorder| {
-            fan_out
-                .clone()
-                .put(client, recorder, number, random.split())
+            fan_out.clone().put(client, recorder, number, random.fork())
         });
     }
 
@@ -93,7 +92,7 @@ impl FanOut {
         mut client: Client,
         recorder: Recorder,
         number: usize,
-        mut random: SplitMix64,
+        mut random: Rng,
     ) -> Result<()> {
         self.all_watching.wait().await;
 
@@ -103,7 +102,7 @@ impl FanOut {
             let mut value = self.values.pick(&mut random).to_vec();
             value[..8].copy_from_slice(&(number as u64).to_be_bytes());
             value[8..TAG_BYTES].copy_from_slice(&sequence.to_be_bytes());
-            let request = request::put(KeyNumber(random.below(self.keys)), value.into());
+            let request = request::put(KeyNumber(random.u64(..self.keys)), value.into());
 
             put.deliveries_left.store(self.watchers, Ordering::SeqCst);
             put.start_ns.store(recorder.now_ns(), Ordering::SeqCst);

@@ -6,8 +6,8 @@ use std::sync::{
 };
 
 use bytes::Bytes;
+use kvorum_test_support::{scaled, seed};
 use kvorum_tests::reference;
-use kvorum_tests::scale::{scaled, seed_or};
 use tokio::runtime;
 
 use crate::{
@@ -185,7 +185,7 @@ fn responses_match_etcd() {
     };
 
     let requests = scaled(DEFAULT_REQUESTS);
-    let seed = seed_or(1);
+    let seed = seed();
     let (stats, findings) = run_all(requests, seed, SERVER_PAIRS);
     println!("compared with {}:", etcd.display());
     report(&stats);

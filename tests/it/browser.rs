@@ -6,12 +6,12 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_test_support::scaled;
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, allow_downloads, kvorum_bin, lock_tool_dir, repo_path};
 use kvorum_tests::reference;
-use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::{NOT_INSTALLED, program_or_skip, skip};
 use kvorum_tests::until::until;
 

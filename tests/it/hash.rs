@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, scaled, seed};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::{scaled, seed_or};
 use tonic::Code;
 
 use crate::support::compare::{assert_rejected, delete, on_both, op, put, txn};
@@ -88,21 +88,9 @@ async fn out_of_range_revisions_match_etcd() {
     .await;
 }
 
-/// Xorshift generator, for reproducible histories.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, end: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        self.0 % end
-    }
-
-    fn key(&mut self) -> Bytes {
-        let number = u8::try_from(self.below(12)).expect("the value fits");
-        Bytes::from(vec![number, 0, 0xff - number])
-    }
+fn random_key(rng: &mut Rng) -> Bytes {
+    let number = rng.u8(..12);
+    Bytes::from(vec![number, 0, 0xff - number])
 }
 
 /// One step of a history, the same on both sides.
@@ -125,18 +113,18 @@ struct History {
 
 impl History {
     fn put(&mut self, key: Bytes) -> pb::PutRequest {
-        let lease = self.rng.below(2 * self.leases.len() as u64 + 1) as usize;
+        let lease = self.rng.u64(..2 * self.leases.len() as u64 + 1) as usize;
         pb::PutRequest {
             key,
-            value: vec![b'v'; self.rng.below(40) as usize].into(),
+            value: vec![b'v'; self.rng.u64(..40) as usize].into(),
             lease: self.leases.get(lease).copied().unwrap_or(0),
             ..Default::default()
         }
     }
 
     fn delete(&mut self) -> pb::DeleteRangeRequest {
-        let key = self.rng.key();
-        let to_the_end = self.rng.below(12) == 0;
+        let key = random_key(&mut self.rng);
+        let to_the_end = self.rng.u64(..12) == 0;
         pb::DeleteRangeRequest {
             key,
             range_end: if to_the_end {
@@ -149,14 +137,14 @@ impl History {
     }
 
     fn step(&mut self) -> Step {
-        match self.rng.below(20) {
+        match self.rng.u64(..20) {
             0..9 => {
-                let key = self.rng.key();
+                let key = random_key(&mut self.rng);
                 Step::Put(self.put(key))
             }
             9..13 => Step::Delete(self.delete()),
             13..16 => {
-                let mut keys: Vec<Bytes> = (0..4).map(|_| self.rng.key()).collect();
+                let mut keys: Vec<Bytes> = (0..4).map(|_| random_key(&mut self.rng)).collect();
                 keys.sort();
                 keys.dedup();
                 let deleted = keys.pop().expect("at least one key");
@@ -167,14 +155,14 @@ impl History {
                 }));
                 Step::Txn(txn(ops))
             }
-            16 => Step::Grant(1 + self.rng.below(1 << 40) as i64),
+            16 => Step::Grant(1 + self.rng.u64(..1 << 40) as i64),
             17 if !self.leases.is_empty() => {
-                let index = self.rng.below(self.leases.len() as u64) as usize;
+                let index = self.rng.u64(..self.leases.len() as u64) as usize;
                 Step::Revoke(self.leases.remove(index))
             }
             18 if self.revision > self.compacted + 1 => {
                 let span = (self.revision - self.compacted) as u64;
-                self.compacted += 1 + self.rng.below(span) as i64;
+                self.compacted += 1 + self.rng.u64(..span) as i64;
                 Step::Compact(self.compacted)
             }
             _ => Step::Delete(self.delete()),
@@ -215,7 +203,7 @@ async fn random_histories_hash_like_etcd() {
         return;
     };
 
-    let seed = seed_or(7);
+    let seed = seed();
     let steps = scaled(600);
     let dir = TestDir::new("hash-histories");
     let ours = Member::plain(&dir).started();
@@ -226,7 +214,7 @@ async fn random_histories_hash_like_etcd() {
     let etcd = etcd.rpc().await;
 
     let mut history = History {
-        rng: Rng(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).max(1)),
+        rng: Rng::with_seed(seed),
         revision: 1,
         compacted: 1,
         leases: Vec::new(),
@@ -251,7 +239,7 @@ async fn random_histories_hash_like_etcd() {
         let revisions = [
             0,
             revision,
-            history.compacted + 1 + history.rng.below(span) as i64,
+            history.compacted + 1 + history.rng.u64(..span) as i64,
         ];
         for revision in revisions
             .into_iter()

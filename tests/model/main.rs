@@ -2,9 +2,6 @@
 //!
 //! Start at `run.rs`. A failure prints the seed that reproduces it.
 
-mod core_under_test;
-mod disk;
-mod response;
 mod run;
 mod streams;
 
@@ -12,10 +9,10 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 
+use kvorum_oracle::under_test::response::Response;
 use kvorum_proto::etcdserverpb::WatchResponse;
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::seeds;
 
-use response::Response;
 use run::{InjectedError, Run};
 
 const OPS: u64 = 250_000;
@@ -55,8 +52,7 @@ fn run_seeds(seeds: Range<u64>) -> Result<(), String> {
 
 #[test]
 fn core_matches_model() {
-    let first = seed_or(0);
-    if let Err(report) = run_seeds(first..first + scaled(OPS / OPS_PER_SEED)) {
+    if let Err(report) = run_seeds(seeds(OPS / OPS_PER_SEED)) {
         panic!("the core and the model differ:\n{report}");
     }
 }

@@ -6,11 +6,11 @@ use std::fmt::Write as _;
 use kvorum_core::Error;
 use kvorum_oracle::generate::{Generator, Operation, SeededRandom};
 use kvorum_oracle::model::{Limits, Model};
+use kvorum_oracle::under_test::response::{self, Response};
+use kvorum_oracle::under_test::{CoreUnderTest, Setup};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::WatchResponse;
 
-use crate::core_under_test::{CoreUnderTest, Setup};
-use crate::response::{self, Response};
 use crate::streams::Streams;
 
 /// A deliberate change to one response of the core.

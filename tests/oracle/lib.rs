@@ -4,6 +4,7 @@
 //! - [`generate`] produces random scenarios from a seed.
 //! - [`history`] and [`linearizable`] check the responses of concurrent clients, with and without the log.
 //! - [`watch_guarantees`] checks the responses of watchers.
+//! - [`under_test`] runs the generated operations on kvorum's core, for comparison with the model.
 //!
 //! The model shares no logic with the server. It is written for readability rather than speed, so that it is easy to
 //! trust when the two disagree.
@@ -12,4 +13,5 @@ pub mod generate;
 pub mod history;
 pub mod linearizable;
 pub mod model;
+pub mod under_test;
 pub mod watch_guarantees;

@@ -5,7 +5,7 @@
 //! - [`network`] provides hosts with their own addresses, and [`cli`] runs commands on them.
 //! - [`rpc`], [`tls`] and [`http`] are the clients.
 //! - Tests poll with [`until`], find etcd with [`mod@reference`], and report missing tools with [`skip`].
-//! - [`scale`] has the size and the seed of a run.
+//! - [`kvorum_test_support`] has the size and the seed of a run.
 //!
 //! Functions panic where a test could not continue. A failed test keeps its directory and prints the end of each log.
 //!
@@ -32,9 +32,7 @@ pub mod process;
 pub mod proxy;
 pub mod reference;
 pub mod requests;
-pub mod rng;
 pub mod rpc;
-pub mod scale;
 pub mod skip;
 pub mod tls;
 pub mod until;

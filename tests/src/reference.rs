@@ -1,5 +1,4 @@
-//! The etcd that kvorum is compared with, at the version in `tests/etcd/go.mod`. `cargo xtask test` builds it if Go is
-//! installed.
+//! The etcd that kvorum is compared with, at the version in `tests/etcd/go.mod`. `cargo xtask tools` builds it.
 //!
 //! Each function reports a [`skip`] before it returns `None`.
 
@@ -10,7 +9,7 @@ use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use crate::process::{kvorum_bin, lock_tool_dir, repo_path};
-use crate::skip::skip;
+use crate::skip::{NOT_INSTALLED, skip};
 
 /// Returns the path of the server.
 #[must_use]
@@ -66,7 +65,7 @@ fn clients_directory() -> PathBuf {
 fn program(name: &str) -> Option<PathBuf> {
     let path = directory().join(name);
     if !path.is_file() {
-        skip("etcd", "not built, which needs Go");
+        skip("etcd", NOT_INSTALLED);
         return None;
     }
     Some(path)

@@ -4,28 +4,10 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 
+use kvorum_test_support::TempDir;
 use rustix::process::{Pid, Signal, kill_process};
-
-/// Temporary directory of one test, deleted on drop.
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> Self {
-        let path = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
-        let _ = fs::remove_dir_all(&path);
-        fs::create_dir_all(&path).expect("create temp dir");
-        Self(path)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
 
 fn kvorum(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_kvorum"));
@@ -52,7 +34,7 @@ fn member(dir: &TempDir, extra: &[&str]) -> Command {
 
     command
         .arg("--data-dir")
-        .arg(dir.0.join("member"))
+        .arg(dir.join("member"))
         .args(extra);
     command
 }
@@ -116,7 +98,7 @@ fn invalid_settings_exit_with_2() {
 
 #[test]
 fn address_in_use_exits_with_4() {
-    let dir = TempDir::new("taken");
+    let dir = TempDir::new();
     let taken = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let address = taken.local_addr().expect("is bound");
     let url = format!("http://{address}");
@@ -131,7 +113,7 @@ fn address_in_use_exits_with_4() {
 
 #[test]
 fn logs_urls_and_exits_with_0_on_signal() {
-    let dir = TempDir::new("lifecycle");
+    let dir = TempDir::new();
     for signal in [Signal::TERM, Signal::INT] {
         let (mut child, line) = start_ready(member(&dir, &[]));
         assert!(line.starts_with("{\"level\":\"info\",\"ts\":\"2"), "{line}");
@@ -160,7 +142,7 @@ fn logs_urls_and_exits_with_0_on_signal() {
 
 #[test]
 fn disables_core_dumps() {
-    let dir = TempDir::new("core");
+    let dir = TempDir::new();
     let (mut child, _) = start_ready(member(&dir, &[]));
     let limits = fs::read_to_string(format!("/proc/{}/limits", child.id())).expect("it runs");
     let core = limits
@@ -175,8 +157,8 @@ fn disables_core_dumps() {
 
 #[test]
 fn doctor_exits_with_1_on_failed_check() {
-    let dir = TempDir::new("doctor");
-    let data_dir = dir.0.to_string_lossy().into_owned();
+    let dir = TempDir::new();
+    let data_dir = dir.path().to_string_lossy().into_owned();
     let url = "http://127.0.0.1:0";
     let settings = ["--data-dir", &data_dir, "--listen-client-urls", url];
     let mut command = kvorum(&["doctor", "--cis", "--client-allow-plaintext", "true"]);

@@ -53,11 +53,14 @@ impl Drop for Cleanup {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     #[test]
     fn runs_script_on_drop() {
-        let dir = std::env::temp_dir().join(format!("kvorum-bench-cleanup-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("bench-cleanup");
         std::fs::create_dir(&dir).expect("create directory");
 
         drop(Cleanup::register(r#"rmdir "$1""#, &dir).expect("start shell"));

@@ -5,6 +5,7 @@ use std::{process::Command, thread, time::Duration, time::Instant};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::Rng;
 
 use super::{
     Trial,
@@ -16,7 +17,7 @@ use super::{
 use crate::{
     call_stats::{CallStats, Phase},
     client::Client,
-    keyspace::{KeyNumber, SplitMix64, Values},
+    keyspace::{KeyNumber, Values},
     load::Load,
     measure::{self, Measurement},
     request,
@@ -78,7 +79,7 @@ pub(super) fn restart(trial: &Trial) -> Result<Vec<f64>> {
     let ranges = measure_clients(trial, &server, options, CONNECTIONS)?;
 
     server.kill_and_restart()?;
-    let mut random = SplitMix64::new(options.seed);
+    let mut random = Rng::with_seed(options.seed);
     let values = Values::new(OBJECT_BYTES, &mut random);
     let mut load = Load::connect(&server.endpoints(), CONNECTIONS as usize)?;
     load.spawn_endless(0, |mut client, _| async move {
@@ -94,7 +95,7 @@ pub(super) fn restart(trial: &Trial) -> Result<Vec<f64>> {
         }
     });
     for connection in 0..CONNECTIONS as usize {
-        let (values, mut random) = (values.clone(), random.split());
+        let (values, mut random) = (values.clone(), random.fork());
         load.spawn(connection, |mut client, recorder| async move {
             while recorder.should_continue() {
                 let start_ns = recorder.now_ns();
@@ -115,13 +116,9 @@ pub(super) fn restart(trial: &Trial) -> Result<Vec<f64>> {
 }
 
 /// Lists a page (2%), reads an object (68%), or reads it and updates it unless it has changed (30%).
-async fn kubernetes_operation(
-    client: &mut Client,
-    value: Bytes,
-    random: &mut SplitMix64,
-) -> Result<()> {
-    let key = KeyNumber(random.below(OBJECTS - PAGE_KEYS));
-    let percentile = random.below(100);
+async fn kubernetes_operation(client: &mut Client, value: Bytes, random: &mut Rng) -> Result<()> {
+    let key = KeyNumber(random.u64(..OBJECTS - PAGE_KEYS));
+    let percentile = random.u64(..100);
     if percentile < 2 {
         return list(client, key, PAGE_KEYS).await;
     }
@@ -150,7 +147,7 @@ pub(super) fn overwrites(trial: &Trial) -> Result<Vec<f64>> {
     let server = start_with_keys(trial, 1)?;
     let keys = trial.args.key_count();
     put_in_batches(trial, &server, 3 * keys, move |number| {
-        KeyNumber(SplitMix64::new(number).below(keys))
+        KeyNumber(Rng::with_seed(number).u64(..keys))
     })?;
 
     let options = trial.args.options(Workload::Range(100));

@@ -6,6 +6,7 @@ use std::{
 };
 
 use anyhow::Result;
+use kvorum_test_support::Rng;
 use rustix::process::Signal;
 
 use super::{
@@ -16,7 +17,7 @@ use super::{
     results::{Goal, Metric},
     selected,
 };
-use crate::{keyspace::SplitMix64, load::call_once, server::Server};
+use crate::{load::call_once, server::Server};
 
 pub(super) const STALL_METRICS: &[Metric] = &[
     Metric(
@@ -93,8 +94,8 @@ pub(super) fn stalls(trial: &Trial) -> Result<Vec<f64>> {
 
 /// Returns rounds that fill `duration`. They alternate between simultaneous and independent stalls.
 fn plan(seed: u64, duration: Duration) -> Vec<Round> {
-    let mut random = SplitMix64::new(seed);
-    let mut millis = |min: u64, max: u64| Duration::from_millis(min + random.below(max - min + 1));
+    let mut random = Rng::with_seed(seed);
+    let mut millis = |min: u64, max: u64| Duration::from_millis(min + random.u64(..max - min + 1));
 
     let mut rounds = Vec::new();
     let mut total = Duration::ZERO;

@@ -11,6 +11,7 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_test_support::Rng;
 
 use super::{
     Trial,
@@ -19,7 +20,7 @@ use super::{
 use crate::{
     call_stats::Phase,
     client::ConnectOptions,
-    keyspace::{KeyNumber, SplitMix64, Values},
+    keyspace::{KeyNumber, Values},
     load::{Load, call_once},
     measure::{self, Measurement},
     process_stats::Memory,
@@ -88,16 +89,16 @@ pub(super) fn rewrite(trial: &Trial) -> Result<Vec<f64>> {
 }
 
 fn rewrite_keys(trial: &Trial, endpoint: &ConnectOptions, puts: u64) -> Result<()> {
-    let mut random = SplitMix64::new(trial.args.seed);
+    let mut random = Rng::with_seed(trial.args.seed);
     let values = Values::new(trial.args.value_bytes, &mut random);
     let started = Arc::new(AtomicU64::new(0));
 
     let mut load = Load::connect(slice::from_ref(endpoint), CONNECTIONS as usize)?;
     for connection in measure::assign_connections(CLIENTS, CONNECTIONS) {
-        let (values, started, mut random) = (values.clone(), started.clone(), random.split());
+        let (values, started, mut random) = (values.clone(), started.clone(), random.fork());
         load.spawn(connection, |mut client, recorder| async move {
             while started.fetch_add(1, Ordering::Relaxed) < puts {
-                let key = KeyNumber(random.below(REWRITTEN_KEYS));
+                let key = KeyNumber(random.u64(..REWRITTEN_KEYS));
                 let start_ns = recorder.now_ns();
                 client
                     .put(request::put(key, values.pick(&mut random)))

@@ -9,6 +9,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::Rng;
 use rustix::process::{Resource, getrlimit, setrlimit};
 
 use super::{
@@ -20,7 +21,7 @@ use super::{
 use crate::{
     call_stats::Phase,
     client::Client,
-    keyspace::{KeyNumber, SplitMix64, Values},
+    keyspace::{KeyNumber, Values},
     load::{Load, new_runtime, with_timeout},
     process_stats::{Memory, disk_mib},
     request, response,
@@ -188,12 +189,12 @@ pub(super) fn put_in_batches(
     count: u64,
     key_of: impl Fn(u64) -> KeyNumber + Copy + Send + 'static,
 ) -> Result<()> {
-    let mut random = SplitMix64::new(trial.args.seed);
+    let mut random = Rng::with_seed(trial.args.seed);
     let values = Values::new(trial.args.value_bytes, &mut random);
     let mut load = Load::connect(&[server.leader()?], LOADERS)?;
 
     for loader in 0..LOADERS {
-        let (values, mut random) = (values.clone(), random.split());
+        let (values, mut random) = (values.clone(), random.fork());
         load.spawn(loader, |mut client, recorder| async move {
             for first in (0..count)
                 .step_by(BATCH_PUTS as usize)

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::Rng;
 use tokio::time::{Instant, sleep_until};
 
 use super::{
@@ -13,7 +14,7 @@ use super::{
 };
 use crate::{
     client::Client,
-    keyspace::{KeyNumber, SplitMix64, Values},
+    keyspace::{KeyNumber, Values},
     load::{new_runtime, with_timeout},
     measure,
     process_stats::{Memory, disk_mib},
@@ -172,7 +173,7 @@ async fn replay(
     cluster: &ServerOnDisks,
     client: &mut Client,
 ) -> Result<Vec<Sample>> {
-    let mut random = SplitMix64::new(trial.args.seed);
+    let mut random = Rng::with_seed(trial.args.seed);
     let values = pattern
         .writers
         .iter()

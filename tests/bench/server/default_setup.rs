@@ -9,11 +9,12 @@ use std::{
 };
 
 use anyhow::{Result, ensure};
+use kvorum_test_support::Rng;
 use kvorum_tests::{process::write_private, until::within};
 
 use super::{IDLE_POLL, MemberSlot, START_TIMEOUT, Server, ServerBinary};
 use crate::{
-    keyspace::{PREFIX, SplitMix64},
+    keyspace::PREFIX,
     load::call_once,
     request,
     test_certificates::{TestCertificates, USER},
@@ -57,8 +58,10 @@ impl Server {
     fn start_fleet(binary: ServerBinary, dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir)?;
         // kvorum rejects a secret with an obvious pattern. This one need not be secret, because the fleet is on loopback.
-        let mut random = SplitMix64::new(1);
-        let secret = [(); 4].map(|()| format!("{:016x}", random.next())).concat();
+        let mut random = Rng::with_seed(1);
+        let secret = [(); 4]
+            .map(|()| format!("{:016x}", random.u64(..)))
+            .concat();
         write_private(&dir.join(SECRET), secret.as_bytes());
 
         // A fleet uses the default ports, so each member gets a loopback address. A free port makes those unique.

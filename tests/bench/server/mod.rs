@@ -552,6 +552,8 @@ pub(crate) fn wait_until_idle(pids: &[Pid], limit: Duration) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     fn binary(kind: ServerKind) -> ServerBinary {
@@ -600,7 +602,8 @@ mod tests {
 
     #[test]
     fn reports_early_exit() {
-        let dir = std::env::temp_dir().join(format!("kvorum-bench-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("bench");
         let program = PathBuf::from("/bin/false");
         let binary = ServerBinary {
             program,
@@ -613,7 +616,6 @@ mod tests {
             format!("{error:#}").contains("exited with exit status: 1"),
             "{error:#}"
         );
-        fs::remove_dir_all(&dir).expect("remove directory");
     }
 
     #[test]

@@ -6,8 +6,8 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_test_support::Rng;
 use kvorum_tests::cli::{output, succeeded};
-use kvorum_tests::rng::Rng;
 
 /// The size of a disk that is not full. A tmpfs takes only the memory that it uses.
 const DISK_BYTES: u64 = 8 << 30;
@@ -109,9 +109,9 @@ pub(crate) fn flip_bits(path: &Path, range: Range<usize>, count: usize, random: 
     let bytes = fs::read(path).expect("failed to read");
     let offsets: Vec<usize> = range.filter(|offset| bytes[*offset] != 0).collect();
     for _ in 0..count {
-        let offset = offsets[random.below(offsets.len() as u64) as usize];
+        let offset = offsets[random.u64(..offsets.len() as u64) as usize];
         println!("          flipping a bit at {offset} of {}", path.display());
-        overwrite(path, offset, &[bytes[offset] ^ (1 << random.below(8))]);
+        overwrite(path, offset, &[bytes[offset] ^ (1 << random.u64(..8))]);
     }
 }
 
@@ -121,7 +121,7 @@ pub(crate) fn zero_log_tail(data_dir: &Path, random: &mut Rng) {
     let end = written_len(&path);
     let start = end
         .next_multiple_of(BLOCK)
-        .saturating_sub(BLOCK << random.below(5));
+        .saturating_sub(BLOCK << random.u64(..5));
     println!("          zeroing {start}..{end} of {}", path.display());
     overwrite(&path, start, &vec![0; end - start]);
 }

@@ -58,7 +58,7 @@ fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
     let entry = |host: &HostId| format!("m{host}={}", address(*host));
     let list = |hosts: &[HostId]| hosts.iter().map(entry).collect::<Vec<_>>().join(",");
     let secret = [(); 4]
-        .map(|()| format!("{:016x}", site.random.next()))
+        .map(|()| format!("{:016x}", site.random.u64(..)))
         .concat();
     write_private(&site.dir.join("secret"), secret.as_bytes());
     site.flags = vec![
@@ -86,12 +86,12 @@ fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
         site.kill(host);
         site.start(host);
         unbooted.retain(|waiting| *waiting != host);
-        if site.random.below(4) == 0 {
+        if site.random.u64(..4) == 0 {
             site.cut(host, other);
         } else {
             site.heal_network();
         }
-        let pause = Duration::from_millis(site.random.below(1200));
+        let pause = Duration::from_millis(site.random.u64(..1200));
         site.pause(pause)?;
     }
 

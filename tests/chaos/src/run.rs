@@ -240,14 +240,14 @@ fn episode(site: &mut Site, actions: &[Action]) -> Outcome {
     site.start_load();
     site.pause(Duration::from_millis(500))?;
 
-    for _ in 0..=site.random.below(ACTIONS_PER_EPISODE_MAX) {
+    for _ in 0..=site.random.u64(..ACTIONS_PER_EPISODE_MAX) {
         let Some((action, host)) = choose(site, actions) else {
             break;
         };
         site.note(&format!("{} m{host}", action.name));
         (action.perform)(site, host)?;
 
-        let pause = Duration::from_millis(site.random.below(1500));
+        let pause = Duration::from_millis(site.random.u64(..1500));
         site.pause(pause)?;
         checks::check_progress(site)?;
         checks::check_status(site)?;

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use kvorum_proto::etcdserverpb::PutRequest;
+use kvorum_test_support::Rng;
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::send_signal;
-use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Rpc};
 use kvorum_tests::tls::{Files, PresentedCertificates};
 use kvorum_tests::until::WAIT_TIMEOUT;
@@ -75,7 +75,7 @@ impl Site {
 
         let site = Self {
             model: Model::default(),
-            random: Rng::new(seed),
+            random: Rng::with_seed(seed),
             timeout: WAIT_TIMEOUT,
             ids: BTreeMap::new(),
             history: History::default(),
@@ -162,7 +162,7 @@ impl Site {
     }
 
     pub(crate) fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[self.random.below(choices.len() as u64) as usize]
+        choices[self.random.u64(..choices.len() as u64) as usize]
     }
 
     /// Drops what `from` sends on the connections that it opens to the peer port of `to`.
@@ -437,7 +437,7 @@ impl Site {
             clients: 6,
             pause: Duration::from_millis(50),
             lease_holders: 1,
-            ..LoadOptions::standard(self.random.next())
+            ..LoadOptions::standard(self.random.u64(..))
         };
         let history = mem::take(&mut self.history);
         self.load = Some(Load::resume(history, self.endpoints.clone(), options));

@@ -5,11 +5,11 @@ use bytes::Bytes;
 use kvorum_core::mvcc::validate;
 use kvorum_oracle::generate::{Generator, Operation, SeededRandom};
 use kvorum_oracle::model::{Limits, Model, WatchStream};
+use kvorum_oracle::under_test::{CoreUnderTest, Setup};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::{METHODS, healthpb, v3electionpb, v3lockpb};
 use prost::Message;
 
-use crate::core_under_test::{CoreUnderTest, Setup};
 use crate::input::{Input, put_piece};
 use crate::watchers::Watchers;
 
@@ -296,7 +296,7 @@ fn generate_history(seed: u64) -> Vec<u8> {
         let compaction = generator.compaction(&model);
         let operation = compaction.unwrap_or_else(|| generator.next(&model, &streams));
         // Requests that the model rejects are useful inputs too.
-        let _ = crate::response::of_model(&mut model, &operation);
+        let _ = kvorum_oracle::under_test::response::of_model(&mut model, &operation);
         if let Some((choice, piece)) = encode_operation(&operation) {
             bytes.push(choice);
             put_piece(&mut bytes, &piece);

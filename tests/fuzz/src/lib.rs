@@ -9,16 +9,6 @@
 //! The state store has no target: by design redb panics on corrupt pages, which libFuzzer finds within seconds. The
 //! tests of the storage crate cover a corrupt state store.
 
-// Shared with the model tests: the core with a log and a state store.
-#[path = "../../model/core_under_test.rs"]
-#[allow(dead_code, reason = "some items are used only by the model tests")]
-mod core_under_test;
-#[path = "../../model/disk.rs"]
-mod disk;
-#[path = "../../model/response.rs"]
-#[allow(dead_code, reason = "some items are used only by the model tests")]
-mod response;
-
 mod disk_image;
 mod gateway;
 mod grpc_framing;

@@ -1,8 +1,9 @@
-//! Runs every target on its seeds and on a fixed set of random variations of them.
+//! Runs every target on its seeds and on random variations of them.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use kvorum_oracle::generate::SeededRandom;
+use kvorum_test_support::{scaled, seed};
 
 use crate::{TARGETS, Target};
 
@@ -43,7 +44,7 @@ fn random_input(seeds: &[Vec<u8>], rng: &mut SeededRandom) -> Vec<u8> {
     input
 }
 
-fn run_target(name: &str, random_inputs: u32) {
+fn run_target(name: &str, random_inputs: u64) {
     let target = crate::find(name).expect("a target");
     let seeds = (target.seeds)();
     assert!(!seeds.is_empty(), "{name} has no seeds");
@@ -55,8 +56,8 @@ fn run_target(name: &str, random_inputs: u32) {
 
     run_input(target, &[]);
 
-    let mut rng = SeededRandom::new(1);
-    for _ in 0..random_inputs {
+    let mut rng = SeededRandom::new(seed());
+    for _ in 0..scaled(random_inputs) {
         let mut input = random_input(&seeds, &mut rng);
         input.truncate(target.input_bytes_max);
         run_input(target, &input);

@@ -6,12 +6,11 @@
 use std::{collections::HashMap, fmt::Debug};
 
 use kvorum_proto::{authpb, etcdserverpb as pb};
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
-use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Rpc};
-use kvorum_tests::scale::{scaled, seed_or};
 use prost::bytes::Bytes;
 use tonic::metadata::MetadataMap;
 
@@ -85,7 +84,7 @@ struct Generator {
 
 impl Generator {
     fn pick<T: Copy>(&mut self, choices: &[T]) -> T {
-        choices[usize::try_from(self.rng.below(choices.len() as u64)).expect("the value fits")]
+        choices[usize::try_from(self.rng.u64(..choices.len() as u64)).expect("the value fits")]
     }
 
     fn text(&mut self, choices: &[&str]) -> String {
@@ -98,7 +97,7 @@ impl Generator {
 
     /// A range end. Often empty, which selects a single key.
     fn end(&mut self) -> Bytes {
-        match self.rng.below(3) {
+        match self.rng.u64(..3) {
             0 => self.key(),
             _ => Bytes::new(),
         }
@@ -132,7 +131,7 @@ impl Generator {
 
     /// Mostly root, since most requests would otherwise be denied.
     fn caller(&mut self) -> Option<&'static str> {
-        match self.rng.below(8) {
+        match self.rng.u64(..8) {
             0 => None,
             1..=4 => Some("root"),
             _ => Some(self.pick(&USERS)),
@@ -192,9 +191,9 @@ impl Pair {
         let caller = generator.caller();
         let name = generator.text(&USERS);
         let role = generator.text(&ROLES);
-        match generator.rng.below(13) {
+        match generator.rng.u64(..13) {
             0 => {
-                let no_password = generator.rng.below(5) == 0;
+                let no_password = generator.rng.u64(..5) == 0;
                 let options = Some(authpb::UserAddOptions { no_password });
                 let password = generator.text(&PASSWORDS);
                 let add = pb::AuthUserAddRequest {
@@ -234,7 +233,7 @@ impl Pair {
                 self.call(caller, pb::AuthRoleAddRequest { name: role })
                     .await
             }
-            9 => match generator.rng.below(3) {
+            9 => match generator.rng.u64(..3) {
                 0 => self.call(caller, pb::AuthRoleDeleteRequest { role }).await,
                 1 => self.call(caller, pb::AuthRoleListRequest {}).await,
                 _ => self.call(caller, pb::AuthRoleGetRequest { role }).await,
@@ -251,7 +250,7 @@ impl Pair {
         generator: &mut Generator,
     ) {
         let (key, range_end) = generator.interval();
-        if generator.rng.below(3) == 0 {
+        if generator.rng.u64(..3) == 0 {
             let revoke = pb::AuthRoleRevokePermissionRequest {
                 role,
                 key,
@@ -260,7 +259,7 @@ impl Pair {
             return self.call(caller, revoke).await;
         }
 
-        let perm_type = i32::try_from(generator.rng.below(3)).expect("the value fits");
+        let perm_type = i32::try_from(generator.rng.u64(..3)).expect("the value fits");
         let perm = Some(authpb::Permission {
             perm_type,
             key,
@@ -275,7 +274,7 @@ impl Pair {
         let caller = generator.caller();
         let put = pb::PutRequest {
             key: generator.key(),
-            prev_kv: generator.rng.below(3) == 0,
+            prev_kv: generator.rng.u64(..3) == 0,
             ..Default::default()
         };
 
@@ -283,7 +282,7 @@ impl Pair {
         let range = pb::RangeRequest {
             key,
             range_end,
-            serializable: generator.rng.below(4) == 0,
+            serializable: generator.rng.u64(..4) == 0,
             ..Default::default()
         };
 
@@ -291,10 +290,10 @@ impl Pair {
         let delete = pb::DeleteRangeRequest {
             key,
             range_end,
-            prev_kv: generator.rng.below(3) == 0,
+            prev_kv: generator.rng.u64(..3) == 0,
         };
 
-        match generator.rng.below(4) {
+        match generator.rng.u64(..4) {
             0 => self.call(caller, put).await,
             1 => self.call(caller, range).await,
             2 => self.call(caller, delete).await,
@@ -321,7 +320,7 @@ impl Pair {
     }
 
     async fn step(&mut self, generator: &mut Generator) {
-        match generator.rng.below(20) {
+        match generator.rng.u64(..20) {
             0..=8 => self.manage(generator).await,
             9..=15 => self.use_keys(generator).await,
             16 | 17 => {
@@ -337,13 +336,13 @@ impl Pair {
                     self.log_in("root", password).await;
                 }
             }
-            _ if generator.rng.below(4) == 0 => {
+            _ if generator.rng.u64(..4) == 0 => {
                 let caller = generator.caller();
                 self.call(caller, pb::AuthDisableRequest {}).await;
             }
             _ => {
                 let caller = generator.caller();
-                let id = i64::try_from(generator.rng.below(1 << 40)).expect("the value fits") + 1;
+                let id = i64::try_from(generator.rng.u64(..1 << 40)).expect("the value fits") + 1;
                 self.call(caller, pb::LeaseGrantRequest { ttl: 600, id })
                     .await;
             }
@@ -376,9 +375,7 @@ async fn auth_responses_match_etcd() {
     let status = pair.etcd.rpc.call(pb::StatusRequest {}).await;
 
     let version = status.expect("no users yet").version;
-    let mut generator = Generator {
-        rng: Rng::new(seed_or(1)),
-    };
+    let mut generator = Generator { rng: seeded_rng() };
     let add = pb::AuthUserAddRequest {
         name: "root".to_owned(),
         password: PASSWORDS[0].to_owned(),

@@ -4,11 +4,11 @@
 use std::fs;
 use std::path::PathBuf;
 
+use kvorum_test_support::Rng;
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, write_private};
-use kvorum_tests::rng::Rng;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use rustix::process::Signal;
@@ -30,8 +30,10 @@ pub(super) fn new_host(dir: &TestDir, name: &str) -> Member {
 }
 
 pub(super) fn set_secret(host: &Member, seed: u64) {
-    let mut random = Rng::new(seed);
-    let secret = [(); 4].map(|()| format!("{:016x}", random.next())).concat();
+    let mut random = Rng::with_seed(seed);
+    let secret = [(); 4]
+        .map(|()| format!("{:016x}", random.u64(..)))
+        .concat();
     write_private(&path(host, "secret.new"), secret.as_bytes());
     fs::rename(path(host, "secret.new"), path(host, "secret")).expect("the directory is writable");
 }

@@ -8,18 +8,17 @@ use std::{
 };
 
 use kvorum_proto::{etcdserverpb as pb, mvccpb::KeyValue};
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{run_cli, succeeded, text};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
-use kvorum_tests::rng::Rng;
-use kvorum_tests::scale::scaled;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
 use super::load::{Load, LoadOptions};
-use super::{lock_cluster, seed};
+use super::lock_cluster;
 use crate::snapshot::content::range_all;
 
 /// Number of revisions to restore.
@@ -43,8 +42,8 @@ async fn restores_random_revisions_under_load() {
     let keys = BackupKeys::new(&dir);
     let flags = [&to, "--backup-interval=60s", &keys.member_flag()];
     let mut cluster = Cluster::start_with("backed-up", 3, &flags);
-    let mut random = seed();
-    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
+    let mut random = seeded_rng();
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
 
     // Nothing before the first snapshot can be restored.
     let is_verified = async || {
@@ -67,11 +66,11 @@ async fn restores_random_revisions_under_load() {
             break;
         }
 
-        load.progress(1 + random.below(200) as usize).await;
+        load.progress(1 + random.u64(..200) as usize).await;
         let sample = sample(&cluster).await;
 
         // Reservoir sampling: every sample is equally likely to be kept.
-        match random.below(round + 1) as usize {
+        match random.u64(..round + 1) as usize {
             _ if samples.len() < SAMPLES => samples.push(sample),
             slot if slot < SAMPLES => samples[slot] = sample,
             _ => {}
@@ -111,7 +110,7 @@ async fn sample(cluster: &Cluster) -> Sample {
 
 async fn disrupt(cluster: &mut Cluster, target: &Path, kind: u64, random: &mut Rng) {
     let leader = cluster.leader().await;
-    let other = (leader + 1 + random.below(2) as usize) % 3;
+    let other = (leader + 1 + random.u64(..2) as usize) % 3;
     match kind {
         0 => {
             let (revision, _) = sample(cluster).await;
@@ -119,7 +118,7 @@ async fn disrupt(cluster: &mut Cluster, target: &Path, kind: u64, random: &mut R
             wait_until_saved(cluster, target, revision).await;
             let compact = pb::CompactionRequest {
                 revision,
-                physical: random.below(2) == 0,
+                physical: random.u64(..2) == 0,
             };
             // Ignore errors: the compaction may have been applied and only its response lost.
             let _ = cluster.call(other, compact).await;

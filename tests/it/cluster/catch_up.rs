@@ -4,14 +4,14 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{scaled, seeded_rng};
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::LinkFaults;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::scaled;
 
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 use crate::support::compare::{op, put, txn};
 
 /// Puts in one transaction.
@@ -30,7 +30,10 @@ async fn lagging_member_catches_up_under_load() {
     let lagging = (leader + 1) % 3;
     cluster.kill(lagging);
 
-    let load = Load::start(cluster.running_urls(), LoadOptions::standard(seed().next()));
+    let load = Load::start(
+        cluster.running_urls(),
+        LoadOptions::standard(seeded_rng().u64(..)),
+    );
     // Far more than the 4 MiB that the leader keeps in memory.
     let rpc = cluster.rpc(leader).await;
     let value = "x".repeat(64 * 1024);

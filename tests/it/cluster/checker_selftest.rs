@@ -1,9 +1,10 @@
 //! Self-test of the checkers: they must detect an incorrect cluster.
 
+use kvorum_test_support::seeded_rng;
 use kvorum_tests::cluster::Cluster;
 
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn detects_split_brain() {
@@ -20,7 +21,7 @@ async fn detects_split_brain() {
     }
     let cluster = cluster.started();
 
-    let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(seeded_rng().u64(..)));
     load.progress(100).await;
 
     let history = load.stop().await;

@@ -10,8 +10,8 @@ use std::{
     time::{Duration, Instant},
 };
 
+use kvorum_test_support::scaled;
 use kvorum_tests::cluster::Cluster;
-use kvorum_tests::scale::scaled;
 use kvorum_tests::until::within_async;
 use tokio::{task::JoinHandle, time::sleep};
 

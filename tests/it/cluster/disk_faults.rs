@@ -1,14 +1,14 @@
 //! Disk errors and stalls on one member. The cluster must keep serving.
 
+use kvorum_test_support::{scaled, seeded_rng};
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
-use kvorum_tests::scale::scaled;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
 use super::strace::{self, StraceGuard};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 
 /// Last log message of a member whose disk has failed.
 const DISK_FAILURE_LOG: &str = "disk failure; stopping";
@@ -25,13 +25,13 @@ async fn failed_sync_stops_only_that_member() {
     // Fail one sync while serving, one during startup, and a later one. A longer run continues from there.
     let counts = [1, 2].into_iter().chain(7..7 + scaled(1));
 
-    let mut random = seed();
+    let mut random = seeded_rng();
     let mut cluster = Cluster::start("failing-syncs", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
     let mut exits = ExitCounts::default();
     for count in counts {
         let leader = cluster.wait_for_stable_leader().await;
-        let victim = match random.below(2) {
+        let victim = match random.u64(..2) {
             0 => leader,
             _ => (leader + 1) % 3,
         };
@@ -98,9 +98,9 @@ impl ExitCounts {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stalled_leader_is_replaced_and_recovers() {
     let _guard = lock_cluster().await;
-    let mut random = seed();
+    let mut random = seeded_rng();
     let cluster = Cluster::start("frozen-disk", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
     let mut outages = LatencyStats::default();
 
     for _ in 0..scaled(2) {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::seeded_rng;
 use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::proxy::MemberIndex;
 use kvorum_tests::rpc::Rpc;
@@ -10,14 +11,14 @@ use kvorum_tests::until::{WAIT_TIMEOUT, outlive_ttl};
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 use crate::support::compare::{assert_rejected, get, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn move_leader_transfers_leadership() {
     let _guard = lock_cluster().await;
     let cluster = Cluster::start("move-leader", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(seeded_rng().u64(..)));
     for _ in 0..5 {
         let leader = cluster.wait_for_stable_leader().await;
         let transferee = (leader + 1) % 3;

@@ -1,21 +1,21 @@
 //! Members that are stopped normally: the leader first transfers leadership, and clients notice nothing.
 
+use kvorum_test_support::{scaled, seeded_rng};
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
-use kvorum_tests::scale::scaled;
 
 use super::latency::LatencyStats;
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 use crate::client_libraries;
 use crate::support::background_client::BackgroundClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopping_leader_transfers_leadership() {
     let _guard = lock_cluster().await;
-    let mut random = seed();
+    let mut random = seeded_rng();
     let mut cluster = Cluster::start("handover", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
     let mut gaps = LatencyStats::default();
 
     for _ in 0..3 {

@@ -3,18 +3,17 @@
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::{Cluster, call, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::MemberIndex;
-use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::scaled;
 use kvorum_tests::until::until_async;
 use tonic::Code;
 
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 use crate::support::compare::{get, put};
 
 /// Both kvorum and etcd log this word when a member learns of its removal.
@@ -24,9 +23,9 @@ const REMOVED: &str = "removed";
 async fn grows_and_shrinks_under_load() {
     let _guard = lock_cluster().await;
     let cycles = scaled(1);
-    let mut random = seed();
+    let mut random = seeded_rng();
     let mut cluster = Cluster::start("membership", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
 
     for _ in 0..cycles {
         // With this flag, new kvorum learners request their own promotion.
@@ -110,7 +109,7 @@ async fn shrink(cluster: &mut Cluster, load: &Load, count: usize, random: &mut R
     while cluster.running().len() > count {
         cluster.wait_for_stable_leader().await;
         let running = cluster.running();
-        let victim = running[random.below(running.len() as u64) as usize];
+        let victim = running[random.u64(..running.len() as u64) as usize];
         let through = *running
             .iter()
             .find(|index| **index != victim)

@@ -27,8 +27,6 @@ mod self_replacement;
 pub(crate) mod strace;
 
 use kvorum_chaos::{history_check, load};
-use kvorum_tests::rng::Rng;
-use kvorum_tests::scale::seed_or;
 use tokio::sync::{Mutex, MutexGuard};
 
 /// Serializes the tests that keep a cluster under load. Hold the guard for the whole test.
@@ -42,9 +40,4 @@ pub(crate) async fn lock_cluster() -> MutexGuard<'static, ()> {
 
     static RUNNING: Mutex<()> = Mutex::const_new(());
     RUNNING.lock().await
-}
-
-/// Returns the random generator for a test.
-fn seed() -> Rng {
-    Rng::new(seed_or(1))
 }

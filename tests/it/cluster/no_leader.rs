@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::scaled;
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
-use kvorum_tests::scale::scaled;
 use tonic::Code;
 
 use super::lock_cluster;

@@ -10,9 +10,9 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::scaled;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::scaled;
 use kvorum_tests::until::until_async;
 
 use super::latency::LatencyStats;

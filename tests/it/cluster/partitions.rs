@@ -2,13 +2,14 @@
 
 use std::time::Duration;
 
+use kvorum_test_support::seeded_rng;
 use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::member::Member;
 use kvorum_tests::proxy::LinkFaults;
 use tokio::time::sleep;
 
 use super::load::{Load, LoadOptions};
-use super::{history_check, lock_cluster, seed};
+use super::{history_check, lock_cluster};
 use crate::support::compare::{get, put};
 
 /// Longer than any randomized election timeout with default settings.
@@ -54,7 +55,7 @@ async fn isolated_leader_serves_no_linearizable_read() {
 async fn rejoining_follower_does_not_disrupt_leader() {
     let _guard = lock_cluster().await;
     let cluster = Cluster::start("cut-off", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(seed().next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(seeded_rng().u64(..)));
 
     // Cut both directions, then inbound only, then outbound only.
     for cut in 0..3 {
@@ -117,9 +118,9 @@ async fn leader_survives_cut(cluster: &Cluster, load: &Load, cut: usize) -> bool
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reset_and_slow_links_preserve_consistency() {
     let _guard = lock_cluster().await;
-    let mut random = seed();
+    let mut random = seeded_rng();
     let cluster = Cluster::start("bad-links", 3);
-    let load = Load::start(cluster.urls(), LoadOptions::standard(random.next()));
+    let load = Load::start(cluster.urls(), LoadOptions::standard(random.u64(..)));
     load.progress(50).await;
 
     let leader = cluster.leader().await;
@@ -127,7 +128,7 @@ async fn reset_and_slow_links_preserve_consistency() {
     for _ in 0..10 {
         cluster.net.reset(leader, other);
         cluster.net.reset(leader, third);
-        sleep(Duration::from_millis(random.below(200))).await;
+        sleep(Duration::from_millis(random.u64(..200))).await;
     }
     load.progress(30).await;
 

@@ -8,10 +8,10 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, seeded_rng};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Duplex;
-use kvorum_tests::scale::seed_or;
 use serde_json::{Map, Value, json};
 
 use super::{Browser, PASSWORD, member_with_login, setup_code};
@@ -55,20 +55,8 @@ const METRIC_ROUTES: [&str; 11] = [
     "members/processes",
 ];
 
-/// Seeded random numbers.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % bound as u64) as usize
-    }
-
-    fn choose<'a, T>(&mut self, choices: &'a [T]) -> &'a T {
-        &choices[self.below(choices.len())]
-    }
+fn choose<'a, T>(rng: &mut Rng, choices: &'a [T]) -> &'a T {
+    &choices[rng.usize(..choices.len())]
 }
 
 /// Generates a value that matches a schema, or occasionally null.
@@ -78,18 +66,18 @@ fn generate_value(document: &Value, schema: &Value, rng: &mut Rng) -> Value {
         return generate_value(document, schema.expect("the reference resolves"), rng);
     }
     if let Some(choices) = schema["oneOf"].as_array() {
-        return generate_value(document, rng.choose(choices), rng);
+        return generate_value(document, choose(rng, choices), rng);
     }
     if let Some(choices) = schema["enum"].as_array() {
-        return rng.choose(choices).clone();
+        return choose(rng, choices).clone();
     }
 
     let kind = match &schema["type"] {
-        Value::Array(kinds) => rng.choose(kinds).as_str(),
+        Value::Array(kinds) => choose(rng, kinds).as_str(),
         kind => kind.as_str(),
     };
     match kind {
-        _ if rng.below(40) == 0 => Value::Null,
+        _ if rng.usize(..40) == 0 => Value::Null,
         Some("object") => {
             let is_grant = schema["properties"]["ttl_s"].is_object();
             let fields = schema["properties"].as_object().into_iter().flatten();
@@ -97,20 +85,20 @@ fn generate_value(document: &Value, schema: &Value, rng: &mut Rng) -> Value {
                 // A lease must not expire during the test, since the two members would see that at different times.
                 "ttl_s" => (name.clone(), json!(99_999)),
                 // Without an ID, each member would choose a different one for a new lease.
-                "id" if is_grant => (name.clone(), json!(rng.choose(&[LEASE, "1"]))),
+                "id" if is_grant => (name.clone(), json!(choose(rng, &[LEASE, "1"]))),
                 _ => (name.clone(), generate_value(document, schema, rng)),
             });
             fields.collect::<Map<_, _>>().into()
         }
-        Some("array") => (0..rng.below(3))
+        Some("array") => (0..rng.usize(..3))
             .map(|_| generate_value(document, &schema["items"], rng))
             .collect(),
-        Some("integer") => json!(rng.choose(&NUMBERS)),
-        Some("boolean") => json!(rng.below(2) == 0),
+        Some("integer") => json!(choose(rng, &NUMBERS)),
+        Some("boolean") => json!(rng.usize(..2) == 0),
         Some("null") => Value::Null,
-        _ if schema["pattern"].is_string() => json!(rng.choose(&IDS)),
-        _ if schema["format"] == "byte" => json!(URL_SAFE_NO_PAD.encode(rng.choose(&TEXTS))),
-        _ => json!(rng.choose(&TEXTS)),
+        _ if schema["pattern"].is_string() => json!(choose(rng, &IDS)),
+        _ if schema["format"] == "byte" => json!(URL_SAFE_NO_PAD.encode(choose(rng, &TEXTS))),
+        _ => json!(choose(rng, &TEXTS)),
     }
 }
 
@@ -123,16 +111,16 @@ fn generate_call(document: &Value, rng: &mut Rng) -> [String; 3] {
     });
     let is_included = |path: &str| !EXCLUDED_ROUTES.iter().any(|part| path.contains(part));
     let routes: Vec<_> = routes.filter(|(path, ..)| is_included(path)).collect();
-    let (path, method, operation) = *rng.choose(&routes);
+    let (path, method, operation) = *choose(rng, &routes);
 
     // Root-only routes deny other users regardless of the input, so call them less often.
-    if operation["description"] == "Requires the root role." && rng.below(8) > 0 {
+    if operation["description"] == "Requires the root role." && rng.usize(..8) > 0 {
         return generate_call(document, rng);
     }
 
     let mut target = format!("{path}?");
     for parameter in operation["parameters"].as_array().into_iter().flatten() {
-        let is_sent = parameter["required"] == true || rng.below(4) == 0;
+        let is_sent = parameter["required"] == true || rng.usize(..4) == 0;
         if parameter["in"] == "query" && is_sent {
             let value = generate_value(document, &parameter["schema"], rng);
             let text = value.as_str().map_or(value.to_string(), str::to_owned);
@@ -147,7 +135,7 @@ fn generate_call(document: &Value, rng: &mut Rng) -> [String; 3] {
         Some(schema) => generate_value(document, schema, rng).to_string(),
         // An import file, whose dry-run comparison could reveal stored data.
         None => {
-            let [key, value] = [(); 2].map(|()| URL_SAFE_NO_PAD.encode(rng.choose(&TEXTS)));
+            let [key, value] = [(); 2].map(|()| URL_SAFE_NO_PAD.encode(choose(rng, &TEXTS)));
             json!({"key": key, "value": value}).to_string()
         }
     };
@@ -340,7 +328,7 @@ async fn random_calls_respect_roles() {
     ];
     let document = members[0].root.get("/admin/v1/openapi.json").body;
     let before = members.each_mut().map(SeededConsole::state);
-    let mut rng = Rng(seed_or(0x9E37_79B9_7F4A_7C15).max(1));
+    let mut rng = seeded_rng();
 
     // The last one may write the hidden keys, but not read them.
     for user in ["", "nil", "eve", "bob", "writer"] {

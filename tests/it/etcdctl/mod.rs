@@ -318,20 +318,12 @@ impl Shell {
             self.run(change, "");
         }
 
-        let mut text = String::new();
-        for _ in 0..lines {
-            match printed.recv_timeout(Duration::from_secs(30)) {
-                Ok(line) => text.push_str(&line),
-                Err(_) => {
-                    text.push_str("(timed out)");
-                    break;
-                }
-            }
-            text.push('\n');
-        }
-
+        let next_line = || printed.recv_timeout(Duration::from_secs(30)).ok();
+        let received: Vec<String> = std::iter::from_fn(next_line).take(lines).collect();
         child.kill().expect("the child can be killed");
         child.wait().expect("the child can be reaped");
-        self.normalizer.normalize(&text)
+
+        assert_eq!(received.len(), lines, "`{args}` printed only {received:?}");
+        self.normalizer.normalize(&(received.join("\n") + "\n"))
     }
 }

@@ -2,11 +2,10 @@
 //! No member may exceed the limit, neither while serving them nor when it replays its log, and other clients are served.
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Duplex;
-use kvorum_tests::scale::scaled;
 use pb::request_op::Request;
 use tokio::task::JoinSet;
 
@@ -17,9 +16,9 @@ use crate::support::compare::{get, op, put, range, txn};
 
 /// Returns a transaction that repeats one expensive operation, and its description.
 fn hostile_txn(random: &mut Rng) -> (pb::TxnRequest, String) {
-    let prefix = ["small", "large", ""][random.below(3) as usize];
+    let prefix = ["small", "large", ""][random.u64(..3) as usize];
     let all = range(&format!("{prefix}/"), &format!("{prefix}~"));
-    let (kind, width) = (random.below(5), 1 << random.below(7));
+    let (kind, width) = (random.u64(..5), 1 << random.u64(..7));
     let mut inner = pb::TxnRequest::default();
 
     for n in 0..width {
@@ -51,7 +50,7 @@ fn hostile_txn(random: &mut Rng) -> (pb::TxnRequest, String) {
     let copies = if [1, 4].contains(&kind) {
         1
     } else {
-        1 << random.below(7)
+        1 << random.u64(..7)
     };
     let nested = pb::RequestOp {
         request: Some(Request::RequestTxn(inner)),
@@ -66,7 +65,7 @@ async fn expensive_transactions_keep_all_members_within_the_limit() {
     let other = cluster.rpc(0).await;
     fill(&other).await;
 
-    let mut random = Rng::new(scaled(1));
+    let mut random = seeded_rng();
     for round in 0..scaled(8) {
         let (mut calls, mut descriptions) = (JoinSet::new(), Vec::new());
         for member in 0..3 {
@@ -86,7 +85,7 @@ async fn expensive_transactions_keep_all_members_within_the_limit() {
             cluster.admin(0, put("other", "served")).await;
         } else {
             let member = &cluster.members[round as usize % 3];
-            run_mix(member.address(), random.split(round)).await;
+            run_mix(member.address(), random.fork()).await;
         }
         calls.join_all().await;
         assert_within_limit(&cluster, &format!("after {descriptions:?}"));

@@ -6,10 +6,9 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::cluster::Cluster;
-use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::{Call, Duplex, Rpc};
-use kvorum_tests::scale::{scaled, seed_or};
 use kvorum_tests::until::{until, until_async};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
@@ -103,10 +102,10 @@ async fn work(rpc: Rpc, mut random: Rng, mib: u64) {
     };
 
     for _ in 0..3 {
-        match random.below(6) {
+        match random.u64(..6) {
             0 => {
                 // A limited range reads one more key, to see if there are more.
-                let request = large(1 + random.below(mib - 1));
+                let request = large(1 + random.u64(..mib - 1));
                 let listed = served(&rpc, request.clone()).await;
                 assert_eq!(listed.kvs.len() as i64, request.limit);
             }
@@ -126,12 +125,12 @@ async fn work(rpc: Rpc, mut random: Rng, mib: u64) {
 
 /// Runs one mix on a member of a filled cluster. The requests of its clients fit one at a time, but not together.
 pub(super) async fn run_mix(member: SocketAddr, mut random: Rng) {
-    let watcher_mib = 1 + random.below(MIX_MIB - 4);
-    let key = format!("watched/{}", random.next());
+    let watcher_mib = 1 + random.u64(..MIX_MIB - 4);
+    let key = format!("watched/{}", random.u64(..));
     let mut clients = JoinSet::new();
     for client in 0..12 {
         let rpc = connect(member, client).await;
-        clients.spawn(work(rpc, random.split(client), MIX_MIB - watcher_mib));
+        clients.spawn(work(rpc, random.fork(), MIX_MIB - watcher_mib));
     }
 
     let streams = watch_all(member, watcher_mib * WATCHING_CLIENTS_PER_MIB, &key).await;
@@ -179,9 +178,9 @@ async fn work_that_fits_is_served() {
     fill(&cluster.rpc(0).await).await;
     let address = |index: u64| cluster.members[index as usize % 3].address();
 
-    let random = Rng::new(seed_or(1));
+    let mut random = seeded_rng();
     for round in 0..scaled(3) {
-        run_mix(address(round), random.split(round)).await;
+        run_mix(address(round), random.fork()).await;
         assert_within_limit(&cluster, &format!("after mix {round}"));
     }
 

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Duplex, Rpc};
-use kvorum_tests::scale::scaled;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 

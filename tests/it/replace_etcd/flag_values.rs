@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::process::Command;
 
+use kvorum_test_support::scaled;
 use kvorum_tests::process::{Process, TestDir, free_ports};
 use kvorum_tests::reference;
-use kvorum_tests::scale::scaled;
 
 use super::{flags, link_as_etcd};
 

@@ -5,11 +5,11 @@ use std::path::Path;
 
 use kvorum_etcd_files::bbolt::SnapshotItem;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::scaled;
 
 use super::content::{hash_kv, leases, put_bytes, range_all, write_many, write_mixed};
 use super::{etcdctl, read, run_tool, save};

@@ -4,9 +4,9 @@ use std::fs;
 use std::path::Path;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::scale::{scaled, seed_or};
 
 use crate::support::compare::{op, put, txn};
 
@@ -29,16 +29,8 @@ async fn fill(member: &mut Member) {
     member.stop();
 }
 
-/// Xorshift.
-fn next(rng: &mut u64, end: usize) -> usize {
-    *rng ^= *rng << 13;
-    *rng ^= *rng >> 7;
-    *rng ^= *rng << 17;
-    usize::try_from(*rng % end as u64).expect("the value fits")
-}
-
 /// Corrupts a few bytes in used pages, favoring the file and page headers.
-fn corrupt(bytes: &mut [u8], rng: &mut u64) {
+fn corrupt(bytes: &mut [u8], rng: &mut Rng) {
     let used: Vec<usize> = (0..bytes.len() / PAGE_BYTES)
         .filter(|page| {
             bytes[page * PAGE_BYTES..][..PAGE_BYTES]
@@ -46,13 +38,13 @@ fn corrupt(bytes: &mut [u8], rng: &mut u64) {
                 .any(|byte| *byte != 0)
         })
         .collect();
-    for _ in 0..[1, 1, 4, 40][next(rng, 4)] {
-        let at = match next(rng, 5) {
-            0 => next(rng, 512),
-            1 | 2 => used[next(rng, used.len())] * PAGE_BYTES + next(rng, 64),
-            _ => used[next(rng, used.len())] * PAGE_BYTES + next(rng, PAGE_BYTES),
+    for _ in 0..[1, 1, 4, 40][rng.usize(..4)] {
+        let at = match rng.usize(..5) {
+            0 => rng.usize(..512),
+            1 | 2 => used[rng.usize(..used.len())] * PAGE_BYTES + rng.usize(..64),
+            _ => used[rng.usize(..used.len())] * PAGE_BYTES + rng.usize(..PAGE_BYTES),
         };
-        bytes[at] ^= [1, 2, 16, 64, 128, 255][next(rng, 6)];
+        bytes[at] ^= [1, 2, 16, 64, 128, 255][rng.usize(..6)];
     }
 }
 
@@ -75,7 +67,7 @@ fn copy(from: &Path, to: &Path) {
 #[tokio::test]
 async fn corruption_never_causes_raw_panic() {
     let starts = scaled(60);
-    let mut rng = seed_or(0x5eed).max(1);
+    let mut rng = seeded_rng();
     let dir = TestDir::new("damaged-state");
     let mut member = Member::plain(&dir);
     fill(&mut member).await;

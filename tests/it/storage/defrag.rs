@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::scaled;
 use kvorum_tests::until::{until, within_async};
 
 use crate::support::compare::{get, put};

@@ -1,8 +1,8 @@
 //! What a site says about itself is true. `cargo xtask chaos --statements` runs all scenarios.
 
 use kvorum_chaos::statements::{self, Options};
+use kvorum_test_support::seed;
 use kvorum_tests::process::{TestDir, kvorum_bin};
-use kvorum_tests::scale::seed_or;
 
 /// These scenarios are short, and need neither privileges nor tools.
 #[test]
@@ -14,7 +14,7 @@ fn quick_scenarios_have_no_false_or_missing_statement() {
         binary: kvorum_bin(),
         dir: dir.path().to_owned(),
         scenarios: scenarios.map(str::to_owned).to_vec(),
-        seed: seed_or(1),
+        seed: seed(),
         duration: None,
         parallel: 3,
     });

@@ -12,10 +12,10 @@ mod write;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::scaled;
 use tokio::sync::oneshot;
 
 use collect::Collected;

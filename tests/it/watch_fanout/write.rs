@@ -2,9 +2,8 @@
 
 use std::time::Duration;
 
-use kvorum_tests::rng::Rng;
+use kvorum_test_support::{Rng, seed};
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::scale::seed_or;
 use tokio::time::Instant;
 use tonic::Status;
 
@@ -36,7 +35,7 @@ pub(super) async fn load(rpc: Rpc, duration: Duration) -> Result<Acknowledged, S
 }
 
 async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, Status> {
-    let mut random = Rng::new(seed_or(7)).split(number);
+    let mut random = Rng::with_seed(seed() ^ number << 32);
     let mut acknowledged = Acknowledged::new();
 
     // Each writer has a fixed rate and catches up if it falls behind.
@@ -57,11 +56,11 @@ async fn write(rpc: Rpc, number: u64, until: Instant) -> Result<Acknowledged, St
 }
 
 fn random_changes(random: &mut Rng, write_id: u64) -> Vec<Change> {
-    let kind = random.below(100);
+    let kind = random.u64(..100);
     let count = if kind < 5 { 3 } else { 1 };
     let mut changes: Vec<Change> = Vec::with_capacity(count);
     while changes.len() < count {
-        let key = random.below((GROUPS * KEYS_PER_GROUP) as u64) as u16;
+        let key = random.u64(..(GROUPS * KEYS_PER_GROUP) as u64) as u16;
         if changes.iter().all(|change| change.key != key) {
             let deleted = (5..12).contains(&kind);
             changes.push(Change {

@@ -1,5 +1,8 @@
 //! Random numbers from a seed, by the SplitMix64 algorithm (Steele, Lea, Flood: Fast splittable pseudorandom number
 //! generators, 2014).
+//!
+//! The simulator's recorded seeds depend on this exact sequence, which an update of a library could change. Tests that
+//! share no code with the simulator use `fastrand`.
 
 /// A deterministic random number generator.
 #[derive(Clone, Debug)]

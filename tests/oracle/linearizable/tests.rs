@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_test_support::seeds;
 
 use super::{CheckResult, check};
 use crate::generate::SeededRandom;
@@ -177,7 +178,7 @@ fn random(seed: u64) -> Vec<Call> {
 
 #[test]
 fn random_histories_pass_until_corrupted() {
-    for seed in 0..50 {
+    for seed in seeds(50) {
         let mut calls = random(seed);
         assert!(is_linearizable(&calls), "seed {seed}");
         let last = calls.iter().map(|call| call.returned).max().unwrap_or(0);

@@ -1,9 +1,10 @@
 //! Tests of the simulator itself: equal seeds must give equal runs, and the mutants must be detected.
 
+use std::ops::Range;
 use std::process::Command;
 
 use kvorum_sim::{Mutant, Profile, SimRequest, SimResult, run};
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::{scaled, seed, seeds};
 
 fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
     SimRequest {
@@ -18,7 +19,7 @@ fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
 fn same_seed_gives_same_run() {
     for (_, profile) in Profile::ALL {
         // Every fourth seed has an arbiter.
-        for seed in 4..4 + scaled(1) {
+        for seed in seeds(1).map(|seed| 4 * seed) {
             let first = run(params(seed, 600, profile), false);
             let second = run(params(seed, 600, profile), false);
             assert_eq!(
@@ -56,7 +57,7 @@ fn no_violations_without_mutant() {
         if profile == Profile::Duplicates {
             continue;
         }
-        for seed in 1..=scaled(3) {
+        for seed in seeds(3) {
             let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
             assert_eq!(violation, None, "{} seed {seed}", profile.name());
         }
@@ -65,8 +66,8 @@ fn no_violations_without_mutant() {
 
 #[test]
 fn formation_is_safe_and_its_mutants_are_found() {
-    let first_violation = |mutant, seeds| {
-        (1..=seeds).find_map(|seed| {
+    let first_violation = |mutant, mut seeds: Range<u64>| {
+        seeds.find_map(|seed| {
             let request = SimRequest {
                 mutant,
                 ..params(seed, 3_000, Profile::Formation)
@@ -75,35 +76,21 @@ fn formation_is_safe_and_its_mutants_are_found() {
         })
     };
 
-    assert_eq!(first_violation(None, scaled(500)), None);
+    assert_eq!(first_violation(None, seeds(500)), None);
     for mutant in Mutant::FORMATION
         .into_iter()
         .chain([Mutant::ReplacedWhileConnected])
     {
-        let found = first_violation(Some(mutant), 5_000);
+        let found = first_violation(Some(mutant), 1..5_001);
         eprintln!("{}: {found:?}", mutant.name());
         assert!(found.is_some(), "{} was not found", mutant.name());
     }
 }
 
-/// Returns a number that identifies the content of the checked-out commit, or 1 outside a Git repository.
-fn seed_of_commit() -> u64 {
-    let mut git = Command::new("git");
-    git.args(["rev-parse", "HEAD^{tree}"]);
-    let output = git.output().ok().filter(|output| output.status.success());
-
-    output.map_or(1, |output| {
-        let digits = String::from_utf8_lossy(&output.stdout[..8]);
-        u64::from_str_radix(&digits, 16).expect("an object name is hexadecimal")
-    })
-}
-
-/// Every commit tries other seeds, and the same ones in each run. A failure prints the command that reproduces it.
+/// The step `seeds` gives every commit other seeds. A failure prints the command that reproduces it.
 #[test]
 #[ignore = "slow tier"]
 fn no_violations_with_fresh_seeds() {
-    let first = seed_or(seed_of_commit());
-
     for profile in [
         Profile::Logs,
         Profile::Reverts,
@@ -111,7 +98,7 @@ fn no_violations_with_fresh_seeds() {
         Profile::Members,
         Profile::Partitions,
     ] {
-        for seed in first..first + scaled(3) {
+        for seed in seeds(3) {
             let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
             let command = format!(
                 "cargo xtask sim --seed {seed} --ops 1000 --profile {}",
@@ -127,7 +114,7 @@ fn no_violations_with_fresh_seeds() {
 fn no_violations_with_arbiter() {
     let profiles = Profile::ALL.into_iter().map(|(_, profile)| profile);
     for profile in profiles.filter(|profile| *profile != Profile::Duplicates) {
-        for seed in (1..=scaled(2)).map(|n| 4 * n) {
+        for seed in seeds(2).map(|seed| 4 * seed) {
             let SimResult { violation, .. } = run(params(seed, 1_000, profile), false);
             assert_eq!(violation, None, "{} seed {seed}", profile.name());
         }
@@ -150,6 +137,7 @@ fn upgrades_raise_the_level_and_stop_outdated_builds() {
 fn long_runs_have_no_violations() {
     let mut simulator = Command::new(env!("CARGO_BIN_EXE_kvorum-sim"));
     simulator.args(["--ops", "10000", "--seeds", &scaled(100).to_string()]);
+    simulator.args(["--from", &seed().to_string()]);
     assert!(simulator.status().expect("the simulator starts").success());
 }
 

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use kvorum_test_support::Rng;
 use tokio::{
     io::{AsyncReadExt as _, AsyncWriteExt as _},
     net::{
@@ -25,8 +26,6 @@ use tokio::{
     task::spawn_blocking,
     time::{Instant, sleep, sleep_until},
 };
-
-use crate::rng::Rng;
 
 /// A member's index in its cluster.
 pub type MemberIndex = usize;
@@ -254,7 +253,7 @@ async fn forward_one_way(
     let (queue, mut due) = mpsc::channel::<(Instant, Vec<u8>)>(256);
     let mut reading_links = links.clone();
     let reading = async move {
-        let mut jitter = Rng::new(direction.0 as u64 * 64 + direction.1 as u64);
+        let mut jitter = Rng::with_seed(direction.0 as u64 * 64 + direction.1 as u64);
         let mut buffer = vec![0; 16 * 1024];
         while wait_unblocked(&mut reading_links, direction).await.is_ok() {
             let Ok(len @ 1..) = read.read(&mut buffer).await else {
@@ -304,7 +303,7 @@ async fn wait_unblocked(
 /// Returns a random duration up to `max`.
 fn random_duration(max: Duration, random: &mut Rng) -> Duration {
     let micros = u64::try_from(max.as_micros()).unwrap_or(u64::MAX - 1);
-    Duration::from_micros(random.below(micros + 1))
+    Duration::from_micros(random.u64(..micros + 1))
 }
 
 #[cfg(test)]

@@ -175,13 +175,15 @@ fn read(path: &Path) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use kvorum_pki::secret_files;
+    use kvorum_test_support::TempDir;
 
     use super::*;
     use crate::config;
 
     #[test]
     fn saved_address_is_used_until_overridden() {
-        let dir = std::env::temp_dir().join(format!("kvorum-remembered-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("remembered");
         let pki = dir.join(PKI);
         std::fs::create_dir_all(&dir).expect("write");
         secret_files::create_dir(&pki).expect("write");
@@ -242,6 +244,5 @@ mod tests {
 
         secret_files::remove(&pki, SAVED_ADDRESS_FILE).expect("owned by this test");
         assert_eq!(read(&[]), (None, None));
-        let _ = std::fs::remove_dir_all(&dir);
     }
 }

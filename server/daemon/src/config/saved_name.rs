@@ -69,12 +69,15 @@ pub(super) fn host_name() -> Option<String> {
 mod tests {
     use std::fs;
 
+    use kvorum_test_support::TempDir;
+
     use super::*;
     use crate::config;
 
     #[test]
     fn name_defaults_to_saved_then_host_name() {
-        let dir = std::env::temp_dir().join(format!("kvorum-saved-name-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("saved-name");
         fs::create_dir_all(&dir).expect("write");
         let read = |more: &[(&'static str, &str)]| {
             let data_dir = (catalog::DATA_DIR, dir.display().to_string());
@@ -103,6 +106,5 @@ mod tests {
         fs::write(dir.join(IDENTITY), r#"{"name":"edge-7"}"#).expect("write");
         assert_eq!(read(&[]), "edge-7");
         assert_eq!(read(&[(catalog::NAME, "b")]), "b");
-        let _ = fs::remove_dir_all(&dir);
     }
 }

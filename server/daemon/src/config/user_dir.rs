@@ -76,11 +76,14 @@ fn select(candidates: &[PathBuf], system_dir: &Path, selection: Selection) -> Op
 mod tests {
     use std::fs;
 
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     #[test]
     fn never_selects_new_directory_beside_existing_one() {
-        let root = std::env::temp_dir().join(format!("kvorum-user-dir-{}", std::process::id()));
+        let temp = TempDir::new();
+        let root = temp.join("user-dir");
         let environment = [
             (OsString::from("HOME"), root.join("home").into_os_string()),
             ("XDG_STATE_HOME".into(), root.join("xdg").into_os_string()),
@@ -105,6 +108,5 @@ mod tests {
         assert_eq!(selected(Selection::ExistingOrNew), Some(used));
 
         assert!(candidates(&[("HOME".into(), "relative".into())]).is_empty());
-        let _ = fs::remove_dir_all(&root);
     }
 }

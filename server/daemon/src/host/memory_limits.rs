@@ -170,27 +170,18 @@ fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
-    struct Root(PathBuf);
-
-    impl Root {
-        fn new(name: &str, files: &[(&str, &str)]) -> Self {
-            let name = format!("kvorum-memory-{}-{name}", std::process::id());
-            let root = std::env::temp_dir().join(name);
-            for (file, content) in files {
-                let file = root.join(file);
-                fs::create_dir_all(file.parent().expect("has a parent")).expect("writable");
-                fs::write(file, content).expect("writable");
-            }
-            Self(root)
+    fn root_with(files: &[(&str, &str)]) -> TempDir {
+        let root = TempDir::new();
+        for (file, content) in files {
+            let file = root.join(file);
+            fs::create_dir_all(file.parent().expect("has a parent")).expect("writable");
+            fs::write(file, content).expect("writable");
         }
-    }
-
-    impl Drop for Root {
-        fn drop(&mut self) {
-            let _ = fs::remove_dir_all(&self.0);
-        }
+        root
     }
 
     #[test]
@@ -200,9 +191,9 @@ mod tests {
             ("a/memory.high", "800\n"),
             ("memory.max", "900\n"),
         ];
-        let root = Root::new("second", &files);
-        assert_eq!(cgroup_limit(&root.0, "0::/a/b\n"), Some(800));
-        assert_eq!(cgroup_limit(&root.0, "0::/elsewhere\n"), Some(900));
+        let root = root_with(&files);
+        assert_eq!(cgroup_limit(root.path(), "0::/a/b\n"), Some(800));
+        assert_eq!(cgroup_limit(root.path(), "0::/elsewhere\n"), Some(900));
     }
 
     #[test]
@@ -211,11 +202,11 @@ mod tests {
             ("memory/pod/memory.limit_in_bytes", "700\n"),
             ("memory/memory.limit_in_bytes", "9223372036854771712\n"),
         ];
-        let root = Root::new("first", &files);
+        let root = root_with(&files);
         let groups = "3:cpu,cpuacct:/\n4:memory:/pod\n0::/\n";
-        assert_eq!(cgroup_limit(&root.0, groups), Some(700));
-        assert_eq!(cgroup_limit(&root.0, "4:memory:/other\n"), None);
-        assert_eq!(cgroup_limit(&root.0, ""), None);
+        assert_eq!(cgroup_limit(root.path(), groups), Some(700));
+        assert_eq!(cgroup_limit(root.path(), "4:memory:/other\n"), None);
+        assert_eq!(cgroup_limit(root.path(), ""), None);
     }
 
     #[test]

@@ -38,6 +38,3 @@ pub use state_store::{
     StateStoreOptions, StateView, catch_panic, panic_as_corruption, salvage,
 };
 pub use verify::{ScrubStats, ScrubStep, Scrubber, VerifyReport, verify, verify_disks};
-
-#[cfg(test)]
-mod tests;

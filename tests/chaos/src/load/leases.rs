@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_oracle::history::{Call, Request};
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::rng::Rng;
+use kvorum_test_support::Rng;
 use kvorum_tests::rpc::Rpc;
 use tokio::time::timeout;
 
@@ -63,14 +63,14 @@ async fn run_lease(shared: &LoadState, id: i64, random: &mut Rng) -> Option<Leas
     };
     let request = Request::Put(leased);
     let put_result = super::record(shared, &rpc, request, &mut record.calls).await;
-    let renewals = random.below(6);
+    let renewals = random.u64(..6);
     for _ in 0..renewals {
         if shared.stopped() || put_result.is_err() {
             break;
         }
 
         shared
-            .sleep(Duration::from_millis(300 + random.below(400)))
+            .sleep(Duration::from_millis(300 + random.u64(..400)))
             .await;
 
         // Renew through a random member, since all must support it.

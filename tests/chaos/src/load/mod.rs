@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use kvorum_oracle::history::{Call, Reply, Request};
 use kvorum_oracle::watch_guarantees::WatcherLog;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::rng::Rng;
+use kvorum_test_support::Rng;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::until_async;
 use rustls::ClientConfig;
@@ -112,7 +112,7 @@ impl LoadState {
     /// Connects to a random member. Returns `None` if it is unreachable.
     async fn connect(&self, random: &mut Rng) -> Option<Rpc> {
         let endpoints = self.endpoints.borrow().clone();
-        let url = &endpoints.urls[random.below(endpoints.urls.len() as u64) as usize];
+        let url = &endpoints.urls[random.u64(..endpoints.urls.len() as u64) as usize];
         let connected = timeout(CONNECT_TIMEOUT, endpoints.connect(url)).await;
         match connected {
             Ok(Ok(rpc)) => Some(rpc),
@@ -168,30 +168,23 @@ impl Load {
             acknowledged: Arc::default(),
         };
 
-        let seed = Rng::new(options.seed);
-        let task_seed = |kind: u64, number: usize| seed.split(kind * 1000 + number as u64);
-        let clients = (first..first + options.clients).map(|number| {
-            tokio::spawn(client(
-                shared.clone(),
-                number,
-                options.pause,
-                task_seed(1, number),
-            ))
-        });
-        let watchers = (0..options.watchers).map(|number| {
-            tokio::spawn(watchers::watch(
-                shared.clone(),
-                number,
-                task_seed(2, number),
-            ))
-        });
+        let mut random = Rng::with_seed(options.seed);
+        let clients = (first..first + options.clients)
+            .map(|number| {
+                tokio::spawn(client(shared.clone(), number, options.pause, random.fork()))
+            })
+            .collect();
+        let watchers = (0..options.watchers)
+            .map(|number| tokio::spawn(watchers::watch(shared.clone(), number, random.fork())))
+            .collect();
         let leases = (first..first + options.lease_holders)
-            .map(|number| tokio::spawn(leases::hold(shared.clone(), number, task_seed(3, number))));
+            .map(|number| tokio::spawn(leases::hold(shared.clone(), number, random.fork())))
+            .collect();
 
         Self {
-            clients: clients.collect(),
-            watchers: watchers.collect(),
-            leases: leases.collect(),
+            clients,
+            watchers,
+            leases,
             shared,
             history,
             probes: Mutex::default(),
@@ -302,7 +295,7 @@ impl Load {
 }
 
 async fn client(shared: LoadState, number: usize, pause: Duration, mut random: Rng) -> Vec<Call> {
-    let mut source = OperationSource::new(number, random.split(7));
+    let mut source = OperationSource::new(number, random.fork());
     let mut calls = Vec::new();
     let mut rpc = None;
     while !shared.stopped() {
@@ -322,7 +315,7 @@ async fn client(shared: LoadState, number: usize, pause: Duration, mut random: R
 
         let max_pause_us = 2 * u64::try_from(pause.as_micros()).unwrap_or(0) + 1;
         shared
-            .sleep(Duration::from_micros(random.below(max_pause_us)))
+            .sleep(Duration::from_micros(random.u64(..max_pause_us)))
             .await;
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use kvorum_oracle::watch_guarantees::WatcherLog;
 use kvorum_proto::etcdserverpb as pb;
-use kvorum_tests::rng::Rng;
+use kvorum_test_support::Rng;
 use kvorum_tests::rpc::Rpc;
 use tokio::time::{Instant, timeout};
 
@@ -24,7 +24,7 @@ pub(super) async fn watch(shared: LoadState, number: usize, mut random: Rng) -> 
             continue;
         };
 
-        let stay = Duration::from_millis(200 + random.below(STAY_MAX_MS));
+        let stay = Duration::from_millis(200 + random.u64(..STAY_MAX_MS));
         let mut log = WatcherLog {
             request: request(number, next),
             ..WatcherLog::default()

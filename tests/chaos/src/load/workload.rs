@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use kvorum_oracle::history::{Reply, Request};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_test_support::Rng;
 use kvorum_tests::requests::{delete, get, op, range, txn};
-use kvorum_tests::rng::Rng;
 
 /// Few enough keys that clients conflict.
 const KEYS: u64 = 12;
@@ -32,19 +32,19 @@ impl OperationSource {
     }
 
     fn key(&mut self) -> String {
-        format!("k/{:02}", self.random.below(KEYS))
+        format!("k/{:02}", self.random.u64(..KEYS))
     }
 
     /// Returns a unique value, so that the checker can tell all writes apart.
     fn value(&mut self) -> String {
         self.serial += 1;
-        let padding = "v".repeat(self.random.below(60) as usize);
+        let padding = "v".repeat(self.random.u64(..60) as usize);
         format!("{}.{}.{padding}", self.number, self.serial)
     }
 
     pub(super) fn next(&mut self) -> Request {
         let key = self.key();
-        match self.random.below(100) {
+        match self.random.u64(..100) {
             0..30 => Request::Put(self.put(&key)),
             30..52 => Request::Range(get(&key)),
             52..57 => Request::Range(pb::RangeRequest {
@@ -54,7 +54,7 @@ impl OperationSource {
             57..62 => Request::Range(range("k/", "k0")),
             62..80 => Request::Txn(self.compare_and_put(&key)),
             80..86 => Request::DeleteRange(pb::DeleteRangeRequest {
-                prev_kv: self.random.below(2) == 0,
+                prev_kv: self.random.u64(..2) == 0,
                 ..delete(&key)
             }),
             86..88 => Request::DeleteRange(pb::DeleteRangeRequest {
@@ -70,7 +70,7 @@ impl OperationSource {
     fn put(&mut self, key: &str) -> pb::PutRequest {
         let value = self.value();
         pb::PutRequest {
-            prev_kv: self.random.below(3) == 0,
+            prev_kv: self.random.u64(..3) == 0,
             ..pb::PutRequest::new(key, &value)
         }
     }

@@ -22,10 +22,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{fs, thread};
 
-use kvorum_tests::rng::Rng;
-
 use crate::files;
 use hosts::Hosts;
+use kvorum_test_support::Rng;
 use ledger::{Finding, Invariant};
 use rules::Seconds;
 use said::now;
@@ -162,7 +161,7 @@ fn run_scenario(scenario: Scenario, seed: u64, binary: &Path, parent: &Path) -> 
     let dir = parent.join(format!("{}-{seed}", scenario.name));
     let started = now();
 
-    let mut site = Site::new(Hosts::new(&dir, binary), Rng::new(seed));
+    let mut site = Site::new(Hosts::new(&dir, binary), Rng::with_seed(seed));
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
         (scenario.perform)(&mut site)?;
         site.settle()

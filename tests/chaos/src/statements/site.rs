@@ -9,9 +9,9 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 use std::{mem, thread};
 
+use kvorum_test_support::Rng;
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::process::{free_port, send_signal, write_private};
-use kvorum_tests::rng::Rng;
 use kvorum_tests::until::until;
 use rustix::process::Signal;
 
@@ -50,7 +50,7 @@ impl Site {
     /// Creates a site without hosts.
     pub(super) fn new(hosts: Hosts, mut random: Rng) -> Self {
         fs::create_dir_all(&hosts.dir).expect("failed to create a directory");
-        let secret = [(); 4].map(|()| format!("{:016x}", random.next()));
+        let secret = [(); 4].map(|()| format!("{:016x}", random.u64(..)));
 
         let receiver_port = free_port();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, receiver_port));
@@ -77,7 +77,7 @@ impl Site {
             dir: self.hosts.dir.join("twin"),
             ..self.hosts.clone()
         };
-        Self::new(hosts, Rng::new(self.random.next()))
+        Self::new(hosts, Rng::with_seed(self.random.u64(..)))
     }
 
     /// Creates another site from the same image: with the same ports and secret, on another network. Its statements are not
@@ -88,7 +88,7 @@ impl Site {
             network: self.hosts.network + 1,
             ..self.hosts.clone()
         };
-        let mut neighbor = Self::new(hosts, Rng::new(self.random.next()));
+        let mut neighbor = Self::new(hosts, Rng::with_seed(self.random.u64(..)));
         neighbor.secret.clone_from(&self.secret);
         neighbor
     }
@@ -207,11 +207,11 @@ url = "{receiver}{ALERTS_PATH}"
 
     /// Returns a random number below `end`.
     pub(super) fn random_below(&mut self, end: u32) -> u32 {
-        self.random.below(u64::from(end)) as u32
+        self.random.u64(..u64::from(end)) as u32
     }
 
     pub(super) fn random_host(&mut self) -> HostId {
-        1 + self.random.below(self.listed as u64) as usize
+        1 + self.random.u64(..self.listed as u64) as usize
     }
 }
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::Rng;
 use kvorum_tests::member::Member;
-use kvorum_tests::rng::Rng;
 use kvorum_tests::rpc::Rpc;
 
 use super::CLIENTS;
@@ -39,7 +39,7 @@ pub(super) async fn load_until_killed(
     let mut clients = Vec::new();
     for number in 0..CLIENTS {
         let rpc = server.rpc().await;
-        let random = Rng::new(seed).split(cycle * 1000 + number as u64 + 1);
+        let random = Rng::with_seed(seed ^ (cycle * 1000 + number as u64 + 1) << 32);
         let existing = history.existing_keys(number);
         clients.push(tokio::spawn(write_until_killed(
             rpc, number, cycle, random, existing,
@@ -86,7 +86,7 @@ async fn write_until_killed(
         // A unique value, so that writes can be told apart in the history.
         let name = format!(
             "{cycle}.{number}.{serial}.{}",
-            "v".repeat(random.below(200) as usize)
+            "v".repeat(random.u64(..200) as usize)
         );
         let write = random_write(&mut random, number, &name, &mut existing);
         match send(&rpc, &write).await {
@@ -112,11 +112,11 @@ async fn write_until_killed(
 
 /// Generates a put, a delete of an existing key, or a transaction of several puts and a delete.
 fn random_write(random: &mut Rng, number: usize, name: &str, existing: &mut Vec<String>) -> Write {
-    let key = |random: &mut Rng| format!("{}{:04}", prefix(number), random.below(2000));
+    let key = |random: &mut Rng| format!("{}{:04}", prefix(number), random.u64(..2000));
     let mut write = Write::new();
-    let kind = random.below(10);
+    let kind = random.u64(..10);
     if kind >= 8 && !existing.is_empty() {
-        let index = random.below(existing.len() as u64) as usize;
+        let index = random.u64(..existing.len() as u64) as usize;
         write.push((existing.swap_remove(index), None));
     }
 

@@ -10,10 +10,9 @@ mod history;
 use std::time::{Duration, Instant};
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, scaled, seed};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::rng::Rng;
-use kvorum_tests::scale::{scaled, seed_or};
 
 use crate::support::compare::{op, put, txn};
 use history::AckHistory;
@@ -24,8 +23,8 @@ const INITIAL_KEYS: usize = 100_000;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_lose_no_writes_and_reuse_no_revisions() {
     let cycles = scaled(7);
-    let seed = seed_or(1);
-    let mut random = Rng::new(seed);
+    let seed = seed();
+    let mut random = Rng::with_seed(seed);
     let dir = TestDir::new("kill-nine");
     let mut server = Member::plain(&dir).flag("--quota-backend-bytes=8589934592");
     let mut history = AckHistory::default();
@@ -34,7 +33,7 @@ async fn kills_lose_no_writes_and_reuse_no_revisions() {
 
     let mut recoveries = Vec::new();
     for cycle in 0..cycles {
-        let delay = Duration::from_micros(5_000 + random.below(400_000));
+        let delay = Duration::from_micros(5_000 + random.u64(..400_000));
         let outcome = client::load_until_killed(&mut server, cycle, seed, delay, &history).await;
         let started = Instant::now();
         server.start();

@@ -10,7 +10,7 @@ use kvorum_core::mutants::{self, Mutant};
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{self, auth_op, command::Op};
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::{Rng, scaled, seed};
 use pb::request_op::Request as Operation;
 
 use super::model::{CallerKind, ENDS, Model, Request};
@@ -22,16 +22,12 @@ const LEASES: [i64; 3] = [1, 2, 3];
 /// Lease IDs used in requests. The last one does not exist.
 const NAMED_LEASES: [i64; 4] = [1, 2, 3, 9];
 
-/// SplitMix64 random number generator.
-struct Rng(u64);
+/// Generates permissions and requests.
+struct Generator(Rng);
 
-impl Rng {
+impl Generator {
     fn roll(&mut self, sides: usize) -> usize {
-        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mut z = self.0;
-        z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        usize::try_from((z ^ (z >> 31)) % sides as u64).expect("the result is less than `sides`")
+        self.0.usize(..sides)
     }
 
     fn one_of<'a, T>(&mut self, all: &'a [T]) -> &'a T {
@@ -90,7 +86,7 @@ fn grant_role(auth: &mut Arc<AuthStore>, user: &str, role: &str) {
 type Granted = (Type, Bytes, Bytes);
 
 /// Adds a role with random permissions and returns them.
-fn add_role(auth: &mut Arc<AuthStore>, rng: &mut Rng, name: &str) -> Vec<Granted> {
+fn add_role(auth: &mut Arc<AuthStore>, rng: &mut Generator, name: &str) -> Vec<Granted> {
     assert!(change(auth, auth_op::Op::RoleAdd(name.into())));
     let mut granted: Vec<Granted> = Vec::new();
     for _ in 0..rng.roll(5) {
@@ -114,7 +110,7 @@ fn add_role(auth: &mut Arc<AuthStore>, rng: &mut Rng, name: &str) -> Vec<Granted
     granted
 }
 
-fn fixture(rng: &mut Rng) -> Fixture {
+fn fixture(rng: &mut Generator) -> Fixture {
     let mut model = Model::new();
     let mut auth = Arc::default();
     add_user(&mut auth, "root");
@@ -159,7 +155,7 @@ fn fixture(rng: &mut Rng) -> Fixture {
     }
 }
 
-fn put(rng: &mut Rng) -> pb::PutRequest {
+fn put(rng: &mut Generator) -> pb::PutRequest {
     let (key, _) = rng.interval();
     let lease = if rng.chance(35) {
         *rng.one_of(&NAMED_LEASES)
@@ -175,7 +171,7 @@ fn put(rng: &mut Rng) -> pb::PutRequest {
     }
 }
 
-fn delete(rng: &mut Rng) -> pb::DeleteRangeRequest {
+fn delete(rng: &mut Generator) -> pb::DeleteRangeRequest {
     let (key, range_end) = rng.interval();
     pb::DeleteRangeRequest {
         key,
@@ -184,7 +180,7 @@ fn delete(rng: &mut Rng) -> pb::DeleteRangeRequest {
     }
 }
 
-fn range(rng: &mut Rng) -> pb::RangeRequest {
+fn range(rng: &mut Generator) -> pb::RangeRequest {
     let (key, range_end) = rng.interval();
     pb::RangeRequest {
         key,
@@ -193,8 +189,8 @@ fn range(rng: &mut Rng) -> pb::RangeRequest {
     }
 }
 
-fn txn(rng: &mut Rng, depth: usize) -> pb::TxnRequest {
-    let branch = |rng: &mut Rng| {
+fn txn(rng: &mut Generator, depth: usize) -> pb::TxnRequest {
+    let branch = |rng: &mut Generator| {
         let operations = (0..rng.roll(3)).map(|_| {
             let request = match rng.roll(10) {
                 0..3 => Some(Operation::RequestRange(range(rng))),
@@ -227,7 +223,7 @@ fn txn(rng: &mut Rng, depth: usize) -> pb::TxnRequest {
     }
 }
 
-fn request(rng: &mut Rng) -> Request {
+fn request(rng: &mut Generator) -> Request {
     let lease = *rng.one_of(&NAMED_LEASES);
     match rng.roll(20) {
         0..2 => Request::Range(range(rng)),
@@ -294,7 +290,7 @@ fn compare(pairs: u64, seed: u64) -> Tally {
     let mut tally = Tally::default();
     let mut number = 0;
     while tally.pairs < pairs {
-        let mut rng = Rng(seed ^ number);
+        let mut rng = Generator(Rng::with_seed(seed ^ number));
         number += 1;
         let fixture = fixture(&mut rng);
         for _ in 0..REQUESTS_PER_FIXTURE {
@@ -336,7 +332,7 @@ fn compare(pairs: u64, seed: u64) -> Tally {
 #[test]
 fn permission_checks_match_model() {
     let pairs = scaled(PAIRS);
-    let seed = seed_or(0x5eed);
+    let seed = seed();
     let tally = compare(pairs, seed << 32);
     assert_eq!((tally.leaks, tally.false_denials), (0, 0), "{tally:?}");
     // The comparison is meaningful only if both outcomes are common.

@@ -11,8 +11,7 @@ use kvorum_proto::authpb::{Permission, permission};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{RoleGrant, auth_op};
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_tests::rng::Rng;
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::{Rng, scaled, seeded_rng};
 use prost::Message as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -111,8 +110,8 @@ async fn change_randomly(
 ) -> BTreeSet<String> {
     let mut changed = BTreeSet::new();
     for _ in 0..count {
-        let (mut value, number) = (random.below(3).to_string(), random.below(3));
-        let key = match random.below(8) {
+        let (mut value, number) = (random.u64(..3).to_string(), random.u64(..3));
+        let key = match random.u64(..8) {
             0 => format!("/private/{CONFIDENTIAL}/{number}"),
             // The keys just before and after the folder's range.
             1 => folder.trim_end_matches('/').to_owned() + ["", ".", "0"][number as usize],
@@ -127,7 +126,7 @@ async fn change_randomly(
         };
 
         let before = member.handle.store().index().current();
-        match random.below(10) {
+        match random.u64(..10) {
             0 => member.put_with_lease(&key, value.as_bytes(), LEASE).await,
             1..=3 => member.delete(&key).await,
             _ => member.put(&key, value.as_bytes()).await,
@@ -166,7 +165,7 @@ async fn roll_back_randomly(console: &TestConsole, random: &mut Rng, folder: &st
     let (member, mut browser) = (&console.member, eve(console).await);
     let mut changed = change_randomly(member, random, folder, 10).await;
     let (past, earlier) = read_all(member).await;
-    let count = random.below(20);
+    let count = random.u64(..20);
     changed.extend(change_randomly(member, random, folder, count).await);
     changed.retain(|key| key.starts_with(folder));
     assert_eq!(listed_keys(&browser, folder).await, changed);
@@ -175,8 +174,8 @@ async fn roll_back_randomly(console: &TestConsole, random: &mut Rng, folder: &st
     let request = rollback(folder, past);
     let plan: KeyPlan = discreet(&browser.post(PLAN, request.clone()).await);
     let planned = plan.keys.iter().map(|key| key.diff.key.clone());
-    let (excluded, selected): (Vec<_>, Vec<_>) = planned.partition(|_| random.below(6) == 0);
-    let count = random.below(4);
+    let (excluded, selected): (Vec<_>, Vec<_>) = planned.partition(|_| random.u64(..6) == 0);
+    let count = random.u64(..4);
     let concurrent = change_randomly(member, random, folder, count).await;
 
     let (start, before) = read_all(member).await;
@@ -240,7 +239,7 @@ async fn roll_back_randomly(console: &TestConsole, random: &mut Rng, folder: &st
 #[tokio::test]
 async fn rollback_restores_the_folder_and_nothing_else() {
     let console = console().await;
-    let mut random = Rng::new(seed_or(1));
+    let mut random = seeded_rng();
 
     let mut kinds = BTreeSet::new();
     for round in 0..scaled(40) {

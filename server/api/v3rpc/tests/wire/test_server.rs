@@ -1,22 +1,19 @@
 //! Member with a client listener, in its own temporary directory.
 
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use kvorum_member::{AuthInfo, Member, MemberHandle, MemberOptions};
 use kvorum_peer::{PeerOptions, Peers};
 use kvorum_proto::etcdserverpb::RangeRequest;
 use kvorum_proto::mvccpb::KeyValue;
+use kvorum_test_support::TempDir;
 use kvorum_v3rpc::{ClientServer, Listener, ListenerScope, ServerOptions};
 use prost::Message;
 use rustls::ServerConfig;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use tokio::sync::watch;
-
-static DIRECTORIES: AtomicU32 = AtomicU32::new(0);
 
 /// Options of the listener that tests change.
 pub(crate) struct TestServerOptions {
@@ -73,7 +70,7 @@ pub(crate) struct TestServer {
     pub(crate) certificate: Option<CertificateDer<'static>>,
     listener: Option<ClientServer>,
     member: Option<Member>,
-    directory: PathBuf,
+    _directory: TempDir,
 }
 
 /// Starts a member with a plain listener and waits until it is ready.
@@ -83,11 +80,9 @@ pub(crate) async fn start_server() -> TestServer {
 
 impl TestServer {
     pub(crate) async fn start(test_options: TestServerOptions) -> Self {
-        let number = DIRECTORIES.fetch_add(1, Ordering::Relaxed);
-        let name = format!("kvorum-wire-{}-{number}", std::process::id());
-        let directory = std::env::temp_dir().join(name);
+        let directory = TempDir::new();
         let options = MemberOptions {
-            data_dir: directory.clone(),
+            data_dir: directory.path().to_owned(),
             log_segment_bytes: 1 << 20,
             pool_bytes: test_options.pool_bytes,
             ..Default::default()
@@ -130,7 +125,7 @@ impl TestServer {
             certificate,
             listener: Some(listener),
             member: Some(member),
-            directory,
+            _directory: directory,
         }
     }
 
@@ -173,6 +168,5 @@ impl Drop for TestServer {
         if let Some(member) = self.member.take() {
             member.stop();
         }
-        let _ = std::fs::remove_dir_all(&self.directory);
     }
 }

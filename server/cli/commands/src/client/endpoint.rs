@@ -272,6 +272,8 @@ impl LocalMemberFiles {
 mod tests {
     use std::fs;
 
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     fn resolve(args: &[&str]) -> Result<Vec<Endpoint>> {
@@ -287,7 +289,8 @@ mod tests {
 
     #[test]
     fn defaults_to_local_member_files() {
-        let dir = std::env::temp_dir().join(format!("kvorum-access-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("access");
         let pki = dir.join(PKI);
         fs::create_dir_all(&pki).expect("create temp dir");
         let data = dir.to_string_lossy().into_owned();

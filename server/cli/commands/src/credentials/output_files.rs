@@ -185,11 +185,14 @@ pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
 mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     #[test]
     fn key_is_private_and_replaces_symlink() {
-        let dir = std::env::temp_dir().join(format!("kvorum-output-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("output");
         let output = OutputFiles::new(&dir, "apiserver").expect("create dir");
         assert!(!output.key_exists());
 
@@ -203,12 +206,12 @@ mod tests {
         let metadata = output.key.symlink_metadata().expect("file exists");
         assert!(metadata.is_file());
         assert_eq!(metadata.permissions().mode() & 0o777, SECRET_MODE);
-        let _ = fs::remove_dir_all(&dir);
     }
 
     #[test]
     fn removes_unused_directories() {
-        let dir = std::env::temp_dir().join(format!("kvorum-made-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("made");
         let inner = dir.join("b");
         let created = CreatedDirs::before(&inner);
         OutputFiles::new(&inner, "app").expect("create dir");
@@ -220,7 +223,6 @@ mod tests {
         replace(&output.ca, b"x", PUBLIC_MODE).expect("write");
         drop(created);
         assert!(output.ca.exists());
-        let _ = fs::remove_dir_all(&dir);
     }
 
     #[test]

@@ -1,12 +1,13 @@
 //! Passing and failing cases of each check.
 
-use std::fs::{self, Permissions};
+use std::fs::{self};
 use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 
 use kvorum_daemon::config;
 use kvorum_daemon::error_chain::error_chain;
+use kvorum_test_support::TempDir;
 use kvorum_tests::skip::{NOT_PERMITTED, skip};
 use kvorum_types::Timestamp;
 
@@ -15,102 +16,75 @@ use super::encryption::{self, Encryption};
 use super::expiry;
 use super::finding::{Outcome, Skipped};
 
-/// Temporary directory of one test, deleted on drop.
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> Self {
-        let path =
-            std::env::temp_dir().join(format!("kvorum-doctor-{}-{name}", std::process::id()));
-        fs::create_dir_all(path.join("data")).expect("create temp dir");
-        let dir = Self(path);
-        dir.chmod("data", 0o700);
-        dir
-    }
-
-    fn path_of(&self, name: &str) -> String {
-        self.0.join(name).to_string_lossy().into_owned()
-    }
-
-    fn write(&self, name: &str, text: &str) -> String {
-        fs::write(self.0.join(name), text).expect("write file");
-        self.chmod(name, 0o600);
-        self.path_of(name)
-    }
-
-    fn chmod(&self, name: &str, mode: u32) {
-        let permissions = Permissions::from_mode(mode);
-        fs::set_permissions(self.0.join(name), permissions).expect("owned by this test");
-    }
-
-    /// Creates a CA and a member certificate in the files `NAME-ca.crt`, `NAME.crt` and `NAME.key`.
-    fn certificates(&self, name: &str) {
-        use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
-
-        let mut ca = rcgen::CertificateParams::new(Vec::new()).expect("params");
-        ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        let ca_key = rcgen::KeyPair::generate().expect("a key");
-        let ca_cert = ca.self_signed(&ca_key).expect("an authority");
-        let issuer = rcgen::Issuer::new(ca, ca_key);
-        let mut leaf = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("params");
-        leaf.extended_key_usages = vec![ClientAuth, ServerAuth];
-
-        let key = rcgen::KeyPair::generate().expect("a key");
-        let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
-        self.write(&format!("{name}-ca.crt"), &ca_cert.pem());
-        self.write(&format!("{name}.crt"), &leaf.pem());
-        self.write(&format!("{name}.key"), &key.serialize_pem());
-    }
-
-    /// Returns settings that pass every check.
-    fn secure(&self) -> Vec<(&'static str, String)> {
-        self.certificates("own");
-        self.certificates("kubernetes");
-        let https = || "https://127.0.0.1:0".to_owned();
-        vec![
-            ("data-dir", self.path_of("data")),
-            ("listen-client-urls", https()),
-            ("listen-peer-urls", https()),
-            ("cert-file", self.path_of("own.crt")),
-            ("key-file", self.path_of("own.key")),
-            ("trusted-ca-file", self.path_of("own-ca.crt")),
-            ("peer-cert-file", self.path_of("own.crt")),
-            ("peer-key-file", self.path_of("own.key")),
-            ("peer-trusted-ca-file", self.path_of("own-ca.crt")),
-        ]
-    }
-
-    /// Returns the number and error message of each failed check.
-    fn failures(&self, flags: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
-        let settings = config::read(flags.to_vec(), std::iter::empty()).expect("valid settings");
-        let config = self.0.join("kvorum.toml");
-        let input = CheckInput {
-            settings: &settings,
-            config: config.exists().then_some(config),
-            kubernetes_ca: self.0.join("kubernetes-ca.crt"),
-        };
-        let lines = check(&input);
-        assert_eq!(lines.len(), 11);
-
-        let failed = lines.into_iter().filter_map(|line| {
-            let number = line.number;
-            line.verdict
-                .err()
-                .filter(|reason| !reason.is::<Skipped>())
-                .map(|reason| (number, error_chain(&reason)))
-        });
-
-        // When the tests run as root, the directory is owned by root.
-        failed
-            .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is owned by root;"))
-            .collect()
-    }
+/// Creates a directory with a private data directory in it.
+fn host_dir() -> TempDir {
+    let dir = TempDir::new();
+    fs::create_dir(dir.join("data")).expect("create the data directory");
+    dir.set_mode("data", 0o700);
+    dir
 }
 
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
+/// Creates a CA and a member certificate in the files `NAME-ca.crt`, `NAME.crt` and `NAME.key`.
+fn certificates(dir: &TempDir, name: &str) {
+    use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
+
+    let mut ca = rcgen::CertificateParams::new(Vec::new()).expect("params");
+    ca.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
+    let ca_key = rcgen::KeyPair::generate().expect("a key");
+    let ca_cert = ca.self_signed(&ca_key).expect("an authority");
+    let issuer = rcgen::Issuer::new(ca, ca_key);
+    let mut leaf = rcgen::CertificateParams::new(["localhost".to_owned()]).expect("params");
+    leaf.extended_key_usages = vec![ClientAuth, ServerAuth];
+
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let leaf = leaf.signed_by(&key, &issuer).expect("a certificate");
+    dir.write(&format!("{name}-ca.crt"), &ca_cert.pem());
+    dir.write(&format!("{name}.crt"), &leaf.pem());
+    dir.write(&format!("{name}.key"), &key.serialize_pem());
+}
+
+/// Returns settings that pass every check.
+fn secure(dir: &TempDir) -> Vec<(&'static str, String)> {
+    certificates(dir, "own");
+    certificates(dir, "kubernetes");
+    let https = || "https://127.0.0.1:0".to_owned();
+    vec![
+        ("data-dir", dir.path_of("data")),
+        ("listen-client-urls", https()),
+        ("listen-peer-urls", https()),
+        ("cert-file", dir.path_of("own.crt")),
+        ("key-file", dir.path_of("own.key")),
+        ("trusted-ca-file", dir.path_of("own-ca.crt")),
+        ("peer-cert-file", dir.path_of("own.crt")),
+        ("peer-key-file", dir.path_of("own.key")),
+        ("peer-trusted-ca-file", dir.path_of("own-ca.crt")),
+    ]
+}
+
+/// Returns the number and error message of each failed check.
+fn failures(dir: &TempDir, flags: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
+    let settings = config::read(flags.to_vec(), std::iter::empty()).expect("valid settings");
+    let config = dir.join("kvorum.toml");
+    let input = CheckInput {
+        settings: &settings,
+        config: config.exists().then_some(config),
+        kubernetes_ca: dir.join("kubernetes-ca.crt"),
+    };
+    let lines = check(&input);
+    assert_eq!(lines.len(), 11);
+
+    let failed = lines.into_iter().filter_map(|line| {
+        let number = line.number;
+        line.verdict
+            .err()
+            .filter(|reason| !reason.is::<Skipped>())
+            .map(|reason| (number, error_chain(&reason)))
+    });
+
+    // When the tests run as root, the directory is owned by root.
+    failed
+        .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is owned by root;"))
+        .collect()
 }
 
 fn replace_flags(
@@ -127,22 +101,22 @@ fn replace_flags(
 
 #[test]
 fn secure_member_passes() {
-    let dir = TempDir::new("pass");
-    let flags = dir.secure();
+    let dir = host_dir();
+    let flags = secure(&dir);
     dir.write("kvorum.toml", "");
-    assert_eq!(dir.failures(&flags), []);
+    assert_eq!(failures(&dir, &flags), []);
 }
 
 #[test]
 fn loose_permissions_fail() {
-    let dir = TempDir::new("loose");
-    let flags = dir.secure();
+    let dir = host_dir();
+    let flags = secure(&dir);
     dir.write("kvorum.toml", "");
-    dir.chmod("kvorum.toml", 0o644);
-    dir.chmod("data", 0o755);
-    dir.chmod("own.key", 0o640);
+    dir.set_mode("kvorum.toml", 0o644);
+    dir.set_mode("data", 0o755);
+    dir.set_mode("own.key", 0o640);
 
-    let failed = dir.failures(&flags);
+    let failed = failures(&dir, &flags);
     let numbers: Vec<_> = failed.iter().map(|(number, _)| *number).collect();
     assert_eq!(numbers, ["1.1.7", "1.1.11", "2.1", "2.2", "2.4", "2.5"]);
 
@@ -153,8 +127,8 @@ fn loose_permissions_fail() {
 
 #[test]
 fn mixed_ownership_fails() {
-    let dir = TempDir::new("owner");
-    let flags = dir.secure();
+    let dir = host_dir();
+    let flags = secure(&dir);
     dir.write("kvorum.toml", "");
     let file = dir.write("data/state", "");
     let set_owner = |path: &str, uid| chown(Path::new(path), Some(uid), Some(uid)).is_ok();
@@ -163,34 +137,34 @@ fn mixed_ownership_fails() {
         return;
     }
 
-    let failed = dir.failures(&flags);
+    let failed = failures(&dir, &flags);
     assert_eq!(failed[0].0, "1.1.12", "{failed:?}");
     assert!(failed[0].1.contains("chown -R"), "{failed:?}");
     assert!(set_owner(&file, 65_534));
-    assert_eq!(dir.failures(&flags), []);
+    assert_eq!(failures(&dir, &flags), []);
 
     // The member reads root's file through its own group, even if its directory is in root's.
     chown(dir.path_of("data"), None, Some(0)).expect("is root");
-    dir.chmod("kvorum.toml", 0o644);
-    let failed = dir.failures(&flags);
+    dir.set_mode("kvorum.toml", 0o644);
+    let failed = failures(&dir, &flags);
     assert!(failed[0].1.contains("chmod 640"), "{failed:?}");
     chown(dir.path_of("kvorum.toml"), None, Some(65_534)).expect("is root");
-    dir.chmod("kvorum.toml", 0o640);
-    assert_eq!(dir.failures(&flags), []);
+    dir.set_mode("kvorum.toml", 0o640);
+    assert_eq!(failures(&dir, &flags), []);
 
-    dir.chmod("kvorum.toml", 0o600);
+    dir.set_mode("kvorum.toml", 0o600);
     assert!(set_owner(&dir.path_of("kvorum.toml"), 1));
 
-    let failed = dir.failures(&flags);
+    let failed = failures(&dir, &flags);
     assert_eq!(failed[0].0, "1.1.8", "{failed:?}");
 }
 
 #[test]
 fn plain_listeners_and_anonymous_clients_fail() {
-    let dir = TempDir::new("plain");
-    let flags = dir.secure();
+    let dir = host_dir();
+    let flags = secure(&dir);
     let numbers = |flags: &[(&'static str, String)]| {
-        let failed = dir.failures(flags).into_iter();
+        let failed = failures(&dir, flags).into_iter();
         failed.map(|(number, _)| number).collect::<Vec<_>>()
     };
     let plain = replace_flags(
@@ -221,9 +195,9 @@ fn plain_listeners_and_anonymous_clients_fail() {
 
 #[test]
 fn missing_or_mismatched_member_fails() {
-    let dir = TempDir::new("absent");
+    let dir = host_dir();
     let numbers = |flags: &[(&'static str, String)]| {
-        let failed = dir.failures(flags).into_iter();
+        let failed = failures(&dir, flags).into_iter();
         failed.map(|(number, _)| number).collect::<Vec<_>>()
     };
     let missing = [("data-dir", dir.path_of("nonexistent"))];
@@ -231,12 +205,12 @@ fn missing_or_mismatched_member_fails() {
     assert_eq!(numbers(&missing), all);
 
     // The member serves clients at a different address than the settings specify.
-    fs::create_dir(dir.0.join("data/pki")).expect("create dir");
-    dir.chmod("data/pki", 0o700);
+    fs::create_dir(dir.join("data/pki")).expect("create dir");
+    dir.set_mode("data/pki", 0o700);
     let here = [("data-dir", dir.path_of("data"))];
     dir.write("data/pki/endpoints", "https://10.0.0.1:2379\n");
 
-    let failed = dir.failures(&here);
+    let failed = failures(&dir, &here);
     let find = |number| failed.iter().find(|(other, _)| *other == number);
     for number in ["2.1", "2.4", "2.5"] {
         let (_, reason) = find(number).expect("fails");
@@ -246,10 +220,10 @@ fn missing_or_mismatched_member_fails() {
 
 #[test]
 fn shared_kubernetes_ca_fails() {
-    let dir = TempDir::new("authority");
-    let flags = dir.secure();
+    let dir = host_dir();
+    let flags = secure(&dir);
     fs::copy(dir.path_of("own-ca.crt"), dir.path_of("kubernetes-ca.crt")).expect("copies");
-    let failed = dir.failures(&flags);
+    let failed = failures(&dir, &flags);
     assert_eq!(failed.len(), 1, "{failed:?}");
     assert_eq!(failed[0].0, "2.7");
 
@@ -261,10 +235,10 @@ fn expiring_certificate_fails() {
     use kvorum_pki::{RootCa, TrustDomain, certificates_to_pem};
     const DAY: Duration = Duration::from_secs(24 * 3600);
 
-    let dir = TempDir::new("ends");
-    let flags = dir.secure();
+    let dir = host_dir();
+    let flags = secure(&dir);
     let settings = config::read(flags, std::iter::empty()).expect("valid settings");
-    fs::create_dir(dir.0.join("data/pki")).expect("create dir");
+    fs::create_dir(dir.join("data/pki")).expect("create dir");
 
     let domain = TrustDomain::generate().expect("random");
     let start = Timestamp::now();
@@ -330,15 +304,15 @@ fn report_has_header_and_summary() {
 
 #[test]
 fn wildcard_and_named_addresses_match_saved_endpoints() {
-    let dir = TempDir::new("endpoints");
-    fs::create_dir(dir.0.join("data/pki")).expect("write");
-    dir.chmod("data/pki", 0o700);
+    let dir = host_dir();
+    fs::create_dir(dir.join("data/pki")).expect("write");
+    dir.set_mode("data/pki", 0o700);
     let endpoints = "https://127.0.0.1:2379\nhttps://node1.example:2379\n";
     dir.write("data/pki/endpoints", endpoints);
 
     let differs = |extra: &[(&'static str, &str)]| {
         let data_dir = [("data-dir", dir.path_of("data"))];
-        let failed = dir.failures(&replace_flags(&data_dir, &[], extra));
+        let failed = failures(&dir, &replace_flags(&data_dir, &[], extra));
         let mut reasons = failed.iter().map(|(_, reason)| reason);
         reasons.any(|reason| reason.contains("pass the member's actual settings"))
     };
@@ -357,8 +331,8 @@ fn wildcard_and_named_addresses_match_saved_endpoints() {
 fn encryption_follows_stacked_devices() {
     use Encryption::{Encrypted, Unencrypted, Unknown};
 
-    let dir = TempDir::new("sysfs");
-    let path = |name: &str| dir.0.join(name);
+    let dir = host_dir();
+    let path = |name: &str| dir.join(name);
     let write = |name: &str, text: &str| {
         fs::create_dir_all(path(name).parent().expect("a parent")).expect("create directory");
         dir.write(name, text);

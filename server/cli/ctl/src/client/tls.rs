@@ -98,6 +98,8 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsConfigEr
 
 #[cfg(test)]
 mod tests {
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     /// Returns a self-signed certificate and its key, both as PEM.
@@ -109,7 +111,8 @@ mod tests {
 
     #[tokio::test]
     async fn retries_mismatched_key_pair_during_renewal() {
-        let dir = std::env::temp_dir().join(format!("kvorum-pair-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("pair");
         std::fs::create_dir_all(&dir).expect("a directory");
         let cert = dir.join("a.crt");
         let key = dir.join("a.key");
@@ -141,6 +144,5 @@ mod tests {
             .expect_err("a persistent mismatch")
             .to_string();
         assert!(error.contains("--cert, --key"), "{error}");
-        std::fs::remove_dir_all(&dir).expect("removed");
     }
 }

@@ -2,46 +2,13 @@
 
 use std::fs;
 use std::os::unix::fs::{PermissionsExt, chown, symlink};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use super::*;
+use kvorum_test_support::TempDir;
 use kvorum_tests::skip::is_root_or_skip;
-
-/// Temporary directory of a test, removed on drop.
-struct TempDir(std::path::PathBuf);
-
-impl TempDir {
-    fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("kvorum-pki-{}-{count}", std::process::id()));
-        let _ = fs::remove_dir_all(&path);
-        create_dir(&path).expect("a new directory");
-        Self(path)
-    }
-
-    fn mode(&self, name: &str) -> u32 {
-        fs::metadata(self.0.join(name))
-            .expect("exists")
-            .permissions()
-            .mode()
-            & 0o7777
-    }
-
-    fn set_mode(&self, name: &str, mode: u32) {
-        fs::set_permissions(self.0.join(name), fs::Permissions::from_mode(mode))
-            .expect("accessible");
-    }
-}
 
 fn fails_with(result: Result<(), SecretFileError>, expected: &str) -> bool {
     result.is_err_and(|error| error.to_string().contains(expected))
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
 }
 
 /// A new certificate must not replace the old one if its key cannot be written.
@@ -49,17 +16,17 @@ impl Drop for TempDir {
 fn writes_file_set_atomically() {
     let dir = TempDir::new();
     let pair = |bytes: &'static [u8]| [(ADMIN_CRT, bytes), (ADMIN_KEY, bytes)];
-    write_files(&dir.0, &pair(b"old"), SECRET_MODE).expect("written");
-    let obstacle = dir.0.join(temp_name(ADMIN_KEY));
+    write_files(dir.path(), &pair(b"old"), SECRET_MODE).expect("written");
+    let obstacle = dir.join(temp_name(ADMIN_KEY));
     fs::create_dir(&obstacle).expect("created");
 
     let error =
-        write_files(&dir.0, &pair(b"new"), SECRET_MODE).expect_err("second file is blocked");
+        write_files(dir.path(), &pair(b"new"), SECRET_MODE).expect_err("second file is blocked");
     assert!(error.to_string().contains(ADMIN_KEY), "{error}");
 
     fs::remove_dir(&obstacle).expect("removed");
     let read = |name| {
-        read_secret(&dir.0, name)
+        read_secret(dir.path(), name)
             .expect("accessible")
             .expect("present")
     };
@@ -67,21 +34,21 @@ fn writes_file_set_atomically() {
         assert_eq!(read(name).as_slice(), b"old");
     }
 
-    assert_eq!(fs::read_dir(&dir.0).expect("accessible").count(), 2);
-    write_files(&dir.0, &pair(b"new"), SECRET_MODE).expect("written");
+    assert_eq!(fs::read_dir(dir.path()).expect("accessible").count(), 2);
+    write_files(dir.path(), &pair(b"new"), SECRET_MODE).expect("written");
     for name in [ADMIN_CRT, ADMIN_KEY] {
         assert_eq!(read(name).as_slice(), b"new");
     }
 
-    assert_eq!(fs::read_dir(&dir.0).expect("accessible").count(), 2);
+    assert_eq!(fs::read_dir(dir.path()).expect("accessible").count(), 2);
 }
 
 #[test]
 fn written_files_are_readable_by_the_owner_only() {
     let dir = TempDir::new();
     for bytes in [&b"one"[..], b"", b"another"] {
-        write_secret(&dir.0, MEMBER_KEY, bytes).expect("written");
-        let read = read_secret(&dir.0, MEMBER_KEY)
+        write_secret(dir.path(), MEMBER_KEY, bytes).expect("written");
+        let read = read_secret(dir.path(), MEMBER_KEY)
             .expect("accessible")
             .expect("present");
         assert_eq!(read.as_slice(), bytes);
@@ -90,33 +57,41 @@ fn written_files_are_readable_by_the_owner_only() {
 
     assert_eq!(dir.mode(""), 0o700);
     assert_eq!(
-        fs::read_dir(&dir.0).expect("accessible").count(),
+        fs::read_dir(dir.path()).expect("accessible").count(),
         1,
         "no temporary file remains"
     );
 
-    check_all(&dir.0).expect("valid permissions");
-    assert!(read_secret(&dir.0, "absent").expect("no error").is_none());
-    remove(&dir.0, MEMBER_KEY).expect("accessible");
-    remove(&dir.0, MEMBER_KEY).expect("already removed");
-    assert!(read_secret(&dir.0, MEMBER_KEY).expect("no error").is_none());
+    check_all(dir.path()).expect("valid permissions");
+    assert!(
+        read_secret(dir.path(), "absent")
+            .expect("no error")
+            .is_none()
+    );
+    remove(dir.path(), MEMBER_KEY).expect("accessible");
+    remove(dir.path(), MEMBER_KEY).expect("already removed");
+    assert!(
+        read_secret(dir.path(), MEMBER_KEY)
+            .expect("no error")
+            .is_none()
+    );
 }
 
 #[test]
 fn rejects_symlinked_directory() {
     let dir = TempDir::new();
     let outside = TempDir::new();
-    write_secret(&outside.0, MEMBER_KEY, b"theirs").expect("written");
-    let link = dir.0.join("linked");
-    symlink(&outside.0, &link).expect("accessible");
+    write_secret(outside.path(), MEMBER_KEY, b"theirs").expect("written");
+    let link = dir.join("linked");
+    symlink(outside.path(), &link).expect("accessible");
 
     let written = write_secret(&link, MEMBER_PEM, b"secret");
     assert!(fails_with(written, "is a symbolic link"));
     let removed = remove(&link, MEMBER_KEY);
     assert!(fails_with(removed, "is a symbolic link"));
-    assert_eq!(fs::read_dir(&outside.0).expect("accessible").count(), 1);
+    assert_eq!(fs::read_dir(outside.path()).expect("accessible").count(), 1);
 
-    let file = dir.0.join("file");
+    let file = dir.join("file");
     fs::write(&file, "no directory").expect("accessible");
     let written = write_secret(&file, MEMBER_PEM, b"secret");
     assert!(fails_with(written, "is not a directory"));
@@ -125,19 +100,19 @@ fn rejects_symlinked_directory() {
 #[test]
 fn leftover_temp_files_are_replaced() {
     let dir = TempDir::new();
-    let outside = dir.0.join("outside");
+    let outside = dir.join("outside");
     fs::write(&outside, "untouched").expect("accessible");
-    symlink(&outside, dir.0.join(".node.pem.new")).expect("accessible");
-    write_secret(&dir.0, MEMBER_PEM, b"new").expect("written");
+    symlink(&outside, dir.join(".node.pem.new")).expect("accessible");
+    write_secret(dir.path(), MEMBER_PEM, b"new").expect("written");
     assert_eq!(fs::read(&outside).expect("accessible"), b"untouched");
 
     // A link at the path of the file is replaced, not followed.
-    symlink(&outside, dir.0.join("linked")).expect("accessible");
-    write_secret(&dir.0, "linked", b"new").expect("written");
+    symlink(&outside, dir.join("linked")).expect("accessible");
+    write_secret(dir.path(), "linked", b"new").expect("written");
     assert_eq!(fs::read(&outside).expect("accessible"), b"untouched");
 
     assert_eq!(
-        read_secret(&dir.0, "linked")
+        read_secret(dir.path(), "linked")
             .expect("accessible")
             .expect("present")
             .as_slice(),
@@ -148,44 +123,44 @@ fn leftover_temp_files_are_replaced() {
 #[test]
 fn permissive_file_mode_suggests_chmod() {
     let dir = TempDir::new();
-    write_secret(&dir.0, MEMBER_PEM, b"key").expect("written");
+    write_secret(dir.path(), MEMBER_PEM, b"key").expect("written");
     for mode in [0o644, 0o640, 0o604, 0o660, 0o601, 0o620] {
         dir.set_mode(MEMBER_PEM, mode);
-        let error = read_secret(&dir.0, MEMBER_PEM)
+        let error = read_secret(dir.path(), MEMBER_PEM)
             .expect_err("accessible to others")
             .to_string();
-        let path = dir.0.join(MEMBER_PEM);
+        let path = dir.join(MEMBER_PEM);
         assert!(
             error.ends_with(&format!("chmod 600 {}", path.display())),
             "{error}"
         );
-        check_all(&dir.0).expect_err("accessible to others");
+        check_all(dir.path()).expect_err("accessible to others");
     }
 
     for mode in [0o600, 0o400] {
         dir.set_mode(MEMBER_PEM, mode);
-        read_secret(&dir.0, MEMBER_PEM).expect("owner only");
+        read_secret(dir.path(), MEMBER_PEM).expect("owner only");
     }
 }
 
 #[test]
 fn permissive_directory_mode_suggests_chmod() {
     let dir = TempDir::new();
-    check_dir(&dir.0).expect("valid permissions");
+    check_dir(dir.path()).expect("valid permissions");
     for mode in [0o755, 0o750, 0o701, 0o1777] {
         dir.set_mode("", mode);
-        let error = check_dir(&dir.0)
+        let error = check_dir(dir.path())
             .expect_err("accessible to others")
             .to_string();
         assert!(
-            error.ends_with(&format!("chmod 700 {}", dir.0.display())),
+            error.ends_with(&format!("chmod 700 {}", dir.path().display())),
             "{error}"
         );
-        create_dir(&dir.0).expect_err("an existing directory is checked");
+        create_dir(dir.path()).expect_err("an existing directory is checked");
     }
 
     dir.set_mode("", 0o700);
-    let absent = dir.0.join("absent");
+    let absent = dir.join("absent");
     let error = check_dir(&absent).expect_err("missing").to_string();
     assert!(
         error.contains(&format!("mkdir -m 700 {}", absent.display())),
@@ -199,25 +174,25 @@ fn permissive_directory_mode_suggests_chmod() {
 #[test]
 fn rejects_symlinks_and_wrong_file_types() {
     let dir = TempDir::new();
-    write_secret(&dir.0, "real", b"key").expect("written");
-    symlink(dir.0.join("real"), dir.0.join("link")).expect("accessible");
-    let error = read_secret(&dir.0, "link").expect_err("a link");
+    write_secret(dir.path(), "real", b"key").expect("written");
+    symlink(dir.join("real"), dir.join("link")).expect("accessible");
+    let error = read_secret(dir.path(), "link").expect_err("a link");
     assert!(error.to_string().contains("is a symbolic link"), "{error}");
 
-    check_all(&dir.0).expect_err("a link");
-    let dir_link = dir.0.join("dir-link");
-    symlink(&dir.0, &dir_link).expect("accessible");
+    check_all(dir.path()).expect_err("a link");
+    let dir_link = dir.join("dir-link");
+    symlink(dir.path(), &dir_link).expect("accessible");
     let error = check_dir(&dir_link).expect_err("a link");
     assert!(error.to_string().contains("is a symbolic link"), "{error}");
 
-    let error = check_dir(&dir.0.join("real")).expect_err("a file");
+    let error = check_dir(&dir.join("real")).expect_err("a file");
     assert!(error.to_string().contains("is not a "), "{error}");
-    fs::create_dir(dir.0.join("dir")).expect("accessible");
-    let error = read_secret(&dir.0, "dir").expect_err("a directory");
+    fs::create_dir(dir.join("dir")).expect("accessible");
+    let error = read_secret(dir.path(), "dir").expect_err("a directory");
     assert!(error.to_string().contains("is not a "), "{error}");
 
     // Reading a pipe would block.
-    let pipe = dir.0.join("pipe");
+    let pipe = dir.join("pipe");
     let status = std::process::Command::new("mkfifo")
         .arg("-m")
         .arg("600")
@@ -225,7 +200,7 @@ fn rejects_symlinks_and_wrong_file_types() {
         .status();
     assert!(status.expect("mkfifo is installed").success());
 
-    let error = read_secret(&dir.0, "pipe").expect_err("a pipe");
+    let error = read_secret(dir.path(), "pipe").expect_err("a pipe");
     assert!(error.to_string().contains("is not a "), "{error}");
 }
 
@@ -236,15 +211,15 @@ fn files_of_other_users_are_rejected() {
     }
 
     let dir = TempDir::new();
-    write_secret(&dir.0, MEMBER_KEY, b"key").expect("written");
-    chown(dir.0.join(MEMBER_KEY), Some(65_534), None).expect("running as root");
-    let error = read_secret(&dir.0, MEMBER_KEY)
+    write_secret(dir.path(), MEMBER_KEY, b"key").expect("written");
+    chown(dir.join(MEMBER_KEY), Some(65_534), None).expect("running as root");
+    let error = read_secret(dir.path(), MEMBER_KEY)
         .expect_err("another owner")
         .to_string();
     assert!(error.contains("chown 0 "), "{error}");
 
-    chown(&dir.0, Some(65_534), None).expect("running as root");
-    let error = check_dir(&dir.0).expect_err("another owner");
+    chown(dir.path(), Some(65_534), None).expect("running as root");
+    let error = check_dir(dir.path()).expect_err("another owner");
     assert!(
         error.is_owner_mismatch && error.to_string().contains("belongs to user 65534"),
         "{error}"
@@ -255,8 +230,8 @@ fn files_of_other_users_are_rejected() {
 fn rejects_oversized_file() {
     let dir = TempDir::new();
     let long = vec![b'x'; usize::try_from(FILE_BYTES_MAX).expect("small") + 1];
-    write_secret(&dir.0, "long", &long).expect("written");
-    let error = read_secret(&dir.0, "long").expect_err("too long");
+    write_secret(dir.path(), "long", &long).expect("written");
+    let error = read_secret(dir.path(), "long").expect_err("too long");
     assert!(error.to_string().contains("is larger than"), "{error}");
 }
 

@@ -5,10 +5,11 @@ use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt as _;
 
 use kvorum_settings::{self as catalog, host_settings};
+use kvorum_test_support::TempDir;
 
 use super::values::switch;
 use super::*;
-use crate::config::tests::{Pair, TempDir};
+use crate::config::tests::Pair;
 
 fn read_with(args: &str, variables: &[(&str, &str)]) -> anyhow::Result<HostSettings> {
     let args = args.split_whitespace().map(OsString::from).collect();
@@ -201,7 +202,7 @@ fn rejects_or_warns_about_unsupported_flags() {
 
 #[test]
 fn certificate_users_require_client_cert_auth() {
-    let dir = TempDir::new("certificate-users");
+    let dir = TempDir::new();
     let Pair { cert, key } = Pair::valid(&dir);
     let files = format!(
         "--listen-client-urls=https://127.0.0.1:1 --cert-file={cert} --key-file={key} --trusted-ca-file={cert}"

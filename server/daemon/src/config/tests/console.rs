@@ -1,6 +1,8 @@
 //! Tests of the console's settings.
 
-use super::{Pair, TempDir, assert_rejected, parse, parse_valid, problems};
+use kvorum_test_support::TempDir;
+
+use super::{Pair, assert_rejected, parse, parse_valid, problems};
 
 /// Setting, invalid value, and text expected in its error.
 const BAD_VALUES: &[(&str, &str, &str)] = &[
@@ -73,7 +75,7 @@ fn borrowed<'a>(flags: &'a [(&'static str, String)]) -> Vec<(&'static str, &'a s
 
 #[test]
 fn remote_console_requires_login() {
-    let dir = TempDir::new("console-reach");
+    let dir = TempDir::new();
     let wildcard = "https://0.0.0.0:2382";
     let login = [("console-login", "required")];
     let flags = https_flags(&dir, wildcard, &login);
@@ -89,7 +91,7 @@ fn remote_console_requires_login() {
 
 #[test]
 fn validates_acme_settings() {
-    let dir = TempDir::new("console-acme");
+    let dir = TempDir::new();
     let url = "https://127.0.0.1:2382";
     let names = [
         ("console-acme-names", "a.example.com, b.example.com"),

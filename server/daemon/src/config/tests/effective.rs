@@ -2,12 +2,13 @@
 
 use kvorum_admin_api::SettingReport;
 use kvorum_settings::host_settings;
+use kvorum_test_support::TempDir;
 
-use super::{TempDir, parse};
+use super::parse;
 
 #[test]
 fn reports_value_and_source() {
-    let dir = TempDir::new("effective");
+    let dir = TempDir::new();
     let file = dir.write("kvorum.toml", "\nmax-txn-ops = 7\n");
     let acme = "https://user:canary@ca.example/acme/directory";
     let flags = [

@@ -1,10 +1,11 @@
 //! Tests of configuration parsing and its error messages.
 
 use std::ffi::OsString;
-use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
+
+use kvorum_test_support::TempDir;
 
 use super::{ConfigError, HostSettings, read};
 
@@ -15,36 +16,6 @@ mod peers;
 mod plain;
 mod shipped;
 mod trust;
-
-/// Temporary directory of one test, deleted on drop.
-pub(super) struct TempDir(PathBuf);
-
-impl TempDir {
-    pub(super) fn new(name: &str) -> Self {
-        let path =
-            std::env::temp_dir().join(format!("kvorum-config-{}-{name}", std::process::id()));
-        fs::create_dir_all(&path).expect("create temp dir");
-        Self(path)
-    }
-
-    fn set(&self, name: &str, mode: u32) {
-        let mode = fs::Permissions::from_mode(mode);
-        fs::set_permissions(self.0.join(name), mode).expect("chmod");
-    }
-
-    fn write(&self, name: &str, text: &str) -> String {
-        let path = self.0.join(name);
-        fs::write(&path, text).expect("write file");
-        self.set(name, 0o600);
-        path.to_string_lossy().into_owned()
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
-}
 
 fn parse(
     flags: &[(&'static str, &str)],
@@ -399,7 +370,7 @@ fn rejects_unknown_variables_except_kubernetes() {
 
 #[test]
 fn reads_file_and_reports_line_numbers() {
-    let dir = TempDir::new("file");
+    let dir = TempDir::new();
     let file = dir.write(
         "good.toml",
         "# comment\nname = \"filed\"\nmax-txn-ops = 9\n\
@@ -450,7 +421,7 @@ fn reads_file_and_reports_line_numbers() {
 
 #[test]
 fn schemes_share_one_listener() {
-    let dir = TempDir::new("both");
+    let dir = TempDir::new();
     let pair = Pair::valid(&dir);
     let settings = parse_valid(&[
         (
@@ -508,7 +479,7 @@ fn assert_tls_rejected(cert: &str, key: &str, part: &str) {
 
 #[test]
 fn validates_certificate_files() {
-    let dir = TempDir::new("tls");
+    let dir = TempDir::new();
     let valid = Pair::valid(&dir);
     let other = Pair::of(&dir, "other", |_| {});
     let expired = Pair::of(&dir, "expired", |params| {
@@ -527,7 +498,7 @@ fn validates_certificate_files() {
         "-----BEGIN ENCRYPTED PRIVATE KEY-----\nMII=\n-----END ENCRYPTED PRIVATE KEY-----\n",
     );
     let text = dir.write("text", "hello\n");
-    let missing = dir.0.join("missing").to_string_lossy().into_owned();
+    let missing = dir.join("missing").to_string_lossy().into_owned();
 
     assert_tls_rejected(&missing, &valid.key, "cert-file: ");
     assert_tls_rejected(&missing, &valid.key, "(flag --cert-file): No such file");
@@ -548,13 +519,13 @@ fn validates_certificate_files() {
 
     // Group read access is allowed; any other access by group or others is not.
     for mode in [0o644, 0o604, 0o660, 0o602] {
-        dir.set("good.key", mode);
+        dir.set_mode("good.key", mode);
         let expected =
             format!("(mode {mode:04o}), who could impersonate this member; run chmod 600 ");
         assert_tls_rejected(&valid.cert, &valid.key, &expected);
     }
 
-    dir.set("good.key", 0o640);
+    dir.set_mode("good.key", 0o640);
     assert_tls_rejected(&nameless.cert, &valid.key, "does not match the certificate");
 }
 

@@ -1,6 +1,8 @@
 //! Tests of the peer transport's settings.
 
-use super::{Pair, TempDir, assert_rejected, parse, parse_valid, problems};
+use kvorum_test_support::TempDir;
+
+use super::{Pair, assert_rejected, parse, parse_valid, problems};
 
 /// Setting, invalid value, and text expected in its error.
 const BAD_VALUES: &[(&str, &str, &str)] = &[
@@ -81,7 +83,7 @@ fn validates_peer_listeners() {
 fn peer_tls_requires_all_files_and_both_usages() {
     use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 
-    let dir = TempDir::new("peer-tls");
+    let dir = TempDir::new();
     let member = Pair::of(&dir, "member", |params| {
         params.extended_key_usages = vec![ClientAuth, ServerAuth];
     });

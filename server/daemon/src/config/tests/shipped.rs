@@ -1,8 +1,9 @@
 //! Tests of the packaged configuration file.
 
 use kvorum_settings::host_settings;
+use kvorum_test_support::TempDir;
 
-use super::{HostSettings, TempDir, parse_valid};
+use super::{HostSettings, parse_valid};
 
 #[test]
 fn packaged_config_lists_all_defaults() {
@@ -42,7 +43,7 @@ fn packaged_config_lists_all_defaults() {
         })
         .fold(String::new(), |text, line| text + line + "\n");
 
-    let dir = TempDir::new("shipped");
+    let dir = TempDir::new();
     let shipped = parse_valid(&[("config", &dir.write("kvorum.toml", &text))]);
     let values = |mut config: HostSettings| {
         config.given.clear(); // They have different sources.

@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Pair, TempDir, parse, parse_valid, problems};
+use kvorum_test_support::TempDir;
+
+use super::{Pair, parse, parse_valid, problems};
 
 const HTTPS: (&str, &str) = ("listen-client-urls", "https://127.0.0.1:0");
 
@@ -17,7 +19,7 @@ fn listeners_without_files_use_cluster_ca() {
         Duration::from_secs(30 * 24 * 3600)
     );
 
-    let dir = TempDir::new("trust");
+    let dir = TempDir::new();
     let pair = Pair::valid(&dir);
     let files = [
         HTTPS,
@@ -32,7 +34,7 @@ fn listeners_without_files_use_cluster_ca() {
 
 #[test]
 fn client_cert_auth_must_match_files() {
-    let dir = TempDir::new("cert-auth");
+    let dir = TempDir::new();
     let pair = Pair::valid(&dir);
     let pair_flags = [HTTPS, ("cert-file", &pair.cert), ("key-file", &pair.key)];
     let first_error = |more: &[(&'static str, &str)]| {
@@ -118,7 +120,7 @@ fn advertise_derives_all_urls() {
 
 #[test]
 fn applications_share_a_directory_only_with_one_group() {
-    let dir = super::TempDir::new("groups");
+    let dir = TempDir::new();
     let is_valid = |second: &str| {
         let text = format!(
             "[applications.a]\nall-keys = true\ncertificate-dir = '/srv/a'\ngroup = 'unknown'\n\

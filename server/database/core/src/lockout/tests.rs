@@ -8,6 +8,7 @@ use kvorum_proto::kvorumpb::{
     NewMember, PresentedKey, ReplacedKeys, Requester, RotationBegin, TokenRole, UserAdd,
     UserPassword, UserRole, auth_op, ca_op, command, member_op, revocation::Subject,
 };
+use kvorum_test_support::{Rng, seeds};
 
 use super::*;
 use crate::backend::RecoveredState;
@@ -25,7 +26,7 @@ struct Cluster {
     machine: StateMachine,
     store: MvccStore,
     index: u64,
-    random: u64,
+    rng: Rng,
     /// Epoch in which the following commands were requested.
     access_epoch: u64,
     /// Who requests the following commands.
@@ -53,7 +54,7 @@ impl Cluster {
             machine: machine(),
             store: MvccStore::new(Arc::new(EmptyReader), 1 << 30),
             index: 0,
-            random: seed,
+            rng: Rng::with_seed(seed),
             access_epoch: 0,
             requester: None,
         };
@@ -73,14 +74,6 @@ impl Cluster {
         }
         cluster.set("backup-target", "/mnt/backups");
         cluster
-    }
-
-    fn below(&mut self, end: u64) -> u64 {
-        self.random = self
-            .random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        (self.random >> 33) % end
     }
 
     /// Returns `true` if the command was accepted.
@@ -190,7 +183,7 @@ impl Cluster {
     }
 
     fn issue(&mut self, user: &str) {
-        let root = 1 + self.below(self.machine.ca().roots.len() as u64);
+        let root = 1 + self.rng.u64(..self.machine.ca().roots.len() as u64);
         let key = ClientKey {
             sha256: self.index.to_be_bytes().repeat(4).into(),
             serial: self.index.to_be_bytes().to_vec().into(),
@@ -201,7 +194,7 @@ impl Cluster {
         };
 
         // A thief can also renew the key of a real client, with a key of their own.
-        let is_renewal = !["root", "app"].contains(&user) && self.below(2) == 0;
+        let is_renewal = !["root", "app"].contains(&user) && self.rng.u64(..2) == 0;
         let real = self.machine.ca().client_keys.keys().next();
         let renews = real.filter(|_| is_renewal).cloned().unwrap_or_default();
         self.ca(ca_op::Op::CertificateIssued(CertificateIssued {
@@ -246,7 +239,7 @@ impl Cluster {
     /// Does one thing that an administrator can.
     fn act_as_thief(&mut self) {
         let number = 100 + self.index;
-        match self.below(8) {
+        match self.rng.u64(..8) {
             0 => self.add_member(number),
             1 => self.add_user(&format!("thief{number}")),
             2 => self.issue("thief"),
@@ -290,7 +283,7 @@ impl Cluster {
             }),
         };
 
-        for _ in 0..self.below(3) {
+        for _ in 0..self.rng.u64(..3) {
             self.act_as_thief();
         }
         match step.expect("a lockout in progress has a step") {
@@ -327,10 +320,10 @@ impl Cluster {
 
 #[test]
 fn only_what_was_confirmed_keeps_access() {
-    for seed in 0..500 {
+    for seed in seeds(500) {
         let mut cluster = Cluster::new(seed);
         let confirmed = cluster.access();
-        for _ in 0..cluster.below(6) {
+        for _ in 0..cluster.rng.u64(..6) {
             cluster.act_as_thief();
         }
 

@@ -28,15 +28,6 @@ impl RecordReader for EmptyReader {
     }
 }
 
-/// Returns a function that yields reproducible pseudorandom numbers below its argument.
-pub(crate) fn numbers(seed: u64) -> impl FnMut(usize) -> usize {
-    let mut state = super::state_digest::StateDigest::new(seed);
-    move |end| {
-        state.add_word(1);
-        usize::try_from(state.value() % end as u64).expect("below the argument")
-    }
-}
-
 fn rev(main: i64) -> Revision {
     Revision::first_of(main)
 }

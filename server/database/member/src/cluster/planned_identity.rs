@@ -57,15 +57,17 @@ pub fn planned_identity(
 
 #[cfg(test)]
 mod tests {
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     #[test]
     fn computes_id_before_first_start() {
-        let dir = std::env::temp_dir().join(format!("kvorum-planned-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("planned");
         let urls = ["http://localhost:2380".to_owned()];
         let planned = planned_identity(&dir, &urls, "etcd-cluster").expect("a new directory");
         assert_eq!(planned.member_id, MemberId(0x8e9e_05c5_2164_694d));
         assert!(planned.is_alone && !planned.has_run);
-        let _ = std::fs::remove_dir_all(&dir);
     }
 }

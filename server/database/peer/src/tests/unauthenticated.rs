@@ -5,6 +5,7 @@ use std::net::{SocketAddr, TcpStream};
 use std::time::{Duration, Instant};
 
 use kvorum_core::replica::PeerChannel;
+use kvorum_test_support::seeded_rng;
 
 use super::super::PeerEvent;
 use super::harness::{FaultyProxy, TIMEOUT, TestMemberConfig, eventually};
@@ -80,22 +81,21 @@ fn closes_non_http2_connections_immediately() {
 fn corrupt_streams_close_without_bogus_messages() {
     let valid = recorded();
     let two = TestMemberConfig::new(2).start();
-    let mut random = 1_u64;
-    let mut below = |limit: usize| {
-        random = random
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        usize::try_from(random >> 33).expect("31 bits") % limit
-    };
+    let mut rng = seeded_rng();
 
     let mut sockets = Vec::new();
     for round in 0..200 {
         let mut bytes = valid.clone();
         match round % 4 {
-            0 => bytes.truncate(below(valid.len())),
-            1 => bytes[below(valid.len())] ^= 1 << below(8),
-            2 => drop(bytes.drain(below(valid.len())..).take(below(20)).count()),
-            _ => bytes.extend_from_within(below(valid.len())..),
+            0 => bytes.truncate(rng.usize(..valid.len())),
+            1 => bytes[rng.usize(..valid.len())] ^= 1 << rng.usize(..8),
+            2 => drop(
+                bytes
+                    .drain(rng.usize(..valid.len())..)
+                    .take(rng.usize(..20))
+                    .count(),
+            ),
+            _ => bytes.extend_from_within(rng.usize(..valid.len())..),
         }
 
         let mut socket = connect(two.address);

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::process::Command;
 
 use kvorum_core::types::{ClusterId, MemberId};
+use kvorum_test_support::TempDir;
 
 use super::{
     DataDir, DataDirError, Marker, MemberOrigin, StoredIdentity, StoredMember, delete_expendable,
     replaced_directories,
 };
 use crate::error::StorageError;
-use crate::tests::TempDir;
 
 fn identity() -> StoredIdentity {
     StoredIdentity {
@@ -41,7 +41,7 @@ fn open_error(path: &Path) -> String {
 
 #[test]
 fn creates_private_directory_layout() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     let path = temp.path().join("a/b/data");
     let dir = DataDir::open(&path).expect("open");
     assert_eq!((mode(&path), mode(&path.join("log"))), (0o700, 0o700));
@@ -52,7 +52,7 @@ fn creates_private_directory_layout() {
 
 #[test]
 fn identity_persists_and_cannot_change() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     let mut dir = DataDir::open(temp.path()).expect("open");
     dir.set_identity(identity()).expect("write");
     drop(dir);
@@ -83,7 +83,7 @@ fn identity_persists_and_cannot_change() {
 
 #[test]
 fn second_open_fails_while_locked() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     let first = DataDir::open(temp.path()).expect("open");
     let error = open_error(temp.path());
     let expected = format!("another kvorum (pid {}) is using", std::process::id());
@@ -98,7 +98,7 @@ fn second_open_fails_while_locked() {
 
 #[test]
 fn lock_is_released_when_process_is_killed() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     drop(DataDir::open(temp.path()).expect("open"));
     let lock = temp.path().join("lock");
     fs::write(&lock, "4711\n").expect("write");
@@ -126,7 +126,7 @@ fn lock_is_released_when_process_is_killed() {
 
 #[test]
 fn rejects_foreign_directory_without_changing_it() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     fs::write(temp.path().join("lock"), "theirs").expect("write");
     fs::write(temp.path().join("available"), "").expect("write");
     fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
@@ -142,7 +142,7 @@ fn rejects_foreign_directory_without_changing_it() {
         "theirs"
     );
 
-    let etcd = TempDir::new("dir");
+    let etcd = TempDir::new();
     fs::create_dir_all(etcd.path().join("member/snap")).expect("mkdir");
     let error = open_error(etcd.path());
     assert!(
@@ -153,7 +153,7 @@ fn rejects_foreign_directory_without_changing_it() {
 
 #[test]
 fn rejects_file_as_data_dir() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     let file = temp.path().join("file");
     fs::write(&file, "").expect("write");
     for path in [file.clone(), file.join("below")] {
@@ -166,7 +166,7 @@ fn rejects_file_as_data_dir() {
 
 #[test]
 fn restricts_permissions_with_warning() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     fs::set_permissions(temp.path(), PermissionsExt::from_mode(0o755)).expect("chmod");
     let dir = DataDir::open(temp.path()).expect("open");
     assert_eq!(mode(temp.path()), 0o700);
@@ -179,7 +179,7 @@ fn restricts_permissions_with_warning() {
 
 #[test]
 fn allows_symlink_only_for_data_dir_itself() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     let real = temp.path().join("real");
     let link = temp.path().join("link");
     fs::create_dir(&real).expect("mkdir");
@@ -206,7 +206,7 @@ fn allows_symlink_only_for_data_dir_itself() {
 
 #[test]
 fn rejects_corrupt_newer_or_missing_identity() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     drop(DataDir::open(temp.path()).expect("open"));
     let file = temp.path().join("member.json");
     let newer = r#"{"format":9,"anything":"else"}"#;
@@ -241,7 +241,7 @@ fn rejects_corrupt_newer_or_missing_identity() {
 
 #[test]
 fn rejects_older_format() {
-    let temp = TempDir::new("dir");
+    let temp = TempDir::new();
     let text = r#"{"format":1,"cluster_id":"1","member_id":"2","name":"old"}"#;
     fs::write(temp.path().join("member.json"), text).expect("write");
 
@@ -260,7 +260,7 @@ fn fill(path: &Path, content: &str) -> DataDir {
 
 #[test]
 fn only_expendable_files_are_deleted_for_their_space() {
-    let temp = TempDir::new("expendable");
+    let temp = TempDir::new();
     let path = temp.path().canonicalize().expect("exists");
     let kept = fill(&path, "kept").set_aside(true).expect("move");
     let last = fill(&path, "corrupt").set_aside(false).expect("move");
@@ -279,7 +279,7 @@ fn only_expendable_files_are_deleted_for_their_space() {
 
 #[test]
 fn reinstating_keeps_the_current_member_and_can_be_resumed() {
-    let temp = TempDir::new("reinstate");
+    let temp = TempDir::new();
     let path = temp.path().canonicalize().expect("exists");
     let content = |dir: &Path| {
         ["member.json", "state.redb"].map(|name| fs::read_to_string(dir.join(name)).expect("read"))

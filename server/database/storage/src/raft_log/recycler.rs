@@ -289,7 +289,7 @@ fn fill(file: &dyn DiskFile, bytes: u64) -> io::Result<()> {
     Ok(())
 }
 
-/// Derives the salt of a segment from the seed (finalizer of SplitMix64).
+/// Derives the salt of a segment from the seed (finalizer of Rng).
 fn salt(seed: u64, file_id: u64) -> u64 {
     let mut z = seed.wrapping_add(file_id.wrapping_mul(0x9e37_79b9_7f4a_7c15));
     z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

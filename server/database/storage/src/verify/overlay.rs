@@ -172,9 +172,10 @@ impl DiskFile for Overlay {
 mod tests {
     use std::sync::Arc;
 
+    use kvorum_test_support::seeded_rng;
+
     use super::OverlayDisk;
     use crate::disk::{Disk as _, MemDisk, OpenMode};
-    use crate::tests::SplitMix64;
 
     #[test]
     fn overlay_matches_model_and_leaves_file_unchanged() {
@@ -187,11 +188,11 @@ mod tests {
         let overlay = OverlayDisk(Arc::new(disk.clone()));
         let overlay_file = overlay.open("f", OpenMode::Existing).expect("open");
         let mut model = content;
-        let mut rng = SplitMix64(4);
+        let mut rng = seeded_rng();
         for round in 0..2000 {
-            let len = rng.below(9000) as usize;
-            let at = rng.below(model.len() as u64);
-            match rng.below(5) {
+            let len = rng.u64(..9000) as usize;
+            let at = rng.u64(..model.len() as u64);
+            match rng.u64(..5) {
                 0 => {
                     let data = vec![round as u8; len];
                     overlay_file.write_at(at, &data).expect("write");
@@ -199,7 +200,7 @@ mod tests {
                     model[at as usize..at as usize + len].copy_from_slice(&data);
                 }
                 1 if round % 7 == 0 => {
-                    let len = rng.below(60_000) + 1;
+                    let len = rng.u64(..60_000) + 1;
                     overlay_file.set_len(len).expect("cut");
                     model.resize(len as usize, 0);
                 }

@@ -12,8 +12,6 @@ pub mod prefix_listing;
 mod prefix_usage;
 mod revision_times;
 pub mod stamps;
-#[cfg(test)]
-mod tests;
 
 use kvorum_admin_api::LeaderChange;
 use kvorum_admin_api::applications::Denial;

@@ -41,11 +41,14 @@ fn changes_ca(entry: &Entry) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     #[test]
     fn missing_directory_is_an_error() {
-        let dir = std::env::temp_dir().join(format!("kvorum-authority-{}", std::process::id()));
+        let temp = TempDir::new();
+        let dir = temp.join("authority");
         let result = has_cluster_ca(&dir);
         assert!(
             matches!(result, Err(OfflineError::Rejected(_))),

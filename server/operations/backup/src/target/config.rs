@@ -115,11 +115,14 @@ mod tests {
     use std::fs;
     use std::os::unix::fs::symlink;
 
+    use kvorum_test_support::TempDir;
+
     use super::*;
 
     #[test]
     fn directory_cannot_escape_allowed_paths() {
-        let base = std::env::temp_dir().join(format!("kvorum-allowed-{}", std::process::id()));
+        let temp = TempDir::new();
+        let base = temp.join("allowed");
         for dir in ["srv/data", "etc"] {
             fs::create_dir_all(base.join(dir)).expect("writes");
         }
@@ -144,6 +147,5 @@ mod tests {
         ] {
             assert_eq!(allowed.check(&base.join(dir)).is_ok(), expected, "{dir}");
         }
-        fs::remove_dir_all(base).expect("exists");
     }
 }

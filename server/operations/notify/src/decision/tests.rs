@@ -6,6 +6,7 @@ use kvorum_admin_api::availability::{Outage, OutageCause};
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_admin_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
 use kvorum_admin_api::notifications::{AlertEvent, Notification};
+use kvorum_test_support::{Rng, seeds};
 use kvorum_types::Timestamp;
 
 use super::{EndedOutage, Ledger, Notifier, Observation, Outcome, Role};
@@ -313,8 +314,8 @@ fn record_stays_within_its_size_limit() {
 fn random_failures_neither_repeat_nor_lose_notifications() {
     let names = [CheckName::Quota, CheckName::SlowDisk, CheckName::Quorum];
     let mut total = 0;
-    for seed in 0..40 {
-        let mut rng = fastrand::Rng::with_seed(seed);
+    for seed in seeds(40) {
+        let mut rng = Rng::with_seed(seed);
         let mut cluster = Cluster::default();
         for _ in 0..25 {
             match rng.u8(..7) {

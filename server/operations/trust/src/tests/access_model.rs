@@ -26,8 +26,7 @@ use kvorum_proto::kvorumpb::{
     CaInit, CertificateKind, ClientKey, KeyHost, Lockout, LockoutAdvance, ManagedCertificate,
     MemberCaStatus,
 };
-use kvorum_tests::rng::Rng;
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::{Rng, TempDir, seeds};
 use kvorum_types::Timestamp;
 use prost::Message as _;
 use tokio::sync::watch;
@@ -81,7 +80,7 @@ struct HostBox {
 
 struct History {
     rng: Rng,
-    dir: PathBuf,
+    dir: TempDir,
     now: Timestamp,
     level: FeatureLevel,
     signer: CaKeyStore,
@@ -101,7 +100,6 @@ impl Drop for History {
         if std::thread::panicking() {
             eprintln!("{}", self.steps.join("\n"));
         }
-        fs::remove_dir_all(&self.dir).expect("removes");
     }
 }
 
@@ -109,10 +107,8 @@ impl Drop for History {
 impl History {
     fn new(seed: u64) -> Self {
         // Every certificate is synced.
-        let temp = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
-        let temp = temp.map_or_else(std::env::temp_dir, Path::to_owned);
-        let dir = temp.join(format!("kvorum-access-{}-{seed}", std::process::id()));
-        fs::create_dir_all(&dir).expect("creates");
+        let tmpfs = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
+        let dir = tmpfs.map_or_else(TempDir::new, TempDir::new_in);
 
         let options = CaOptions {
             tls_policy: kvorum_pki::tls::TlsPolicy::default(),
@@ -129,7 +125,7 @@ impl History {
         let files = PkiDir::open(&options.pki_dir).expect("exists");
 
         let mut history = Self {
-            rng: Rng::new(seed),
+            rng: Rng::with_seed(seed),
             now: options.clock.time().now,
             level: [FeatureLevel::BASE, FeatureLevel::V0_2][usize::from(seed.is_multiple_of(2))],
             signer: files.keys(options.lifetimes).expect("exist"),
@@ -360,7 +356,7 @@ impl History {
     }
 
     fn pick(&mut self, count: usize) -> usize {
-        usize::try_from(self.rng.below(count as u64)).expect("small")
+        self.rng.usize(..count)
     }
 
     fn pick_box(&mut self, is_member: bool) -> Option<usize> {
@@ -592,7 +588,7 @@ impl History {
                 );
             }
 
-            let kept = listed.filter(|record| !is_lost(record) && self.rng.below(8) != 0);
+            let kept = listed.filter(|record| !is_lost(record) && self.rng.u64(..8) != 0);
             confirmed.extend(kept.as_ref().map(key_fingerprint));
             if kept.is_none() || holder == Some(index) {
                 self.keys[key].expected = Expected::Rejected;
@@ -677,8 +673,7 @@ fn new_csr() -> Bytes {
 
 #[test]
 fn ended_access_stays_ended_and_other_access_continues() {
-    let first = seed_or(0);
-    for seed in first..first + scaled(20) {
+    for seed in seeds(20) {
         let mut history = History::new(seed);
         (0..40).for_each(|_| history.step());
     }

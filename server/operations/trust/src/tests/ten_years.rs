@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +23,7 @@ use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CaInit, CaOp, CertificateKind, ClientKey, KeyRenewal, ManagedCertificate, Revocation,
 };
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::{Rng, TempDir, seeds};
 use kvorum_types::Timestamp;
 use prost::Message as _;
 use rustls::client::WebPkiServerVerifier;
@@ -77,8 +77,8 @@ impl Host {
 
 struct Simulation {
     seed: u64,
-    random: u64,
-    dir: PathBuf,
+    rng: Rng,
+    dir: TempDir,
     built_s: i64,
     now_s: i64,
     hosts: Vec<Host>,
@@ -94,23 +94,16 @@ struct Simulation {
     rejected: Vec<CertificateChain>,
 }
 
-impl Drop for Simulation {
-    fn drop(&mut self) {
-        fs::remove_dir_all(&self.dir).expect("removes");
-    }
-}
-
 impl Simulation {
     /// Creates a cluster of four, removes one member and revokes a client.
     fn new(seed: u64) -> Self {
         // Renewals sync many small files.
-        let temp = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
-        let temp = temp.map_or_else(std::env::temp_dir, Path::to_owned);
+        let tmpfs = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
         let now_s = Timestamp::now().unix_s();
         let mut sim = Self {
             seed,
-            random: seed,
-            dir: temp.join(format!("kvorum-ten-years-{}-{seed}", std::process::id())),
+            rng: Rng::with_seed(seed),
+            dir: tmpfs.map_or_else(TempDir::new, TempDir::new_in),
             built_s: now_s - DAY_S,
             now_s,
             hosts: Vec::new(),
@@ -268,17 +261,9 @@ impl Simulation {
         assert!(applied.is_ok(), "seed {}: {applied:?}", self.seed);
     }
 
-    /// Returns a number below `end`. (SplitMix64)
-    fn random_below(&mut self, end: i64) -> i64 {
-        self.random = self.random.wrapping_add(0x9e37_79b9_7f4a_7c15);
-        let mixed = (self.random ^ (self.random >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
-        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
-        ((mixed ^ (mixed >> 31)) % end.unsigned_abs()).cast_signed()
-    }
-
     /// Returns at least one host, and often all.
     fn random_hosts(&mut self) -> Vec<usize> {
-        let mask = (1 + self.random_below(10)).min(7);
+        let mask = (1 + self.rng.i64(0..10)).min(7);
         (0..3).filter(|host| mask & (1 << host) != 0).collect()
     }
 
@@ -317,7 +302,7 @@ impl Simulation {
             .clone()
             .filter(|host| !peers_of(*host).is_empty())
             .collect();
-        let pick = usize::try_from(self.random_below(6)).expect("small");
+        let pick = self.rng.usize(..6);
         let leader = connected.get(pick % connected.len().max(1)).copied();
 
         let unreachable: Vec<MemberId> = all
@@ -417,9 +402,9 @@ impl Simulation {
     /// Injects a random fault and returns its description.
     fn inject_fault(&mut self) -> String {
         let hosts = self.random_hosts();
-        match self.random_below(4) {
+        match self.rng.i64(0..4) {
             0 => {
-                let seconds = self.random_below(2 * YEAR_S);
+                let seconds = self.rng.i64(0..2 * YEAR_S);
                 hosts
                     .iter()
                     .for_each(|host| self.hosts[*host].manager = None);
@@ -438,8 +423,8 @@ impl Simulation {
                     400 * DAY_S,
                     30 * YEAR_S,
                 ];
-                let offset_s = offsets[usize::try_from(self.random_below(6)).expect("small")];
-                let reboots = self.random_below(2) == 0;
+                let offset_s = offsets[self.rng.usize(..6)];
+                let reboots = self.rng.i64(0..2) == 0;
 
                 for host in &hosts {
                     self.hosts[*host].clock_offset_s = offset_s;
@@ -448,7 +433,7 @@ impl Simulation {
                     }
                 }
 
-                let seconds = self.random_below(2 * DAY_S);
+                let seconds = self.rng.i64(0..2 * DAY_S);
                 (0..2).for_each(|_| self.tick(seconds / 2));
                 format!(
                     "clocks of {hosts:?} at {:+} days, reboot: {reboots}",
@@ -461,7 +446,7 @@ impl Simulation {
                         Ipv4Addr::from_bits(self.hosts[*host].address.to_bits() + 256);
                     self.boot(*host);
                 }
-                let seconds = self.random_below(60 * DAY_S);
+                let seconds = self.rng.i64(0..60 * DAY_S);
                 self.run(seconds);
                 format!("{hosts:?} moved")
             }
@@ -539,7 +524,7 @@ fn simulate(seed: u64) {
     let mut sim = Simulation::new(seed);
     let end_s = sim.now_s + 10 * YEAR_S;
     let mut rotations_s = [0; 3]
-        .map(|_| sim.now_s + sim.random_below(8 * YEAR_S))
+        .map(|_| sim.now_s + sim.rng.i64(0..8 * YEAR_S))
         .to_vec();
     rotations_s.sort_unstable_by(|a, b| b.cmp(a));
 
@@ -570,13 +555,12 @@ fn simulate(seed: u64) {
 
 #[test]
 fn cluster_survives_ten_years() {
-    (0..4).for_each(simulate);
+    seeds(4).for_each(simulate);
 }
 
 #[test]
 #[ignore = "slow tier"]
 fn many_clusters_survive_ten_years() {
-    // About a second each.
-    let first = seed_or(100);
-    (first..first + scaled(30)).for_each(simulate);
+    // Other seeds than those of the test above.
+    seeds(34).skip(4).for_each(simulate);
 }

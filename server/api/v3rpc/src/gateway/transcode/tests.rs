@@ -5,6 +5,7 @@ use kvorum_proto::{
     etcdserverpb::{self as pb, compare, request_op::Request},
     mvccpb,
 };
+use kvorum_test_support::{Rng, seeds};
 use prost::Message;
 
 use super::*;
@@ -535,22 +536,14 @@ fn noise(seed: u64) -> Vec<u8> {
         "\n",
     ];
 
-    let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let mut body = Vec::new();
-    for _ in 0..40 {
-        state = state
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1);
-        let pick = usize::try_from(state >> 40).expect("24 bits");
-        body.extend_from_slice(FRAGMENTS[pick % FRAGMENTS.len()].as_bytes());
-    }
-
-    body
+    let mut rng = Rng::with_seed(seed);
+    let fragments = (0..40).map(|_| FRAGMENTS[rng.usize(..FRAGMENTS.len())]);
+    fragments.collect::<String>().into_bytes()
 }
 
 #[test]
 fn random_bodies_do_not_panic() {
-    for seed in 0..20_000 {
+    for seed in seeds(20_000) {
         let body = noise(seed);
         if let Ok(written) = round_trip(b"/v3/kv/txn", &body) {
             for text in written {

@@ -1,6 +1,7 @@
 //! Tests of the filter with valid, fragmented and malformed input.
 
 use bytes::Bytes;
+use kvorum_test_support::{scaled, seeded_rng};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
@@ -180,34 +181,27 @@ fn passes_truncated_input() {
 
 #[test]
 fn random_input_does_not_panic() {
-    // xorshift; any seed but zero.
-    let mut state = 0x2545_f491_4f6c_dd1d_u64;
-    let mut random = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state
-    };
-    for round in 0..20_000 {
-        let mut payload: Vec<u8> = (0..random() % 64).map(|_| random() as u8).collect();
+    let mut rng = seeded_rng();
+    for round in 0..scaled(20_000) {
+        let mut payload: Vec<u8> = (0..rng.usize(..64)).map(|_| rng.u8(..)).collect();
         if round % 2 == 0 {
             // Mutations of valid frames.
             payload = block(URL_CODED);
-            for _ in 0..=random() % 3 {
-                let at = random() as usize % payload.len();
-                payload[at] = random() as u8;
+            for _ in 0..=rng.usize(..3) {
+                let at = rng.usize(..payload.len());
+                payload[at] = rng.u8(..);
             }
         }
 
-        let bytes = [frame(HEADERS, random() as u8, &payload), DATA.to_vec()].concat();
-        let size = 1 + random() as usize % 20;
+        let bytes = [frame(HEADERS, rng.u8(..), &payload), DATA.to_vec()].concat();
+        let size = 1 + rng.usize(..20);
         let (out, finished) = filter_all(&bytes, size);
         if finished {
             assert_eq!(out, bytes);
         }
 
         assert!(out.ends_with(DATA));
-        let noise: Vec<u8> = (0..random() % 64).map(|_| random() as u8).collect();
+        let noise: Vec<u8> = (0..rng.usize(..64)).map(|_| rng.u8(..)).collect();
         filter_all(&noise, size);
     }
 }

@@ -1,8 +1,8 @@
 //! Tests without a CA: invalid settings, restarts, selection of the certificate, and a CA that does not respond.
 
 use std::path::Path;
-use std::sync::atomic::{AtomicU32, Ordering};
 
+use kvorum_test_support::TempDir;
 use rustls::{ClientConfig, RootCertStore};
 use rustls_pki_types::{CertificateDer, ServerName};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
@@ -11,29 +11,9 @@ use super::*;
 use crate::ca::tests::{SECOND, cluster};
 use crate::crypto_provider::provider;
 use crate::tls::{console_server_config, static_resolver};
-use crate::{CertificateSubject, KeyPairChain, Validity, secret_files};
+use crate::{CertificateSubject, KeyPairChain, Validity};
 
 mod pebble;
-
-/// Directory that is removed on drop.
-pub(super) struct TempDir(pub(super) PathBuf);
-
-impl TempDir {
-    pub(super) fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let path = std::env::temp_dir().join(format!("kvorum-acme-{}-{count}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&path);
-        secret_files::create_dir(&path).expect("a new directory");
-        Self(path)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
-}
 
 pub(super) fn options(dir: &Path, directory_url: &str, ca_pem: &str) -> AcmeOptions {
     AcmeOptions {
@@ -203,7 +183,7 @@ fn rejects_non_public_names() {
 async fn selects_certificate_by_server_name() {
     let dir = TempDir::new();
     let (fallback, fallback_leaf) = fallback();
-    let options = options(&dir.0, "https://ca.example/dir", "");
+    let options = options(dir.path(), "https://ca.example/dir", "");
     let manager = AcmeManager::new(options, fallback);
     let resolver = manager.resolver();
     let names = &manager.options.names;
@@ -250,7 +230,7 @@ async fn selects_certificate_by_server_name() {
 #[tokio::test]
 async fn restart_restores_certificate_and_failure_count() {
     let dir = TempDir::new();
-    let options = options(&dir.0, "https://ca.example/dir", "");
+    let options = options(dir.path(), "https://ca.example/dir", "");
     let start = || AcmeManager::new(options.clone(), fallback().0);
     let status = |manager: &AcmeManager| manager.status().borrow().clone();
     let first = start();
@@ -309,7 +289,7 @@ async fn retries_unreachable_ca_and_rejects_untrusted_ca() {
     let (fallback, fallback_leaf) = fallback();
 
     // Nothing listens on this port.
-    let options_for = |url: &str| options(&dir.0, url, &server(&["x.test"], 60).1);
+    let options_for = |url: &str| options(dir.path(), url, &server(&["x.test"], 60).1);
     let manager = AcmeManager::new(options_for("https://127.0.0.1:1/dir"), fallback);
     let mut status = manager.status();
     let resolver = manager.resolver();
@@ -345,7 +325,7 @@ async fn retries_unreachable_ca_and_rejects_untrusted_ca() {
         }
     });
     let mut options = options_for(&format!("https://127.0.0.1:{port}/dir"));
-    options.cache_dir = dir.0.join("other");
+    options.cache_dir = dir.join("other");
 
     let error = order_error(&options).await;
     assert!(
@@ -358,7 +338,7 @@ async fn retries_unreachable_ca_and_rejects_untrusted_ca() {
 #[tokio::test]
 async fn skips_order_if_schedule_cannot_be_stored() {
     let dir = TempDir::new();
-    let options = options(&dir.0, "https://127.0.0.1:1/dir", "");
+    let options = options(dir.path(), "https://127.0.0.1:1/dir", "");
     std::fs::write(&options.cache_dir, "in the way").expect("written");
     let error = order_error(&options).await;
     assert!(

@@ -2,6 +2,7 @@
 
 use std::process::{Child, Command, Stdio};
 
+use kvorum_test_support::TempDir;
 use kvorum_tests::process::free_ports;
 use kvorum_tests::skip::program_or_skip;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -11,7 +12,7 @@ use tokio_rustls::client::TlsStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::*;
-use super::{TempDir, client_config, fallback, options, order_error, server, wait_for};
+use super::{client_config, fallback, options, order_error, server, wait_for};
 use crate::secret_files;
 use crate::tls::console_server_config;
 
@@ -61,8 +62,8 @@ impl Pebble {
 
         let [listen, manage, tls_port, dns, dns_manage] = free_ports();
         let (fallback, ca_pem) = server(&["localhost", "127.0.0.1"], 3600);
-        let cert = dir.0.join("ca.crt");
-        let key = dir.0.join("ca.key");
+        let cert = dir.join("ca.crt");
+        let key = dir.join("ca.key");
         std::fs::write(&cert, fallback.chain.to_pem()).expect("written");
         std::fs::write(&key, fallback.key.to_pem().as_bytes()).expect("written");
 
@@ -75,7 +76,7 @@ impl Pebble {
             "certificateValidityPeriod": lifetime_s,
         }});
 
-        let file = dir.0.join("pebble.json");
+        let file = dir.join("pebble.json");
         std::fs::write(&file, config.to_string()).expect("written");
         let mut dns_server = Command::new("pebble-challtestsrv");
         dns_server.args([
@@ -102,7 +103,7 @@ impl Pebble {
             .env("PEBBLE_VA_NOSLEEP", "1")
             .env("PEBBLE_WFE_NONCEREJECT", "0");
 
-        let log = dir.0.join("pebble.log");
+        let log = dir.join("pebble.log");
         let log_file = std::fs::File::create(&log).expect("written");
         let pebble = Self {
             children: vec![
@@ -120,7 +121,7 @@ impl Pebble {
     }
 
     fn options(&self, dir: &TempDir) -> AcmeOptions {
-        options(&dir.0, &self.directory_url, &self.ca_pem)
+        options(dir.path(), &self.directory_url, &self.ca_pem)
     }
 
     /// Returns the number of orders that the CA has received.
@@ -209,8 +210,8 @@ async fn renewal_keeps_connections_open() {
     console.abort();
 
     // One file of each kind: the account was reused.
-    secret_files::check_all(&dir.0.join("acme")).expect("for the owner only");
-    let files = std::fs::read_dir(dir.0.join("acme")).expect("a directory");
+    secret_files::check_all(&dir.join("acme")).expect("for the owner only");
+    let files = std::fs::read_dir(dir.join("acme")).expect("a directory");
     let mut names = Vec::new();
     for file in files {
         let path = file.expect("readable").path();
@@ -256,7 +257,7 @@ async fn validation_failure_includes_advice() {
     );
 
     // The CA's reason for a rejection is passed on.
-    options.cache_dir = dir.0.join("other");
+    options.cache_dir = dir.join("other");
     options.contacts = vec!["mailto:one@example.com, two@example.com".to_owned()];
     let rejected = order_error(&options).await;
     assert!(

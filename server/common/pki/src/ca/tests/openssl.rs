@@ -1,38 +1,17 @@
 //! Verification of our certificates by openssl. Skipped if openssl is not installed.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use kvorum_test_support::TempDir;
 use kvorum_tests::skip::program_or_skip;
 use rustls_pki_types::CertificateDer;
 
 use super::{DAY, NOW, admin, client, cluster, member_subject};
-use crate::{CertificateSubject, certificates_to_pem, secret_files};
+use crate::{CertificateSubject, certificates_to_pem};
 
-/// Temporary directory of a test, removed on drop.
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> Option<Self> {
-        program_or_skip("openssl")?;
-
-        let path =
-            std::env::temp_dir().join(format!("kvorum-openssl-{name}-{}", std::process::id()));
-        let _ = std::fs::remove_dir_all(&path);
-        secret_files::create_dir(&path).expect("a new directory");
-        Some(Self(path))
-    }
-
-    fn file(&self, name: &str, text: &str) -> PathBuf {
-        secret_files::write_secret(&self.0, name, text.as_bytes()).expect("written");
-        self.0.join(name)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = std::fs::remove_dir_all(&self.0);
-    }
+/// Returns a directory for the files of OpenSSL, or reports a skip if that is not installed.
+fn dir_or_skip() -> Option<TempDir> {
+    program_or_skip("openssl").map(|_| TempDir::new())
 }
 
 fn openssl(arguments: &[&str]) -> (bool, String) {
@@ -47,10 +26,6 @@ fn openssl(arguments: &[&str]) -> (bool, String) {
     )
 }
 
-fn name(path: &Path) -> &str {
-    path.to_str().expect("UTF-8 path")
-}
-
 /// Returns `true` if openssl accepts the chain for this purpose.
 fn accepts(
     dir: &TempDir,
@@ -58,9 +33,9 @@ fn accepts(
     chain: &[CertificateDer<'_>],
     purpose: &str,
 ) -> (bool, String) {
-    let root = dir.file("root", &certificates_to_pem(roots));
-    let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
-    let intermediates = dir.file("intermediates", &certificates_to_pem(&chain[1..]));
+    let root = dir.write("root", &certificates_to_pem(roots));
+    let leaf = dir.write("leaf", &certificates_to_pem(&chain[..1]));
+    let intermediates = dir.write("intermediates", &certificates_to_pem(&chain[1..]));
     let at = NOW.unix_s().to_string();
 
     openssl(&[
@@ -71,17 +46,17 @@ fn accepts(
         "-purpose",
         purpose,
         "-CAfile",
-        name(&root),
+        &root,
         "-no-CApath",
         "-untrusted",
-        name(&intermediates),
-        name(&leaf),
+        &intermediates,
+        &leaf,
     ])
 }
 
 #[test]
 fn openssl_accepts_chains_for_their_purpose_only() {
-    let Some(dir) = TempDir::new("chains") else {
+    let Some(dir) = dir_or_skip() else {
         return;
     };
 
@@ -120,7 +95,7 @@ fn openssl_accepts_chains_for_their_purpose_only() {
 
 #[test]
 fn constrained_root_vouches_only_for_its_names() {
-    let Some(dir) = TempDir::new("constrained") else {
+    let Some(dir) = dir_or_skip() else {
         return;
     };
 
@@ -155,16 +130,16 @@ fn constrained_root_vouches_only_for_its_names() {
 
 #[test]
 fn openssl_shows_expected_fields() {
-    let Some(dir) = TempDir::new("text") else {
+    let Some(dir) = dir_or_skip() else {
         return;
     };
 
     let cluster = cluster();
-    let leaf = dir.file(
+    let leaf = dir.write(
         "leaf",
         &certificates_to_pem(&cluster.chain(&member_subject(0xabc))),
     );
-    let (read, text) = openssl(&["x509", "-in", name(&leaf), "-noout", "-text"]);
+    let (read, text) = openssl(&["x509", "-in", &leaf, "-noout", "-text"]);
     assert!(read, "{text}");
 
     let uri = format!("URI:kvorum://{}/node/abc", cluster.domain);
@@ -182,11 +157,11 @@ fn openssl_shows_expected_fields() {
         assert!(text.contains(part), "{part}: {text}");
     }
 
-    let root = dir.file(
+    let root = dir.write(
         "root",
         &certificates_to_pem(std::slice::from_ref(&cluster.root.certificate)),
     );
-    let (_, text) = openssl(&["x509", "-in", name(&root), "-noout", "-text"]);
+    let (_, text) = openssl(&["x509", "-in", &root, "-noout", "-text"]);
     assert!(
         text.contains("CA:TRUE") && text.contains("Certificate Sign, CRL Sign"),
         "{text}"
@@ -195,7 +170,7 @@ fn openssl_shows_expected_fields() {
 
 #[test]
 fn cross_signed_chain_verifies_with_each_earlier_root() {
-    let Some(dir) = TempDir::new("cross") else {
+    let Some(dir) = dir_or_skip() else {
         return;
     };
 
@@ -216,7 +191,7 @@ fn cross_signed_chain_verifies_with_each_earlier_root() {
 
 #[test]
 fn signs_openssl_csr() {
-    let Some(dir) = TempDir::new("request") else {
+    let Some(dir) = dir_or_skip() else {
         return;
     };
 
@@ -225,8 +200,8 @@ fn signs_openssl_csr() {
         ("ec", "ec_paramgen_curve:P-256"),
         ("rsa", "rsa_keygen_bits:2048"),
     ] {
-        let key = dir.0.join("key");
-        let request = dir.0.join("request");
+        let key = dir.path_of("key");
+        let request = dir.path_of("request");
         let (created, text) = openssl(&[
             "req",
             "-new",
@@ -236,9 +211,9 @@ fn signs_openssl_csr() {
             option,
             "-nodes",
             "-keyout",
-            name(&key),
+            &key,
             "-out",
-            name(&request),
+            &request,
             "-outform",
             "DER",
             "-subj",
@@ -275,7 +250,7 @@ fn signs_openssl_csr() {
 
 #[test]
 fn openssl_honors_crl() {
-    let Some(dir) = TempDir::new("crl") else {
+    let Some(dir) = dir_or_skip() else {
         return;
     };
 
@@ -293,10 +268,10 @@ fn openssl_honors_crl() {
         cluster.root.certificate.clone(),
         cluster.issuer.certificate.clone(),
     ];
-    let trusted = dir.file("trusted", &format!("{}{list}", certificates_to_pem(&cas)));
+    let trusted = dir.write("trusted", &format!("{}{list}", certificates_to_pem(&cas)));
 
     for (chain, expected) in [(&bad, false), (&good, true)] {
-        let leaf = dir.file("leaf", &certificates_to_pem(&chain[..1]));
+        let leaf = dir.write("leaf", &certificates_to_pem(&chain[..1]));
         let at = (NOW.unix_s() + 1).to_string();
         let (accepted, text) = openssl(&[
             "verify",
@@ -304,9 +279,9 @@ fn openssl_honors_crl() {
             &at,
             "-crl_check",
             "-CAfile",
-            name(&trusted),
+            &trusted,
             "-no-CApath",
-            name(&leaf),
+            &leaf,
         ]);
         assert_eq!(accepted, expected, "{text}");
         assert!(accepted || text.contains("revoked"), "{text}");

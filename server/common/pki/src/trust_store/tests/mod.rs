@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use kvorum_test_support::{scaled, seeded_rng};
 use rcgen::{CertificateParams, ExtendedKeyUsagePurpose, SanType};
 
 use super::*;
@@ -543,23 +544,17 @@ fn rejects_corrupt_chains_without_panic() {
     let cluster = cluster();
     let trust_store = cluster.trust_store();
     let chain = cluster.chain(&client("alice"));
-    let mut seed = 1_u64;
-    let mut random = || {
-        seed = seed
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        usize::try_from(seed >> 33).expect("31 bits")
-    };
+    let mut rng = seeded_rng();
 
-    for _ in 0..4000 {
+    for _ in 0..scaled(4000) {
         let mut changed = chain.clone();
-        let index = random() % changed.len();
+        let index = rng.usize(..changed.len());
         let mut der = changed[index].to_vec();
-        match random() % 3 {
-            0 => der.truncate(random() % der.len()),
+        match rng.usize(..3) {
+            0 => der.truncate(rng.usize(..der.len())),
             1 => der.extend_from_slice(&[0]),
             _ => {
-                let bit = random() % (der.len() * 8);
+                let bit = rng.usize(..der.len() * 8);
                 der[bit / 8] ^= 1 << (bit % 8);
             }
         }

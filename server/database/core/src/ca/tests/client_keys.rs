@@ -7,8 +7,9 @@ use kvorum_proto::kvorumpb::{
     CertificateIssued, CertificateKind, ClientKey, KeyHost, KeyRenewal, PurgeExpired, ca_op::Op,
     revocation::Subject,
 };
+use kvorum_test_support::{Rng, seeds};
 
-use super::{Cluster, DAY, Rng, bytes, deny};
+use super::{Cluster, DAY, bytes, deny};
 use crate::ca::{APPLICATION_LIFETIME_S, CaError, access_end};
 
 const RENEWALS: [KeyRenewal; 4] = [
@@ -95,31 +96,31 @@ fn grant(key: &ClientKey) -> (i32, String, KeyHost) {
 #[test]
 fn holders_gain_nothing_and_revoked_keys_stay_revoked() {
     let mut rejections = BTreeSet::new();
-    for seed in 0..200 {
-        let mut rng = Rng(seed);
+    for seed in seeds(200) {
+        let mut rng = Rng::with_seed(seed);
         let mut cluster = Cluster::ready(&[1]);
         let mut grants = BTreeMap::new();
         // Latest expiry of the certificates of each revoked key.
         let mut revoked: BTreeMap<Bytes, i64> = BTreeMap::new();
 
         for serial in 1..150 {
-            cluster.now += rng.below(20).cast_signed() * DAY;
-            let days = [1, 90, 3650][rng.below(3) as usize];
+            cluster.now += rng.u64(..20).cast_signed() * DAY;
+            let days = [1, 90, 3650][rng.u64(..3) as usize];
             let key = ClientKey {
-                kind: 2 + i32::from(rng.byte(2)),
-                user: format!("u{}", rng.below(2)),
+                kind: 2 + i32::from(rng.u8(..2)),
+                user: format!("u{}", rng.u64(..2)),
                 hosts: vec![KeyHost {
-                    member_id: rng.below(2),
+                    member_id: rng.u64(..2),
                     ..KeyHost::default()
                 }],
-                renewal: RENEWALS[rng.below(4) as usize].into(),
-                ..request(&cluster, rng.byte(12), serial, days)
+                renewal: RENEWALS[rng.u64(..4) as usize].into(),
+                ..request(&cluster, rng.u8(..12), serial, days)
             };
 
-            let earlier = u32::from(rng.byte(serial.into())).to_be_bytes();
-            let op = match rng.below(8) {
+            let earlier = rng.u32(..serial).to_be_bytes();
+            let op = match rng.u64(..8) {
                 0 | 1 => issued(key, None),
-                2..=5 => issued(key, Some(rng.byte(12))),
+                2..=5 => issued(key, Some(rng.u8(..12))),
                 6 => Op::Revoke(deny(Subject::Serial(earlier.to_vec().into()))),
                 _ => Op::PurgeExpired(PurgeExpired::default()),
             };

@@ -9,6 +9,7 @@ use kvorum_proto::kvorumpb::{
     JoinToken, MemberCaStatus, Revocation, RotationBegin, RotationFinish, RotationForce,
     TokenRedeem, TokenRedeemed, TokenRole, ca_op::Op, revocation::Subject,
 };
+use kvorum_test_support::{Rng, seeds};
 
 use super::{CaError, CaState, RotationStage, TOKEN_LIFETIME_MAX_S};
 use crate::backend::MetadataWrite;
@@ -333,73 +334,56 @@ fn rotation_ignores_removed_members() {
     );
 }
 
-/// Seeded random numbers, for reproducible failures.
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: u64) -> u64 {
-        self.0 = self
-            .0
-            .wrapping_mul(6_364_136_223_846_793_005)
-            .wrapping_add(1_442_695_040_888_963_407);
-        (self.0 >> 33) % bound
-    }
-
-    fn byte(&mut self, bound: u64) -> u8 {
-        u8::try_from(self.below(bound)).unwrap_or(0)
-    }
-
-    fn op(&mut self, cluster: &Cluster) -> Op {
-        // Sometimes based on an outdated version.
-        let expected_version = cluster.ca.version() - self.below(8) / 7;
-        let user = format!("u{}", self.below(3));
-        match self.below(14) {
-            0 => {
-                let role = [TokenRole::Voter, TokenRole::Learner, TokenRole::Client];
-                let mut created = token(self.byte(6), role[self.below(3) as usize]);
-                created.expires_unix_s = cluster.now + 1 + self.below(3000).cast_signed();
-                Op::TokenCreate(created)
-            }
-            1 => Op::TokenRevoke(format!("{:016}", self.byte(6))),
-            2..=4 => Op::TokenRedeem(redeem(self.byte(6), self.byte(4))),
-            5 => Op::TokenRedeemed(TokenRedeemed {
-                id: format!("{:016}", self.byte(6)),
-                member_id: self.below(5),
-            }),
-            6 => Op::Revoke(deny(Subject::User(user))),
-            7 => Op::Unrevoke(deny(Subject::User(user))),
-            8 => Op::IssuerChange(IssuerChange {
-                expected_version,
-                issuer: Some(issuer(self.below(4))),
-            }),
-            9 => Op::RotationBegin(RotationBegin {
-                expected_version,
-                root_der: bytes(11, 300),
-                sealed_root_key: bytes(12, 80),
-                started_by: user,
-            }),
-            10 => Op::RotationFinish(RotationFinish { expected_version }),
-            11 => Op::Revoke(deny(Subject::Serial(bytes(self.byte(4), 16)))),
-            12 => certificate(self.byte(8), &user, self.below(4)),
-            _ => {
-                let bundle_version = cluster.ca.bundle_version() - self.below(2);
-                ack(1 + self.below(3), bundle_version, self.below(4))
-            }
+fn random_op(rng: &mut Rng, cluster: &Cluster) -> Op {
+    // Sometimes based on an outdated version.
+    let expected_version = cluster.ca.version() - rng.u64(..8) / 7;
+    let user = format!("u{}", rng.u64(..3));
+    match rng.u64(..14) {
+        0 => {
+            let role = [TokenRole::Voter, TokenRole::Learner, TokenRole::Client];
+            let mut created = token(rng.u8(..6), role[rng.u64(..3) as usize]);
+            created.expires_unix_s = cluster.now + 1 + rng.u64(..3000).cast_signed();
+            Op::TokenCreate(created)
+        }
+        1 => Op::TokenRevoke(format!("{:016}", rng.u8(..6))),
+        2..=4 => Op::TokenRedeem(redeem(rng.u8(..6), rng.u8(..4))),
+        5 => Op::TokenRedeemed(TokenRedeemed {
+            id: format!("{:016}", rng.u8(..6)),
+            member_id: rng.u64(..5),
+        }),
+        6 => Op::Revoke(deny(Subject::User(user))),
+        7 => Op::Unrevoke(deny(Subject::User(user))),
+        8 => Op::IssuerChange(IssuerChange {
+            expected_version,
+            issuer: Some(issuer(rng.u64(..4))),
+        }),
+        9 => Op::RotationBegin(RotationBegin {
+            expected_version,
+            root_der: bytes(11, 300),
+            sealed_root_key: bytes(12, 80),
+            started_by: user,
+        }),
+        10 => Op::RotationFinish(RotationFinish { expected_version }),
+        11 => Op::Revoke(deny(Subject::Serial(bytes(rng.u8(..4), 16)))),
+        12 => certificate(rng.u8(..8), &user, rng.u64(..4)),
+        _ => {
+            let bundle_version = cluster.ca.bundle_version() - rng.u64(..2);
+            ack(1 + rng.u64(..3), bundle_version, rng.u64(..4))
         }
     }
 }
 
 #[test]
 fn token_never_admits_two_keys() {
-    for seed in 0..300 {
-        let mut random = Rng(seed);
+    for seed in seeds(300) {
+        let mut random = Rng::with_seed(seed);
         let mut cluster = Cluster::ready(&[1, 2, 3]);
 
         // Certificate request admitted by each token.
         let mut admitted: BTreeMap<String, Bytes> = BTreeMap::new();
         for _ in 0..200 {
-            cluster.now += random.below(120).cast_signed();
-            let op = random.op(&cluster);
+            cluster.now += random.u64(..120).cast_signed();
+            let op = random_op(&mut random, &cluster);
             let before = cluster.ca.clone();
             let stage = cluster.stage();
             let reply = cluster.apply(op.clone());

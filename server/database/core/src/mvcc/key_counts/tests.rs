@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_test_support::{Rng, seeds};
 
 use super::*;
-use crate::mvcc::tests::{EmptyReader, numbers};
+use crate::mvcc::tests::EmptyReader;
 use crate::mvcc::{CompactionCursor, MvccStore, RangeScan};
 
 const KEYS: usize = 6000;
@@ -38,18 +39,18 @@ fn count(store: &MvccStore, request: &pb::RangeRequest) -> (usize, usize) {
 
 #[test]
 fn counts_match_a_scan_at_every_revision() {
-    for seed in 0..4 {
-        let mut below = numbers(seed);
+    for seed in seeds(4) {
+        let mut rng = Rng::with_seed(seed);
         let mut store = MvccStore::new(Arc::new(EmptyReader), usize::MAX);
 
         for _ in 0..120 {
-            let (first, step) = (below(KEYS), 1 + below(3));
-            let keys = (first..KEYS).step_by(step).take(1 << below(12));
+            let (first, step) = (rng.usize(..KEYS), 1 + rng.usize(..3));
+            let keys = (first..KEYS).step_by(step).take(1 << rng.usize(..12));
             let readable = store.compacted().max(1)..=store.current();
             let readable: Vec<i64> = readable.collect();
-            let past = readable[below(readable.len())];
+            let past = readable[rng.usize(..readable.len())];
 
-            match below(12) {
+            match rng.usize(..12) {
                 0 => store.counts = KeyCounts::new(&store.index),
                 1 => {
                     store.schedule_compaction(past);
@@ -59,7 +60,7 @@ fn counts_match_a_scan_at_every_revision() {
             }
 
             for revision in [past, store.current()] {
-                let (from, to) = (key(below(KEYS / 2)), key(below(2 * KEYS)));
+                let (from, to) = (key(rng.usize(..KEYS / 2)), key(rng.usize(..2 * KEYS)));
                 let expected = store.index.iter().filter(|(key, entry)| {
                     (&from[..]..&to[..]).contains(&&key.to_vec()[..])
                         && entry.revision_at(revision).is_some()
@@ -70,8 +71,8 @@ fn counts_match_a_scan_at_every_revision() {
                     key: from.into(),
                     range_end: to.into(),
                     revision,
-                    limit: [1, 500, 1200][below(3)],
-                    count_only: below(2) == 0,
+                    limit: [1, 500, 1200][rng.usize(..3)],
+                    count_only: rng.usize(..2) == 0,
                     ..Default::default()
                 };
                 assert_eq!(

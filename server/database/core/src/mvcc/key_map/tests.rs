@@ -1,16 +1,17 @@
 //! Compares the map with the standard library's, under random changes.
 
+use kvorum_test_support::{Rng, seeded_rng};
+
 use super::*;
-use crate::mvcc::tests::numbers;
 use crate::types::Revision;
 
 type Model = BTreeMap<Vec<u8>, KeyIndex>;
 
 /// Returns a key from a small alphabet, so that many keys are prefixes of others. A few are longer than a block.
-fn random_key(below: &mut impl FnMut(usize) -> usize) -> Vec<u8> {
-    let mut key = vec![b'/'; [0, 3, 40, 2000][below(4)]];
-    key.extend((0..=below(7)).map(|_| [0, b'a', 0xff][below(3)]));
-    if below(200) == 0 {
+fn random_key(rng: &mut Rng) -> Vec<u8> {
+    let mut key = vec![b'/'; [0, 3, 40, 2000][rng.usize(..4)]];
+    key.extend((0..=rng.usize(..7)).map(|_| [0, b'a', 0xff][rng.usize(..3)]));
+    if rng.usize(..200) == 0 {
         key.resize(70_000, b'a');
     }
     key
@@ -33,11 +34,11 @@ fn assert_same_range(map: &KeyMap, model: &Model, bounds: KeyBounds<'_>) {
 
 #[test]
 fn behaves_like_a_btree_map() {
-    let mut below = numbers(1);
+    let mut rng = seeded_rng();
     let (mut map, mut model) = (KeyMap::default(), Model::new());
 
     for main in 1..6000 {
-        let key = random_key(&mut below);
+        let key = random_key(&mut rng);
         assert_eq!(map.get(&key), model.get(&key));
         match map.get_mut(&key) {
             Some(existing) => *existing = value(main),
@@ -45,14 +46,16 @@ fn behaves_like_a_btree_map() {
         }
         model.insert(key, value(main));
 
-        let mut ends = [random_key(&mut below), random_key(&mut below)];
+        let mut ends = [random_key(&mut rng), random_key(&mut rng)];
         ends.sort();
         let [from, to] = [&ends[0][..], &ends[1][..]];
-        match below(200) {
+        match rng.usize(..200) {
             0 => map = KeyMap::from_sorted(model.clone().into_iter()),
             1..5 => {
                 let following = model.range::<[u8], _>((Included(from), Unbounded));
-                let removed = following.step_by(1 + below(3)).take(1 << below(9));
+                let removed = following
+                    .step_by(1 + rng.usize(..3))
+                    .take(1 << rng.usize(..9));
                 let removed: Vec<_> = removed.map(|(key, _)| key.clone()).collect();
                 map.remove_all(&removed);
                 model.retain(|key, _| removed.binary_search(key).is_err());
@@ -68,8 +71,8 @@ fn behaves_like_a_btree_map() {
                     .for_each(|(_, changed)| *changed = value(main));
             }
             10..40 if from < to => {
-                let start = [Included(from), Excluded(from), Unbounded][below(3)];
-                let end = [Included(to), Excluded(to), Unbounded][below(3)];
+                let start = [Included(from), Excluded(from), Unbounded][rng.usize(..3)];
+                let end = [Included(to), Excluded(to), Unbounded][rng.usize(..3)];
                 assert_same_range(&map, &model, (start, end));
             }
             _ => {}

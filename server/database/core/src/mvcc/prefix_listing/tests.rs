@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use kvorum_test_support::{Rng, scaled, seeded_rng};
+
 use super::*;
 use crate::backend::{BackendError, Record, RecordReader};
 use crate::mvcc::listing_outline::{ListingOutline, MARKS_MAX, OutlineScan};
@@ -166,36 +168,23 @@ fn naive(state: &BTreeMap<Vec<u8>, Revision>, request: &PrefixListingRequest) ->
     entries
 }
 
-/// Seeded random numbers. (xorshift64*, Vigna 2014)
-struct Rng(u64);
-
-impl Rng {
-    fn below(&mut self, bound: usize) -> usize {
-        self.0 ^= self.0 >> 12;
-        self.0 ^= self.0 << 25;
-        self.0 ^= self.0 >> 27;
-        let number = self.0.wrapping_mul(0x2545_f491_4f6c_dd1d) >> 33;
-        usize::try_from(number).expect("31 bits") % bound
-    }
-
-    /// Returns `min_len` to `max_len` bytes, often delimiters, ends of byte ranges or invalid text.
-    fn bytes(&mut self, min_len: usize, max_len: usize) -> Vec<u8> {
-        const BYTES: [u8; 7] = [0x00, b'/', b'/', b'a', b'b', 0xfe, 0xff];
-        let len = min_len + self.below(max_len - min_len + 1);
-        (0..len).map(|_| BYTES[self.below(BYTES.len())]).collect()
-    }
+/// Returns `min_len` to `max_len` bytes, often delimiters, ends of byte ranges or invalid text.
+fn random_bytes(rng: &mut Rng, min_len: usize, max_len: usize) -> Vec<u8> {
+    const BYTES: [u8; 7] = [0x00, b'/', b'/', b'a', b'b', 0xfe, 0xff];
+    let len = rng.usize(min_len..=max_len);
+    (0..len).map(|_| BYTES[rng.usize(..BYTES.len())]).collect()
 }
 
 #[test]
 fn matches_naive_listing_on_random_keys() {
-    let mut rng = Rng(0x9e37_79b9_7f4a_7c15);
-    for _ in 0..40 {
+    let mut rng = seeded_rng();
+    for _ in 0..scaled(40) {
         let mut store = empty();
         let mut states = vec![(1, BTreeMap::new())];
         for _ in 0..150 {
-            let key = rng.bytes(1, 6);
+            let key = random_bytes(&mut rng, 1, 6);
             let mut state = states.last().expect("initial state").1.clone();
-            if rng.below(4) > 0 {
+            if rng.usize(..4) > 0 {
                 put(&mut store, &key);
                 state.insert(key.clone(), Revision::first_of(store.current()));
             } else if state.remove(&key).is_some() {
@@ -205,10 +194,13 @@ fn matches_naive_listing_on_random_keys() {
         }
 
         for _ in 0..60 {
-            let (revision, state) = &states[rng.below(states.len())];
+            let (revision, state) = &states[rng.usize(..states.len())];
             let delimiters: [&[u8]; 6] = [b"", b"/", b"//", b"a/", b"\xff", b"\0"];
-            let mut request =
-                listing_request(&rng.bytes(0, 3), delimiters[rng.below(6)], 1 + rng.below(9));
+            let mut request = listing_request(
+                &random_bytes(&mut rng, 0, 3),
+                delimiters[rng.usize(..6)],
+                1 + rng.usize(..9),
+            );
             request.revision = *revision;
 
             let expected = naive(state, &request);
@@ -318,9 +310,9 @@ fn jump_visits_bounded_number_of_keys() {
     assert!(outline.marks.len() <= MARKS_MAX && outline.marks.len() > MARKS_MAX / 4);
     assert!(locks <= KEYS as usize / PAGE_KEYS, "{locks} locks");
 
-    let mut rng = Rng(1);
+    let mut rng = seeded_rng();
     for _ in 0..300 {
-        let position = rng.below(KEYS as usize);
+        let position = rng.usize(..KEYS as usize);
         let (page, locks) = list_page(&store, &jump(&outline, &flat, position));
         let part = position / 100_000;
         let number = position % 100_000;

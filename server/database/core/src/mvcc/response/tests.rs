@@ -3,26 +3,27 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use kvorum_test_support::{Rng, seeded_rng};
 use pb::request_op::Request as Op;
 use prost::Message as _;
 
 use super::*;
 use crate::lease::Lessor;
-use crate::mvcc::tests::{EmptyReader, numbers};
+use crate::mvcc::tests::EmptyReader;
 use crate::mvcc::{WriteTxn, validate};
 
-fn random_txn(below: &mut impl FnMut(usize) -> usize, depth: usize) -> pb::TxnRequest {
+fn random_txn(rng: &mut Rng, depth: usize) -> pb::TxnRequest {
     let mut ops = Vec::new();
-    for _ in 0..below(5) {
-        let first = below(20);
+    for _ in 0..rng.usize(..5) {
+        let first = rng.usize(..20);
         let key = Bytes::from(format!("{first:02}"));
-        let range_end = Bytes::from(format!("{:02}", first + below(12)));
-        let flag = below(3) == 0;
+        let range_end = Bytes::from(format!("{:02}", first + rng.usize(..12)));
+        let flag = rng.usize(..3) == 0;
 
-        let request = Some(match below(8) {
+        let request = Some(match rng.usize(..8) {
             0..3 => Op::RequestPut(pb::PutRequest {
                 key,
-                value: vec![7; below(300)].into(),
+                value: vec![7; rng.usize(..300)].into(),
                 prev_kv: flag,
                 ..Default::default()
             }),
@@ -31,11 +32,11 @@ fn random_txn(below: &mut impl FnMut(usize) -> usize, depth: usize) -> pb::TxnRe
                 range_end,
                 prev_kv: !flag,
             }),
-            4 if depth > 0 => Op::RequestTxn(random_txn(below, depth - 1)),
+            4 if depth > 0 => Op::RequestTxn(random_txn(rng, depth - 1)),
             _ => Op::RequestRange(pb::RangeRequest {
                 key,
                 range_end,
-                limit: [0, 1, 3][below(3)],
+                limit: [0, 1, 3][rng.usize(..3)],
                 keys_only: flag,
                 ..Default::default()
             }),
@@ -87,18 +88,18 @@ fn complete(store: &MvccStore, result: CommandResult) -> CommandResult {
 
 #[test]
 fn deferred_reads_give_the_same_response_after_later_writes() {
-    let mut below = numbers(1);
+    let mut rng = seeded_rng();
     let [mut whole, mut deferring, mut follower] =
         [(); 3].map(|()| MvccStore::new(Arc::new(EmptyReader), usize::MAX));
     let mut results = Vec::new();
 
     while results.len() < 2000 {
-        let request = random_txn(&mut below, 2);
+        let request = random_txn(&mut rng, 2);
         if validate::txn(&request, 128).is_err() {
             continue;
         }
 
-        let bytes_max = below(1500);
+        let bytes_max = rng.usize(..1500);
         let mut partial = apply(&mut deferring, &request, Some(bytes_max));
         let mut omitted = apply(&mut follower, &request, None);
         let response = match &mut partial {

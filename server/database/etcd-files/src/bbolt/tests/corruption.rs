@@ -1,5 +1,7 @@
 //! Corrupt and malicious files.
 
+use kvorum_test_support::{scaled, seeded_rng};
+
 use super::*;
 use crate::bbolt::page::{HEADER_BYTES, PAGE_BYTES};
 
@@ -181,11 +183,11 @@ fn reader_never_panics_on_corrupt_input() {
         ("key", numbered(2000, |n| n as usize % 50)),
         ("meta", Vec::new()),
     ]);
-    let mut rng = fastrand::Rng::with_seed(0x5eed);
+    let mut rng = seeded_rng();
     let mut below = |bound: usize| rng.usize(..bound.max(1));
-    let mut outcomes = [0u32; 2];
+    let mut outcomes = [0; 2];
 
-    for round in 0..8000 {
+    for round in 0..scaled(8000) {
         let mut bytes = if round % 4 == 0 {
             many.clone()
         } else {
@@ -215,5 +217,8 @@ fn reader_never_panics_on_corrupt_input() {
         let _ = read(&bytes);
     }
 
-    assert!(outcomes.iter().all(|count| *count > 500), "{outcomes:?}");
+    assert!(
+        outcomes.iter().all(|count| *count > scaled(500)),
+        "{outcomes:?}"
+    );
 }

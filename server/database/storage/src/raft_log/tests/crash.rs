@@ -4,12 +4,12 @@
 use std::sync::Arc;
 
 use kvorum_core::raft_log::{Entry, HardState, LogBatch};
+use kvorum_test_support::{Rng, scaled, seeds};
 
 use super::{entry, options, state};
 use crate::disk::MemDisk;
 use crate::error::StorageError;
 use crate::raft_log::{RaftLog, RaftLogOptions, RecoveredLog};
-use crate::tests::SplitMix64;
 
 /// Acknowledged entries that were not overwritten, and the hard state.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -42,23 +42,23 @@ impl Model {
     }
 }
 
-fn random_batches(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
+fn random_batches(rng: &mut Rng, model: &Model) -> Vec<LogBatch> {
     let mut next = model.clone();
-    let count = 1 + rng.below(3);
+    let count = 1 + rng.u64(..3);
     (0..count)
         .map(|number| {
             let last = next.entries.len() as u64;
             let floor = next.hard_state.commit.max(next.released);
-            let overwrite = last > floor && rng.below(6) == 0;
+            let overwrite = last > floor && rng.u64(..6) == 0;
             let first = if overwrite {
-                floor + 1 + rng.below(last - floor)
+                floor + 1 + rng.u64(..last - floor)
             } else {
                 last + 1
             };
 
             let term = next.entries.last().map_or(1, |e| e.term) + u64::from(overwrite);
-            let entries = (0..rng.below(4) + u64::from(overwrite))
-                .map(|i| entry(first + i, term, rng.below(5000) as usize))
+            let entries = (0..rng.u64(..4) + u64::from(overwrite))
+                .map(|i| entry(first + i, term, rng.u64(..5000) as usize))
                 .collect();
             let mut batch = LogBatch {
                 number,
@@ -67,10 +67,10 @@ fn random_batches(rng: &mut SplitMix64, model: &Model) -> Vec<LogBatch> {
             };
             next.apply(std::slice::from_ref(&batch));
 
-            if rng.below(3) == 0 {
+            if rng.u64(..3) == 0 {
                 let floor = next.hard_state.commit;
-                let commit = floor + rng.below(next.entries.len() as u64 - floor + 1);
-                batch.hard_state = Some(state(term, rng.below(4), commit));
+                let commit = floor + rng.u64(..next.entries.len() as u64 - floor + 1);
+                batch.hard_state = Some(state(term, rng.u64(..4), commit));
                 next.apply(std::slice::from_ref(&batch));
             }
 
@@ -85,16 +85,11 @@ fn reopen(disk: &MemDisk, seed: u64) -> Result<(RaftLog, RecoveredLog), StorageE
 
 /// Runs random operations until the power is cut. Returns the model including the interrupted append, which may or may
 /// not be recovered.
-fn run_workload(
-    log: &mut RaftLog,
-    rng: &mut SplitMix64,
-    model: &mut Model,
-    steps: u64,
-) -> Option<Model> {
+fn run_workload(log: &mut RaftLog, rng: &mut Rng, model: &mut Model, steps: u64) -> Option<Model> {
     for _ in 0..steps {
-        let failed = match rng.below(8) {
+        let failed = match rng.u64(..8) {
             0 => {
-                let index = rng.below(model.hard_state.commit + 1);
+                let index = rng.u64(..model.hard_state.commit + 1);
                 model.released = model.released.max(index);
                 log.release(index);
                 false
@@ -120,18 +115,18 @@ fn run_workload(
 }
 
 /// Opens the log with random power cuts during recovery. Continues with the crash image after each.
-fn recover(disk: &mut MemDisk, rng: &mut SplitMix64, context: &str) -> (RaftLog, RecoveredLog) {
+fn recover(disk: &mut MemDisk, rng: &mut Rng, context: &str) -> (RaftLog, RecoveredLog) {
     loop {
-        if rng.below(3) == 0 {
-            disk.cut_power_at(rng.below(12));
+        if rng.u64(..3) == 0 {
+            disk.cut_power_at(rng.u64(..12));
         }
-        match reopen(disk, rng.next()) {
+        match reopen(disk, rng.u64(..)) {
             Ok(opened) => return opened,
             Err(StorageError::Io { .. }) => {
-                *disk = if rng.below(3) == 0 {
+                *disk = if rng.u64(..3) == 0 {
                     disk.killed()
                 } else {
-                    disk.crash(rng.next())
+                    disk.crash(rng.u64(..))
                 };
             }
             Err(error) => panic!("{context}: {error}"),
@@ -141,9 +136,9 @@ fn recover(disk: &mut MemDisk, rng: &mut SplitMix64, context: &str) -> (RaftLog,
 
 /// Runs several rounds of work, power cut and recovery. Returns the number of recovered entries.
 fn run_history(seed: u64) -> usize {
-    let mut rng = SplitMix64(seed);
+    let mut rng = Rng::with_seed(seed);
     let mut disk = MemDisk::new();
-    if rng.below(2) == 0 {
+    if rng.u64(..2) == 0 {
         disk = disk.with_durable_log();
     }
 
@@ -170,16 +165,16 @@ fn run_history(seed: u64) -> usize {
         );
 
         seen += recovered.entries.len();
-        if rng.below(4) > 0 {
-            disk.cut_power_at(rng.below(60));
+        if rng.u64(..4) > 0 {
+            disk.cut_power_at(rng.u64(..60));
         }
 
-        let steps = 5 + rng.below(40);
+        let steps = 5 + rng.u64(..40);
         attempted = run_workload(&mut log, &mut rng, &mut model, steps);
-        disk = if rng.below(4) == 0 {
+        disk = if rng.u64(..4) == 0 {
             disk.killed()
         } else {
-            disk.crash(rng.next())
+            disk.crash(rng.u64(..))
         };
     }
 
@@ -188,8 +183,11 @@ fn run_history(seed: u64) -> usize {
 
 #[test]
 fn crash_preserves_exactly_acknowledged_batches() {
-    let seen: usize = (0..4000).map(run_history).sum();
-    assert!(seen > 100_000, "only {seen} entries were recovered");
+    let seen: usize = seeds(4000).map(run_history).sum();
+    assert!(
+        seen as u64 > scaled(100_000),
+        "only {seen} entries were recovered"
+    );
 }
 
 #[test]
@@ -199,7 +197,7 @@ fn crash_image_is_deterministic() {
         let (mut log, _) = reopen(&disk, 1).expect("open");
         disk.cut_power_at(9);
         let mut model = Model::default();
-        run_workload(&mut log, &mut SplitMix64(seed), &mut model, 50);
+        run_workload(&mut log, &mut Rng::with_seed(seed), &mut model, 50);
         disk.crash(seed).dump()
     };
     (0..20).for_each(|seed| assert_eq!(image(seed), image(seed)));

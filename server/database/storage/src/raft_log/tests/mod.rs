@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
+use kvorum_test_support::seeds;
 
 use super::{BLOCK, RaftLog, RaftLogOptions, RecoveredLog};
 use crate::disk::{Disk, MemDisk};
@@ -321,7 +322,7 @@ fn recovery_rewrites_last_frame_after_failed_sync() {
     let restarted = disk.killed();
     let (_, recovered) = open(&restarted).expect("reopen");
     let seen = indices(&recovered);
-    for seed in 0..50 {
+    for seed in seeds(50) {
         let (_, after) = open(&restarted.crash(seed)).expect("reopen after power loss");
         assert_eq!(indices(&after), seen, "seed {seed}");
     }

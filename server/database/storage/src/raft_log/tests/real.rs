@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use kvorum_test_support::TempDir;
+
 use super::{SEGMENT, append_one, entry, indices};
 use crate::disk::RealDisk;
 use crate::raft_log::{RaftLog, RaftLogOptions};
-use crate::tests::TempDir;
 
 #[test]
 fn log_persists_on_real_disk() {
     for direct in [true, false] {
-        let dir = TempDir::new("log");
+        let dir = TempDir::new();
         let open = || {
             let disk = RealDisk::new(dir.path());
             let disk = if direct { disk } else { disk.with_fdatasync() };

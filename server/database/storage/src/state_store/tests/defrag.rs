@@ -6,13 +6,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite};
 use kvorum_core::types::{LeaseId, Revision};
+use kvorum_test_support::{Rng, scaled, seeds};
 
 use super::{all, metadata, open, record};
 use crate::disk::{Disk as _, MemDisk};
 use crate::error::StorageError;
 use crate::state_store::snapshot::{SnapshotReader, SnapshotWriter};
 use crate::state_store::{DefragStep, Defragmenter, StateStore, is_incoming};
-use crate::tests::SplitMix64;
 
 /// Returns a store whose file is mostly free: of 4000 records, every tenth remains.
 fn sparse() -> (MemDisk, Arc<StateStore>) {
@@ -214,14 +214,14 @@ fn copy_step(store: &Arc<StateStore>, defrag: &mut Option<Defragmenter>) -> Opti
 /// Mixes defragmentation steps with flushes and removals until the power is cut. Returns `true` if a copy was
 /// installed.
 fn history(seed: u64) -> bool {
-    let mut rng = SplitMix64(seed);
+    let mut rng = Rng::with_seed(seed);
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
     let store = Arc::new(store);
     store
         .flush((2..200).map(|m| record(m, 0, 300)), &metadata(2))
         .expect("flush");
-    disk.cut_power_at(rng.below(400));
+    disk.cut_power_at(rng.u64(..400));
 
     let mut model = model_of(&store);
     // Possible states after a crash: the last flush, with or without later removals.
@@ -232,18 +232,18 @@ fn history(seed: u64) -> bool {
 
     for turn in 3..80 {
         let mut after = model.clone();
-        let (done, durable) = match rng.below(6) {
+        let (done, durable) = match rng.u64(..6) {
             0 => {
                 let removed: Vec<Revision> = after
                     .keys()
-                    .filter(|_| rng.below(4) == 0)
+                    .filter(|_| rng.u64(..4) == 0)
                     .copied()
                     .collect();
                 removed.iter().for_each(|r| drop(after.remove(r)));
                 (store.remove(&removed).is_ok(), false)
             }
             1 | 2 => {
-                let new = record(next, 0, rng.below(900) as usize);
+                let new = record(next, 0, rng.u64(..900) as usize);
                 next += 1;
                 after.insert(new.revision, new.kv.clone());
                 (
@@ -268,10 +268,10 @@ fn history(seed: u64) -> bool {
         model = after;
     }
 
-    let image = if rng.below(4) == 0 {
+    let image = if rng.u64(..4) == 0 {
         disk.killed()
     } else {
-        disk.crash(rng.next())
+        disk.crash(rng.u64(..))
     };
     let (found, _) = open(&image).unwrap_or_else(|e| panic!("seed {seed}: {e}"));
     let found = model_of(&found);
@@ -282,8 +282,11 @@ fn history(seed: u64) -> bool {
 
 #[test]
 fn crash_loses_no_flushed_data() {
-    let replaced = (0..400).filter(|seed| history(*seed)).count();
-    assert!(replaced > 40, "only {replaced} copies were installed");
+    let replaced = seeds(400).filter(|seed| history(*seed)).count();
+    assert!(
+        replaced as u64 > scaled(40),
+        "only {replaced} copies were installed"
+    );
 }
 
 #[test]

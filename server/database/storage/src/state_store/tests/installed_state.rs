@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite};
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 use kvorum_core::types::{Index, Term};
+use kvorum_test_support::seeds;
 
 use super::{all, open, record};
 use crate::disk::MemDisk;
@@ -101,7 +102,7 @@ fn bootstrap_survives_any_crash() {
     bootstrap(&reference).expect("no faults");
     let ops = reference.state.ops().max(reference.log.ops());
     for op in 0..ops {
-        for seed in 0..6 {
+        for seed in seeds(6) {
             for cut_log in [true, false] {
                 let disks = Disks::new();
                 let cut = if cut_log { &disks.log } else { &disks.state };
@@ -194,7 +195,7 @@ fn conflicting_log_is_reset_after_any_crash() {
     let ops = reference.log.ops().max(reference.state.ops());
     assert!(ops > 8, "{ops}");
     for op in 0..ops {
-        for seed in 0..8 {
+        for seed in seeds(8) {
             for cut_log in [true, false] {
                 let disks = prepared.copy();
                 let cut = if cut_log { &disks.log } else { &disks.state };

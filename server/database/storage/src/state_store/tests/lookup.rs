@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::catch_unwind;
 
 use kvorum_core::watch::HistoryPage;
+use kvorum_test_support::{Rng, seeded_rng};
 
 use super::*;
 
@@ -52,14 +53,14 @@ fn run_lookups(
     store: &StateStore,
     model: &BTreeMap<Revision, Record>,
     around: i64,
-    rng: &mut SplitMix64,
+    rng: &mut Rng,
     context: &str,
 ) -> Outcomes {
     let mut outcomes = Outcomes::default();
     let span = (LAST + 200) as u64;
     let near = (around - 3..around + 3).filter(|m| *m >= 0);
     let mains: Vec<i64> = near
-        .chain((0..40).map(|_| rng.below(span) as i64))
+        .chain((0..40).map(|_| rng.u64(..span) as i64))
         .collect();
     for main in mains {
         let at = Revision::first_of(main);
@@ -73,7 +74,7 @@ fn run_lookups(
             Err(_) => outcomes.errors += 1,
         }
 
-        let to = Revision::last_of(main + rng.below(300) as i64);
+        let to = Revision::last_of(main + rng.u64(..300) as i64);
         let expected: Vec<Record> = model.range(at..=to).map(|(_, r)| r.clone()).collect();
         match store.records(at, to, 1000) {
             Ok(got) if got == expected => outcomes.correct += 1,
@@ -94,18 +95,18 @@ fn bit_flip_never_hides_record_silently() {
     let disk = MemDisk::new();
     let model = filled(&disk);
     let len = state_len(&disk);
-    let mut rng = SplitMix64(5);
+    let mut rng = seeded_rng();
     let mut total = Outcomes::default();
     let mut not_opened = 0;
 
     for _ in 0..400 {
         let copy = disk.killed();
-        let offset = rng.below(len);
-        let bit = rng.below(8) as u8;
+        let offset = rng.u64(..len);
+        let bit = rng.u64(..8) as u8;
         copy.flip_bit(FILE, offset, bit).expect("flip");
 
         let context = format!("bit {bit} of byte {offset}");
-        let seed = rng.below(u64::MAX);
+        let seed = rng.u64(..u64::MAX);
         let result = catch_unwind(|| {
             // Closing a corrupt file can make redb panic while it unwinds. A member exits at the first panic instead.
             let store = std::mem::ManuallyDrop::new(open(&copy).ok()?.0);
@@ -113,7 +114,7 @@ fn bit_flip_never_hides_record_silently() {
                 &store,
                 &model,
                 0,
-                &mut SplitMix64(seed),
+                &mut Rng::with_seed(seed),
                 &context,
             ))
         });
@@ -143,7 +144,7 @@ fn lookups_detect_wrong_branch_key() {
     let bytes = disk.dump().into_iter().find(|(n, _)| n == FILE);
     let bytes = bytes.expect("the state file").1;
     let mut total = Outcomes::default();
-    let mut rng = SplitMix64(9);
+    let mut rng = seeded_rng();
     let mut detected = 0;
 
     // Replace each encoded revision by another one, in leaves as well as in branches.
@@ -153,7 +154,7 @@ fn lookups_detect_wrong_branch_key() {
         for (at, _) in matches {
             let copy = disk.killed();
             copy.flip_bit(FILE, at as u64 + 6, 1).expect("flip");
-            let seed = rng.below(u64::MAX);
+            let seed = rng.u64(..u64::MAX);
             let context = format!("bit 1 of byte {}", at + 6);
             let result = catch_unwind(|| {
                 let (store, _) = open(&copy).ok()?;
@@ -161,7 +162,7 @@ fn lookups_detect_wrong_branch_key() {
                     &store,
                     &model,
                     main,
-                    &mut SplitMix64(seed),
+                    &mut Rng::with_seed(seed),
                     &context,
                 ))
             });

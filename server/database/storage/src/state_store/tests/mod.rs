@@ -16,6 +16,7 @@ use kvorum_core::backend::{
     FlushMetadata, MetadataWrite, Record, RecordReader, RecoveredState, stored_bytes_max,
 };
 use kvorum_core::types::{Index, LeaseId, Revision, Term};
+use kvorum_test_support::{Rng, TempDir, scaled, seeded_rng, seeds};
 use redb::{Builder, TableDefinition};
 
 use super::backend::DiskBackend;
@@ -23,7 +24,6 @@ use super::codec::encode_header_field;
 use super::{FILE, FORMAT, HEADER, HEADER_FORMAT, NEW_FILE, StateStore, StateStoreOptions};
 use crate::disk::{Disk, MemDisk, OpenMode, RealDisk};
 use crate::error::StorageError;
-use crate::tests::{SplitMix64, TempDir};
 
 fn open(disk: &MemDisk) -> Result<(StateStore, RecoveredState), StorageError> {
     StateStore::open(
@@ -262,12 +262,12 @@ impl Model {
 }
 
 /// Runs one flush or removal. `next` receives the expected result.
-fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<(), StorageError> {
-    if rng.below(5) == 0 {
+fn step(store: &StateStore, rng: &mut Rng, next: &mut Model) -> Result<(), StorageError> {
+    if rng.u64(..5) == 0 {
         let removed: Vec<Revision> = next
             .records
             .keys()
-            .filter(|_| rng.below(2) == 0)
+            .filter(|_| rng.u64(..2) == 0)
             .copied()
             .collect();
         store.remove(&removed)?;
@@ -277,9 +277,9 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
 
     let last = next.records.keys().next_back().map_or(1, |r| r.main);
     let last = last.max(next.applied as i64);
-    let count = rng.below(40) as i64;
+    let count = rng.u64(..40) as i64;
     let records: Vec<Record> = (1..=count)
-        .map(|i| record(last + i, 0, rng.below(600) as usize))
+        .map(|i| record(last + i, 0, rng.u64(..600) as usize))
         .collect();
     next.applied = (last + count) as u64;
 
@@ -299,7 +299,7 @@ fn step(store: &StateStore, rng: &mut SplitMix64, next: &mut Model) -> Result<()
 }
 
 fn history(seed: u64) -> usize {
-    let mut rng = SplitMix64(seed);
+    let mut rng = Rng::with_seed(seed);
     let mut disk = MemDisk::new();
 
     // Possible states after a crash: the last flush, the flush in progress, or removals that were not flushed.
@@ -307,16 +307,16 @@ fn history(seed: u64) -> usize {
     let mut seen = 0;
     for round in 0..3 {
         let (store, restored) = loop {
-            if rng.below(3) == 0 {
-                disk.cut_power_at(rng.below(20));
+            if rng.u64(..3) == 0 {
+                disk.cut_power_at(rng.u64(..20));
             }
             match open(&disk) {
                 Ok(opened) => break opened,
                 Err(StorageError::Io { .. } | StorageError::Poisoned(_)) => {
-                    disk = if rng.below(3) == 0 {
+                    disk = if rng.u64(..3) == 0 {
                         disk.killed()
                     } else {
-                        disk.crash(rng.next())
+                        disk.crash(rng.u64(..))
                     };
                 }
                 Err(error) => panic!("seed {seed}, round {round}: {error}"),
@@ -336,9 +336,9 @@ fn history(seed: u64) -> usize {
         );
 
         seen += model.records.len();
-        disk.cut_power_at(rng.below(80));
+        disk.cut_power_at(rng.u64(..80));
         allowed = vec![model.clone()];
-        for _ in 0..rng.below(12) {
+        for _ in 0..rng.u64(..12) {
             let mut next = model.clone();
             let done = step(&store, &mut rng, &mut next);
             let flushed = next.applied > model.applied;
@@ -354,10 +354,10 @@ fn history(seed: u64) -> usize {
         }
 
         // Take the image while the store is open, so that the commit on close is not part of it.
-        disk = if rng.below(4) == 0 {
+        disk = if rng.u64(..4) == 0 {
             disk.killed()
         } else {
-            disk.crash(rng.next())
+            disk.crash(rng.u64(..))
         };
     }
 
@@ -366,8 +366,11 @@ fn history(seed: u64) -> usize {
 
 #[test]
 fn crash_keeps_records_and_applied_index_consistent() {
-    let seen: usize = (0..1500).map(history).sum();
-    assert!(seen > 20_000, "only {seen} records were recovered");
+    let seen: usize = seeds(1500).map(history).sum();
+    assert!(
+        seen as u64 > scaled(20_000),
+        "only {seen} records were recovered"
+    );
 }
 
 #[test]
@@ -493,12 +496,12 @@ fn bit_flip_never_changes_recovered_state() {
         .1
         .len() as u64;
 
-    let mut rng = SplitMix64(1);
+    let mut rng = seeded_rng();
     let mut rejected = 0;
     let mut harmless = 0;
     for _ in 0..600 {
-        let offset = rng.below(len.min(400_000));
-        let bit = rng.below(8) as u8;
+        let offset = rng.u64(..len.min(400_000));
+        let bit = rng.u64(..8) as u8;
         let copy = disk.killed();
         copy.flip_bit(FILE, offset, bit).expect("flip");
 
@@ -618,7 +621,7 @@ fn replaces_incomplete_new_store() {
 
 #[test]
 fn store_persists_on_real_disk() {
-    let dir = TempDir::new("store");
+    let dir = TempDir::new();
     let disk = || Arc::new(RealDisk::new(dir.path()));
     let (store, _) = StateStore::open(disk(), StateStoreOptions::default()).expect("open");
     store

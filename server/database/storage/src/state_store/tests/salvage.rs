@@ -1,5 +1,7 @@
 //! Salvage of a store with flipped bits and zeroed pages.
 
+use kvorum_test_support::seeded_rng;
+
 use super::*;
 use crate::state_store::salvage;
 
@@ -17,7 +19,7 @@ fn keeps_only_real_records_and_counts_the_rest() {
     let is_used = |page: &usize| content[page * 4096..][..4096].iter().any(|byte| *byte != 0);
     let pages: Vec<usize> = (0..content.len() / 4096).filter(is_used).collect();
 
-    let mut rng = SplitMix64(1);
+    let mut rng = seeded_rng();
     let mut partial = 0;
     for (page, is_zeroed) in pages
         .iter()
@@ -29,7 +31,7 @@ fn keeps_only_real_records_and_counts_the_rest() {
             file.write_at(page * 4096, &[0; 4096]).expect("writes");
         } else {
             damaged
-                .flip_bit(FILE, page * 4096 + rng.below(4096), 0)
+                .flip_bit(FILE, page * 4096 + rng.u64(..4096), 0)
                 .expect("exists");
         }
 

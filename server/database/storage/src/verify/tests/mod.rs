@@ -11,6 +11,7 @@ use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 use kvorum_core::raft_node::encode_conf_state;
 use kvorum_core::types::{ClusterId, Index, LeaseId, MemberId, Revision, Term};
 use kvorum_proto::leasepb::Lease;
+use kvorum_test_support::{TempDir, seeded_rng};
 use prost::Message as _;
 
 use super::{VerifyReport, verify, verify_disks};
@@ -18,7 +19,6 @@ use crate::data_dir::{DataDir, DataDirError, StoredIdentity};
 use crate::disk::{Disk as _, MemDisk};
 use crate::raft_log::{RaftLog, RaftLogOptions};
 use crate::state_store::{StateStore, StateStoreOptions};
-use crate::tests::{SplitMix64, TempDir};
 
 const OPTIONS: StateStoreOptions = StateStoreOptions {
     cache_bytes: 4 << 20,
@@ -235,7 +235,7 @@ fn start(state: &MemDisk, log: &MemDisk) -> Option<(Vec<Record>, Vec<Entry>)> {
 fn detects_every_harmful_bit_flip() {
     let (state, log) = member(900);
     let expected = start(&state, &log).expect("start");
-    let mut rng = SplitMix64(8);
+    let mut rng = seeded_rng();
     let mut seen = 0;
     let mut harmless = 0;
 
@@ -244,7 +244,7 @@ fn detects_every_harmful_bit_flip() {
         let log = log.killed();
         let disk = if round % 2 == 0 { &state } else { &log };
         let synced = disk.crash(0);
-        let flipped = synced.flip_random_bits(rng.next(), 1).remove(0);
+        let flipped = synced.flip_random_bits(rng.u64(..), 1).remove(0);
         disk.flip_bit(&flipped.name, flipped.offset, flipped.bit)
             .expect("flip");
 
@@ -265,7 +265,7 @@ fn detects_every_harmful_bit_flip() {
 
 #[test]
 fn takes_lock_and_writes_nothing() {
-    let dir = TempDir::new("verify");
+    let dir = TempDir::new();
     let path = dir.path().join("member");
     let mut data = DataDir::open(&path).expect("open");
     data.set_identity(StoredIdentity {

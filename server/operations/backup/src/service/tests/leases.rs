@@ -6,7 +6,6 @@ use std::fs;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fastrand::Rng;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
@@ -16,10 +15,10 @@ use kvorum_proto::etcdserverpb::request_op::Request;
 use kvorum_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest, PutRequest,
 };
-use kvorum_tests::scale::seed_or;
+use kvorum_test_support::{Rng, TempDir, seeded_rng};
 use kvorum_types::Timestamp;
 
-use super::{SITE, TempDir, commit, content, op, restore_options, start};
+use super::{SITE, commit, content, op, restore_options, start, target_in};
 use crate::format::{ChangeLog, LeaseTable, TimelineId};
 use crate::keys::MemberKeys;
 use crate::service::archive::Archive;
@@ -136,8 +135,8 @@ async fn save(writer: &mut Writer, member: &Release) {
 
 /// Returns moments between two files, and moments at which the backups were up to date.
 async fn write_and_back_up(dir: &TempDir, key: &RecoveryKey) -> Vec<Moment> {
-    let (mut random, mut last_id) = (Rng::with_seed(seed_or(1)), 0);
-    let data_dir = dir.0.join("data");
+    let (mut random, mut last_id) = (seeded_rng(), 0);
+    let data_dir = dir.join("data");
     let (running, handle) = start(&data_dir).await;
     let archive = Arc::new(Archive::open(handle.clone(), key.backup_key(), &data_dir));
     let member = Release {
@@ -145,7 +144,7 @@ async fn write_and_back_up(dir: &TempDir, key: &RecoveryKey) -> Vec<Moment> {
         is_old: Cell::new(true),
     };
 
-    let target = BackupTarget::open(&dir.location()).expect("exists");
+    let target = BackupTarget::open(&target_in(dir)).expect("exists");
     let folder = target.create_folder(SITE).expect("writes");
     let open = || Writer::open(folder.clone(), &member, None, None, None, TimelineId(1));
     let mut writer = open().await.expect("lists the folder");
@@ -165,7 +164,7 @@ async fn write_and_back_up(dir: &TempDir, key: &RecoveryKey) -> Vec<Moment> {
                 handle.clone(),
                 archive.clone(),
                 folder.clone(),
-                dir.0.clone(),
+                dir.path().to_owned(),
             );
             let snapshot = saving.await.expect("saves and verifies");
             let appending = writer.append_snapshot(&member, snapshot, Vec::new());
@@ -202,10 +201,10 @@ fn restore_revives_no_lease_and_keeps_the_recorded_ones() {
     let points = moments
         .iter()
         .map(|moment| (RestorePoint::Time(moment.time), moment));
-    let data_dir = dir.0.join("restored");
+    let data_dir = dir.join("restored");
     let mut recorded_without_keys = 0;
     for (point, moment) in points.chain([(RestorePoint::Latest, last)]) {
-        let prepared = PreparedRestore::open(&dir.location(), &key, None, point);
+        let prepared = PreparedRestore::open(&target_in(&dir), &key, None, point);
         let restoring = prepared
             .expect("is covered")
             .run(restore_options(&data_dir), |_| {});

@@ -8,10 +8,8 @@ mod simulation;
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
-use fastrand::Rng;
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{Member, MemberOptions};
 use kvorum_peer::{PeerOptions, Peers};
@@ -25,7 +23,7 @@ use kvorum_proto::etcdserverpb::{
 use kvorum_proto::kvorumpb::Revocation;
 use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::mvccpb::KeyValue;
-use kvorum_tests::scale::seed_or;
+use kvorum_test_support::{Rng, TempDir, seed};
 use prost::Message as _;
 
 use super::*;
@@ -39,36 +37,18 @@ const PEER_URL: &str = "http://localhost:2380";
 const LEASE: i64 = 7;
 const SITE: &str = "site-1";
 
-/// Directory that is removed on drop.
-struct TempDir(PathBuf);
-
-impl TempDir {
-    fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let dir = format!("kvorum-backup-{}-{count}", std::process::id());
-        let dir = std::env::temp_dir().join(dir);
-        fs::create_dir_all(dir.join("backups")).expect("writes");
-        Self(dir)
-    }
-
-    fn location(&self) -> String {
-        self.0.join("backups").display().to_string()
-    }
-
-    /// Returns the files of the site, sorted by name.
-    fn files(&self) -> Vec<PathBuf> {
-        let entries = fs::read_dir(self.0.join("backups").join(SITE)).expect("exists");
-        let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
-        files.sort();
-        files
-    }
+/// Returns the backup target in a test's directory, and creates it.
+fn target_in(dir: &TempDir) -> String {
+    fs::create_dir_all(dir.join("backups")).expect("writes");
+    dir.path_of("backups")
 }
 
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        let _ = fs::remove_dir_all(&self.0);
-    }
+/// Returns the files of the site, sorted by name.
+fn site_files(dir: &TempDir) -> Vec<PathBuf> {
+    let entries = fs::read_dir(dir.join("backups").join(SITE)).expect("exists");
+    let mut files: Vec<_> = entries.flatten().map(|entry| entry.path()).collect();
+    files.sort();
+    files
 }
 
 async fn start(data_dir: &Path) -> (Member, MemberHandle) {
@@ -167,7 +147,7 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let seed = seed_or(1);
+        let seed = seed();
         let (dir, key, mut random) = (
             TempDir::new(),
             RecoveryKey::generate(),
@@ -190,8 +170,8 @@ impl Fixture {
 
     /// Restores a point, asserts that the result is the state that the restore reports, and returns its revision.
     fn restore(&self, point: RestorePoint) -> Result<i64, RestoreError> {
-        let data_dir = self.dir.0.join("restored");
-        let prepared = PreparedRestore::open(&self.dir.location(), &self.key, None, point)?;
+        let data_dir = self.dir.join("restored");
+        let prepared = PreparedRestore::open(&target_in(&self.dir), &self.key, None, point)?;
         let revision = prepared.reached.revision;
         let restored = prepared.run(restore_options(&data_dir), |_| {});
         restored.inspect_err(|error| assert!(!data_dir.exists(), "files remain after: {error}"))?;
@@ -220,7 +200,7 @@ async fn write_and_back_up(
     key: &RecoveryKey,
     random: &mut Rng,
 ) -> BTreeMap<i64, Vec<KeyValue>> {
-    let (member, handle) = start(&dir.0.join("data")).await;
+    let (member, handle) = start(&dir.join("data")).await;
     let lease = LeaseGrantRequest {
         id: LEASE,
         ttl: 600,
@@ -230,13 +210,13 @@ async fn write_and_back_up(
         .await
         .expect("is new");
 
-    let folder = BackupTarget::open(&dir.location())
+    let folder = BackupTarget::open(&target_in(dir))
         .and_then(|target| target.create_folder(SITE))
         .expect("writes");
     let archive = Arc::new(Archive::open(
         handle.clone(),
         key.backup_key(),
-        &dir.0.join("data"),
+        &dir.join("data"),
     ));
     let mut contents = BTreeMap::from([(1, Vec::new())]);
 
@@ -259,7 +239,7 @@ async fn write_and_back_up(
                 handle.clone(),
                 archive.clone(),
                 folder.clone(),
-                dir.0.clone(),
+                dir.path().to_owned(),
             );
             snapshot = Some(saved.await.expect("saves and verifies"));
         }
@@ -373,7 +353,7 @@ fn manipulate(files: &[PathBuf], random: &mut Rng) -> String {
 #[test]
 fn restore_from_manipulated_target_is_exact_or_fails() {
     let mut fixture = Fixture::new();
-    let files = fixture.dir.files();
+    let files = site_files(&fixture.dir);
     let contents: Vec<_> = files
         .iter()
         .map(|file| fs::read(file).expect("exists"))
@@ -402,9 +382,7 @@ fn restore_from_manipulated_target_is_exact_or_fails() {
             }
         }
 
-        fixture
-            .dir
-            .files()
+        site_files(&fixture.dir)
             .into_iter()
             .for_each(|file| fs::remove_file(file).expect("exists"));
         files
@@ -435,7 +413,7 @@ fn restore_from_manipulated_target_is_exact_or_fails() {
     let name = planted.to_string();
     fs::write(files[0].with_file_name(&name), rows).expect("writes");
 
-    let location = fixture.dir.location();
+    let location = target_in(&fixture.dir);
     let prepared = PreparedRestore::open(&location, &fixture.key, None, RestorePoint::Latest);
     let warnings = prepared.expect("ignores the file").warnings.concat();
     assert!(warnings.contains(&name), "{warnings}");
@@ -455,10 +433,10 @@ fn restore_keeps_the_revocation_of_an_abandoned_branch() {
 
     // A member and its copy continue the same entry. Their keys are equal, so the first branch looks like a repetition.
     fixture.runtime.block_on(async {
-        let data_dir = fixture.dir.0.join("data");
+        let data_dir = fixture.dir.join("data");
         let (member, handle) = start(&data_dir).await;
         let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
-        let target = BackupTarget::open(&fixture.dir.location()).expect("exists");
+        let target = BackupTarget::open(&target_in(&fixture.dir)).expect("exists");
         let open = || {
             Writer::open(
                 target.folder(SITE),
@@ -491,7 +469,7 @@ fn restore_keeps_the_revocation_of_an_abandoned_branch() {
         member.stop();
     });
 
-    let location = fixture.dir.location();
+    let location = target_in(&fixture.dir);
     let prepared = PreparedRestore::open(&location, &fixture.key, None, RestorePoint::Latest);
     let warnings = prepared.expect("is intact").warnings.concat();
     assert!(
@@ -504,10 +482,10 @@ fn restore_keeps_the_revocation_of_an_abandoned_branch() {
 fn failed_pruning_leaves_no_gap() {
     let fixture = Fixture::new();
     fixture.runtime.block_on(async {
-        let data_dir = fixture.dir.0.join("data");
+        let data_dir = fixture.dir.join("data");
         let (member, handle) = start(&data_dir).await;
         let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
-        let target = BackupTarget::open(&fixture.dir.location()).expect("exists");
+        let target = BackupTarget::open(&target_in(&fixture.dir)).expect("exists");
         let folder = target.folder(SITE);
         let writer = Writer::open(folder.clone(), &archive, None, None, None, TimelineId(1)).await;
         let mut writer = writer.expect("lists the folder");
@@ -551,7 +529,7 @@ impl ViewSource for Parts {
 
 fn assert_view_matches(fixture: &Fixture, revision: i64) {
     let (key, expected) = (fixture.key.backup_key(), &fixture.contents[&revision]);
-    let folder = BackupTarget::open(&fixture.dir.location())
+    let folder = BackupTarget::open(&target_in(&fixture.dir))
         .expect("exists")
         .folder(SITE);
     let site = fixture
@@ -567,8 +545,8 @@ fn assert_view_matches(fixture: &Fixture, revision: i64) {
     });
     let mut source = Parts(parts.collect::<Vec<_>>().into_iter());
 
-    let view =
-        BackupView::build(&fixture.dir.0, &plan, &site.readers, &mut source).expect("is readable");
+    let view = BackupView::build(fixture.dir.path(), &plan, &site.readers, &mut source)
+        .expect("is readable");
     assert_eq!(view.revision(), revision);
 
     let listed = view.keys(b"", b"", usize::MAX).expect("reads");

@@ -6,9 +6,10 @@ use std::time::Duration;
 use kvorum_admin_api::BackupReport;
 use kvorum_member::{Member, MemberHandle};
 use kvorum_pki::recovery_key::RecoveryKey;
+use kvorum_test_support::TempDir;
 use kvorum_types::Timestamp;
 
-use super::{TempDir, start};
+use super::{start, target_in};
 use crate::format::{BackupFile, SnapshotFile};
 use crate::service::status::BackupStep;
 use crate::service::{BackupConfig, BackupService, BackupTask, HostConfig};
@@ -28,10 +29,10 @@ struct Host {
 impl Host {
     async fn start(dir: &TempDir) -> Self {
         let key = RecoveryKey::generate().backup_key();
-        let key_file = dir.0.join("backup.key");
+        let key_file = dir.join("backup.key");
         fs::write(&key_file, key.to_text().as_bytes()).expect("writes");
 
-        let data_dir = dir.0.join("data");
+        let data_dir = dir.join("data");
         let (member, handle) = start(&data_dir).await;
         let service = BackupService::new(HostConfig {
             allowed_paths: AllowedPaths {
@@ -42,7 +43,7 @@ impl Host {
             key_file: Some(key_file),
         });
         let config = BackupConfig {
-            target: dir.location(),
+            target: target_in(dir),
             allowed_paths: None,
             s3: None,
             interval: DAY,
@@ -121,7 +122,7 @@ async fn metrics_are_true_or_absent_after_a_takeover() {
     assert!(verified > Some(0) && host.metric(ARCHIVED) > Some(0));
     drop(task);
 
-    fs::remove_dir_all(dir.location()).expect("exists");
+    fs::remove_dir_all(target_in(&dir)).expect("exists");
     let mut task = host.new_task();
     assert_eq!((host.metric(VERIFIED), host.metric(ARCHIVED)), (None, None));
     host.tick_until(&mut task, |report| report.last_error.is_some())

@@ -7,14 +7,13 @@ use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fastrand::Rng;
 use futures_util::FutureExt as _;
 use kvorum_core::Revision;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::Error;
 use kvorum_pki::recovery_key::{BackupKey, RecoveryKey};
-use kvorum_tests::scale::{scaled, seed_or};
+use kvorum_test_support::{Rng, scaled, seeds};
 use kvorum_types::Timestamp;
 use object_store::memory::InMemory;
 
@@ -553,14 +552,12 @@ fn simulate(seed: u64, is_mutant: bool) -> Result<usize, String> {
 
 #[test]
 fn every_restorable_point_is_a_state_that_existed() {
-    let first = seed_or(0);
-    let seeds = scaled(60);
-    let restores = (first..first + seeds)
+    let restores = seeds(60)
         .map(|seed| simulate(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}")));
 
     let restores: usize = restores.sum();
     eprintln!("{restores} restores");
-    assert!(restores as u64 > 20 * seeds);
+    assert!(restores as u64 > 20 * scaled(60));
 }
 
 /// A paused leader writes one more file after its successor has written two revisions.

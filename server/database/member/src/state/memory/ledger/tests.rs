@@ -1,21 +1,11 @@
 //! Random requests against a model that only knows the outcome of each request.
 
+use kvorum_test_support::{Rng, seeds};
+
 use super::*;
 
 const CAPACITY: usize = 8000;
 const CEILING: usize = 7000;
-
-/// Xorshift generator, so that a seed repeats a run.
-struct Random(u64);
-
-impl Random {
-    fn below(&mut self, end: usize) -> usize {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 % end as u64) as usize
-    }
-}
 
 #[derive(Clone, Copy, Default)]
 struct Request {
@@ -115,18 +105,20 @@ impl Model {
 #[test]
 fn random_requests_stay_within_the_pool_and_never_deadlock() {
     let (mut too_large, mut in_the_way) = (0, 0);
-    for seed in 1..60 {
-        let (mut random, mut model) = (Random(seed * 0x9e37_79b9), Model::new());
+    for seed in seeds(60) {
+        let (mut random, mut model) = (Rng::with_seed(seed), Model::new());
         for _ in 0..150 {
-            let scale = [50, 1000, 8000][random.below(3)];
-            let bytes = 1 + random.below(scale);
+            let scale = [50, 1000, 8000][random.usize(..3)];
+            let bytes = 1 + random.usize(..scale);
             let running = model.running();
             let all: Vec<_> = model.requests.keys().copied().collect();
-            match random.below(6) {
-                0 if !all.is_empty() => model.end(all[random.below(all.len())]),
+            match random.usize(..6) {
+                0 if !all.is_empty() => model.end(all[random.usize(..all.len())]),
                 1 if !all.is_empty() => model.end(running[0]),
-                2 | 3 if !all.is_empty() => model.grow(running[random.below(running.len())], bytes),
-                _ => drop(model.start(random.below(3), bytes)),
+                2 | 3 if !all.is_empty() => {
+                    model.grow(running[random.usize(..running.len())], bytes)
+                }
+                _ => drop(model.start(random.usize(..3), bytes)),
             }
         }
         while let Some(id) = model.running().pop() {
@@ -152,27 +144,27 @@ fn random_requests_stay_within_the_pool_and_never_deadlock() {
 
 #[test]
 fn flood_of_any_size_starves_no_other_client() {
-    for seed in 1..60 {
-        let (mut random, mut model) = (Random(seed * 0x9e37_79b9), Model::new());
-        let scale = [400, 2000, CEILING][random.below(3)];
+    for seed in seeds(60) {
+        let (mut random, mut model) = (Rng::with_seed(seed), Model::new());
+        let scale = [400, 2000, CEILING][random.usize(..3)];
         for _ in 0..100 {
-            model.start(0, 1 + random.below(scale));
+            model.start(0, 1 + random.usize(..scale));
         }
 
-        let small = model.start(1, 1 + random.below(CAPACITY - CEILING));
+        let small = model.start(1, 1 + random.usize(..CAPACITY - CEILING));
         assert!(!model.is_waiting(small), "seed {seed}");
         model.end(small);
 
         // The flood continues. The large request waits only for what has started, and for the flood's next turns.
         let ahead = model.running().len() + 3;
-        let large = model.start(1, 1 + random.below(CEILING));
+        let large = model.start(1, 1 + random.usize(..CEILING));
         for _ in 0..ahead {
             if model.is_waiting(large) {
                 let claims = &model.ledger.claims;
                 let mut running = model.running().into_iter();
                 let in_turn = running.find(|id| claims[id].overtaking_bytes == 0);
                 model.end(in_turn.expect("overtaking requests never hold it up"));
-                model.start(0, 1 + random.below(scale));
+                model.start(0, 1 + random.usize(..scale));
             }
         }
         assert!(!model.is_waiting(large), "seed {seed}");

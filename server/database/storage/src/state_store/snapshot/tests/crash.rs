@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
+use kvorum_test_support::seeds;
 
 use super::{
     OPTIONS, SnapshotReader, chunks, content, incoming, metadata, record, stage, store_with,
@@ -119,7 +120,7 @@ fn install_is_atomic_across_crashes() {
     let mut old = 0;
     let mut new = 0;
     for op in 0..ops + 1 {
-        for seed in 0..6 {
+        for seed in seeds(6) {
             for cut_log in [false, true] {
                 let context = format!("op {op} seed {seed} log {cut_log}");
                 let state = state.killed();
