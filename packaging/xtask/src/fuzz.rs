@@ -18,7 +18,7 @@ const PACKAGE: &str = "tests/fuzz/libfuzzer";
 const BUILD_FLAGS: [&str; 4] = [
     // Sanitizers need a nightly toolchain, and find little in safe Rust.
     "--sanitizer=none",
-    // The package's release profile enables assertions in our own crates only.
+    // The package's release profile enables the assertions.
     "--release",
     // Dependencies such as redb behave differently under `cfg(fuzzing)`.
     "--no-cfg-fuzzing",

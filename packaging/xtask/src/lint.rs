@@ -4,13 +4,13 @@
 //! time. `.ci/run` builds the tests in the same way, so there cargo only repeats the warnings of those builds.
 
 use std::collections::BTreeSet;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 
 use crate::console::{self, ConsoleProfile};
-use crate::workspace::{COMPILER_WRAPPER, Workspace, execute};
+use crate::workspace::{COMPILER_WRAPPER, Workspace, both, execute};
 
 pub(crate) fn run(repo: &Workspace) -> Result<()> {
     let formatted = execute(&mut repo.cargo(&["fmt", "--all", "--check"]));
@@ -18,18 +18,20 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
 }
 
 fn clippy(repo: &Workspace) -> Result<()> {
-    let builds = [
-        // `--bins` adds the binaries that have no tests.
-        repo.cargo(&["build", "--tests", "--bins"]),
-        console::compile(repo, ConsoleProfile::Dev)?,
-    ];
+    let run = |mut build: Command| {
+        build.env(COMPILER_WRAPPER, "clippy-driver");
+        build.arg("--message-format=json");
+        build.stderr(Stdio::inherit()).output()
+    };
+
+    // `--bins` adds the binaries that have no tests.
+    let server = repo.cargo(&["build", "--tests", "--bins"]);
+    let console = console::compile(repo, ConsoleProfile::Dev)?;
+    let (server, console) = both(|| run(server), || run(console));
 
     let mut warnings = BTreeSet::new();
     let mut has_built = true;
-    for mut build in builds {
-        build.env(COMPILER_WRAPPER, "clippy-driver");
-        build.arg("--message-format=json");
-        let output = build.stderr(Stdio::inherit()).output();
+    for output in [server, console] {
         let output = output.context("failed to start cargo")?;
 
         warnings.extend(diagnostics(&String::from_utf8_lossy(&output.stdout)));

@@ -54,7 +54,8 @@ pub(crate) struct Options {
     slow: bool,
 }
 
-/// Installs system packages with apt-get, and the others in `target/tools` with micromamba. Names what remains missing.
+/// Installs system packages with apt-get, and the others in `target/tools` with micromamba. Then builds etcd there.
+/// Names what remains missing.
 pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let mut tools = TEST_TOOLS.to_vec();
     if options.slow {
@@ -62,6 +63,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     }
 
     install::required(repo, &tools)?;
+    install::etcd(repo)?;
     eprintln!("all tools are installed");
     Ok(())
 }

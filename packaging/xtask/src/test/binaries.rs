@@ -1,12 +1,12 @@
 //! Builds the test binaries of the workspace, and lists their tests.
 
-use std::collections::BTreeSet;
 use std::env;
+use std::io::{self, BufRead as _, BufReader, IsTerminal as _};
 use std::path::PathBuf;
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::workspace::{Workspace, stdout};
@@ -29,18 +29,36 @@ pub(super) struct Test {
     pub(super) binary: Arc<Binary>,
     /// Path of the function in its binary, such as `browser::tour`.
     pub(super) name: String,
-    /// Whether it is marked with `#[ignore]`.
-    pub(super) is_slow: bool,
+    pub(super) group: Group,
+}
+
+/// When a test runs, according to its attribute `#[ignore]`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Group {
+    /// No such attribute: the fast tier.
+    Fast,
+    /// `#[ignore = "slow tier: long"]`: the step `long`, which CI always runs.
+    Long,
+    /// `#[ignore = "slow tier"]`: one of the other steps.
+    Slow,
 }
 
 /// Builds the tests, and with them the server. Returns the test binaries.
 pub(super) fn build(repo: &Workspace) -> Result<Vec<Binary>> {
     let format = "--message-format=json-render-diagnostics";
-    let messages = stdout(&mut repo.cargo(&["test", "--no-run", format]))?;
+    let mut cargo = repo.cargo(&["test", "--no-run", format]);
+    let cargo = cargo.stdout(Stdio::piped()).spawn();
+    let mut cargo = cargo.context("failed to start cargo")?;
+    let messages = BufReader::new(cargo.stdout.take().expect("it is piped"));
 
     let mut binaries = Vec::new();
-    for line in messages.lines().filter(|line| line.starts_with('{')) {
-        let message: Value = serde_json::from_str(line).context("cargo printed invalid JSON")?;
+    for line in messages.lines() {
+        let line = line.context("failed to read cargo's output")?;
+        if !line.starts_with('{') {
+            continue;
+        }
+
+        let message: Value = serde_json::from_str(&line).context("cargo printed invalid JSON")?;
         if message["profile"]["test"] != true {
             continue;
         }
@@ -54,7 +72,14 @@ pub(super) fn build(repo: &Workspace) -> Result<Vec<Binary>> {
             path: text("/executable")?.into(),
             package_dir: PathBuf::from(text("/manifest_path")?).with_file_name(""),
         });
+
+        // Cargo names a package only once, and has its progress bar only in a terminal.
+        if message["fresh"] == false && !io::stderr().is_terminal() {
+            let name = text("/target/name")?;
+            eprintln!("    Compiled test binary {}: {name}", binaries.len());
+        }
     }
+    ensure!(cargo.wait()?.success(), "failed to build the tests");
 
     // Cargo reports them in the order in which they finish.
     binaries.sort_by(|left, right| left.path.cmp(&right.path));
@@ -65,25 +90,49 @@ pub(super) fn build(repo: &Workspace) -> Result<Vec<Binary>> {
 pub(super) fn list(repo: &Workspace) -> Result<Vec<Test>> {
     let mut tests = Vec::new();
     for binary in build(repo)? {
-        let slow = binary.test_names(repo, &["--ignored"])?;
-        let all = binary.test_names(repo, &[])?;
-
         let binary = Arc::new(binary);
-        tests.extend(all.into_iter().map(|name| Test {
-            binary: Arc::clone(&binary),
-            is_slow: slow.contains(&name),
-            name,
-        }));
+        let marks = binary.ignore_marks(repo)?;
+
+        for name in binary.test_names(repo, &[])? {
+            let start = format!("test {name} ... ignored");
+            let group = match marks.lines().find_map(|line| line.strip_prefix(&start)) {
+                None => Group::Fast,
+                Some(", slow tier: long") => Group::Long,
+                Some(", slow tier") => Group::Slow,
+                Some(_) => bail!(
+                    r#"{name}: the reason of #[ignore] must be "slow tier" or "slow tier: long""#
+                ),
+            };
+
+            let binary = Arc::clone(&binary);
+            tests.push(Test {
+                binary,
+                name,
+                group,
+            });
+        }
     }
     Ok(tests)
 }
 
 impl Binary {
-    fn test_names(&self, repo: &Workspace, filter: &[&str]) -> Result<BTreeSet<String>> {
+    fn test_names(&self, repo: &Workspace, filter: &[&str]) -> Result<Vec<String>> {
         let mut list = repo.command(&self.path);
         let lines = stdout(list.args(["--list", "--format=terse"]).args(filter))?;
         let names = lines.lines().filter_map(|line| line.strip_suffix(": test"));
         Ok(names.map(str::to_owned).collect())
+    }
+
+    /// Returns a text with a line `test NAME ... ignored, REASON` for each test that has `#[ignore]`.
+    fn ignore_marks(&self, repo: &Workspace) -> Result<String> {
+        let ignored = self.test_names(repo, &["--ignored"])?;
+        if ignored.is_empty() {
+            return Ok(String::new());
+        }
+
+        // The harness prints a reason only when it declines to run the test.
+        let mut run = repo.command(&self.path);
+        stdout(run.args(["--exact", "--color=never"]).args(ignored))
     }
 }
 

@@ -16,7 +16,7 @@ use std::num::NonZero;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use std::{iter, process, thread};
+use std::{env, iter, process, thread};
 
 use anyhow::{Result, ensure};
 use clap::Args;
@@ -26,32 +26,41 @@ use crate::console::{self, ConsoleProfile};
 use crate::workspace::{Workspace, both, create_empty_dir};
 use crate::{build, install};
 
-use binaries::Test;
+use binaries::{Group, Test};
 use report::Report;
 use runner::{Demand, Job, Limits};
-use selection::{Selection, Tier};
+use selection::{Scope, Selection};
+
+/// The variables that set the size and the seed of the random tests; see `tests/support`.
+const SCALE: &str = "KVORUM_TEST_SCALE";
+const SEED: &str = "KVORUM_TEST_SEED";
 
 /// File in the log directory with the result and the duration of every test.
 const RESULTS: &str = "results.txt";
 
 /// Time between the progress lines of a step, if the output is not a terminal.
-const PROGRESS_INTERVAL: Duration = Duration::from_secs(60);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(30);
 
 /// Least number of copies of a test that a stress run starts at once.
 const STRESS_COPIES: usize = 2;
 
+const MORE_TESTS: &str = "\
+This was the fast tier. There are more tests:
+  cargo xtask test --slow --only long   the long tests, and the random ones at full size; CI always runs them
+  cargo xtask test --slow               the whole slow tier";
+
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run the slow tier instead, whose steps are seeds, clients, browser, scenarios, soak, chaos, package and dependencies
+    /// Run the slow tier instead, whose steps are long, seeds, clients, browser, scenarios, soak, chaos, package and dependencies
     #[arg(long)]
     slow: bool,
     /// Run only this step of the slow tier
     #[arg(long, value_name = "STEP", requires = "slow")]
     only: Option<String>,
-    /// Run only `seeds` and one other step of the slow tier, which the commit determines
+    /// Run only `long`, `seeds` and one other step of the slow tier, which the commit determines
     #[arg(long, requires = "slow", conflicts_with = "only")]
     sample: bool,
-    /// Repeat the named tests, or all process tests of the fast tier, in several copies at once
+    /// Repeat the named tests, or the process tests that CI always runs, in several copies at once
     #[arg(long, conflicts_with = "slow")]
     stress: bool,
     /// Time for which --stress starts tests
@@ -85,12 +94,12 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     }
 
     let names: Vec<&str> = options.names.iter().map(String::as_str).collect();
-    let tier = if names.is_empty() {
-        Tier::Fast
+    let scope = if names.is_empty() && !options.stress {
+        Scope::Fast
     } else {
-        Tier::Both
+        Scope::All
     };
-    let selection = Selection::new(tier, &names);
+    let selection = Selection::new(scope, &names);
 
     let has_built = session.step("build", |session| session.build());
     if has_built && options.stress {
@@ -98,6 +107,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         session.step("stress", |session| session.stress(selection, duration));
     } else if has_built {
         session.step("tests", |session| session.run_tests(selection, &[]));
+        session.is_fast_tier = scope == Scope::Fast;
     }
 
     session.finish(options.no_skips)
@@ -108,7 +118,7 @@ pub(crate) fn run_with_server(repo: &Workspace, names: &[&str], server: &OsStr) 
     let mut session = Session::new(repo, selection::limits(None))?;
     session.step("tests", |session| {
         session.build()?;
-        let selection = Selection::new(Tier::Both, names);
+        let selection = Selection::new(Scope::All, names);
         session.run_tests(selection, &[("KVORUM_TEST_BIN", server)])
     });
     session.finish(true)
@@ -122,6 +132,8 @@ struct Session<'a> {
     log_dir: PathBuf,
     steps: Vec<(&'static str, Result<()>, Duration)>,
     report: Report,
+    /// Whether the tests are exactly those of the fast tier.
+    is_fast_tier: bool,
 }
 
 impl<'a> Session<'a> {
@@ -143,6 +155,7 @@ impl<'a> Session<'a> {
             log_dir,
             steps: Vec::new(),
             report: Report::new(),
+            is_fast_tier: false,
         })
     }
 
@@ -174,28 +187,15 @@ impl<'a> Session<'a> {
         has_succeeded
     }
 
-    /// Builds the tests and what they run: the server, the console, and etcd if Go is installed.
-    fn build(&mut self) -> Result<()> {
+    /// Builds the tests and what they run: the server and the console.
+    fn build(&self) -> Result<()> {
         let repo = self.repo;
 
         // Each build has long stretches that use one core.
-        let (tests, (console, etcd)) = both(
+        let (tests, console) = both(
             || binaries::build(repo),
-            || {
-                both(
-                    || console::build(repo, ConsoleProfile::Dev),
-                    || install::etcd(repo),
-                )
-            },
+            || console::build(repo, ConsoleProfile::Dev),
         );
-
-        // Without Go, the tests that compare with etcd report their skips. An earlier build may be of another version.
-        if let Err(error) = etcd
-            && install::GO.is_installed(repo)
-        {
-            eprintln!("warning: {error:#}");
-            self.report.skip("etcd", "Go failed to build it");
-        }
         tests.and(console).map(drop)
     }
 
@@ -209,8 +209,12 @@ impl<'a> Session<'a> {
         );
 
         let mut jobs: Vec<Job> = tests.iter().map(|test| self.job(test)).collect();
-        for job in &mut jobs {
+        let scales_down = selection.scope == Scope::Fast && env::var_os(SCALE).is_none();
+        for (job, test) in jobs.iter_mut().zip(&tests) {
             job.command.envs(variables.iter().copied());
+            if scales_down && selection::is_scaled_down(test) {
+                job.command.env(SCALE, selection::SMALL_SCALE);
+            }
         }
         self.run_jobs(jobs, self.limits)
     }
@@ -219,7 +223,7 @@ impl<'a> Session<'a> {
     fn stress(&mut self, selection: Selection, duration: Duration) -> Result<()> {
         let mut tests = self.select(selection)?;
         if selection.names.is_empty() {
-            tests.retain(selection::is_process_test);
+            tests.retain(|test| selection::is_process_test(test) && test.group != Group::Slow);
         }
 
         let deadline = Instant::now() + duration;
@@ -254,6 +258,11 @@ impl<'a> Session<'a> {
         for name in selection.names {
             let is_known = tests.iter().any(|test| test.name.contains(name));
             ensure!(is_known, "no test has `{name}` in its name");
+        }
+
+        for name in selection::SCALED_DOWN_TESTS {
+            let is_known = tests.iter().any(|test| test.label().contains(name));
+            ensure!(is_known, "SCALED_DOWN_TESTS has `{name}`, which is no test");
         }
 
         tests.retain(|test| selection.contains(test));
@@ -297,7 +306,13 @@ impl<'a> Session<'a> {
                 Err(error) => eprintln!("FAILED  {name} ({seconds} s): {error:#}"),
             }
         }
+        if self.is_fast_tier {
+            self.report.list_outgrown();
+        }
         self.report.summarize();
+        if self.is_fast_tier {
+            eprintln!("{MORE_TESTS}");
+        }
 
         let failed = self.steps.iter().filter(|(_, result, _)| result.is_err());
         let failed = failed.count();

@@ -16,6 +16,9 @@ const ALLOWED_SKIPS: &str = include_str!("../../../../tests/allowed-skips.txt");
 
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(20);
 
+/// A test of the fast tier should take at most 10 s. Its neighbors can double that, so only longer ones are reported.
+const OUTGROWN: Duration = Duration::from_secs(20);
+
 /// Lines that are shown from the end of a failed test's output.
 const SHOWN_LINES: usize = 200;
 
@@ -72,6 +75,24 @@ impl Report {
             writeln!(text, "{seconds:7.2} s  {}  {result}", outcome.label)?;
         }
         write(path, text)
+    }
+
+    /// Prints the tests that have passed, but took too long for the fast tier.
+    pub(super) fn list_outgrown(&self) {
+        let mut outgrown = self.outgrown().peekable();
+        if outgrown.peek().is_some() {
+            eprintln!(
+                "\nToo long for the fast tier, unless this host is busy; see tests/README.md:"
+            );
+        }
+        for outcome in outgrown {
+            eprintln!("  {} s  {}", outcome.duration.as_secs(), outcome.label);
+        }
+    }
+
+    fn outgrown(&self) -> impl Iterator<Item = &Outcome> {
+        let outcomes = self.outcomes.iter();
+        outcomes.filter(|outcome| outcome.failure.is_none() && outcome.duration > OUTGROWN)
     }
 
     /// Prints the failures, the skips and the counts.
@@ -176,6 +197,19 @@ mod tests {
             failure: None,
             skips: skips.iter().map(|skip| (*skip).to_owned()).collect(),
         }
+    }
+
+    #[test]
+    fn long_test_is_listed_and_passes() {
+        let mut report = Report::new();
+        report.add(outcome(&[]));
+        report.add(Outcome {
+            duration: 2 * OUTGROWN,
+            ..outcome(&[])
+        });
+
+        assert_eq!(report.outgrown().count(), 1);
+        assert_eq!(report.counts(), "2 passed, 0 failed, 0 skipped");
     }
 
     #[test]

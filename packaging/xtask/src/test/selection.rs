@@ -4,14 +4,14 @@ use std::num::NonZero;
 use std::thread;
 use std::time::Duration;
 
-use super::binaries::Test;
+use super::binaries::{Group, Test};
 use super::runner::{Demand, Limits};
 
 /// Only ends a test that hangs.
 const TIMEOUT: Duration = Duration::from_mins(15);
 
 /// Binaries whose tests start servers.
-const PROCESS_TEST_BINARIES: [&str; 3] = ["it", "ca", "differential"];
+const PROCESS_TEST_BINARIES: [&str; 3] = ["it", "in_process", "differential"];
 
 /// Starts of the names of the tests in `it` that call `lock_cluster`, which verifies this list.
 const HEAVY_TESTS: &[&str] = &[
@@ -23,27 +23,38 @@ const HEAVY_TESTS: &[&str] = &[
 
 const EXCLUSIVE_TESTS: &[&str] = &["arbiter::distant_arbiter_delays_no_commit"];
 
+/// Tests that the fast tier runs at [`SMALL_SCALE`], and the step `long` at their full size.
+///
+/// A test that takes its size from `kvorum_test_support` belongs here if it needs more than a few seconds.
+pub(super) const SCALED_DOWN_TESTS: &[&str] = &[];
+
+/// A value of `KVORUM_TEST_SCALE`.
+pub(super) const SMALL_SCALE: &str = "0.05";
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Tier {
+pub(super) enum Scope {
+    /// The fast tier.
     Fast,
-    /// The tests that are marked with `#[ignore = "slow tier"]`.
+    /// The step `long`: the tests that are marked for it, and [`SCALED_DOWN_TESTS`].
+    Long,
+    /// The tests of the slow tier's other steps.
     Slow,
-    Both,
+    All,
 }
 
 /// A set of tests. Names match anywhere in the path of a test.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Selection<'a> {
-    pub(super) tier: Tier,
-    /// If empty, all tests of the tier.
+    pub(super) scope: Scope,
+    /// If empty, all tests of the scope.
     pub(super) names: &'a [&'a str],
     pub(super) except: &'a [&'a str],
 }
 
 impl<'a> Selection<'a> {
-    pub(super) const fn new(tier: Tier, names: &'a [&'a str]) -> Self {
+    pub(super) const fn new(scope: Scope, names: &'a [&'a str]) -> Self {
         Self {
-            tier,
+            scope,
             names,
             except: &[],
         }
@@ -51,13 +62,19 @@ impl<'a> Selection<'a> {
 
     pub(super) fn contains(&self, test: &Test) -> bool {
         let matches = |names: &[&str]| names.iter().any(|name| test.name.contains(name));
-        let is_in_tier = match self.tier {
-            Tier::Fast => !test.is_slow,
-            Tier::Slow => test.is_slow,
-            Tier::Both => true,
+        let is_in_scope = match self.scope {
+            Scope::Fast => test.group == Group::Fast,
+            Scope::Long => test.group == Group::Long || is_scaled_down(test),
+            Scope::Slow => test.group == Group::Slow,
+            Scope::All => true,
         };
-        is_in_tier && (self.names.is_empty() || matches(self.names)) && !matches(self.except)
+        is_in_scope && (self.names.is_empty() || matches(self.names)) && !matches(self.except)
     }
+}
+
+pub(super) fn is_scaled_down(test: &Test) -> bool {
+    let label = test.label();
+    test.group == Group::Fast && SCALED_DOWN_TESTS.iter().any(|name| label.contains(name))
 }
 
 pub(super) fn is_process_test(test: &Test) -> bool {

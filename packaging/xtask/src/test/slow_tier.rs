@@ -1,15 +1,17 @@
 //! The steps of the slow tier. None depends on another, and each installs the tools that it needs.
 
-use std::thread;
+use std::ffi::OsStr;
+use std::{env, thread};
 
 use anyhow::{Context, Result, bail};
 
-use super::Session;
-use super::selection::{Selection, Tier};
+use super::selection::{Scope, Selection};
+use super::{SCALE, SEED, Session};
+use crate::chaos;
 use crate::dist::{self, Architecture};
+use crate::install::{self, Tool};
 use crate::tools::{CARGO_DENY, PACKAGE_TOOLS, SLOW_TEST_TOOLS, SYSTEMD_ANALYZE, TEST_TOOLS};
-use crate::workspace::{Workspace, execute, stdout};
-use crate::{chaos, install};
+use crate::workspace::{Workspace, both, execute, stdout};
 
 /// Name filter for the tests of the packaged binary.
 const PACKAGED_TESTS: &[&str] = &["packaged::"];
@@ -33,7 +35,7 @@ const CLIENT_TESTS: &[&str] = &[
 /// Name filters for the slow tests of the console and its API.
 const CONSOLE_TESTS: &[&str] = &["browser::", "console::"];
 
-/// Name filters for the tests that the fast tier runs briefly, and the slow tier at [`SOAK_SCALE`].
+/// Name filters for the tests that the step `soak` repeats at [`SOAK_SCALE`].
 const SOAK_TESTS: &[&str] = &[
     "browser::tour",
     "core_matches_model",
@@ -41,7 +43,8 @@ const SOAK_TESTS: &[&str] = &[
     "etcd_restores_many_keys",
     "kills_lose_no_writes",
     "lagging_member_catches_up",
-    "no_violations_with",
+    "no_violations_with_arbiter",
+    "no_violations_without_mutant",
     "same_seed_gives_same_run",
     "stalled_watchers_lose_no_events",
     "state_file_shrinks_after_compaction",
@@ -51,7 +54,8 @@ const SOAK_SCALE: &str = "4";
 pub(super) type Step = (&'static str, fn(&mut Session) -> Result<()>);
 
 const STEPS: &[Step] = &[
-    ("seeds", fresh_seeds),
+    ("long", long_tests),
+    ("seeds", |session| fresh_seeds(session, &[])),
     ("clients", |session| slow_tests(session, CLIENT_TESTS, &[])),
     ("browser", console_tests),
     ("scenarios", remaining_slow_tests),
@@ -73,28 +77,59 @@ pub(super) fn named(name: &str) -> Result<Step> {
     Ok(*step)
 }
 
-/// Returns `seeds`, and one other step that depends only on the content of the checked-out commit.
-pub(super) fn sample(repo: &Workspace) -> Result<[Step; 2]> {
-    let tree = stdout(repo.command("git").args(["rev-parse", "HEAD^{tree}"]))?;
-    let digits = tree.get(..7).context("git printed no object name")?;
-    let number = usize::from_str_radix(digits, 16)?;
-
-    let others = &STEPS[1..];
-    Ok([STEPS[0], others[number % others.len()]])
+/// Returns `long`, `seeds`, and one other step that depends only on the content of the checked-out commit.
+pub(super) fn sample(repo: &Workspace) -> Result<[Step; 3]> {
+    let others = &STEPS[2..];
+    let other = others[number_of_commit(repo)? % others.len()];
+    Ok([STEPS[0], STEPS[1], other])
 }
 
-fn fresh_seeds(session: &mut Session) -> Result<()> {
-    session.run_tests(Selection::new(Tier::Slow, FRESH_SEED_TESTS), &[])
+/// Returns a number that identifies the content of the checked-out commit.
+fn number_of_commit(repo: &Workspace) -> Result<usize> {
+    let tree = stdout(repo.command("git").args(["rev-parse", "HEAD^{tree}"]))?;
+    let digits = tree.get(..7).context("git printed no object name")?;
+    Ok(usize::from_str_radix(digits, 16)?)
+}
+
+/// Installs these tools, and builds the tests and etcd.
+fn prepare(session: &mut Session, tools: &[Tool]) -> Result<()> {
+    let repo = session.repo;
+    install::optional(repo, tools);
+    let (tests, etcd) = both(|| session.build(), || install::etcd(repo));
+
+    // Without Go, the tests that compare with etcd report their skips. An earlier build may be of another version.
+    if let Err(error) = etcd
+        && install::GO.is_installed(repo)
+    {
+        eprintln!("warning: {error:#}");
+        session.report.skip("etcd", "Go failed to build it");
+    }
+    tests
+}
+
+fn long_tests(session: &mut Session) -> Result<()> {
+    prepare(session, TEST_TOOLS)?;
+    session.run_tests(Selection::new(Scope::Long, &[]), &[])
+}
+
+/// Unless the caller has chosen a seed, every commit gets another one, and the same one in each run.
+fn fresh_seeds(session: &mut Session, variables: &[(&str, &OsStr)]) -> Result<()> {
+    let seed = match env::var_os(SEED) {
+        Some(seed) => seed,
+        None => number_of_commit(session.repo)?.to_string().into(),
+    };
+
+    let variables = [variables, &[(SEED, &seed)]].concat();
+    session.run_tests(Selection::new(Scope::Slow, FRESH_SEED_TESTS), &variables)
 }
 
 fn slow_tests(session: &mut Session, names: &[&str], except: &[&str]) -> Result<()> {
-    install::optional(session.repo, &[TEST_TOOLS, SLOW_TEST_TOOLS].concat());
-    session.build()?;
+    prepare(session, &[TEST_TOOLS, SLOW_TEST_TOOLS].concat())?;
 
-    let tier = Tier::Slow;
+    let scope = Scope::Slow;
     session.run_tests(
         Selection {
-            tier,
+            scope,
             names,
             except,
         },
@@ -126,12 +161,11 @@ fn remaining_slow_tests(session: &mut Session) -> Result<()> {
 }
 
 fn soak_tests(session: &mut Session) -> Result<()> {
-    install::optional(session.repo, TEST_TOOLS);
-    session.build()?;
+    prepare(session, TEST_TOOLS)?;
 
-    let scale = [("KVORUM_TEST_SCALE", SOAK_SCALE.as_ref())];
-    session.run_tests(Selection::new(Tier::Fast, SOAK_TESTS), &scale)?;
-    session.run_tests(Selection::new(Tier::Slow, FRESH_SEED_TESTS), &scale)
+    let scale = [(SCALE, SOAK_SCALE.as_ref())];
+    session.run_tests(Selection::new(Scope::All, SOAK_TESTS), &scale)?;
+    fresh_seeds(session, &scale)
 }
 
 /// Runs a round on each shape of cluster, after verifying that the checks can fail.
@@ -146,11 +180,12 @@ fn chaos_run(session: &mut Session) -> Result<()> {
         return Ok(());
     }
 
+    let seed = format!("--seed={}", env::var(SEED).as_deref().unwrap_or("1"));
     let mut self_test = chaos::command(repo, &["--self-test"])?;
-    let mut rounds = chaos::command(repo, &["--seed=1", "--duration=100", "--auth"])?;
+    let mut rounds = chaos::command(repo, &[&seed, "--duration=100", "--auth"])?;
     let mut statements = chaos::command(
         repo,
-        &["--statements", "--seed=1", "--duration=120", "--parallel=5"],
+        &["--statements", &seed, "--duration=120", "--parallel=5"],
     )?;
 
     thread::scope(|scope| {
@@ -179,7 +214,7 @@ fn package(session: &mut Session) -> Result<()> {
     }
 
     let variables = [("KVORUM_TEST_BIN", binary.as_os_str())];
-    session.run_tests(Selection::new(Tier::Slow, PACKAGED_TESTS), &variables)
+    session.run_tests(Selection::new(Scope::Slow, PACKAGED_TESTS), &variables)
 }
 
 fn cargo_deny(session: &mut Session) -> Result<()> {
