@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, sim, chaos]
+        suite: [tests, sim, chaos, fuzz]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:
@@ -35,3 +35,8 @@ jobs:
         with:
           name: chaos
           path: chaos.tar.gz
+      - if: failure() && matrix.suite == 'fuzz'
+        uses: actions/upload-artifact@v4
+        with:
+          name: fuzz
+          path: tests/fuzz/libfuzzer/artifacts
