@@ -177,7 +177,11 @@ impl Managed {
         let is_current = CertificateChain::from_pem(&pem).is_ok_and(|chain| {
             !ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now.unix_s())
         });
-        Ok(if is_current {
+
+        // If the cluster later loses the record, a certificate from before a cutoff looks like one whose access has ended.
+        let predates_cutoff = ca_state.is_cut_off(user, record.issued_unix_s)
+            && !ca_state.is_cut_off(user, now.unix_s());
+        Ok(if is_current && !predates_cutoff {
             Due::Nothing
         } else {
             Due::Certificate

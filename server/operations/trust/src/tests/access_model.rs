@@ -76,6 +76,8 @@ struct HostBox {
     managed: Option<(Managed, usize)>,
     /// Its member has checked the certificate at a level at which it can add itself to the record.
     has_claimed: bool,
+    /// Its member has not run since a purge, so it cannot tell whether that purge or a lockout has removed the record.
+    has_missed_purge: bool,
 }
 
 struct History {
@@ -285,6 +287,7 @@ impl History {
             member: None,
             managed: None,
             has_claimed: false,
+            has_missed_purge: false,
         });
         self.boxes.len() - 1
     }
@@ -352,6 +355,7 @@ impl History {
             "the application on box {index} has no access with key {key}"
         );
         self.boxes[index].managed = Some((managed, key));
+        self.boxes[index].has_missed_purge = false;
         self.boxes[index].has_claimed = self.level >= FeatureLevel::V0_2;
     }
 
@@ -479,7 +483,10 @@ impl History {
                 "unrevoke",
             ),
         };
-        self.end_keys(|history, key| history.keys[key].user == user);
+        // 0.1.0 revokes only the name. The keys end when the name is allowed again.
+        if barred.is_some() || !is_old {
+            self.end_keys(|history, key| history.keys[key].user == user);
+        }
         self.apply_all(ops);
 
         match barred {
@@ -592,6 +599,8 @@ impl History {
             confirmed.extend(kept.as_ref().map(key_fingerprint));
             if kept.is_none() || holder == Some(index) {
                 self.keys[key].expected = Expected::Rejected;
+                self.keys[key].is_ended |=
+                    holder.is_some_and(|holder| self.boxes[holder].has_missed_purge);
             }
         }
 
@@ -626,6 +635,9 @@ impl History {
         } else {
             self.apply(Op::RejectedKeysPurge(true));
             self.end_keys(|history, key| history.record(key).is_none());
+            for host in &mut self.boxes {
+                host.has_missed_purge = true;
+            }
             "purge"
         };
 
@@ -676,5 +688,18 @@ fn ended_access_stays_ended_and_other_access_continues() {
     for seed in seeds(20) {
         let mut history = History::new(seed);
         (0..40).for_each(|_| history.step());
+    }
+}
+
+#[test]
+fn lockout_after_a_purge_replaces_the_rejected_keys() {
+    // An even seed starts at the feature level that purges.
+    let mut history = History::new(2);
+    for _ in 0..25 {
+        for step in [History::raise_or_purge, History::lock_out] {
+            history.now = history.now + Duration::from_secs(1);
+            step(&mut history).expect("applies");
+            (0..history.boxes.len()).for_each(|index| history.run_member(index));
+        }
     }
 }
