@@ -18,6 +18,8 @@ pub(super) struct LiveLeases<'a> {
     table: LeaseTable,
     /// Revision at which those files end.
     table_revision: i64,
+    /// The leases that remain according to the change log that passes the restore point.
+    after_next_changes: Option<LeaseTable>,
 }
 
 /// Returns the first state after a restore time, if no key has changed in between. It records the leases that ended
@@ -44,6 +46,7 @@ impl<'a> LiveLeases<'a> {
             revision,
             table: updated(LeaseTable::new(), update.as_ref()),
             table_revision: plan.state.map_or(0, |state| state.revision),
+            after_next_changes: None,
         }
     }
 
@@ -60,31 +63,35 @@ impl<'a> LiveLeases<'a> {
         if file.end.revision <= self.revision {
             self.table = updated(std::mem::take(&mut self.table), update);
         } else {
-            self.remove_ended(update);
+            self.after_next_changes = Some(self.without_ended(update));
         }
     }
 
-    /// Removes the leases that the first file after the restore point lacks, if they may have ended before that point.
-    fn remove_ended(&mut self, update: Option<&LeaseUpdate>) {
+    /// Returns the leases without those that the first file after the restore point lacks, if they may have ended before that point.
+    fn without_ended(&self, update: Option<&LeaseUpdate>) -> LeaseTable {
         let is_later = match (self.plan.point, update) {
             (RestorePoint::Time(time), Some(update)) => update.since_unix_ms >= time.unix_ms(),
             _ => false,
         };
+        let mut table = self.table.clone();
         if !is_later {
-            let later = updated(self.table.clone(), update);
-            self.table.retain(|id, _| later.contains_key(id));
+            let later = updated(table.clone(), update);
+            table.retain(|id, _| later.contains_key(id));
         }
+        table
     }
 
     /// Returns the leases that are known to exist, or `None` if those of the snapshot are right. `next_state` has the
     /// rows of [`state_after`].
-    pub(super) fn finish(mut self, next_state: Option<&StateRows>) -> Option<LeaseTable> {
-        if let Some(rows) = next_state {
-            self.remove_ended(LeaseUpdate::from_rows(rows).as_ref());
-        }
+    pub(super) fn finish(self, next_state: Option<&StateRows>) -> Option<LeaseTable> {
+        // That state precedes the next change log, so a lease that only the log lacks has ended after the point.
+        let table = match next_state {
+            Some(rows) => self.without_ended(LeaseUpdate::from_rows(rows).as_ref()),
+            None => self.after_next_changes.unwrap_or(self.table),
+        };
 
         let is_snapshot = self.plan.point == RestorePoint::Revision(self.plan.snapshot.revision);
-        (!is_snapshot || self.plan.state.is_some()).then_some(self.table)
+        (!is_snapshot || self.plan.state.is_some()).then_some(table)
     }
 }
 
