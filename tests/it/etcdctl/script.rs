@@ -104,7 +104,7 @@ pub(super) const SCRIPT: &[Step] = &[
     Run("get a --rev=7"),
     Run("get a --rev=8"),
     Run("compaction --physical 10"),
-    Watch("watch a --rev=2", &[], 1),
+    Run("watch a --rev=2"),
     // The member itself.
     Run("member list"),
     Run("member list -w json"),

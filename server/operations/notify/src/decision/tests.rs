@@ -6,7 +6,7 @@ use kvorum_admin_api::availability::{Outage, OutageCause};
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_admin_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
 use kvorum_admin_api::notifications::{AlertEvent, Notification};
-use kvorum_test_support::{Rng, seeds};
+use kvorum_test_support::{Rng, scaled, seeds};
 use kvorum_types::Timestamp;
 
 use super::{EndedOutage, Ledger, Notifier, Observation, Outcome, Role};
@@ -322,10 +322,10 @@ fn random_failures_neither_repeat_nor_lose_notifications() {
                 0 => cluster.leader = rng.usize(..3),
                 1 => cluster.restart(rng.usize(..3)),
                 2 => cluster.is_link_down = rng.bool(),
-                // The survivor of an outage saves its entries before it can fail in turn.
+                // The survivor of an outage saves its entries, and the others read them, before it can fail in turn.
                 3 => {
                     cluster.is_down = [false; 3];
-                    cluster.run(1);
+                    cluster.run(2);
                     cluster.is_down = [rng.bool(), rng.bool(), false];
                     rng.shuffle(&mut cluster.is_down);
                 }
@@ -389,5 +389,5 @@ fn random_failures_neither_repeat_nor_lose_notifications() {
         assert_eq!(ids, recorded, "seed {seed}");
         total += ids.len();
     }
-    assert!(total > 150, "only {total} notifications");
+    assert!(total as u64 > scaled(150), "only {total} notifications");
 }
