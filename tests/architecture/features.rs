@@ -7,16 +7,21 @@ use crate::{cargo, metadata};
 
 /// Returns one line, `NAME VERSION: FEATURES`, for each crate that this selection of `cargo tree` builds.
 fn crates(selection: &[&str]) -> BTreeSet<String> {
-    let tree = cargo(&[&["tree", "--prefix=none", "--format={p}: {f}"], selection].concat());
+    let tree = cargo(
+        &[
+            &["tree", "--offline", "--prefix=none", "--format={p}: {f}"],
+            selection,
+        ]
+        .concat(),
+    );
     let lines = tree.lines().map(|line| line.trim_end_matches(" (*)"));
     lines.map(str::to_owned).collect()
 }
 
 #[test]
 fn every_package_builds_with_the_workspace_features() {
-    let workspace = crates(&[]);
-
     let metadata = metadata();
+    let workspace = crates(&[]);
     let members = metadata["workspace_default_members"]
         .as_array()
         .expect("a list");

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{Browser, PASSWORD, Response, member_with_login, setup_code};
 use crate::snapshot::run_tool;
-use crate::support::compare::put;
+use crate::support::compare::{op, put, txn};
 
 const COMPACTIONS: &str = "/admin/v1/compactions";
 const CHECK: &str = "/admin/v1/snapshot/verify";
@@ -84,11 +84,10 @@ async fn snapshot_check_detects_bit_flip() {
     sign_up(&mut browser, setup_code(&server));
 
     let rpc = server.rpc().await;
-    for number in 0..3000 {
-        let key = format!("key/{number}");
-        rpc.call(put(&key, &"v".repeat(500)))
-            .await
-            .expect("written");
+    for batch in 0..30 {
+        let puts =
+            (0..100).map(|number| op(put(&format!("key/{batch}/{number}"), &"v".repeat(500))));
+        rpc.call(txn(puts.collect())).await.expect("written");
     }
 
     let response = browser.exchange("GET", "/admin/v1/snapshot", b"");
@@ -99,7 +98,7 @@ async fn snapshot_check_detects_bit_flip() {
 
     let length = format!("content-length: {}\r\n", file.len());
     assert!(head.contains(&length), "{head}");
-    assert!(head.contains("-revision-3001-"), "{head}");
+    assert!(head.contains("-revision-31-"), "{head}");
 
     let check = |browser: &Browser, file: &[u8]| {
         let response = browser.exchange("POST", CHECK, file);
@@ -109,7 +108,7 @@ async fn snapshot_check_detects_bit_flip() {
     assert_eq!(intact.status, 200, "{}", intact.body);
 
     let summary = [&intact.body["revision"], &intact.body["keys"]];
-    assert_eq!(summary, [&json!(3001), &json!(3000)]);
+    assert_eq!(summary, [&json!(31), &json!(3000)]);
     let mut corrupted = file.to_vec();
     corrupted[file.len() / 2] ^= 1;
 

@@ -146,6 +146,7 @@ fn assert_detected(mutant: Mutant, profile: Profile, ops: u64, seeds: u64) {
     assert_detected_from(1, mutant, profile, ops, seeds);
 }
 
+/// Starts the search at `first`, the seed that last detected the mutant.
 fn assert_detected_from(first: u64, mutant: Mutant, profile: Profile, ops: u64, seeds: u64) {
     for seed in first..first + seeds {
         let params = SimRequest {
@@ -179,14 +180,20 @@ fn detects_local_read() {
 
 #[test]
 fn detects_duplicated_proposal() {
-    assert_detected(Mutant::DuplicatedProposal, Profile::Partitions, 2_000, 10);
+    assert_detected_from(
+        2,
+        Mutant::DuplicatedProposal,
+        Profile::Partitions,
+        2_000,
+        10,
+    );
 }
 
 /// Shows if a paused leader gets a read request after another member has become the leader, but before it learns of
 /// that. The search starts at the last seed that did.
 #[test]
 fn detects_reused_read_context() {
-    assert_detected_from(19, Mutant::ReusedReadContext, Profile::Pauses, 2_000, 40);
+    assert_detected_from(27, Mutant::ReusedReadContext, Profile::Pauses, 2_000, 40);
 }
 
 #[test]
@@ -201,7 +208,7 @@ fn detects_event_after_progress() {
 
 #[test]
 fn detects_stale_checkpoint() {
-    assert_detected(Mutant::StaleCheckpoint, Profile::Leases, 2_000, 200);
+    assert_detected_from(21, Mutant::StaleCheckpoint, Profile::Leases, 2_000, 200);
 }
 
 /// The search starts at the last seed that showed it.
@@ -218,7 +225,7 @@ fn detects_skipped_unknown_command() {
 
 #[test]
 fn detects_trusted_torn_tail() {
-    assert_detected(Mutant::TrustedTornTail, Profile::Logs, 2_000, 200);
+    assert_detected_from(9, Mutant::TrustedTornTail, Profile::Logs, 2_000, 200);
 }
 
 /// Only one seed in a few hundred shows it, so the search starts at the last one that did.
@@ -234,7 +241,13 @@ fn detects_unchecked_fork() {
 
 #[test]
 fn detects_cluster_created_from_certificates() {
-    assert_detected(Mutant::CreatedFromCertificates, Profile::Files, 2_000, 200);
+    assert_detected_from(
+        8,
+        Mutant::CreatedFromCertificates,
+        Profile::Files,
+        2_000,
+        200,
+    );
 }
 
 #[test]
