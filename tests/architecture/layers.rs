@@ -27,6 +27,7 @@ fn layer(path: &Value) -> Option<usize> {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn no_crate_depends_on_a_higher_layer() {
     let metadata = metadata();
     let packages = metadata["packages"].as_array().expect("a list");

@@ -17,6 +17,7 @@ use kvorum_tests::process::{allow_downloads, repo_path};
 use serde_json::Value;
 
 #[test]
+#[ignore = "slow tier: long"]
 fn crate_dependencies_are_allowed() {
     let findings =
         dependencies::check(&metadata()).expect("cargo metadata has the expected format");
@@ -24,6 +25,7 @@ fn crate_dependencies_are_allowed() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn modules_form_no_cycles() {
     let mut sources = Vec::new();
     read_sources(Path::new("server"), &mut sources);

@@ -4,7 +4,7 @@
 //
 // Requires `npm ci` in this directory and Chromium (CHROMIUM, default /usr/bin/chromium). The member needs some keys,
 // such as those from seed.sh. Writes screenshots to the output directory. The whole tour keeps a core busy for minutes,
-// so --brief covers only the Overview and the key browser.
+// so --brief covers only the Overview and the key browser, and --overview only the former.
 
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
@@ -17,7 +17,7 @@ import { memberRow, tile } from "./overview.mjs";
 
 const [base, out, ...flags] = process.argv.slice(2);
 if (!base || !out) {
-  console.error("usage: node tour.mjs BASE_URL OUT_DIR [--key KEY] [--brief]");
+  console.error("usage: node tour.mjs BASE_URL OUT_DIR [--key KEY] [--brief | --overview]");
   process.exit(2);
 }
 const wantedKey = flags[0] === "--key" ? flags[1] : undefined;
@@ -61,6 +61,8 @@ await check("overview and members match the API", async () => {
     await page.getByRole("main").getByText(word).first().waitFor();
   }
 });
+
+if (flags.includes("--overview")) await end();
 
 if (!isBrief) {
   await checkMembers(browser, base, out);

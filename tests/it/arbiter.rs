@@ -50,6 +50,7 @@ fn join_as(role: &str, first: &Member, name: &str) -> Member {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn joins_by_token_and_is_recovered_as_data_member() {
     let dir = TestDir::new("arbiter");
     let mut a = Member::with_ca(&dir, "a").started();
@@ -180,6 +181,7 @@ async fn lose_leader_while_lagging(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn lagging_server_gets_all_writes_and_leads() {
     let _lock = lock_cluster().await;
     let (mut cluster, a, b, target_id) = start("arbiter-lag").await;

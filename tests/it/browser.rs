@@ -21,7 +21,17 @@ const LOGIN: &str = "--console-login=required";
 const NODE_VERSION_MIN: u32 = 20;
 
 #[test]
+fn overview_shows_live_metrics() {
+    run_tour(Some("--overview"));
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn tour() {
+    run_tour((scaled(1) == 1).then_some("--brief"));
+}
+
+fn run_tour(extent: Option<&str>) {
     let Some(scripts) = Scripts::install() else {
         return;
     };
@@ -36,7 +46,7 @@ fn tour() {
         .arg(url)
         .arg(screenshots())
         .args(["--key", "app/config/checkout"])
-        .args((scaled(1) == 1).then_some("--brief")));
+        .args(extent));
 }
 
 #[test]

@@ -50,6 +50,7 @@ fn get(member: &Member, key: &str) -> String {
 const SALVAGE: [&str; 3] = ["recover", "force-single", "--sole-survivor"];
 
 #[test]
+#[ignore = "slow tier: long"]
 fn reverted_first_member_is_fenced() {
     let dir = TestDir::new("reverted");
     let mut cluster = Cluster::new(["a", "b", "c"].map(|name| Member::with_ca(&dir, name)));
@@ -119,6 +120,7 @@ fn certificates_alone_create_no_cluster() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn copies_exit_and_original_stays() {
     let dir = TestDir::new("copied");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);
@@ -237,6 +239,7 @@ fn lost_log_tail_is_reported_and_can_be_accepted() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn corrupt_obsolete_frames_on_a_majority_lose_nothing() {
     let dir = TestDir::new("obsolete");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);
@@ -261,6 +264,7 @@ fn corrupt_obsolete_frames_on_a_majority_lose_nothing() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn members_that_wait_for_replacement_are_shown_and_can_be_salvaged() {
     let dir = TestDir::new("salvage");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);
@@ -314,6 +318,7 @@ fn members_that_wait_for_replacement_are_shown_and_can_be_salvaged() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn member_starts_with_an_index_above_its_memory_limit() {
     let dir = TestDir::new("large-index");
     let mut member = Member::plain(&dir).started();

@@ -226,6 +226,7 @@ fn assert_page_succeeds(dir: &Path, page: &str, text: &str, path: &OsStr) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn page_commands_succeed() {
     if !host_can_run_pages() {
         return;

@@ -152,6 +152,7 @@ fn first_word(output: &str, part: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn every_command_works_from_another_host() {
     let Some(network) = Network::new() else {
         return;
@@ -318,6 +319,7 @@ fn manage_members(session: &mut Session, cluster: &mut Cluster) {
 
 /// The member that serves the request stops as its result.
 #[test]
+#[ignore = "slow tier: long"]
 fn member_removes_itself() {
     let dir = TestDir::new("remove-self");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);
@@ -400,6 +402,7 @@ fn assert_access(member: &Member, clients: &[(&str, Client<'_>, &[&str])]) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn every_route_has_an_access_rule_on_every_listener() {
     let dir = TestDir::new("access-rules");
     let console_flags = [
@@ -644,6 +647,7 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn changes_through_etcd_api_are_audited() {
     let dir = TestDir::new("audit-etcd-api");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);

@@ -307,6 +307,7 @@ async fn unrevoke_of_user_and_serial_restores_access() {
 
 /// Expiry is checked while the connection is open.
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn certificate_expiry_closes_streams() {
     let cluster = InProcessMember::start().await;
     // Long enough for the watch to start before the certificate expires, even on a busy host.

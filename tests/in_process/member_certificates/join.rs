@@ -338,6 +338,7 @@ async fn rejects_token_with_duplicate_member_name() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn concurrent_redemptions_admit_one_host() {
     let hosts = three_member_cluster(LIFETIME).await;
     for round in 0..5 {

@@ -189,6 +189,7 @@ async fn assert_cannot_take_over_id(peers: &Peers, host: &TestHost, removed_id: 
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn removed_member_is_notified_and_has_no_access() {
     let mut hosts = three_member_cluster(LIFETIME).await;
     let removed_id = hosts[2].member_id;

@@ -18,6 +18,7 @@ fn renewals() -> usize {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn renewal_does_not_interrupt_requests() {
     // Renewal starts with a third of the lifetime left, which is longer than any scheduling delay.
     let hosts = three_member_cluster(Duration::from_secs(18)).await;
@@ -121,6 +122,7 @@ async fn rejoin(from: &TestHost, target: &TestHost) {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn member_with_expired_certificate_recovers_automatically() {
     let mut hosts = three_member_cluster(Duration::from_secs(6)).await;
     let handle = hosts[0].handle().clone();

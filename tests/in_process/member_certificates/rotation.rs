@@ -44,6 +44,7 @@ async fn wait_for_leader(host: &TestHost) -> u64 {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn rotation_survives_restarts_at_every_stage() {
     let mut hosts = three_member_cluster(LIFETIME).await;
     let mut new_root = 1;
@@ -96,6 +97,7 @@ async fn rotation_survives_restarts_at_every_stage() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn token_outlives_the_root_that_it_pins() {
     let hosts = three_member_cluster(LIFETIME).await;
     let token = hosts[0].token(TokenRole::Learner, 0).await;

@@ -133,6 +133,7 @@ async fn served_keys(dir: &Path) -> Option<i64> {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn member_serves_all_its_writes_or_does_not_start() {
     use Condition::{Intact, Missing, Stale};
 

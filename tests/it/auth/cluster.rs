@@ -28,6 +28,7 @@ async fn connect_all(cluster: &Cluster) -> Vec<Rpc> {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn simple_token_is_valid_on_all_members() {
     let _guard = lock_cluster().await;
     let mut cluster = Cluster::start_with("auth-several", 3, &["--bcrypt-cost", "4"]);
@@ -178,6 +179,7 @@ fn key_pair(dir: &Path) -> Option<[String; 2]> {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn jwt_is_valid_on_all_members_until_auth_change() {
     let _guard = lock_cluster().await;
     let dir = TestDir::new("auth-jwt-keys");

@@ -351,6 +351,7 @@ impl Pair {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn auth_responses_match_etcd() {
     let Some(etcd) = reference::etcd() else {
         return;

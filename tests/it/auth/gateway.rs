@@ -246,6 +246,7 @@ pub(super) fn outcome(response: &str, method: &Method) -> AccessOutcome {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn routes_enforce_rpc_access_rules() {
     let member = AuthTestServer::start("auth-gateway-matrix", &[]);
     let nameless = member.authority.client("");

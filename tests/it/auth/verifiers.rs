@@ -136,6 +136,7 @@ fn write_chain(
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn no_certificate_is_accepted_that_etcd_rejects() {
     let Some((etcd, curl)) = reference::etcd().zip(program_or_skip("curl")) else {
         return;

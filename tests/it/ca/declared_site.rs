@@ -23,6 +23,7 @@ fn hosts<const N: usize>(test: &str, names: [&str; N]) -> [Member; N] {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn application_without_usable_files_is_a_warning_until_the_advice_is_followed() {
     let [mut host] = hosts("declared-files", ["a"]);
     host.spawn();
@@ -40,6 +41,7 @@ fn application_without_usable_files_is_a_warning_until_the_advice_is_followed() 
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn listed_host_that_is_no_member_is_named_with_the_cause() {
     let [mut a, b] = hosts("declared-hosts", ["a", "b"]);
     configure(&a, std::slice::from_ref(&a), "/", "");
@@ -83,6 +85,7 @@ fn assert_no_warnings(host: &Member) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn formation_restarts_and_a_swap_log_no_warning() {
     let mut hosts = hosts("declared-routine", ["a", "b", "c"]);
     hosts.iter_mut().for_each(Member::spawn);

@@ -154,6 +154,7 @@ fn id(member: &Member, name: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow tier: long"]
 async fn migrates_plaintext_cluster_to_tls_online() {
     let dir = TestDir::new("from-plain");
     let mut members = start_plaintext_cluster(&dir);

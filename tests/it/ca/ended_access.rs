@@ -39,6 +39,7 @@ fn member_without_state_admits_no_administrator() {
 
 /// At level 1, because the state machine also checks the requester at level 2.
 #[test]
+#[ignore = "slow tier: long"]
 fn member_that_missed_a_revocation_makes_no_change_for_its_holder() {
     let dir = TestDir::new("missed-revocation");
     let mut cluster = Cluster::with_ca(&dir, 3, &["--max-feature-level=1"]);

@@ -94,6 +94,7 @@ fn cluster_name(host: &Member) -> String {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
     let dir = TestDir::new("formation");
     let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
@@ -183,6 +184,7 @@ fn hosts_form_one_cluster_and_a_swapped_host_rejoins() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn secret_admits_only_listed_names_until_a_host_is_stolen() {
     let dir = TestDir::new("formation-theft");
     let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
@@ -225,6 +227,7 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn second_restored_cluster_is_fenced() {
     let dir = TestDir::new("formation-twice");
     let old = Member::with_ca(&dir, "old").started();
@@ -252,6 +255,7 @@ fn second_restored_cluster_is_fenced() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn site_that_lost_all_data_waits_for_a_restore_or_a_request() {
     let dir = TestDir::new("formation-loss");
     let keys = BackupKeys::new(&dir);

@@ -120,6 +120,7 @@ fn rejects_invalid_token_name_and_ttl() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn join_after_data_loss_suggests_member_remove() {
     let dir = TestDir::new("emptied");
     let member = Member::with_ca(&dir, "a").started();

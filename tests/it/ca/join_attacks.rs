@@ -232,6 +232,7 @@ fn impostor_mode() -> ProxyMode {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn token_admits_exactly_one_host() {
     let setup = JoinAttackSetup::new("attacks");
     let mut rejections = Rejections::default();
@@ -428,6 +429,7 @@ fn wrong_secret_does_not_consume_token() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn detects_token_typos_locally() {
     let setup = JoinAttackSetup::new("slips");
     let token = setup.token(&[]);

@@ -62,6 +62,7 @@ fn add(network: &Network, dir: &TestDir, host: usize, first: &Member) -> Member 
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn three_hosts_form_tls_cluster() {
     let Some(network) = program_or_skip("ss").and_then(|_| Network::new()) else {
         return;

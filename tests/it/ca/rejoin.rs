@@ -47,6 +47,7 @@ fn replace(dir: &Path, with: &Path) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn box_rejoins_with_its_applications_once_a_majority_serves() {
     let [mut a, b, mut c] = fleet("rejoin");
     let managed = path(&c, "managed");
@@ -96,6 +97,7 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn corrupt_box_that_is_ahead_of_a_reverted_majority_keeps_its_files() {
     let [mut a, mut b, mut c] = fleet("rejoin-ahead");
     for host in [&a, &b] {
@@ -120,6 +122,7 @@ fn corrupt_box_that_is_ahead_of_a_reverted_majority_keeps_its_files() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn rejoining_box_reports_its_wrong_secret() {
     let [_a, _b, mut c] = fleet("rejoin-secret");
     c.kill();
@@ -143,6 +146,7 @@ fn rejoining_box_reports_its_wrong_secret() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn spare_of_another_site_is_no_source_for_a_recovery() {
     // The spare has the addresses of this site in its member list, and another CA and secret.
     let mut hosts = fleet("rejoin-spare");
@@ -181,6 +185,7 @@ fn spare_of_another_site_is_no_source_for_a_recovery() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
     let [a, _b, mut c] = fleet("rejoin-stale");
     let image = path(&c, "image");

@@ -138,6 +138,7 @@ async fn add_user(rpc: &Rpc) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow tier: long"]
 async fn removal_revokes_admin_certificate() {
     let dir = TestDir::new("evicted");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);

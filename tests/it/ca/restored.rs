@@ -110,6 +110,7 @@ async fn client_certificates_survive_restore() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn restore_keeps_later_revocations() {
     let dir = TestDir::new("restored-revocations");
     let target = dir.path().join("backups").display().to_string();
@@ -204,6 +205,7 @@ async fn restore_keeps_later_revocations() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn restore_does_not_undo_a_lockout_silently() {
     let dir = TestDir::new("restored-lockout");
     let target = dir.path().join("backups").display().to_string();

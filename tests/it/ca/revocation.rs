@@ -197,6 +197,7 @@ fn latest(instants: impl Iterator<Item = Instant>, since: Instant) -> f64 {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow tier: long"]
 async fn revocation_closes_all_connections() {
     let dir = TestDir::new("revocation");
     let cluster = Cluster::with_ca(&dir, 3, &[]);
@@ -314,6 +315,7 @@ fn listed_member_serial(cluster: &Cluster) -> String {
 
 /// If a member's key is stolen, its peers reject the revoked certificate and keep serving.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn revoked_member_is_isolated() {
     let dir = TestDir::new("revoke-member");
     let cluster = Cluster::with_ca(&dir, 3, &[]);

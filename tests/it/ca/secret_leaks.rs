@@ -283,6 +283,7 @@ fn search(canaries: &LeakCheck, outputs: &Outputs, kind: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn no_leaks_with_simple_tokens() {
     let dir = TestDir::new("canaries");
     let mut outputs = Outputs::default();
@@ -438,6 +439,7 @@ fn use_services(member: &Member, canaries: &mut LeakCheck) {
 
 /// A host of an unattended site, which starts twice before anyone opens its console.
 #[test]
+#[ignore = "slow tier: long"]
 fn no_leaks_in_the_log_and_the_bundle_of_a_site() {
     let dir = TestDir::new("canaries-site");
     let mut outputs = Outputs::default();

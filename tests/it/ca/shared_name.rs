@@ -10,6 +10,7 @@ use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
 #[test]
+#[ignore = "slow tier: long"]
 fn every_member_serves_the_name_in_tls_san() {
     let Some(curl) = program_or_skip("curl") else {
         return;

@@ -26,6 +26,7 @@ fn verify_chain(openssl: &std::path::Path, member: &Member, roots: &std::path::P
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn openssl_verifies_chain_after_rotation() {
     let Some(openssl) = program_or_skip("openssl") else {
         return;

@@ -408,6 +408,7 @@ fn wait_for_new_key(member: &Member, managed: &Files, stolen: &Files) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let dir = TestDir::new("theft-keys");
     let mut cluster = Cluster::joined(["a", "b", "c"].map(|name| Member::with_ca(&dir, name)));
@@ -513,6 +514,7 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
     let dir = TestDir::new("theft-online");
     let mut cluster = Cluster::joined(["c", "a", "b", "d"].map(|name| Member::with_ca(&dir, name)));

@@ -18,6 +18,7 @@ use crate::support::compare::{op, put, txn};
 const BATCH: u64 = 100;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn lagging_member_catches_up_under_load() {
     let _guard = lock_cluster().await;
     let mib = scaled(24);
@@ -163,6 +164,7 @@ async fn distant_member_needs_one_snapshot() {
 
 /// Restart and catch-up of many keys.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn restart_and_join_with_many_keys() {
     let _guard = lock_cluster().await;
     let keys = scaled(20_000);
@@ -239,6 +241,7 @@ async fn fill(rpc: &Rpc, keys: u64) {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn slow_link_carries_the_backlog_about_once() {
     const BACKLOG_BYTES: usize = 3 << 20;
 

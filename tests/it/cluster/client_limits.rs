@@ -85,6 +85,7 @@ const SERIALIZABLE: &str = r#"{"key":"Zmlyc3Q=","serializable":true}"#;
 
 /// With 2 calls in flight and 128 queued, 12 of 142 blocked calls are rejected immediately.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn queues_then_rejects_excess_calls() {
     let _guard = lock_cluster().await;
     let cluster = Cluster::start_with("crowd", 3, &["--max-client-requests=2"]);

@@ -16,6 +16,7 @@ const DISK_FAILED: i32 = 1;
 const BAD_DATA_DIR: i32 = 3;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn failed_sync_stops_only_that_member() {
     let _guard = lock_cluster().await;
     if strace::wrapper("").is_none() {
@@ -96,6 +97,7 @@ impl ExitCounts {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn stalled_leader_is_replaced_and_recovers() {
     let _guard = lock_cluster().await;
     let mut random = seeded_rng();

@@ -15,6 +15,7 @@ use super::{history_check, lock_cluster};
 use crate::support::compare::{assert_rejected, get, put};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn move_leader_transfers_leadership() {
     let _guard = lock_cluster().await;
     let cluster = Cluster::start("move-leader", 3);

@@ -11,6 +11,7 @@ use crate::client_libraries;
 use crate::support::background_client::BackgroundClient;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn stopping_leader_transfers_leadership() {
     let _guard = lock_cluster().await;
     let mut random = seeded_rng();

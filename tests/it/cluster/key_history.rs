@@ -20,6 +20,7 @@ fn now_ms() -> u64 {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn times_and_users_survive_restart_compaction_and_restore() {
     let dir = TestDir::new("key-history");
     let mut cluster = Cluster::with_ca(&dir, 2, &[]);

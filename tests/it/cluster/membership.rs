@@ -20,6 +20,7 @@ use crate::support::compare::{get, put};
 const REMOVED: &str = "removed";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn grows_and_shrinks_under_load() {
     let _guard = lock_cluster().await;
     let cycles = scaled(1);
@@ -218,6 +219,7 @@ async fn readds_removed_member_immediately() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn rejects_wiped_member_that_starts_first() {
     let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("emptied-first", 3);

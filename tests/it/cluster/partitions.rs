@@ -52,6 +52,7 @@ async fn isolated_leader_serves_no_linearizable_read() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn rejoining_follower_does_not_disrupt_leader() {
     let _guard = lock_cluster().await;
     let cluster = Cluster::start("cut-off", 3);
@@ -116,6 +117,7 @@ async fn leader_survives_cut(cluster: &Cluster, load: &Load, cut: usize) -> bool
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn reset_and_slow_links_preserve_consistency() {
     let _guard = lock_cluster().await;
     let mut random = seeded_rng();

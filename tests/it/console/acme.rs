@@ -124,6 +124,7 @@ fn wait_for_public(address: &str, local: &CertificateDer<'_>) -> CertificateDer<
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn serves_public_certificate_for_its_name_only() {
     let dir = TestDir::new("console-acme");
     let [port] = free_ports();

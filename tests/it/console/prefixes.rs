@@ -19,6 +19,7 @@ fn finished(browser: &mut Browser) -> Value {
 
 /// With a low `--max-txn-ops`, each key needs its own transaction.
 #[test]
+#[ignore = "slow tier: long"]
 fn restores_deleted_prefix() {
     for (flag, keys) in [("--max-txn-ops=128", 1500), ("--max-txn-ops=7", 120)] {
         let dir = TestDir::new("console-prefixes");

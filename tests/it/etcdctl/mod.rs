@@ -28,6 +28,7 @@ use script::{SCRIPT, Step};
 use users::USERS;
 
 #[test]
+#[ignore = "slow tier: long"]
 fn etcdctl_output_matches_on_kvorum_and_etcd() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;
@@ -84,6 +85,7 @@ fn assert_same_output(name: &str, etcdctl: &Path, script: &[Step]) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn kvorum_ctl_output_matches_etcdctl() {
     let Some(etcdctl) = reference::etcdctl() else {
         return;

@@ -35,6 +35,7 @@ fn requests_share_stream_limit() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn rejects_oversized_message() {
     if Curl::is_missing() {
         return;
@@ -102,6 +103,7 @@ fn limits_header_size_and_count() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn enforces_grpc_timeout() {
     if Curl::is_missing() {
         return;

@@ -202,6 +202,7 @@ fn run_step(target: &Member, step: &Step) -> Response {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn responses_match_etcd() {
     if Curl::is_missing() {
         return;

@@ -200,6 +200,7 @@ fn works_over_http2() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn large_range_is_complete() {
     if Curl::is_missing() {
         return;

@@ -60,6 +60,7 @@ fn hostile_txn(random: &mut Rng) -> (pb::TxnRequest, String) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn expensive_transactions_keep_all_members_within_the_limit() {
     let mut cluster = start("hostile-txns").await;
     let other = cluster.rpc(0).await;
@@ -130,6 +131,7 @@ async fn oversized_response_says_whether_the_request_was_applied() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn leaking_client_is_rejected_before_ordinary_ones() {
     let dir = TestDir::new("leaking-client");
     let member = Member::plain(&dir)

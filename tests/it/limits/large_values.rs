@@ -18,6 +18,7 @@ async fn watch(rpc: &Rpc, request: pb::WatchCreateRequest) -> Duplex<pb::WatchRe
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn large_values_after_small_ones_stay_within_the_limit() {
     let dir = TestDir::new("large-values");
     let flags = ["--memory-limit=64MiB", FIXED_THREADS];

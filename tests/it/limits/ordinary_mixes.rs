@@ -173,6 +173,7 @@ async fn warns_before_watchers_would_be_lost(cluster: &Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn work_that_fits_is_served() {
     let cluster = start("ordinary-mixes").await;
     fill(&cluster.rpc(0).await).await;

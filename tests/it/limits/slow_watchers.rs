@@ -219,6 +219,7 @@ async fn run(url: &str, seconds: u64, pid: u32) -> (RunStats, Duration) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn stalled_watchers_lose_no_events_and_delay_no_others() {
     let seconds = scaled(3);
     let dir = TestDir::new("slow-watchers");

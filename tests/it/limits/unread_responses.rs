@@ -63,6 +63,7 @@ async fn call_and_never_read(server: &Member, method: &str) -> impl Sized + use<
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn unread_responses_use_bounded_memory() {
     flood("Range", "unary").await;
     flood("RangeStream", "server_stream").await;

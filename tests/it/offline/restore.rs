@@ -76,6 +76,7 @@ async fn assert_round_trip(dir: &TestDir, server: &Member) {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn restores_kvorum_snapshot() {
     let dir = TestDir::new("restore-own");
     let member = Member::plain(&dir).started();
@@ -145,6 +146,7 @@ async fn snapshot_status_matches_etcdutl() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn rejects_corrupt_snapshot_without_side_effects() {
     let dir = TestDir::new("restore-damaged");
     let file = saved(&dir).await;

@@ -163,6 +163,7 @@ async fn assert_access_is_restored(dir: &TestDir, server: &Member) {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn restores_users_from_kvorum_snapshot() {
     let dir = TestDir::new("restore-users");
     let member = Member::plain(&dir).started();
@@ -170,6 +171,7 @@ async fn restores_users_from_kvorum_snapshot() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn restores_users_from_etcd_snapshot() {
     let Some(etcd) = reference::etcd() else {
         return;

@@ -43,6 +43,7 @@ fn fail_to_start(program: &Path, data: &Path) -> String {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn etcd_rejects_data_dir_until_converted() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
@@ -171,6 +172,7 @@ async fn rejects_mix_of_restored_and_old_files() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn completes_interrupted_takeover() {
     let Some(etcd) = reference::etcd() else {
         return;
@@ -195,6 +197,7 @@ async fn completes_interrupted_takeover() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn migrates_native_layout_after_etcd_started_in_it() {
     let Some(etcd) = reference::etcd() else {
         return;

@@ -56,6 +56,7 @@ fn flags(program: &Path) -> BTreeMap<String, String> {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn accepts_all_etcd_flags() {
     let Some(etcd) = reference::etcd() else {
         return;
@@ -233,6 +234,7 @@ async fn cut_over_under_load(source: &Member, target: &Member, direction: &str) 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow tier: long"]
 async fn cut_over_and_rollback_lose_no_writes() {
     let (Some(etcd), Some(etcdutl)) = (reference::etcd(), reference::etcdutl()) else {
         return;
@@ -278,6 +280,7 @@ async fn cut_over_and_rollback_lose_no_writes() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn shadow_reports_differing_key() {
     let Some(etcd) = reference::etcd() else {
         return;

@@ -64,11 +64,13 @@ fn compare_with(name: &str, args: &[String]) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn runbooks_match_etcd() {
     compare("runbooks");
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn installer_procedures_match_etcd() {
     if program_or_skip("curl").is_some() {
         compare("installers");
@@ -76,6 +78,7 @@ fn installer_procedures_match_etcd() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn tls_settings_match_etcd() {
     if program_or_skip("openssl")
         .and(program_or_skip("curl"))
@@ -93,6 +96,7 @@ fn compare_peer_url_changes(procedures: &[String]) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn moving_peers_to_tls_keeps_quorum_like_etcd() {
     compare_peer_url_changes(&["tls-port:restart:follower".to_owned()]);
 }

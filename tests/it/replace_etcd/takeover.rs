@@ -128,6 +128,7 @@ async fn ids(member: &Member) -> (u64, Vec<u64>) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow tier: long"]
 async fn takeover_and_rollback_after_crash_lose_no_writes() {
     let Some(etcd) = reference::etcd() else {
         return;
@@ -197,6 +198,7 @@ fn assert_takeover_is_rejected(member: &mut Member, reason: &str) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn self_signed_certificate_works_and_unusable_one_prevents_takeover() {
     let (Some(etcd), Some(openssl)) = (reference::etcd(), program_or_skip("openssl")) else {
         return;

@@ -77,6 +77,7 @@ async fn snapshot_is_consistent_and_up_to_date() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn canceled_downloads_release_resources() {
     let dir = TestDir::new("snapshot-cancel");
     let member = Member::plain(&dir).started();

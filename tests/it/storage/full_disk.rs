@@ -185,6 +185,7 @@ async fn recovers_from_full_disk_without_restart() {
 
 /// An operator with only API access must be able to recover.
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn deleting_keys_frees_full_disk() {
     let dir = TestDir::new("full-of-keys");
     let Some((member, _disk)) = start_on_small_disk(Member::plain(&dir), DISK_BYTES) else {

@@ -40,6 +40,7 @@ fn move_all(site: &Site) -> [String; 3] {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn member_follows_address_change() {
     let Some(mut site) = Site::new("new-address") else {
         return;
@@ -119,6 +120,7 @@ fn imported_member_remembers_its_address() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn members_swap_addresses() {
     let Some(mut site) = Site::with_members("swap", 3) else {
         return;
@@ -135,6 +137,7 @@ fn members_swap_addresses() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn unmoved_member_reconnects_moved_peers() {
     let Some(mut site) = Site::with_members("two-move", 3) else {
         return;
@@ -155,6 +158,7 @@ fn unmoved_member_reconnects_moved_peers() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn relocate_recovers_cluster_in_new_subnet() {
     let Some(mut site) = Site::with_members("subnet", 3) else {
         return;
@@ -182,6 +186,7 @@ fn relocate_recovers_cluster_in_new_subnet() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn dns_names_follow_address_change() {
     let Some(mut site) = Site::new("names") else {
         return;

@@ -14,6 +14,7 @@ use super::site::{CLIENT, Site};
 use crate::ca::known_ca::{DAY, DAY_S, KnownCa};
 
 #[test]
+#[ignore = "slow tier: long"]
 fn renews_expired_certificates_unless_revoked() {
     let Some(mut site) = Site::with_members("renewal", 1) else {
         return;
@@ -144,6 +145,7 @@ fn status_reports_expiring_certificates_in_use() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn local_commands_work_without_quorum() {
     let Some(mut site) = Site::with_members("no-quorum", 2) else {
         return;

@@ -24,6 +24,7 @@ fn wait_status(site: &Site, host: usize, part: &str) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn serves_after_long_downtime() {
     let Some(mut site) = Site::with_members("shelf", 3) else {
         return;
@@ -46,6 +47,7 @@ fn serves_after_long_downtime() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn removed_member_stays_rejected_after_downtime() {
     let Some(mut site) = Site::with_members("removed-shelf", 3) else {
         return;
@@ -85,6 +87,7 @@ fn files_below(dir: &Path) -> BTreeSet<PathBuf> {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn start_in_future_keeps_access_and_backups() {
     let Some(mut site) = Site::new("future") else {
         return;
@@ -135,6 +138,7 @@ fn start_in_future_keeps_access_and_backups() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn recovers_from_leader_clock_one_year_ahead() {
     let Some(mut site) = Site::with_members("leader-ahead", 3) else {
         return;
@@ -166,6 +170,7 @@ fn recovers_from_leader_clock_one_year_ahead() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn cluster_created_in_1970_survives_clock_sync() {
     let Some(mut site) = Site::new("created-1970") else {
         return;
@@ -183,6 +188,7 @@ fn cluster_created_in_1970_survives_clock_sync() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn skewed_members_serve_correct_clients() {
     let Some(mut site) = Site::with_members("boot-1970", 3) else {
         return;

@@ -54,6 +54,7 @@ fn wait_for_output(cluster: &Cluster, member: usize, args: &[&str], text: &str, 
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn loss_of_quorum_is_reported_once_and_resolved_once() {
     let mut cluster = Cluster::start_with("notifications", 3, &FLAGS);
     let (url, bodies) = receiver();

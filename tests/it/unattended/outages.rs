@@ -19,6 +19,7 @@ fn wait_for(member: &Member, args: &[&str], parts: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn power_failure_is_listed_explained_and_notified() {
     const CAUSE: &str = "all members stopped at once, without a shutdown";
     let mut cluster = Cluster::start("power-failure", 3);
@@ -46,6 +47,7 @@ fn power_failure_is_listed_explained_and_notified() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn lost_quorum_names_its_hosts() {
     const CAUSE: &str = "no quorum, because m0 and m1 were unavailable";
     let mut cluster = Cluster::start("lost-quorum", 3);

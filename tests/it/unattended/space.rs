@@ -17,6 +17,7 @@ fn member_with_quota(dir: &TestDir) -> Member {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn overwrites_never_exhaust_quota() {
     let dir = TestDir::new("overwrites");
     let member = member_with_quota(&dir).started();
@@ -52,6 +53,7 @@ async fn overwrites_never_exhaust_quota() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn deleting_keys_clears_alarm() {
     let dir = TestDir::new("nospace");
     let member = member_with_quota(&dir).started();

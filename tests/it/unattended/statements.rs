@@ -6,6 +6,7 @@ use kvorum_tests::process::{TestDir, kvorum_bin};
 
 /// These scenarios are short, and need neither privileges nor tools.
 #[test]
+#[ignore = "slow tier: long"]
 fn quick_scenarios_have_no_false_or_missing_statement() {
     let dir = TestDir::new("statements");
     let scenarios = ["blackout-single", "start", "twin-sites"];

@@ -70,6 +70,7 @@ fn access_changes_without_new_certificates() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn denials_are_logged_and_listed_until_the_access_is_granted() {
     let dir = TestDir::new("app-denials");
     let cluster = Cluster::with_ca(&dir, 2, &[]);

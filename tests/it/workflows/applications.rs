@@ -267,6 +267,7 @@ fn certificates_and_tokens_create_the_application_once() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn health_check_reports_unenforced_prefix() {
     let dir = TestDir::new("app-unenforced");
     let enforcing = Member::with_ca(&dir, "a").started();

@@ -82,6 +82,7 @@ fn sign_in(demo: &Process) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn serves_sample_data_and_cleans_up() {
     let [dir, input_dir] = ["demo", "demo-input"].map(TestDir::new);
     let keyboard = input_dir.path().join("keyboard");
@@ -115,6 +116,7 @@ fn serves_sample_data_and_cleans_up() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn members_exit_when_demo_is_killed() {
     let dir = TestDir::new("demo-killed");
     let (mut demo, members) = start(&dir, Path::new("/dev/null"));

@@ -110,11 +110,13 @@ fn follow_plan(title: &str) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn printed_commands_recover_from_survivor() {
     follow_plan("Recover from a");
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn printed_commands_restore_backup() {
     follow_plan("Restore the newest backup");
 }

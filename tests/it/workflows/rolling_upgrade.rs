@@ -84,6 +84,7 @@ async fn write_until(cluster: &Cluster, is_done: &Cell<bool>) -> (Vec<String>, D
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn restarts_one_member_at_a_time_without_losing_writes() {
     let dir = TestDir::new("rolling-upgrade-binary");
     let binary = dir.path().join("kvorum");
@@ -173,6 +174,7 @@ fn wait_for_status(cluster: &Cluster, expected: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     const PENDING: &str = "Feature level 2; will be raised to 3 in";
 

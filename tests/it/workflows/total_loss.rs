@@ -133,6 +133,7 @@ async fn target_and_recovery_key_bring_the_site_back() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn revert_and_recovery_start_new_timelines() {
     let dir = TestDir::new("timelines");
     let (keys, target) = (
@@ -208,6 +209,7 @@ fn revert_and_recovery_start_new_timelines() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn replaced_recovery_key_loses_no_backup() {
     let dir = TestDir::new("replaced-key");
     let path = |name: &str| dir.path().join(name).display().to_string();

@@ -16,6 +16,7 @@ fn params(seed: u64, ops: u64, profile: Profile) -> SimRequest {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn same_seed_gives_same_run() {
     for (_, profile) in Profile::ALL {
         // Every fourth seed has an arbiter.
@@ -65,6 +66,7 @@ fn no_violations_without_mutant() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn formation_is_safe_and_its_mutants_are_found() {
     let first_violation = |mutant, mut seeds: Range<u64>| {
         seeds.find_map(|seed| {
@@ -111,6 +113,7 @@ fn no_violations_with_fresh_seeds() {
 
 /// Every fourth seed has an arbiter.
 #[test]
+#[ignore = "slow tier: long"]
 fn no_violations_with_arbiter() {
     let profiles = Profile::ALL.into_iter().map(|(_, profile)| profile);
     for profile in profiles.filter(|profile| *profile != Profile::Duplicates) {
@@ -123,6 +126,7 @@ fn no_violations_with_arbiter() {
 
 /// Only the test level makes this possible, because a release supports a single level.
 #[test]
+#[ignore = "slow tier: long"]
 fn upgrades_raise_the_level_and_stop_outdated_builds() {
     let found = (1..=20).any(|seed| {
         let stats = run(params(seed, 1_000, Profile::Upgrades), false).stats;

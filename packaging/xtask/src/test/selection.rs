@@ -26,7 +26,26 @@ const EXCLUSIVE_TESTS: &[&str] = &["arbiter::distant_arbiter_delays_no_commit"];
 /// Tests that the fast tier runs at [`SMALL_SCALE`], and the step `long` at their full size.
 ///
 /// A test that takes its size from `kvorum_test_support` belongs here if it needs more than a few seconds.
-pub(super) const SCALED_DOWN_TESTS: &[&str] = &[];
+pub(super) const SCALED_DOWN_TESTS: &[&str] = &[
+    "bootstrap_survives_any_crash",
+    "core_matches_model",
+    "corruption_never_causes_raw_panic",
+    "crash_keeps_records_and_applied_index_consistent",
+    "crash_loses_no_flushed_data",
+    "crash_preserves_exactly_acknowledged_batches",
+    "delivers_every_event_once_in_order",
+    "ended_access_stays_ended_and_other_access_continues",
+    "every_restorable_point_is_a_state_that_existed",
+    "holders_gain_nothing_and_revoked_keys_stay_revoked",
+    "install_is_atomic_across_crashes",
+    "kills_lose_no_writes_and_reuse_no_revisions",
+    "kvorum_fuzz tests::",
+    "no_violations_without_mutant",
+    "random_failures_neither_repeat_nor_lose_notifications",
+    "random_histories_hash_like_etcd",
+    "reader_never_panics_on_corrupt_input",
+    "token_never_admits_two_keys",
+];
 
 /// A value of `KVORUM_TEST_SCALE`.
 pub(super) const SMALL_SCALE: &str = "0.05";

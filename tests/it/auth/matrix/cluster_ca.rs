@@ -255,11 +255,13 @@ async fn assert_matrix(is_auth_enabled: bool) {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn rpcs_enforce_access_rules_with_auth_disabled() {
     assert_matrix(false).await;
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn rpcs_enforce_access_rules_with_auth_enabled() {
     assert_matrix(true).await;
 }

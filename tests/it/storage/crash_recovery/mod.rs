@@ -18,11 +18,15 @@ use crate::support::compare::{op, put, txn};
 use history::AckHistory;
 
 const CLIENTS: usize = 8;
-const INITIAL_KEYS: usize = 100_000;
+
+/// A larger scale adds cycles, but no keys.
+fn initial_keys() -> u64 {
+    scaled(100_000).min(100_000)
+}
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn kills_lose_no_writes_and_reuse_no_revisions() {
-    let cycles = scaled(7);
+    let cycles = scaled(7).max(2);
     let seed = seed();
     let mut random = Rng::with_seed(seed);
     let dir = TestDir::new("kill-nine");
@@ -63,10 +67,11 @@ fn report(cycles: u64, history: &AckHistory, mut recoveries: Vec<Duration>) {
     let slowest = recoveries.last().copied().unwrap_or_default();
 
     println!(
-        "kill -9: {cycles} cycles, {} writes acknowledged, {} changes in the history, over {INITIAL_KEYS} keys; \
+        "kill -9: {cycles} cycles, {} writes acknowledged, {} changes in the history, over {} keys; \
          recovery time: median {} ms, max {} ms",
         history.acknowledged(),
         history.changes(),
+        initial_keys(),
         median.as_millis(),
         slowest.as_millis(),
     );
@@ -75,7 +80,7 @@ fn report(cycles: u64, history: &AckHistory, mut recoveries: Vec<Duration>) {
 /// Puts the keys that every later start has to recover.
 async fn fill(server: &Member, history: &mut AckHistory) {
     let rpc = server.rpc().await;
-    let keys: Vec<String> = (0..INITIAL_KEYS)
+    let keys: Vec<String> = (0..initial_keys())
         .map(|number| format!("first/{number:06}"))
         .collect();
     for chunk in keys.chunks(128) {

@@ -43,6 +43,7 @@ const FILE_CHANGES: &[&str] = &[
 
 /// A single member writes its log on the replica thread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn syncs_before_responding() {
     let dir = TestDir::new("sync-trace");
     let Some(tracer) = Tracer::new(&dir, TRANSFERS) else {
@@ -62,6 +63,7 @@ async fn syncs_before_responding() {
 
 /// A member of a larger cluster writes its log on the log thread.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
 async fn follower_syncs_before_acknowledging() {
     let _guard = lock_cluster().await;
     let dir = TestDir::new("follower-trace");
@@ -90,6 +92,7 @@ async fn follower_syncs_before_acknowledging() {
 
 /// Follows one host through a join, backups, a rebuild and a recovery, and the commands that write files.
 #[test]
+#[ignore = "slow tier: long"]
 fn renamed_and_created_files_are_synced() {
     let dir = TestDir::new("rename-trace");
     let Some(tracer) = Tracer::new(&dir, FILE_CHANGES) else {

@@ -330,6 +330,7 @@ fn compare(pairs: u64, seed: u64) -> Tally {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn permission_checks_match_model() {
     let pairs = scaled(PAIRS);
     let seed = seed();

@@ -319,6 +319,7 @@ async fn import_ends_on_stop_or_logout() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn import_fails_at_invalid_line() {
     let console = TestConsole::with_ada().await;
     let mut browser = console.browser();

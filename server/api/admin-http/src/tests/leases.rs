@@ -18,6 +18,7 @@ const RENEW: &str = "/admin/v1/leases/renew";
 const REVOKE: &str = "/admin/v1/leases/revoke";
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn lists_leases_with_renewals_overdue_first() {
     let cluster = DegradedCluster::start().await;
     let console = TestConsole::with_login(cluster.a);

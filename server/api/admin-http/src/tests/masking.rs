@@ -156,6 +156,7 @@ async fn value_is_revealed_without_login() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn nothing_is_revealed_without_a_quorum() {
     let DegradedCluster { a, c, .. } = DegradedCluster::start().await;
     let console = TestConsole::with_login(a);

@@ -107,6 +107,7 @@ async fn connect_with_window(server: &TestServer, bytes: u32) -> h2::client::Sen
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn limits_unread_grpc_responses() {
     let server = TestServer::start(TestServerOptions::default()).await;
     let client = Client::connect(&server).await;
@@ -189,6 +190,7 @@ async fn limits_unread_json_responses() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn unread_json_response_gives_way() {
     let server = TestServer::start(TestServerOptions {
         pool_bytes: 12 << 20,

@@ -332,6 +332,7 @@ async fn exchange(socket: &mut TcpStream, received: &mut Vec<u8>, requests: &[u8
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn keepalive_closes_only_unresponsive_connections() {
     let server = TestServer::start(TestServerOptions {
         keepalive: SHORT,

@@ -554,6 +554,7 @@ fn simulate(seed: u64) {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn cluster_survives_ten_years() {
     seeds(4).for_each(simulate);
 }

@@ -172,6 +172,7 @@ async fn leaf(port: u16, name: &str) -> CertificateDer<'static> {
 }
 
 #[tokio::test]
+#[ignore = "slow tier: long"]
 async fn renewal_keeps_connections_open() {
     let dir = TempDir::new();
     let Some(pebble) = Pebble::start(&dir, 12).await else {

@@ -131,6 +131,7 @@ fn canceled_or_superseded_copy_leaves_no_files() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn disk_error_fails_only_defragmentation() {
     let mut failures = 0;
     let mut poisoned = 0;

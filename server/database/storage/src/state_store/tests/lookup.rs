@@ -91,6 +91,7 @@ fn run_lookups(
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn bit_flip_never_hides_record_silently() {
     let disk = MemDisk::new();
     let model = filled(&disk);
@@ -138,6 +139,7 @@ fn is_redb_panic(panic: &(dyn std::any::Any + Send)) -> bool {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn lookups_detect_wrong_branch_key() {
     let disk = MemDisk::new();
     let model = filled(&disk);

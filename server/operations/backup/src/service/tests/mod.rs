@@ -351,6 +351,7 @@ fn manipulate(files: &[PathBuf], random: &mut Rng) -> String {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn restore_from_manipulated_target_is_exact_or_fails() {
     let mut fixture = Fixture::new();
     let files = site_files(&fixture.dir);

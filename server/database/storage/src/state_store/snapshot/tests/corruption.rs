@@ -84,6 +84,7 @@ fn rejects_chunk_of_other_snapshot() {
 
 /// Defects that a checksum cannot show: a faulty sender, or bytes that changed before the checksum was computed.
 #[test]
+#[ignore = "slow tier: long"]
 fn inconsistent_snapshot_never_completes() {
     let sent = sent(6);
     let mut accepted = 0;
@@ -145,6 +146,7 @@ fn sender_detects_corrupt_row() {
 }
 
 #[test]
+#[ignore = "slow tier: long"]
 fn disk_error_fails_only_snapshot() {
     let sent = sent(9000);
     let disk = MemDisk::new();
