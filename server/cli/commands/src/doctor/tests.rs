@@ -1,7 +1,7 @@
 //! Passing and failing cases of each check.
 
 use std::fs::{self};
-use std::os::unix::fs::{PermissionsExt as _, chown, symlink};
+use std::os::unix::fs::{chown, symlink};
 use std::path::Path;
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Required owner, mode and type of secret files, and the recommended commands.
 
 use std::fs;
-use std::os::unix::fs::{PermissionsExt, chown, symlink};
+use std::os::unix::fs::{chown, symlink};
 
 use super::*;
 use kvorum_test_support::TempDir;

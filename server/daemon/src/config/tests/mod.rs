@@ -1,7 +1,6 @@
 //! Tests of configuration parsing and its error messages.
 
 use std::ffi::OsString;
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::time::Duration;
 
