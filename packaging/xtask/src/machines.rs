@@ -112,6 +112,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 
     install::required(repo, TEST_TOOLS)?;
     install::optional(repo, &[SLOW_TEST_TOOLS, PACKAGE_TOOLS].concat());
+    install::etcd(repo)?;
     let server = machines.join("a/usr/bin/kvorum");
     test::run_with_server(repo, &["manual::", "packaged::"], server.as_os_str())
 }
