@@ -322,10 +322,10 @@ fn random_failures_neither_repeat_nor_lose_notifications() {
                 0 => cluster.leader = rng.usize(..3),
                 1 => cluster.restart(rng.usize(..3)),
                 2 => cluster.is_link_down = rng.bool(),
-                // The survivor of an outage saves its entries, and the others read them, before it can fail in turn.
+                // The survivor of an outage saves its entries before it can fail in turn.
                 3 => {
                     cluster.is_down = [false; 3];
-                    cluster.run(2);
+                    cluster.run(1);
                     cluster.is_down = [rng.bool(), rng.bool(), false];
                     rng.shuffle(&mut cluster.is_down);
                 }

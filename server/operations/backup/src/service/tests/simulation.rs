@@ -465,7 +465,7 @@ impl World {
 
     /// A writer that has only an outline must report and delete what one with all names would.
     async fn check_outline(&mut self) -> Result<(), String> {
-        let mut full = self.site().await.catalog;
+        let full = self.site().await.catalog;
         let outline = full.clone().condense(None);
         let outline = outline.and_then(|outline| Outline::decode(&outline.encode()));
 
@@ -495,23 +495,11 @@ impl World {
         let since = self.now - Duration::from_secs(self.random.u64(..RETENTION.as_secs()));
         let pruning = writer.prune(&store.key, since, self.now, Duration::MAX);
         pruning.await.expect("is in memory");
-        let remaining = files_in(&copy).await;
-
-        let mut expired = full.expired(since, self.now);
-        if let Some(file) = expired.iter().find(|file| remaining.contains(file)) {
-            return Err(format!("the outline keeps {file}, which has expired"));
+        for file in full.expired(since, self.now) {
+            expected.remove(&file);
         }
-
-        // A deletion can let more files expire. The writer notices that at once if it lists in several steps.
-        while !expired.is_empty() {
-            for file in expired {
-                expected.remove(&file);
-                full.remove(file);
-            }
-            expired = full.expired(since, self.now);
-        }
-        match expected.difference(&remaining).next() {
-            Some(file) => Err(format!("the outline deletes {file}, which is needed")),
+        match files_in(&copy).await.symmetric_difference(&expected).next() {
+            Some(file) => Err(format!("the outline changes whether {file} is deleted")),
             None => Ok(()),
         }
     }
