@@ -365,6 +365,11 @@ fn random_failures_neither_repeat_nor_lose_notifications() {
         }
 
         for name in names {
+            // Only a leader sends the queued notifications, so a survivor's alert can overtake those of an earlier outage.
+            if name == CheckName::Quorum {
+                cluster.received.sort_by_key(|received| received.unix_ms);
+            }
+
             let mut is_firing = false;
             for event in cluster.events(name) {
                 assert_eq!(event == Firing, !is_firing, "seed {seed}: {name:?}");
