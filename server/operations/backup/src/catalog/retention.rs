@@ -8,7 +8,7 @@ use super::{Catalog, Timeline};
 use crate::format::{BackupFile, Entry, EntryKind};
 
 impl Catalog {
-    /// Returns the files that are not needed to restore any point at or after `since`, oldest first, so that an
+    /// Returns the files that are not needed to restore any point at or after `since`, ordered so that an
     /// interrupted deletion leaves no gap. The last snapshot of the newest timeline is always kept.
     pub(crate) fn expired(&self, since: Timestamp, now: Timestamp) -> Vec<BackupFile> {
         let timelines = self.timelines();
@@ -35,11 +35,26 @@ impl Catalog {
             .iter()
             .flat_map(|timeline| &timeline.entries)
             .collect();
-        let is_expired = |entry: &&Entry| {
-            !kept.contains(entry) && (listed.contains(entry) || entry.time < since)
-        };
-        let (expired, remaining): (Vec<&Entry>, Vec<&Entry>) =
-            self.entries.iter().partition(is_expired);
+
+        // The rest of a branch without its start would look like a newer timeline, and supersede the real one. So such a
+        // branch is deleted from its end, and before the entry from which it forks.
+        let (mut expired, mut remaining) = (Vec::new(), Vec::new());
+        let mut parents = BTreeSet::new();
+        for entry in self
+            .entries
+            .iter()
+            .rev()
+            .filter(|entry| !listed.contains(entry))
+        {
+            if entry.time < since && !parents.contains(&entry.link()) {
+                expired.push(entry);
+            } else {
+                parents.insert(entry.parent);
+                remaining.push(entry);
+            }
+        }
+        expired.extend(listed.difference(&kept));
+        remaining.extend(kept);
 
         // A snapshot file is uploaded before its entry is written, so one without an entry may belong to a backup in
         // progress. It is deleted only if no remaining entry names it and it is older than `since`.
