@@ -139,6 +139,11 @@ impl Site {
                     self.rejected.push(entry.to_string());
                     continue;
                 }
+                // Another writer has pruned it since this catalog was listed.
+                Err(TargetError::Store {
+                    cause: object_store::Error::NotFound { .. },
+                    ..
+                }) => continue,
                 rows => rows?,
             };
 

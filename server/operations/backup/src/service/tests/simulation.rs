@@ -13,7 +13,7 @@ use kvorum_core::backend::Record;
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_member::Error;
 use kvorum_pki::recovery_key::{BackupKey, RecoveryKey};
-use kvorum_test_support::{Rng, scaled, seeds};
+use kvorum_test_support::{Rng, scaled, seed};
 use kvorum_types::Timestamp;
 use object_store::memory::InMemory;
 
@@ -552,12 +552,24 @@ fn simulate(seed: u64, is_mutant: bool) -> Result<usize, String> {
 
 #[test]
 fn every_restorable_point_is_a_state_that_existed() {
-    let restores = seeds(60)
+    // A single history can have few restores, so even a small run needs several.
+    let count = scaled(60).max(15);
+    let restores = (seed()..seed() + count)
         .map(|seed| simulate(seed, false).unwrap_or_else(|error| panic!("seed {seed}: {error}")));
 
     let restores: usize = restores.sum();
     eprintln!("{restores} restores");
-    assert!(restores as u64 > 20 * scaled(60));
+    assert!(restores as u64 > 20 * count);
+}
+
+#[test]
+fn pruned_short_branch_does_not_supersede_its_timeline() {
+    simulate(777_001, false).expect("no violation");
+}
+
+#[test]
+fn pruning_continues_without_a_deleted_handover() {
+    simulate(777_019, false).expect("no violation");
 }
 
 /// A paused leader writes one more file after its successor has written two revisions.
