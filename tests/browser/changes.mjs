@@ -103,21 +103,19 @@ await check("rolls back the rollback, unless a key changes after the preview", a
   expect(exported("/config/") === bad, "the rollback was not undone");
 });
 
-await check("sets a heartbeat aside, and marks a later change", async () => {
+await check("sets a heartbeat aside, and undoes only the keys of an entry", async () => {
   kvorum("put", "/config/log-level", "debug");
-  const loop = 'while "$0" put /config/heartbeat "$(date +%s)" >/dev/null; do sleep 1; done';
+  const loop = 'while "$0" put /config/heartbeat "$(date +%s%N)" >/dev/null; do sleep 0.3; done';
   const heartbeat = spawn("sh", ["-c", loop, binary], { env, stdio: "ignore" });
   try {
-    await page.getByText(/changes every .*, and is left out below/).waitFor();
+    await page.getByText(/changes .*; not all of that is listed below/).waitFor();
     await entries.getByRole("link", { name: /deploy/ }).click();
     await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
     await capture("entry");
 
     await button("Roll back to before this…").click();
-    await dialog.getByRole("row", { name: /log-level Restore debug → info a later change by local/ }).waitFor();
-    await dialog.getByRole("row", { name: /heartbeat Keep .* changes constantly/ }).waitFor();
+    await dialog.getByRole("row", { name: /checkout Restore .* a later change by ada/ }).waitFor();
     await capture("roll-back");
-    await field("Include log-level").uncheck();
     await button("Roll back 4 keys").click();
     await button("Close").click();
 
@@ -129,6 +127,32 @@ await check("sets a heartbeat aside, and marks a later change", async () => {
   }
   const kept = exported("/config/");
   expect(kept.includes("heartbeat") && kept.includes("debug") && !kept.includes("staging"), kept);
+});
+
+await check("shows one changed line deep in a large value, and offers to leave out a key that changed", async () => {
+  const routes = Array.from({ length: 900 }, (_, line) => `route-${line}: http://service.example.com:8080\n`).join("");
+  kvorum("put", "/large/port", "8080");
+  const { revision } = JSON.parse(kvorum("put", "/large/routes.yaml", `${routes}db: live\n`, "-w", "json")).header;
+  kvorum("put", "/large/routes.yaml", `${routes}db: test\n`);
+  kvorum("put", "/large/port", "8080\n");
+
+  await page.goto(`${base}/keys/changes?prefix=/large/`);
+  await button("Roll back to a time…").click();
+  await field("Go back to").selectOption("revision");
+  await field("Revision").fill(`${revision}`);
+  await button("Preview").click();
+  await button("8080\\n → 8080").waitFor();
+  await button("line 901: db: test → live").click();
+  await dialog.locator("ins").getByText("live").waitFor();
+  await capture("large");
+
+  kvorum("put", "/large/port", "9090");
+  await button("Roll back 2 keys").click();
+  await button("Leave out 1 key").click();
+  await button("Roll back 1 key").click();
+  await button("Close").click();
+  expect(/9090[^]*db: live/.test(exported("/large/")), "the wrong key was rolled back");
+  await page.goto(`${base}/keys/changes?prefix=/config/`);
 });
 
 await check("filters by user", async () => {

@@ -17,6 +17,7 @@ mod etcdctl;
 mod frozen;
 mod gateway;
 mod hash;
+mod keys;
 mod limits;
 mod log;
 mod manual;

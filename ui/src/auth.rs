@@ -1,8 +1,7 @@
 //! Authentication state, which determines whether the app or the login page is shown.
 
 use kvorum_admin_api::queries::SessionQuery;
-use kvorum_admin_api::{ByteString, ErrorCode, KeyRange, SessionState, endpoints};
-use kvorum_ui_logic::api::ApiError;
+use kvorum_admin_api::{ByteString, KeyRange, SessionState, endpoints};
 use kvorum_ui_logic::auth::{AuthStatus, Rights, is_authorized, is_idle, user_of};
 use leptos::ev;
 use leptos::prelude::*;
@@ -171,22 +170,7 @@ impl AuthContext {
 
     /// Returns `true` if the user can read all keys. Views that reveal other users' key names require this.
     pub(crate) fn can_read_all(self) -> bool {
-        self.can_list(b"")
-    }
-
-    /// Returns `true` if the user can list the keys under a prefix.
-    pub(crate) fn can_list(self, prefix: &[u8]) -> bool {
-        self.status.with_untracked(|status| match status {
-            AuthStatus::Known(SessionState::SignedIn {
-                is_root, readable, ..
-            }) => {
-                *is_root
-                    || readable
-                        .iter()
-                        .any(|allowed| prefix.starts_with(&allowed.bytes()))
-            }
-            status => is_authorized(status),
-        })
+        self.status.with_untracked(Rights::of).can_read_all
     }
 
     /// Returns `true` if the user can write a key. Without a login, the server rejects all modifications.
@@ -212,20 +196,6 @@ impl AuthContext {
             }) => *is_root || writable.iter().any(is_match),
             _ => false,
         })
-    }
-
-    /// Checks read permission for a prefix or key locally. This avoids a request that would be denied, which the
-    /// browser would log as an error.
-    pub(crate) fn check_read(self, prefix: &[u8]) -> Result<(), ApiError> {
-        if self.can_list(prefix) {
-            Ok(())
-        } else {
-            Err(ApiError {
-                code: Some(ErrorCode::Forbidden),
-                message: "you do not have permission to read these keys".to_owned(),
-                request_id: None,
-            })
-        }
     }
 
     /// Returns the prefixes and keys that a non-root user can read.

@@ -13,7 +13,7 @@ use clap::Args;
 
 use crate::workspace::{Workspace, read, write};
 
-const TABLE: &str = "server/api/admin-http/src/keys/value_text/kubernetes_schema.txt";
+const TABLE: &str = "server/operations/keys/src/values/structured/kubernetes_schema.txt";
 const OBJECT_META: &str = "meta/v1.ObjectMeta";
 
 #[derive(Debug, Args)]

@@ -32,12 +32,15 @@ pub(super) const METRICS: &[Metric] = &[
     Metric("Changes: first page of a quiet folder (slowest request), ms", Goal::AtMost(200.0)),
     Metric("Changes: put latency (p99) without these requests, ms", Goal::None),
     Metric("Changes: put latency (p99) with 20 of them per second, ms", Goal::None),
+    Metric("Changes: first page beside a key with 100,000 rewrites (slowest request), ms", Goal::AtMost(200.0)),
 ];
 
 const FOLDER: &str = "/quiet/";
 const FOLDER_KEYS: u64 = 250;
 /// Each key of the folder is written this many times, which is too few to count as changing constantly.
 const VERSIONS: u64 = 4;
+const REWRITES: u64 = 100_000;
+const REWRITERS: u64 = 50;
 const REQUEST_PAUSE: Duration = Duration::from_millis(50);
 
 pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
@@ -88,7 +91,35 @@ pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
         slowest.as_secs_f64() * 1e3,
         alone_ms,
         disturbed_ms,
+        beside_rewrites(&server)?.as_secs_f64() * 1e3,
     ])
+}
+
+/// Rewrites one key of the folder, and returns the slowest of several requests for the first page.
+fn beside_rewrites(server: &Server) -> Result<Duration> {
+    let endpoint = server.endpoint();
+    let put = pb::PutRequest::new(format!("{FOLDER}0"), "value");
+    let rewrite = || {
+        call_once(&endpoint, async |client| {
+            for _ in 1..REWRITES / REWRITERS {
+                client.put(put.clone()).await?;
+            }
+            client.put(put.clone()).await
+        })
+    };
+    thread::scope(|scope| {
+        let writers: Vec<_> = (0..REWRITERS).map(|_| scope.spawn(rewrite)).collect();
+        writers
+            .into_iter()
+            .try_for_each(|writer| join(writer)?.map(drop))
+    })?;
+    wait_until_idle(&server.pids(), IDLE_TIMEOUT);
+
+    let mut slowest = Duration::ZERO;
+    for _ in 0..20 {
+        slowest = slowest.max(first_page(&server.data_dir())?.0);
+    }
+    Ok(slowest)
 }
 
 /// Requests the first page, and checks that it has all keys. Returns the time that it took, and the store's revision.

@@ -1,7 +1,7 @@
 //! Key search on a running member.
 
-use kvorum_admin::inspect::Inspector;
-use kvorum_admin::inspect::key_search::KeySearchRequest;
+use kvorum_keys::inspect::Inspector;
+use kvorum_keys::inspect::key_search::KeySearchRequest;
 use kvorum_member::AuthInfo;
 
 use super::Running;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use kvorum_admin::inspect::Inspector;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_keys::inspect::Inspector;
 use kvorum_member::{AuthInfo, Error};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_telemetry::ClientOrigin;

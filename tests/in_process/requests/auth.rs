@@ -224,9 +224,15 @@ async fn enforces_key_permissions() {
         denied
     );
 
-    assert_eq!(handle.store().key_history(&user, b"r/a", 1).err(), None);
     assert_eq!(
-        handle.store().key_history(&user, b"secret", 1).err(),
+        handle.store().key_history(&user, b"r/a", i64::MAX, 1).err(),
+        None
+    );
+    assert_eq!(
+        handle
+            .store()
+            .key_history(&user, b"secret", i64::MAX, 1)
+            .err(),
         denied
     );
 

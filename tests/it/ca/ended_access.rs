@@ -8,9 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, write_private};
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
+use serde_json::json;
 
 /// Returns the status of a request to the admin API on the client port.
 fn admin_status(member: &Member, files: &Files, request: &str, body: &str) -> std::io::Result<u16> {
@@ -116,4 +117,56 @@ fn only_an_administrator_without_a_ttl_renews_and_that_is_audited() {
 
     let mode = fs::metadata(&ada.key).expect("exists").permissions().mode();
     assert_eq!(mode & 0o777, 0o640, "the key has lost its readers");
+}
+
+#[test]
+fn deleted_administrator_loses_all_access_and_a_refused_deletion_ends_none() {
+    let dir = TestDir::new("deleted-admin");
+    let config = dir.path().join("kvorum.toml");
+    write_private(&config, b"[applications.shop]\nprefix = \"/shop/\"\n");
+    let member = Member::with_ca(&dir, "a")
+        .flag(format!("--config={}", config.display()))
+        .started();
+    until(|| succeeded(&member.run_cli(&["user", "get", "shop"])));
+
+    let [ada, bob, no_user] =
+        ["ada", "bob", "eve"].map(|user| member.issue(&dir.path().join(user), user, &["--admin"]));
+    for user in ["ada", "bob", "root"] {
+        member.run_ok(&["user", "add", user, "--no-password"]);
+    }
+    member.issue(&dir.path().join("shop"), "shop", &[]);
+    let delete = |name: &str| {
+        let body = json!({"delete_user": {"name": name}}).to_string();
+        admin_status(&member, &ada, "POST /admin/v1/users/change", &body)
+    };
+    let has_access = |files: &Files| {
+        admin_status(&member, files, "GET /admin/v1/users", "").is_ok_and(|status| status == 200)
+    };
+
+    for (name, status) in [("root", 409), ("shop", 409), ("eve", 404)] {
+        assert_eq!(delete(name).ok(), Some(status), "{name}");
+    }
+    assert!(
+        [&member.admin_files(), &no_user, &bob]
+            .into_iter()
+            .all(has_access)
+    );
+    assert!(
+        !member
+            .run_ok(&["cert", "list"])
+            .to_lowercase()
+            .contains("revoked")
+    );
+
+    assert!(delete("bob").is_ok_and(|status| status < 300));
+    assert!(!has_access(&bob) && has_access(&ada));
+
+    // The response may be lost with the connection.
+    drop(delete("ada"));
+    until(|| {
+        succeeded(&member.run_cli(&["user", "get", "ada"]))
+            .err()
+            .ok_or("ada exists")
+    });
+    assert!(!has_access(&ada));
 }

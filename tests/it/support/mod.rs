@@ -2,6 +2,7 @@
 
 pub(crate) mod background_client;
 pub(crate) mod compare;
+pub(crate) mod faketime;
 pub(crate) mod files;
 pub(crate) mod name_server;
 

@@ -13,6 +13,8 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
 
+use crate::support::faketime::EXEC_UNDER_FAKETIME;
+
 /// Hosts of a cluster of three.
 pub(super) const MEMBERS: [usize; 3] = [1, 2, 3];
 /// Host of the clients.
@@ -27,14 +29,6 @@ pub(super) struct Site {
     pub(super) network: Network,
     dir: TestDir,
 }
-
-/// Shell commands that pass their arguments to `env`, with the library of faketime, whose path differs between
-/// distributions. They need a mount namespace.
-///
-/// The library creates files in `/dev/shm` that are named after a process ID, and a killed process leaves them behind.
-/// `faketime` then fails whenever it gets that ID, so each command has its own `/dev/shm`.
-pub(super) const EXEC_UNDER_FAKETIME: &str = r#"mount -t tmpfs none /dev/shm &&
-    library=$(faketime -m -f +0 printenv LD_PRELOAD) && exec env LD_PRELOAD="$library" "$@""#;
 
 /// Gives a host the wall clock and the names of the site in `dir`.
 fn with_clock_and_names(mut host: Host, number: usize, dir: &Path) -> Host {

@@ -100,11 +100,16 @@ pub(crate) fn value_href(key: &[u8], revision: Option<i64>, reveal: bool) -> Str
     endpoints::DownloadValue.url(&value_query(key, revision, reveal))
 }
 
-/// Returns the latest `limit` changes of a key.
-pub(crate) async fn history(key: &[u8], limit: i64) -> Result<KeyHistory, ApiError> {
+/// Returns the latest `limit` changes of a key, or those before a revision.
+pub(crate) async fn history(
+    key: &[u8],
+    before: Option<i64>,
+    limit: i64,
+) -> Result<KeyHistory, ApiError> {
     let query = KeyQuery {
         key64: Some(base64::encode_url(key)),
         limit: Some(limit),
+        before,
         ..KeyQuery::default()
     };
     call(endpoints::GetKeyHistory, &query).await

@@ -2,14 +2,11 @@
 
 use kvorum_admin_api::format;
 use kvorum_ui_logic::components::diff::{COMPARED_MAX, DiffLine, LinePart, compare};
-use kvorum_ui_logic::text::bytes::escape_invisible;
 use leptos::prelude::*;
 
 /// Diff of two texts. `label` is its accessible name.
 #[component]
 pub(crate) fn Diff(before: String, after: String, label: &'static str) -> impl IntoView {
-    let before = escape_invisible(before);
-    let after = escape_invisible(after);
     if before == after {
         return view! { <p class="empty-text">"No changes."</p> }.into_any();
     }

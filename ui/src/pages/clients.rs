@@ -165,11 +165,12 @@ fn row(id: String, subject: Cell, entry: &TrafficEntry, call: String) -> TableRo
         id,
         cells: vec![
             subject,
-            Cell::text(format::rate(requests_per_s)),
-            errors,
-            Cell::text(throughput(received_bytes_per_s)),
-            Cell::text(throughput(sent_bytes_per_s)),
-            Cell::Text(format::bytes(entry.largest_bytes), call),
+            Cell::text(format::rate(requests_per_s)).sorted_by(requests_per_s),
+            errors.sorted_by(errors_per_s),
+            Cell::text(throughput(received_bytes_per_s)).sorted_by(received_bytes_per_s),
+            Cell::text(throughput(sent_bytes_per_s)).sorted_by(sent_bytes_per_s),
+            Cell::Text(format::bytes(entry.largest_bytes), call)
+                .sorted_by(entry.largest_bytes as f64),
         ],
         actions: Vec::new(),
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::HeaderMap;
-use kvorum_admin::bulk::Requester;
+use kvorum_keys::bulk::Requester;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::kvorumpb::AuditEvent;
 
@@ -32,6 +32,7 @@ pub(crate) fn requester(
     let gate = Arc::clone(gate);
     Ok(Requester {
         actor: caller.actor(&peer)?,
+        is_root: caller.is_root(),
         is_signed_in: Box::new(move || gate.should_continue(&caller, &peer)),
     })
 }

@@ -6,8 +6,8 @@ use axum::Json;
 use axum::http::{HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::AdminError;
-use kvorum_admin::keys::error::StoreError;
 use kvorum_admin_api::{ErrorBody, ErrorCode};
+use kvorum_keys::StoreError;
 use kvorum_member::settings::SettingsError;
 
 /// Error response. The request guard adds the request ID.

@@ -6,16 +6,17 @@ use std::future::Future;
 use std::sync::Arc;
 
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::inspect::Inspector;
-use kvorum_admin::keys::error::StoreError;
-use kvorum_admin::keys::store::CountedWrite;
 use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::text::quote;
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
     LockReport, MemberReport, MemberResponse,
 };
+use kvorum_keys::StoreError;
+use kvorum_keys::inspect::Inspector;
+use kvorum_keys::store::CountedWrite;
+use kvorum_keys::text::quote;
+use kvorum_keys::values::masking::key_mask;
 use kvorum_member::{AuthInfo, ConnectionInfo, Error};
 use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use kvorum_telemetry::ClientOrigin;
@@ -23,7 +24,6 @@ use kvorum_telemetry::history::RequestType;
 
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::masking::key_mask;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 

@@ -1,9 +1,9 @@
 //! Routes that list and cancel the watches of all clients.
 
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport};
+use kvorum_keys::StoreError;
 use kvorum_proto::AuditOperation;
 
 use crate::call::{Call, record, run_to_completion};

@@ -157,6 +157,9 @@ pub struct BackupInventory {
     pub snapshot_count: u64,
     /// Total size of all snapshots.
     pub snapshot_bytes: u64,
+    /// ID of the timeline that the cluster is writing; `None` while the backups are paused.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub timeline: Option<String>,
 }
 
 /// Period without gaps in the backups. Both ends are inclusive.
@@ -231,7 +234,7 @@ pub struct OpenBackupRequest {
     pub unix_ms: Option<i64>,
     /// Store revision.
     pub revision: Option<i64>,
-    /// ID of the timeline; by default the newest one that has the time or revision.
+    /// ID of the timeline; by default the cluster's own for a time, and the newest one that has a revision.
     pub timeline: Option<String>,
 }
 

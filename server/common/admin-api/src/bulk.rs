@@ -100,6 +100,9 @@ pub struct BulkChange {
     /// Result of a comparison; only in the response to its request.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub plan: Option<KeyPlan>,
+    /// Up to 100 of the keys that were not written because they had changed after the preview.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub conflicts: Vec<ByteString>,
 }
 
 impl BulkChange {

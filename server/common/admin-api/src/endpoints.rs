@@ -231,7 +231,7 @@ endpoints! {
     /// Size of a listing, and cursors for seeking in it
     GetKeyOutline: Get "/keys/outline" (KeysQuery) -> KeyOutline;
     /// Revision at a time, or time of a revision
-    FindRevision: Get "/keys/revision" (RevisionQuery) -> RevisionTime;
+    FindRevision: Get "/keys/revision" (RevisionQuery) -> RevisionTime, timeout_s(PLAN_TIMEOUT_S);
     /// Keys and values under a prefix, as JSON Lines or YAML. Audited if it includes masked values
     ExportKeys: Get "/keys/export" (ExportQuery) -> Download, media_type("application/x-ndjson");
     /// Latest bulk operation on this member

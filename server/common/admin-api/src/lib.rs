@@ -74,7 +74,7 @@ pub use keys::mask::{KUBERNETES_PREFIX, KeyMask};
 pub use keys::{
     ChangeAuthor, ChangeKind, CommonPrefix, DeleteKeyRequest, KeyChangeResponse, KeyDetail,
     KeyHistory, KeyListing, KeyOutline, KeySearchPage, KeySummary, KeyVersion, PutKeyRequest,
-    RevisionTime, changes, plan,
+    RevisionTime, changes, display, plan,
 };
 pub use kvorum_types::{ClusterId, Date, LeaseId, MemberId, ParseTimeError, Timestamp};
 pub use leases::{

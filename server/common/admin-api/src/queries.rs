@@ -403,18 +403,27 @@ pub struct ImportQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Keys and folders to leave out of the comparison and the import, in the same form as `exclude64`. A name that ends with
+    /// a slash covers that folder, and one that matches no key is an error. Members of 0.2.0 reject this parameter.
+    pub except64: Option<String>,
 }
 
 impl ImportQuery {
-    /// Returns the query that applies a plan, given its revision and the keys to leave out.
+    /// Returns the query that applies a plan, given its revision and the keys of it to leave out.
     #[must_use]
     pub fn applying(self, expected_revision: i64, excluded: &[ByteString]) -> Self {
-        let excluded = excluded.iter().map(|key| base64::encode_url(&key.bytes()));
         Self {
             expected_revision: Some(expected_revision),
-            exclude64: excluded.reduce(|list, key| format!("{list},{key}")),
+            exclude64: Self::list(excluded),
             ..self
         }
+    }
+
+    /// Encodes keys for `exclude64` or `except64`.
+    #[must_use]
+    pub fn list(keys: &[ByteString]) -> Option<String> {
+        let keys = keys.iter().map(|key| base64::encode_url(&key.bytes()));
+        keys.reduce(|list, key| format!("{list},{key}"))
     }
 }
 
@@ -449,6 +458,8 @@ pub struct KeyQuery {
     /// Maximum number of changes. The default is 500.
     #[cfg_attr(feature = "openapi", param(minimum = 1, maximum = 500))]
     pub limit: Option<i64>,
+    /// Lists only the changes before this revision.
+    pub before: Option<i64>,
 }
 
 /// Parameters of [`GetStorageUsage`](crate::endpoints::GetStorageUsage).

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_admin_api::Overview;
+use kvorum_admin_api::{ErrorCode, Overview};
+use kvorum_keys::store::KeyStore;
 use kvorum_member::MemberHandle;
 use tokio::time::timeout;
 
-use crate::keys::bulk_status::BulkChanges;
-use crate::keys::store::KeyStore;
+use crate::error::AdminError;
 use crate::overview::OverviewReader;
 use crate::process::ProcessInfo;
 use crate::queries::ClusterQueries;
@@ -27,7 +27,6 @@ pub struct Admin {
     pub queries: ClusterQueries,
     /// The keys of the local member.
     pub store: KeyStore,
-    pub(crate) bulk: Arc<BulkChanges>,
     overview: Arc<OverviewReader>,
 }
 
@@ -44,7 +43,6 @@ impl Admin {
         Self {
             queries: ClusterQueries::new(member.clone(), process.clone()),
             store: KeyStore::new(member.clone()),
-            bulk: Arc::default(),
             overview: Arc::new(overview),
             member,
             process,
@@ -64,6 +62,38 @@ impl Admin {
             timeout(QUORUM_TIMEOUT, self.member.read_barrier()).await,
             Ok(Ok(()))
         )
+    }
+
+    /// Waits until this member has applied all committed changes, so that nothing is started without a quorum or decided
+    /// on stale users and certificates.
+    pub(crate) async fn require_quorum(&self) -> Result<(), AdminError> {
+        let status = self.member.auth().status().await;
+        status.map(drop).map_err(|error| {
+            let text =
+                format!("{error}: nothing was changed; try again when the cluster has a leader");
+            AdminError::new(ErrorCode::Unavailable, text)
+        })
+    }
+
+    /// Returns where this member's configuration declares an application.
+    pub(crate) fn declaration_of(&self, name: &str) -> Option<String> {
+        let declared = self.process.applications.borrow();
+        let found = declared
+            .iter()
+            .find(|application| application.access.name == name);
+        found.map(|application| application.source.clone())
+    }
+
+    /// Rejects a change that the configuration file would undo.
+    pub(crate) fn check_not_declared(&self, name: &str, verb: &str) -> Result<(), AdminError> {
+        let Some(source) = self.declaration_of(name) else {
+            return Ok(());
+        };
+
+        let text = format!(
+            "{name} is declared in {source}: first {verb} it there on all hosts, and reload the service"
+        );
+        Err(AdminError::new(ErrorCode::Conflict, text))
     }
 
     /// Returns `true` if roles limit every client of this member's etcd API.

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::ErrorCode;
 use kvorum_core::ca::CaError;
+use kvorum_keys::StoreError;
 use kvorum_member::Error;
 
 /// Failed operation.
@@ -22,13 +23,15 @@ impl AdminError {
         }
     }
 
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::InvalidArgument, message)
-    }
-
     /// Creates the error for a well-formed request that violates a rule.
     pub(crate) fn unprocessable(message: impl Into<String>) -> Self {
         Self::new(ErrorCode::Unprocessable, message)
+    }
+}
+
+impl From<StoreError> for AdminError {
+    fn from(error: StoreError) -> Self {
+        Self::new(error.code(), error.to_string())
     }
 }
 

@@ -5,7 +5,7 @@
 
 use kvorum_admin_api::ErrorCode;
 use kvorum_member::MemberHandle;
-use kvorum_proto::kvorumpb::{RecordPut, console_op::Op};
+use kvorum_proto::kvorumpb::{RecordPut, SetupLinkCreate, console_op::Op};
 
 use crate::error::AdminError;
 
@@ -21,7 +21,7 @@ pub fn current(member: &MemberHandle, user: &str) -> u64 {
     record.map_or(0, |record| record.version)
 }
 
-/// Ends all sessions of a user.
+/// Ends all sessions of a user, and the login links that could open one.
 pub(crate) async fn advance(member: &MemberHandle, user: &str) -> Result<(), AdminError> {
     let record = RecordPut {
         name: record_name(user),
@@ -29,9 +29,35 @@ pub(crate) async fn advance(member: &MemberHandle, user: &str) -> Result<(), Adm
         ..RecordPut::default()
     };
 
-    let changed = member.console_change(Op::Record(record)).await;
-    changed.map_err(|error| {
-        let message = format!("failed to end the user's sessions: {error}; try again");
-        AdminError::new(ErrorCode::Unavailable, message)
-    })
+    let mut changes = vec![Op::Record(record)];
+    changes.extend(expiring_links(member, user));
+
+    for change in changes {
+        member.console_change(change).await.map_err(|error| {
+            let message = format!("failed to end the user's sessions: {error}; try again");
+            AdminError::new(ErrorCode::Unavailable, message)
+        })?;
+    }
+    Ok(())
+}
+
+/// The log has no command that deletes a link, so each is replaced with an expired one. That requires a user with a password.
+fn expiring_links(member: &MemberHandle, user: &str) -> Vec<Op> {
+    let users = member.auth().store();
+    if users.user(user).is_none_or(|user| user.password.is_empty()) {
+        return Vec::new();
+    }
+
+    let (console, now_ms) = (member.console(), member.time().now.unix_ms());
+    let open = console
+        .links()
+        .filter(|link| link.user == user && link.expires_unix_ms > now_ms);
+    let expired = open.map(|link| SetupLinkCreate {
+        code: link.digest.clone(),
+        lifetime_ms: 0,
+        first_run: false,
+        user: user.to_owned(),
+        by: "(expired, to replace an open link)".to_owned(),
+    });
+    expired.map(Op::LinkCreate).collect()
 }

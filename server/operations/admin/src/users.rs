@@ -10,6 +10,9 @@ use kvorum_admin_api::{
 };
 use kvorum_core::auth::{self, AuthStore, KeyAccess};
 use kvorum_core::mvcc::Interval;
+use kvorum_keys::store::input::{decode_bytes, not_empty};
+use kvorum_keys::store::key_range::KeyInterval;
+use kvorum_keys::text::quote;
 use kvorum_member::{Error, MemberHandle, PasswordError, RequiredPermission};
 use kvorum_pki::check_subject_name;
 use kvorum_proto::AuditOperation;
@@ -22,10 +25,7 @@ use zeroize::Zeroizing;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::keys::input::{decode_bytes, not_empty};
-use crate::keys::key_range::KeyInterval;
-use crate::password;
-use crate::text::quote;
+use crate::{password, removal};
 
 /// Returns all users and roles.
 pub fn list(admin: &Admin, actor: &Actor) -> Result<UsersResponse, AdminError> {
@@ -80,7 +80,7 @@ pub fn access(
 pub async fn change(admin: Admin, actor: Actor, change: UserChange) -> Result<(), AdminError> {
     run_to_completion(async move {
         let (operation, detail) = describe(&change);
-        let changed = apply(&admin.member, &actor, change).await;
+        let changed = apply(&admin, &actor, change).await;
         let attempt = AuditRecord { operation, detail };
         actor.record(&admin.member, attempt, &changed).await;
         changed
@@ -98,10 +98,27 @@ fn auth_store(member: &MemberHandle, actor: &Actor) -> Result<Arc<AuthStore>, Ad
     Ok(store)
 }
 
-async fn apply(member: &MemberHandle, actor: &Actor, change: UserChange) -> Result<(), AdminError> {
-    if let UserChange::SetPassword { name, .. } = &change {
-        check_can_have_password(&*auth_store(member, actor)?, name)?;
+async fn delete(admin: &Admin, actor: &Actor, name: &str) -> Result<(), AdminError> {
+    admin.require_quorum().await?;
+    let store = auth_store(&admin.member, actor)?;
+    store
+        .user(name)
+        .ok_or_else(|| api_error(Error::UserNotFound))?;
+    admin.check_not_declared(name, "remove")?;
+
+    removal::remove(admin, actor, name).await
+}
+
+async fn apply(admin: &Admin, actor: &Actor, change: UserChange) -> Result<(), AdminError> {
+    let member = &admin.member;
+    match &change {
+        UserChange::DeleteUser { name } => return delete(admin, actor, name).await,
+        UserChange::SetPassword { name, .. } => {
+            check_can_have_password(&*auth_store(member, actor)?, name)?
+        }
+        _ => {}
     }
+
     let op = operation(member, change).await?;
     let changed = member.auth().change(&actor.auth_info, op).await;
     changed.map(drop).map_err(api_error)
@@ -135,7 +152,7 @@ async fn operation(member: &MemberHandle, change: UserChange) -> Result<Op, Admi
             },
             name,
         }),
-        UserChange::DeleteUser { name } => Op::UserDelete(name),
+        UserChange::DeleteUser { .. } => unreachable!("a removal has several steps"),
         UserChange::SetPassword { name, password } => Op::UserChangePassword(UserPassword {
             password_hash: hash(member, password).await?,
             name,

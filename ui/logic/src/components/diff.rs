@@ -1,9 +1,11 @@
 //! Line-based comparison of two texts, with the changed words marked.
 
+use std::collections::BTreeSet;
+
 use similar::algorithms::{Capture, Replace, myers};
 use similar::{DiffOp, DiffTag, group_diff_ops};
 
-use crate::text::value_format::is_json;
+use crate::text::bytes::{escape_invisible, escaped};
 
 /// Number of unchanged lines shown around a change.
 const CONTEXT: usize = 3;
@@ -55,19 +57,7 @@ pub fn compare(before: &str, after: &str) -> Vec<DiffLine> {
     let new: Vec<&str> = after.split_inclusive('\n').collect();
     let mut lines = Vec::new();
     let mut shown = 0;
-    // In valid JSON, the comma at the end of a line says only that another line follows, so it is no change.
-    let ignores_commas = !marks_end && is_json(before.as_bytes()) && is_json(after.as_bytes());
-    let [old_keys, new_keys] = [&old, &new].map(|lines| {
-        let keys = lines.iter().map(|line| {
-            if ignores_commas {
-                line.trim_end_matches([',', '\n'])
-            } else {
-                line
-            }
-        });
-        keys.collect::<Vec<_>>()
-    });
-    for group in group_diff_ops(find_changes(&old_keys, &new_keys), CONTEXT) {
+    for group in group_diff_ops(find_changes(&old, &new), CONTEXT) {
         let start = group.first().map_or(shown, |op| op.old_range().start);
         if start > shown {
             lines.push(DiffLine::Gap(start - shown));
@@ -76,12 +66,13 @@ pub fn compare(before: &str, after: &str) -> Vec<DiffLine> {
         for op in &group {
             let added = new[op.new_range()].iter().map(text);
             if op.tag() == DiffTag::Equal {
-                lines.extend(added.map(DiffLine::Same));
+                lines.extend(added.map(escape_invisible).map(DiffLine::Same));
                 continue;
             }
 
-            let removed = old[op.old_range()].iter().map(text).collect();
-            let (removed, added) = mark_changes(removed, added.collect());
+            let removed: Vec<_> = old[op.old_range()].iter().map(text).collect();
+            let added: Vec<_> = added.collect();
+            let (removed, added) = mark_changes(reveal(&removed, &added), reveal(&added, &removed));
             lines.extend(removed.into_iter().map(DiffLine::Removed));
             lines.extend(added.into_iter().map(DiffLine::Added));
         }
@@ -93,6 +84,21 @@ pub fn compare(before: &str, after: &str) -> Vec<DiffLine> {
         lines.push(DiffLine::Gap(old.len() - shown));
     }
     lines
+}
+
+/// Escapes changed lines, and also shows the white space of those that could be mistaken for one of the `others`.
+fn reveal(lines: &[String], others: &[String]) -> Vec<String> {
+    let shape = |line: &String| escape_invisible(line.split_ascii_whitespace().collect());
+    let shapes: BTreeSet<String> = others.iter().map(shape).collect();
+
+    let reveal = |line: &String| {
+        if shapes.contains(&shape(line)) {
+            escaped(line.as_bytes())
+        } else {
+            escape_invisible(line.clone())
+        }
+    };
+    lines.iter().map(reveal).collect()
 }
 
 /// Highlights the changed words, if the same number of lines was removed and added.
@@ -159,14 +165,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_comma_is_a_change_only_outside_json() {
-        let removed = |before, after| {
-            compare(before, after)
-                .iter()
-                .any(|line| matches!(line, DiffLine::Removed(_)))
-        };
-        assert!(!removed("[\n1\n]", "[\n1,\n2\n]"));
-        assert!(removed("a\nb", "a,\nb"));
+    fn lines_that_differ_invisibly_are_escaped() {
+        assert_eq!(
+            compare("a\r\n", "a\n")[0],
+            DiffLine::Removed(vec![changed("a\\r")])
+        );
+        assert_eq!(
+            compare("a\n", "a \nb\n")[1],
+            DiffLine::Added(vec![LinePart::Plain("a␣".into())])
+        );
     }
 
     fn changed(text: &str) -> LinePart {

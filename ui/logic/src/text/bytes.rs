@@ -3,49 +3,14 @@
 use std::fmt::Write;
 
 use kvorum_admin_api::KUBERNETES_PREFIX;
+pub use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::display::is_invisible;
 
 /// Shown instead of a masked value.
 pub(crate) const MASKED: &str = "•••••• masked";
 
 /// Bytes per line of a hex dump.
 const HEX_LINE_BYTES: usize = 16;
-
-/// Formats bytes unambiguously on one line: control, bidirectional and non-UTF-8 bytes are escaped.
-pub fn escaped(bytes: &[u8]) -> String {
-    let mut line = String::with_capacity(bytes.len());
-    for chunk in bytes.utf8_chunks() {
-        chunk
-            .valid()
-            .chars()
-            .for_each(|c| escape_into(c, &mut line));
-        for byte in chunk.invalid() {
-            let _ = write!(line, "\\x{byte:02x}");
-        }
-    }
-
-    line
-}
-
-fn escape_into(c: char, line: &mut String) {
-    match c {
-        '\n' => line.push_str("\\n"),
-        '\r' => line.push_str("\\r"),
-        '\t' => line.push_str("\\t"),
-        '\\' => line.push_str("\\\\"),
-        c if c.is_ascii_control() => {
-            let _ = write!(line, "\\x{:02x}", c as u32);
-        }
-        c if c.is_control() || is_confusable(c) || c == '\u{a0}' => {
-            let _ = write!(line, "\\u{{{:x}}}", c as u32);
-        }
-        c => line.push(c),
-    }
-}
-
-/// Returns `true` for bidirectional control and invisible characters, which can make different keys look identical.
-fn is_confusable(c: char) -> bool {
-    matches!(c, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{2069}' | '\u{feff}')
-}
 
 /// Returns the text if the bytes are UTF-8 without control characters other than newlines and tabs.
 pub fn readable(bytes: &[u8]) -> Option<&str> {
@@ -59,9 +24,9 @@ pub fn escape_bidi(text: String) -> String {
     escape(text, is_bidi_control)
 }
 
-/// Escapes all invisible characters, so that only equal texts look identical.
+/// Escapes the invisible characters beyond ASCII.
 pub fn escape_invisible(text: String) -> String {
-    escape(text, |c| is_confusable(c) || c == '\u{a0}')
+    escape(text, is_invisible)
 }
 
 fn escape(text: String, needs_escape: fn(char) -> bool) -> String {
@@ -72,7 +37,7 @@ fn escape(text: String, needs_escape: fn(char) -> bool) -> String {
     let mut output = String::with_capacity(text.len());
     for c in text.chars() {
         if needs_escape(c) {
-            escape_into(c, &mut output)
+            output.extend(c.escape_unicode())
         } else {
             output.push(c)
         }
@@ -83,7 +48,7 @@ fn escape(text: String, needs_escape: fn(char) -> bool) -> String {
 
 /// Collapses whitespace so that a text fits on one line.
 pub fn one_line(text: &str) -> String {
-    escape_bidi(text.split_whitespace().collect::<Vec<_>>().join(" "))
+    escape_invisible(text.split_ascii_whitespace().collect::<Vec<_>>().join(" "))
 }
 
 fn is_bidi_control(c: char) -> bool {

@@ -278,6 +278,7 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
             </td>
         }
         .into_any(),
+        Cell::Quantity(_, cell) => self::cell(*cell, column),
         Cell::Time(unix_ms) => view! { <td data-column=column><Timestamp unix_ms/></td> }.into_any(),
         Cell::Abbreviated(shown, full) => view! {
             <td data-column=column>

@@ -44,7 +44,7 @@ fn denial_row(denial: &Denial) -> TableRow {
             Cell::Code(denial.user.clone()),
             Cell::text(denial.operation.clone()),
             Cell::Code(missing),
-            Cell::text(denial.count.to_string()),
+            Cell::text(denial.count.to_string()).sorted_by(denial.count as f64),
             Cell::Time(denial.last_unix_ms.unsigned_abs()),
             Cell::text(denial.address.clone()),
         ],
@@ -98,11 +98,12 @@ fn denials(application: &Application) -> Cell {
     let Some(last) = application.denials.first() else {
         return Cell::text("");
     };
-    let count = application.denials.iter().map(|denial| denial.count).sum();
+    let count: u64 = application.denials.iter().map(|denial| denial.count).sum();
     Cell::Warning(
         format!("{} denied", format::count(count)),
         format!("{} {}", last.operation, last.describe_missing()),
     )
+    .sorted_by(count as f64)
 }
 
 fn credentials(application: &Application, now_ms: i64) -> Cell {

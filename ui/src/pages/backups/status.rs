@@ -263,9 +263,9 @@ fn snapshot_row(snapshot: &BackupSnapshot) -> TableRow {
         id: snapshot.name.clone(),
         cells: vec![
             Cell::Time(snapshot.unix_ms.unsigned_abs()),
-            Cell::text(format::signed(snapshot.revision)),
+            Cell::text(format::signed(snapshot.revision)).sorted_by(snapshot.revision as f64),
             Cell::text(snapshot.timeline.clone()),
-            Cell::text(format::bytes(snapshot.bytes)),
+            Cell::text(format::bytes(snapshot.bytes)).sorted_by(snapshot.bytes as f64),
             Cell::Badge("good", "Verified".to_owned(), String::new()),
             Cell::Links(
                 vec![browse_link(&snapshot.timeline, snapshot.revision), download],
@@ -284,7 +284,7 @@ fn range_row(range: &RestorableRange) -> TableRow {
             Cell::text(range.timeline.clone()),
             Cell::Time(range.from_unix_ms.unsigned_abs()),
             Cell::Time(range.to_unix_ms.unsigned_abs()),
-            Cell::text(revisions.join(" to ")),
+            Cell::text(revisions.join(" to ")).sorted_by(range.from_revision as f64),
             Cell::Links(
                 vec![browse_link(&range.timeline, range.to_revision)],
                 String::new(),

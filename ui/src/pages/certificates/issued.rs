@@ -98,7 +98,7 @@ fn certificate_row(
             Cell::text(kind),
             Cell::Badge(level, status.to_owned(), String::new()),
             Cell::Abbreviated(abbreviate(serial), serial.clone()),
-            expires,
+            expires.sorted_by(unix_ms as f64),
             Cell::text(certificate.key_origin.clone()),
             Cell::text(certificate.issued_by.to_string()),
         ],

@@ -66,7 +66,7 @@ fn row(token: &JoinTokenSummary) -> TableRow {
             } else {
                 &token.name
             }),
-            Cell::text(format_expiry(unix_ms, left_ms, offset_ms)),
+            Cell::text(format_expiry(unix_ms, left_ms, offset_ms)).sorted_by(unix_ms as f64),
             Cell::text(token.created_by.clone()),
         ],
         actions: vec![("Revoke", CaAction::RevokeToken(token.id.clone()).into())],

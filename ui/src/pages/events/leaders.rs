@@ -22,13 +22,17 @@ const ROWS_MAX: usize = 100;
 #[component]
 pub(super) fn LeadersView() -> impl IntoView {
     // The timeline needs only the times of the points, and this is the smallest group of values.
-    HistoryContext::provide(&[Series::Watches]);
+    let history = HistoryContext::provide(&[Series::Watches]);
     let changes = LeaderChanges::provide();
     let status = last_response::status(changes.state);
     let response = last_response::response(changes.state);
 
     let confirm = ConfirmContext::provide();
-    let table = Signal::derive(move || response.get().map(|changes| table(&changes)));
+    let table = Signal::derive(move || {
+        response
+            .get()
+            .map(|changes| table(&changes, &history.recorded_since()))
+    });
     let all = Signal::derive(move || {
         response
             .get()
@@ -136,7 +140,7 @@ fn pause(change: &LeaderChange) -> String {
         .map_or_else(|| "–".to_owned(), |_| explain::describe_pause(change))
 }
 
-fn table(changes: &[LeaderChange]) -> DataTable {
+fn table(changes: &[LeaderChange], since: &str) -> DataTable {
     let row = |change: &LeaderChange| {
         let level = explain::leader_change_severity(&change.cause).word();
         TableRow {
@@ -150,8 +154,11 @@ fn table(changes: &[LeaderChange]) -> DataTable {
                 ),
                 Cell::text(explain::describe_succession(change)),
                 Cell::text(explain::describe_cause(change)),
-                Cell::text(pause(change)),
-                Cell::text(format::count(change.term)),
+                change.leaderless_ms.map_or_else(
+                    || Cell::text("–"),
+                    |ms| Cell::text(pause(change)).sorted_by(ms as f64),
+                ),
+                Cell::text(format::count(change.term)).sorted_by(change.term as f64),
                 Cell::Links(vec![charts_link(change.unix_ms)], String::new()),
             ],
             actions: Vec::new(),
@@ -163,6 +170,6 @@ fn table(changes: &[LeaderChange]) -> DataTable {
         notes: Vec::new(),
         columns: &["Time", "Type", "Change", "Reason", "Pause", "Term", "Links"],
         rows: changes.iter().take(ROWS_MAX).map(row).collect(),
-        empty: "No leader changes recorded.".to_owned(),
+        empty: format!("No leader changes{since}."),
     }
 }

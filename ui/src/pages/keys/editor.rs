@@ -347,7 +347,7 @@ async fn put(
         ChangeKind::Put { .. } => change.revision == version.revision,
         ChangeKind::Delete => version.revision == 0,
     };
-    let history = api::history(&key, CONFLICT_HISTORY).await?;
+    let history = api::history(&key, None, CONFLICT_HISTORY).await?;
     let author = history
         .versions
         .iter()
@@ -427,11 +427,17 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     let auth = use_auth();
 
     let overwrite_warning = move || {
-        let is_unreadable = state
+        // Only the server knows, because a role may also grant a range.
+        let is_listed = |key: &str| {
+            auth.readable()
+                .iter()
+                .any(|prefix| key.as_bytes().starts_with(&prefix.bytes()))
+        };
+        let may_be_unreadable = state
             .new_key
-            .with(|key| !key.is_empty() && !auth.can_list(key.as_bytes()));
-        (state.is_new() && is_unreadable).then(|| {
-            view! { <p class="callout">"You cannot read this key. If it exists, it will be overwritten."</p> }
+            .with(|key| !key.is_empty() && !auth.can_read_all() && !is_listed(key));
+        (state.is_new() && may_be_unreadable).then(|| {
+            view! { <p class="callout">"If you cannot read this key and it exists, it will be overwritten."</p> }
         })
     };
 

@@ -6,7 +6,6 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 
 use crate::api;
-use crate::auth::use_auth;
 use crate::live_context::use_live;
 
 /// The keys that a view shows.
@@ -28,7 +27,7 @@ pub(crate) fn follow_changes(
     refresh: RwSignal<u32>,
     interval_ms: u64,
 ) -> Memo<Option<i64>> {
-    let (live, auth) = (use_live(), use_auth());
+    let live = use_live();
     let store_revision = live.select(|overview| overview.now.store.revision);
     let is_checking = RwSignal::new(false);
     let checked = RwSignal::new(None::<(Watched, i64)>);
@@ -48,7 +47,7 @@ pub(crate) fn follow_changes(
 
         match unchanged_until.get_untracked().or(keys.revision) {
             Some(after) if after == now.0 => {}
-            Some(after) if auth.can_list(&keys.prefix) => {
+            Some(after) => {
                 is_checking.set(true);
                 spawn_local(async move {
                     if let Some(revision) = check(&keys, after).await {
@@ -59,7 +58,7 @@ pub(crate) fn follow_changes(
                     let _ = is_checking.try_set(false);
                 });
             }
-            _ => refresh.update(|count| *count += 1),
+            None => refresh.update(|count| *count += 1),
         }
         now
     });

@@ -2,7 +2,6 @@
 
 use kvorum_admin_api::{ChangeKind, KeyHistory, KeySummary, KeyVersion, format};
 use kvorum_ui_logic::keys_url::KeysUrl;
-use kvorum_ui_logic::pages::keys::history::changed_fields;
 use kvorum_ui_logic::pages::keys::rows::preview;
 use leptos::prelude::*;
 
@@ -22,12 +21,19 @@ pub(super) fn HistorySection(
     params: Memo<(Vec<u8>, Option<i64>)>,
     changed: RwSignal<u32>,
 ) -> impl IntoView {
-    let auth = use_auth();
     let limit = RwSignal::new(LIMITS[0]);
-    let request = Memo::new(move |_| (params.with(|(key, _)| key.clone()), limit.get()));
-    let state = use_async_value(request, changed, move |(key, limit)| async move {
-        auth.check_read(&key)?;
-        api::history(&key, limit).await
+    // For a page of older changes, its key and the revision before which it starts.
+    let page = RwSignal::new(None::<(Vec<u8>, i64)>);
+    let request = Memo::new(move |_| {
+        let key = params.with(|(key, _)| key.clone());
+        let before = page
+            .get()
+            .filter(|(paged, _)| *paged == key)
+            .map(|(_, before)| before);
+        (key, before, limit.get())
+    });
+    let state = use_async_value(request, changed, move |(key, before, limit)| async move {
+        api::history(&key, before, limit).await
     });
     let history = Memo::new(move |_| state.with(|state| state.value.clone().unwrap_or_default()));
 
@@ -58,22 +64,45 @@ pub(super) fn HistorySection(
             .zip(older)
             .collect::<Vec<_>>()
     };
+    let show_older = move |_| {
+        if limit.get_untracked() < LIMITS[1] {
+            return limit.set(LIMITS[1]);
+        }
+        // The pages overlap, because a change is described by the one before it.
+        page.set(history.with_untracked(|history| {
+            let oldest = history.versions.last()?.revision;
+            Some((
+                history.key.bytes(),
+                oldest + i64::from(history.versions.len() > 1),
+            ))
+        }));
+    };
+    let is_older_page = Memo::new(move |_| request.with(|(_, before, _)| before.is_some()));
     let footer = move || {
         state.with(|state| match (&state.value, &state.failure) {
-            (Some(history), _) if history.versions.is_empty() => view! { <p class="muted">"No history is retained for this key."</p> }.into_any(),
+            (Some(history), _) if history.versions.is_empty() => {
+                view! { <p class="muted">"No history is retained for this key."</p> }.into_any()
+            }
             (Some(history), _) if !history.is_truncated => compaction_note(history).into_any(),
-            (Some(_), _) if limit.get() < LIMITS[1] => view! { <button on:click=move |_| limit.set(LIMITS[1])>"Show older changes"</button> }.into_any(),
-            (Some(history), _) => view! { <p class="muted small">"The latest "{history.versions.len()}" changes are shown."</p> }.into_any(),
-            (None, Some(failure)) => view! { <ErrorView failure=failure.clone() refresh=changed latest=String::new()/> }.into_any(),
+            (Some(_), _) => {
+                view! { <button on:click=show_older>"Show older changes"</button> }.into_any()
+            }
+            (None, Some(failure)) => {
+                view! { <ErrorView failure=failure.clone() refresh=changed latest=String::new()/> }
+                    .into_any()
+            }
             (None, None) => view! { <Skeleton lines=3/> }.into_any(),
         })
     };
 
     view! {
         <section class="history" aria-label="History">
+            <Show when=move || is_older_page.get()>
+                <footer><button on:click=move |_| page.set(None)>"Show latest changes"</button></footer>
+            </Show>
             <ol>
                 <For each=versions key=move |(version, _)| (key.get_untracked(), version.revision) let:pair>
-                    <Change version=pair.0 previous=pair.1 history expanded/>
+                    <Change version=pair.0 previous=pair.1 history is_older_page expanded/>
                 </For>
             </ol>
             <footer>{footer}</footer>
@@ -86,6 +115,7 @@ fn Change(
     version: KeyVersion,
     previous: Option<KeyVersion>,
     history: Memo<KeyHistory>,
+    is_older_page: Memo<bool>,
     expanded: RwSignal<Option<i64>>,
 ) -> impl IntoView {
     let revision = version.revision;
@@ -96,10 +126,10 @@ fn Change(
         Some(row) if row.version == 1 => ("put", "created".to_owned()),
         Some(row) => (
             "put",
-            previous
-                .as_ref()
-                .and_then(put)
-                .and_then(|before| changed_fields(before, row))
+            version
+                .difference
+                .clone()
+                .filter(|_| row.decoded.is_none())
                 .unwrap_or_else(|| preview(row)),
         ),
         None => ("delete", "deleted".to_owned()),
@@ -119,7 +149,7 @@ fn Change(
                 <span class="preview">{text}</span>
                 <span class="muted">"rev "{format::signed(revision)}</span>
             </button>
-            <Show when=move || is_expanded.get()><Details revision is_put replaced history/></Show>
+            <Show when=move || is_expanded.get()><Details revision is_put replaced history is_older_page/></Show>
         </li>
     }
 }
@@ -131,6 +161,7 @@ fn Details(
     is_put: bool,
     replaced: Option<i64>,
     history: Memo<KeyHistory>,
+    is_older_page: Memo<bool>,
 ) -> impl IntoView {
     let context: KeysContext = expect_context();
     let (key, compacted) =
@@ -172,7 +203,7 @@ fn Details(
     };
     let actions = move || {
         let mut links = Vec::new();
-        if is_newest.get() {
+        if is_newest.get() && !is_older_page.get() {
             links.extend(
                 replaced
                     .filter(|_| can_write)

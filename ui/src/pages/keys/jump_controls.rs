@@ -11,7 +11,6 @@ use leptos_router::hooks::use_navigate;
 use super::{KeysContext, requests};
 use crate::api::PAGE_SIZE;
 use crate::async_value::use_async_value;
-use crate::auth::use_auth;
 
 #[component]
 pub(super) fn JumpControls(listing: Memo<KeyListing>) -> impl IntoView {
@@ -71,9 +70,7 @@ fn RowSlider() -> impl IntoView {
         ..KeysUrl::default()
     });
 
-    let auth = use_auth();
     let outline = use_async_value(params, context.refresh, move |params| async move {
-        auth.check_read(&params.prefix)?;
         requests::outline(&params).await
     });
 

@@ -99,7 +99,6 @@ pub(crate) fn KeysPage() -> impl IntoView {
     let answered = RwSignal::new(None);
     let before_deletion = RwSignal::new(None);
     let listing = use_async_value(listed, live_refresh, move |url| async move {
-        auth.check_read(&url.prefix)?;
         let page = match &url.backup {
             Some(point) => backup_page(point, &url, before_deletion).await,
             None => api::keys(&url).await,

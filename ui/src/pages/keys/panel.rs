@@ -37,16 +37,12 @@ pub(super) fn KeyPanel() -> impl IntoView {
     let params = Memo::new(move |_| {
         url.with(|url| (url.key.clone().unwrap_or_default(), url.key_revision()))
     });
-    let auth = use_auth();
     let request = Memo::new(move |_| (params.get(), context.is_revealed()));
     let changed = use_key_changes(params);
     let view = use_async_value(
         request,
         changed,
-        move |((key, revision), reveal)| async move {
-            auth.check_read(&key)?;
-            api::key(&key, revision, reveal).await
-        },
+        move |((key, revision), reveal)| async move { api::key(&key, revision, reveal).await },
     );
     let name = Memo::new(move |_| params.with(|(key, _)| bytes::escaped(key)));
     let close = move || url.with(|url| url.closed().href());
@@ -104,11 +100,9 @@ pub(super) fn KeyPanel() -> impl IntoView {
 /// A value may be large, and each read of a revealed one is audited, so only the key's last revision is polled.
 fn use_key_changes(params: Memo<(Vec<u8>, Option<i64>)>) -> RwSignal<u32> {
     let context: KeysContext = expect_context();
-    let auth = use_auth();
     let key = Memo::new(move |_| params.with(|(key, _)| key.clone()));
     let latest = use_async_value(key, context.live_refresh, move |key| async move {
-        auth.check_read(&key)?;
-        let history = api::history(&key, 1).await?;
+        let history = api::history(&key, None, 1).await?;
         Ok((
             key,
             history.versions.first().map(|version| version.revision),

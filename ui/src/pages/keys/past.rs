@@ -61,7 +61,10 @@ pub(super) async fn locate(point: OpenBackupRequest, is_root: bool) -> Result<Pa
                 if error.code == Some(ErrorCode::NotFound)
                     && unix_ms.unsigned_abs() < api::now_ms() =>
             {
-                "the history does not have that time".to_owned()
+                format!(
+                    "the history begins after that time, at revision {}",
+                    format::signed(compacted)
+                )
             }
             Err(error) => return Err(error),
         },

@@ -34,9 +34,7 @@ pub(super) fn PrefixPanel() -> impl IntoView {
         ..KeysUrl::default()
     });
 
-    let auth = use_auth();
     let outline = use_async_value(params, context.refresh, move |params| async move {
-        auth.check_read(&params.prefix)?;
         let outline = requests::outline(&params).await?;
         Ok((params.prefix, outline))
     });

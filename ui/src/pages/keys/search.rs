@@ -13,7 +13,6 @@ use leptos_router::hooks::use_navigate;
 
 use super::rows::KeyTable;
 use super::{KeysContext, requests};
-use crate::auth::{AuthContext, use_auth};
 use crate::components::ErrorView;
 use crate::shortcuts::SEARCH_ID;
 
@@ -87,7 +86,6 @@ pub(super) fn SearchBox() -> impl IntoView {
 /// Handle for continuing and stopping a search.
 #[derive(Clone, Copy)]
 struct Search {
-    auth: AuthContext,
     params: Memo<KeysUrl>,
     state: RwSignal<SearchState>,
     /// Generation counter. Responses from earlier generations are discarded.
@@ -111,10 +109,7 @@ impl Search {
         spawn_local(async move {
             loop {
                 let next = self.state.try_with_untracked(|state| state.next.clone());
-                let result = match self.auth.check_read(&params.prefix) {
-                    Ok(()) => requests::search(&params, next.flatten()).await,
-                    Err(error) => Err(error),
-                };
+                let result = requests::search(&params, next.flatten()).await;
 
                 // Stop if the search was superseded or the component has been unmounted.
                 if self.generation.try_get_value() != Some(generation) {
@@ -143,7 +138,6 @@ impl Search {
 pub(super) fn SearchResults() -> impl IntoView {
     let context: KeysContext = expect_context();
     let search = Search {
-        auth: use_auth(),
         params: Memo::new(move |_| context.url.with(KeysUrl::closed)),
         state: RwSignal::default(),
         generation: StoredValue::new(0),

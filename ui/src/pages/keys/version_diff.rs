@@ -1,6 +1,6 @@
 //! Diff between the displayed version of a key and another version.
 
-use kvorum_admin_api::changes::{KeyDiff, ValuePreview};
+use kvorum_admin_api::changes::{Hunk, KeyDiff, ValuePreview};
 use kvorum_admin_api::{ErrorCode, KeyDetail, LeaseId, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::keys_url::KeysUrl;
@@ -168,10 +168,20 @@ pub(super) fn key_diff(diff: &KeyDiff) -> AnyView {
         return note("Created and deleted again.");
     }
 
-    let is_cut = values()
-        .any(|value| value.yaml.is_none() && value.bytes > value.start.bytes().len() as u64);
-    if diff.before == diff.after && !is_cut {
-        return note("Written with the same value.");
+    // A decoded Kubernetes object is complete, and easier to read than its bytes.
+    let yaml = [&diff.before, &diff.after].map(|value| value.as_ref()?.yaml.as_ref());
+    let is_decoded = values().all(|value| value.yaml.is_some()) && yaml[0] != yaml[1];
+    let is_cut = !is_decoded && values().any(ValuePreview::is_cut);
+
+    let hunks = diff.hunks.as_ref().filter(|_| is_cut);
+    if hunks.map_or(diff.before == diff.after, Vec::is_empty) {
+        return note("The value is the same as before.");
+    }
+    if let Some(hunks) = hunks {
+        let more = diff
+            .is_shortened
+            .then(|| note("The rest of the difference is not shown."));
+        return view! { {hunks.iter().map(hunk).collect_view()}{more} }.into_any();
     }
     if values().all(|value| value.bytes == 0) {
         return note("Empty value.");
@@ -184,8 +194,17 @@ pub(super) fn key_diff(diff: &KeyDiff) -> AnyView {
     };
     let (before, after) = (version(diff.before.as_ref()), version(diff.after.as_ref()));
     view! {
-        {is_cut.then(|| note("Only the start of the value is compared."))}
+        {is_cut.then(|| note("Only the start of the value is shown."))}
         <ValueDiff before after label="Diff"/>
+    }
+    .into_any()
+}
+
+fn hunk(hunk: &Hunk) -> AnyView {
+    let (before, after) = value_text::comparable(&hunk.before.bytes(), &hunk.after.bytes());
+    view! {
+        <p class="muted small hunk-line">"From line "{format::count(hunk.line)}</p>
+        <Diff before after label="Diff"/>
     }
     .into_any()
 }

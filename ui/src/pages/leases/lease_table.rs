@@ -39,7 +39,7 @@ fn row(lease: &LeaseSummary) -> TableRow {
         id: lease.id.to_string(),
         cells: vec![
             Cell::Link(lease.id.to_string(), lease_href(&lease.id.to_string())),
-            remaining_ttl(lease),
+            remaining_ttl(lease).sorted_by(lease.remaining_ms as f64),
             client(lease),
             keys(lease),
         ],

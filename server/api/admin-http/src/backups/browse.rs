@@ -9,23 +9,25 @@ use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, stream};
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::keys::store::PREVIEW_BYTES;
 use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest,
 };
+use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery};
 use kvorum_admin_api::{ByteString, ErrorCode, KeyMask, base64};
 use kvorum_backup::{BackupFile, BackupView, DecryptionKeys, RestorePoint, ViewPlan, ViewSource};
+use kvorum_keys::store::PREVIEW_BYTES;
+use kvorum_keys::store::open_backups::OpenView;
+use kvorum_keys::text::truncate_utf8;
+use kvorum_keys::values::masking::key_mask;
 use kvorum_proto::AuditOperation;
 use tokio::sync::mpsc;
 
 use super::source::BackupSource;
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::masking::key_mask;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
-use crate::state::view_slots::OpenView;
 
 /// Number of folders and keys per page.
 const PAGE_ENTRIES: usize = 100;
@@ -98,7 +100,8 @@ fn start(
         .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     let id = HEXLOWER.encode(&id);
     let view = console
-        .backup_views
+        .store
+        .backups()
         .add(&id, caller.user().unwrap_or_default());
 
     let (sender, receiver) = mpsc::channel(1);
@@ -185,7 +188,7 @@ pub(crate) async fn status(
     }: Call,
     query: BackupViewQuery,
 ) -> Result<BackupViewStatus, ApiError> {
-    let view = console.backup_views.get(&query.view, caller.user())?;
+    let view = console.store.backups().get(&query.view, caller.user())?;
     Ok(view.status())
 }
 
@@ -194,7 +197,7 @@ pub(crate) async fn close(
     Call { console, .. }: Call,
     request: BackupViewRef,
 ) -> Result<(), ApiError> {
-    console.backup_views.close(&request.view);
+    console.store.backups().close(&request.view);
     Ok(())
 }
 
@@ -205,7 +208,7 @@ pub(crate) async fn list(
     }: Call,
     query: BackupKeysQuery,
 ) -> Result<BackupListing, ApiError> {
-    let view = console.backup_views.get(&query.view, caller.user())?;
+    let view = console.store.backups().get(&query.view, caller.user())?;
     let (Some(prefix), Some(from)) = (
         base64::decode(&query.prefix64),
         base64::decode(&query.cursor),
@@ -215,7 +218,7 @@ pub(crate) async fn list(
 
     let mask = key_mask(&console.member);
     let listing = view.read(move |view| list_page(view, &mask, &prefix, &from));
-    listing.await
+    Ok(listing.await?)
 }
 
 fn list_page(
@@ -250,17 +253,8 @@ fn list_page(
     Ok(listing)
 }
 
-/// Returns the start of a value as text. Bytes that are not UTF-8 are escaped.
+/// Returns the start of a value as unambiguous text.
 fn excerpt(value: &[u8], bytes_max: usize) -> String {
-    let start = &value[..value.len().min(bytes_max)];
-    let mut text = String::new();
-
-    for chunk in start.utf8_chunks() {
-        text.push_str(chunk.valid());
-        text.extend(chunk.invalid().escape_ascii().map(char::from));
-    }
-    if start.len() < value.len() {
-        text.push('…');
-    }
-    text
+    let ellipsis = if value.len() > bytes_max { "…" } else { "" };
+    escaped(truncate_utf8(value, bytes_max)) + ellipsis
 }

@@ -8,7 +8,6 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::keys::error::StoreError;
 use kvorum_admin::queries::backups::{BackupRequest, TestStep};
 use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
@@ -19,6 +18,7 @@ use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, ErrorCode, Secret};
 use kvorum_backup::BackupFile;
+use kvorum_keys::StoreError;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{self as catalog, SettingTopic, cluster_settings};

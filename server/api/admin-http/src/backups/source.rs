@@ -10,6 +10,7 @@ use kvorum_admin_api::backups::{BackupState, OpenBackupRequest};
 use kvorum_admin_api::{ErrorCode, MemberResponse, base64};
 use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
 use kvorum_core::MemberId;
+use kvorum_keys::inspect::RevisionAtTime;
 use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
 
@@ -22,6 +23,8 @@ pub(super) struct BackupSource {
     console: Arc<ConsoleState>,
     id: MemberId,
     pub(super) name: String,
+    /// ID of the timeline that this cluster's history continues, if that is known.
+    own_timeline: Option<String>,
 }
 
 /// First part of a file.
@@ -51,6 +54,7 @@ impl BackupSource {
                 console: Arc::clone(console),
                 id: report.member_id,
                 name: report.member_name,
+                own_timeline: own_timeline(console, &state),
             };
             Some((source, state, report.is_self))
         });
@@ -104,14 +108,18 @@ impl BackupSource {
             revision,
             timeline,
         } = request;
-        let planned = self
-            .request(BackupRequest::Plan {
-                unix_ms,
-                revision,
-                timeline,
-            })
-            .await;
-        let planned: PlannedFiles = planned.map_err(ApiError::unprocessable)?;
+        let planned = match unix_ms {
+            Some(unix_ms) => self.plan_time(unix_ms, timeline).await?,
+            None => {
+                let planned = self.request(BackupRequest::Plan {
+                    unix_ms,
+                    revision,
+                    timeline,
+                });
+                planned.await.map_err(ApiError::unprocessable)?
+            }
+        };
+
         let invalid = || ApiError::new(ErrorCode::Internal, "invalid list of backup files");
 
         let mut entries = planned
@@ -142,6 +150,55 @@ impl BackupSource {
 
         let keys = PrivateKey::parse_file(&planned.readers.0).map_err(|_| invalid())?;
         Ok((plan, DecryptionKeys::new(keys)))
+    }
+
+    /// Selects the files for a time, by default in the cluster's own timeline. Another one may end with the very accident
+    /// that a restore has undone.
+    async fn plan_time(
+        &self,
+        unix_ms: i64,
+        timeline: Option<String>,
+    ) -> Result<PlannedFiles, ApiError> {
+        let unknown = |problem: String| {
+            ApiError::unprocessable(format!(
+                "{problem}. To use a revision or another timeline, choose it in the list of backups (`kvorum backup list`; \
+                 --revision, --timeline)"
+            ))
+        };
+
+        let timeline = timeline.or_else(|| self.own_timeline.clone());
+        if timeline.is_none() {
+            return Err(unknown(
+                "no backup is known to be of this cluster's timeline".to_owned(),
+            ));
+        }
+        let is_own = timeline == self.own_timeline;
+        let planned = self.request(BackupRequest::Plan {
+            unix_ms: Some(unix_ms),
+            revision: None,
+            timeline,
+        });
+        let planned: PlannedFiles = planned.await.map_err(unknown)?;
+
+        // The time is after the last file. Only the history can show that no key has changed in between.
+        let Some(last) = planned.revision else {
+            return Ok(planned);
+        };
+        let in_history = self
+            .console
+            .store
+            .revision_at_time(Timestamp::from_unix_ms(unix_ms), true);
+        match in_history.await? {
+            RevisionAtTime::Found(revision) | RevisionAtTime::AtMost(revision)
+                if is_own && revision == last =>
+            {
+                Ok(planned)
+            }
+            _ => Err(unknown(format!(
+                "timeline {} ends before that time, at revision {last}",
+                planned.timeline
+            ))),
+        }
     }
 
     /// Reads the first part of a file.
@@ -186,6 +243,22 @@ impl BackupSource {
         let content = content.ok_or_else(|| failed("invalid response"))?;
         Ok((content.into(), part.file_bytes))
     }
+}
+
+fn own_timeline(console: &ConsoleState, state: &BackupState) -> Option<String> {
+    let inventory = state.inventory.as_ref()?;
+
+    // Paused backups and members of 0.2.0 do not name it. A restore skips revisions, so earlier timelines end before the history.
+    let status = console.member.status();
+    let history = status.compact_revision..=status.revision;
+    let adjoining = inventory
+        .ranges
+        .first()
+        .filter(|range| history.contains(&range.to_revision));
+    inventory
+        .timeline
+        .clone()
+        .or_else(|| Some(adjoining?.timeline.clone()))
 }
 
 pub(super) fn not_running() -> ApiError {

@@ -1,9 +1,9 @@
 //! Routes of the bulk operations.
 
-use kvorum_admin::bulk;
 use kvorum_admin_api::{BulkChange, BulkChangeRequest, Empty, StopBulkChangeRequest};
+use kvorum_keys::bulk;
 
-use crate::call::{Call, requester};
+use crate::call::{Call, requester, run_to_completion};
 use crate::error::ApiError;
 
 /// Returns the latest bulk operation, or null.
@@ -14,7 +14,7 @@ pub(crate) async fn status(
     _: Empty,
 ) -> Result<Option<BulkChange>, ApiError> {
     Ok(bulk::latest(
-        &console.admin,
+        &console.store,
         caller.user(),
         caller.is_root(),
     ))
@@ -29,8 +29,11 @@ pub(crate) async fn stop(
     }: Call,
     request: StopBulkChangeRequest,
 ) -> Result<Option<BulkChange>, ApiError> {
-    let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
-    Ok(bulk::stop(admin, actor, caller.is_root(), request.number).await?)
+    let actor = caller.actor(&peer)?;
+    run_to_completion(async move {
+        Ok(bulk::stop(&console.store, &actor, caller.is_root(), request.number).await)
+    })
+    .await
 }
 
 pub(crate) async fn delete(
@@ -43,5 +46,5 @@ pub(crate) async fn delete(
     request: BulkChangeRequest,
 ) -> Result<Option<BulkChange>, ApiError> {
     let requester = requester(&console.gate, caller, peer)?;
-    Ok(bulk::delete_prefix(console.admin.clone(), requester, request).await?)
+    Ok(bulk::delete_prefix(console.store.clone(), requester, request).await?)
 }

@@ -10,18 +10,18 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
-use kvorum_admin::keys::error::StoreError;
-use kvorum_admin::keys::store::{ListedKey, listed_keys};
-use kvorum_admin::text::quote;
 use kvorum_admin_api::queries::{ExportQuery, FileFormat};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_keys::StoreError;
+use kvorum_keys::store::{ListedKey, listed_keys};
+use kvorum_keys::text::quote;
+use kvorum_keys::values::file_line::FileLine;
+use kvorum_keys::values::masking::{key_mask, record_disclosure};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::keys::file_line::FileLine;
-use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
@@ -115,16 +115,13 @@ impl Export {
 
         let prefix = quote(&self.request.prefix);
         let detail = format!("prefix {prefix} at revision {}", self.request.revision);
-        let gate = &self.console.gate;
         record_disclosure(
-            gate,
-            &self.caller,
-            &self.peer,
+            &self.console.member,
+            &self.caller.reader(&self.peer),
             AuditOperation::MaskedValuesExported,
             detail,
         )
-        .await
-        .map_err(|error| StoreError::Unavailable(error.message))?;
+        .await?;
         self.is_audited = true;
         Ok(())
     }

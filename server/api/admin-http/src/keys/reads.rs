@@ -4,18 +4,19 @@ use std::slice;
 
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use kvorum_admin::keys::store::blocking;
-use kvorum_admin::text::quote;
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
 use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
+use kvorum_keys::StoreError;
+use kvorum_keys::store::blocking;
+use kvorum_keys::text::quote;
+use kvorum_keys::values::masking::{key_mask, record_disclosure};
+use kvorum_keys::values::views;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::keys::json_views;
-use crate::keys::masking::{key_mask, record_disclosure};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
@@ -31,8 +32,8 @@ pub(crate) async fn keys(
         .store
         .list(caller.auth_info(), request.clone())
         .await?;
-    let mut listing = json_views::listing(&request.prefix, page, &key_mask(&console.member));
-    json_views::add_stamps(&console.store, &mut listing.keys).await?;
+    let mut listing = views::listing(&request.prefix, page, &key_mask(&console.member));
+    views::add_stamps(&console.store, &mut listing.keys).await?;
     Ok(listing)
 }
 
@@ -56,9 +57,9 @@ pub(crate) async fn key(
         record_reveal(&console, &caller, &peer, kv).await?;
     }
 
-    let mut view = blocking(move || Ok(json_views::view(at, &mask, is_revealed))).await?;
+    let mut view = blocking(move || Ok(views::view(at, &mask, is_revealed))).await?;
     if let Some(view) = &mut view {
-        json_views::add_stamps(&console.store, slice::from_mut(&mut view.summary)).await?;
+        views::add_stamps(&console.store, slice::from_mut(&mut view.summary)).await?;
     }
 
     Ok(view)
@@ -69,12 +70,11 @@ async fn record_reveal(
     caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     kv: &KeyValue,
-) -> Result<(), ApiError> {
+) -> Result<(), StoreError> {
     let detail = format!("{} at revision {}", quote(&kv.key), kv.mod_revision);
     record_disclosure(
-        &console.gate,
-        caller,
-        peer,
+        &console.member,
+        &caller.reader(peer),
         AuditOperation::ValueRevealed,
         detail,
     )
@@ -119,13 +119,14 @@ pub(crate) async fn history(
     }: Call,
     query: KeyQuery,
 ) -> Result<KeyHistory, ApiError> {
+    let before = query.before.unwrap_or(i64::MAX);
     let (key, limit) = query.validate()?;
     let revisions = console
         .store
-        .history(caller.auth_info(), key.clone(), limit)
+        .history(caller.auth_info(), key.clone(), before, limit)
         .await?;
 
     let mask = key_mask(&console.member);
-    let history = blocking(move || Ok(json_views::history(&key, &revisions, &mask))).await?;
+    let history = blocking(move || Ok(views::history(&key, &revisions, &mask))).await?;
     Ok(history)
 }

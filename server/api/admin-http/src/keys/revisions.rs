@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use kvorum_admin::inspect::RevisionAtTime;
 use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ErrorCode, RevisionTime, format};
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
+use kvorum_keys::inspect::RevisionAtTime;
 use kvorum_types::Timestamp;
 
 use crate::call::Call;
@@ -14,7 +14,9 @@ use crate::state::ConsoleState;
 
 /// Returns a revision that can be read, and the time of its write.
 pub(crate) async fn revision(
-    Call { console, .. }: Call,
+    Call {
+        console, caller, ..
+    }: Call,
     query: RevisionQuery,
 ) -> Result<RevisionTime, ApiError> {
     let revision = match (query.revision, query.unix_s) {
@@ -24,7 +26,12 @@ pub(crate) async fn revision(
             return Err(ApiError::invalid(message));
         }
         (None, Some(unix_s)) => {
-            revision_at(&console, Timestamp::from_unix_s(unix_s.into())).await?
+            revision_at(
+                &console,
+                Timestamp::from_unix_s(unix_s.into()),
+                caller.is_root(),
+            )
+            .await?
         }
         _ => return Err(ApiError::unprocessable("specify either revision or unix_s")),
     };
@@ -54,23 +61,27 @@ pub(crate) async fn revision(
 }
 
 /// Returns the revision at the start of a second, so that a change at 14:05:00.3 is not part of the state at 14:05.
-async fn revision_at(console: &ConsoleState, time: Timestamp) -> Result<i64, ApiError> {
-    let unknown = |reason: &str| {
-        let message = format!("no revision is recorded for {time}: {reason}");
-        Err(ApiError::new(ErrorCode::NotFound, message))
-    };
+async fn revision_at(
+    console: &ConsoleState,
+    time: Timestamp,
+    is_root: bool,
+) -> Result<i64, ApiError> {
     let tolerance = Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs());
     if time > console.member.wall_clock().time().now + tolerance {
-        return unknown("that time is in the future");
+        let message = format!("no revision is recorded for {time}: that time is in the future");
+        return Err(ApiError::new(ErrorCode::NotFound, message));
     }
 
-    match console.store.revision_at_time(time).await? {
+    // Clients turn to the backups after `NotFound`, and those have the same doubtful times.
+    match console.store.revision_at_time(time, is_root).await? {
         RevisionAtTime::Found(revision) => Ok(revision),
-        RevisionAtTime::Compacted => unknown(
-            "the history of that time has been compacted; choose a later time, or browse the backups",
-        ),
-        RevisionAtTime::NotRecorded => unknown(
-            "the changes of that time were imported, or no clock was set; enter a revision instead",
-        ),
+        RevisionAtTime::AtMost(oldest) => {
+            let message = format!(
+                "no revision is recorded for {time}: the history has been compacted, and begins at revision {oldest}; choose \
+                 that revision or a later time"
+            );
+            Err(ApiError::new(ErrorCode::NotFound, message))
+        }
+        RevisionAtTime::Unknown(unknown) => Err(ApiError::unprocessable(unknown.to_string())),
     }
 }

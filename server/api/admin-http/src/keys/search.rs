@@ -1,16 +1,16 @@
 //! Search and outline routes. A search is split into time-limited pages, one per request, so it stops as soon as the
 //! client stops requesting more.
 
-use kvorum_admin::keys::error::StoreError;
-use kvorum_admin::keys::store::KeyStore;
 use kvorum_admin_api::queries::{KeysQuery, SearchQuery};
 use kvorum_admin_api::{KUBERNETES_PREFIX, KeyOutline, KeySearchPage};
 use kvorum_core::auth::AuthInfo;
+use kvorum_keys::StoreError;
+use kvorum_keys::store::KeyStore;
+use kvorum_keys::values::masking::key_mask;
+use kvorum_keys::values::views;
 
 use crate::call::Call;
 use crate::error::ApiError;
-use crate::keys::json_views;
-use crate::keys::masking::key_mask;
 use crate::web::query::Validate as _;
 
 pub(crate) async fn search(
@@ -34,8 +34,8 @@ pub(crate) async fn search(
     }
 
     let page = store.search(auth_info, request).await?;
-    let mut page = json_views::matches(page, total, &mask);
-    json_views::add_stamps(store, &mut page.matches).await?;
+    let mut page = views::matches(page, total, &mask);
+    views::add_stamps(store, &mut page.matches).await?;
     Ok(page)
 }
 
@@ -58,7 +58,7 @@ pub(crate) async fn outline(
         .await?;
     let has_kubernetes =
         has_kubernetes(store, auth_info, &request.prefix, outline.revision).await?;
-    Ok(json_views::outline(outline, has_kubernetes))
+    Ok(views::outline(outline, has_kubernetes))
 }
 
 /// Returns `true` if any key under `prefix` belongs to kube-apiserver.

@@ -3,16 +3,16 @@
 use std::sync::Arc;
 
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::keys::input::{decode_bytes, not_empty};
-use kvorum_admin::keys::store::KeyChange;
-use kvorum_admin::text::quote;
 use kvorum_admin_api::{DeleteKeyRequest, KeyChangeResponse, LeaseId, PutKeyRequest};
+use kvorum_keys::store::KeyChange;
+use kvorum_keys::store::input::{decode_bytes, not_empty};
+use kvorum_keys::text::quote;
+use kvorum_keys::values::masking::key_mask;
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
 
 use crate::call::{Call, record, run_to_completion};
 use crate::error::ApiError;
-use crate::keys::masking::key_mask;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 

@@ -101,11 +101,6 @@ impl Gate {
         self.member.console_change(op).await.map_err(api_error)
     }
 
-    /// Appends an event to the audit log.
-    pub(crate) async fn audit(&self, event: AuditEvent) -> Result<(), ConsoleRequestError> {
-        self.member.audit(event).await
-    }
-
     /// Replicates a change on a best-effort basis. Signing in and out must not depend on it.
     async fn replicate(&self, op: Op) {
         let member = self.member.clone();

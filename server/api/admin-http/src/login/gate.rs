@@ -85,14 +85,18 @@ impl ConsoleCaller {
     /// # Errors
     /// Returns an error if the caller has no name, which the route's access rule normally prevents.
     pub(crate) fn actor(&self, peer: &ConnectionInfo) -> Result<Actor, ApiError> {
-        let name = self
-            .user()
+        self.user()
             .ok_or_else(|| ApiError::invalid("this console has no login"))?;
-        Ok(Actor {
-            name: name.to_owned(),
+        Ok(self.reader(peer))
+    }
+
+    /// Like [`Self::actor`], for an audited read, which is also possible on a console without a login.
+    pub(crate) fn reader(&self, peer: &ConnectionInfo) -> Actor {
+        Actor {
+            name: self.user().unwrap_or("anonymous").to_owned(),
             source: peer.rate_limit_key(),
             auth_info: self.auth_info(),
-        })
+        }
     }
 
     /// Returns the identity for the store's permission checks. While authentication is disabled, an anonymous one may read

@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::inspect::Inspector;
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
@@ -12,6 +11,7 @@ use kvorum_admin_api::{
     Alarm, CompactRequest, CompactionPlan, DiskReport, ErrorCode, HistoryRetention, MemberReport,
     format,
 };
+use kvorum_keys::inspect::Inspector;
 use kvorum_member::{ConnectionInfo, Error};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;

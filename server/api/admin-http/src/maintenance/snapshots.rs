@@ -5,10 +5,12 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
+use futures_util::TryStreamExt as _;
 use futures_util::stream::{self, StreamExt};
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin::keys::error::StoreError;
 use kvorum_admin_api::{Empty, ErrorCode, MemberIdentity, SnapshotSummary, format};
+use kvorum_keys::StoreError;
+use kvorum_keys::plan::Upload;
 use kvorum_member::{
     ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
 };
@@ -19,7 +21,6 @@ use crate::call::{Call, record};
 use crate::error::ApiError;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
-use crate::web::upload::Upload;
 
 /// Length of the SHA-256 digest at the end of a snapshot file.
 const DIGEST_BYTES: u64 = 32;
@@ -125,7 +126,7 @@ pub(crate) async fn check(
     }: Call,
     _: Empty,
 ) -> Result<SnapshotSummary, ApiError> {
-    let mut upload = Upload::new(body);
+    let mut upload = Upload::new(body.into_data_stream().map_err(std::io::Error::other), None);
     let summary = receive(&console, &caller, &peer, &mut upload).await;
     upload.discard_rest().await;
     summary

@@ -1,7 +1,6 @@
 //! State that all handlers share.
 
 pub(crate) mod overview_stream;
-pub(crate) mod view_slots;
 
 use std::sync::Arc;
 
@@ -12,7 +11,7 @@ use axum::response::{IntoResponse, Response};
 use futures_util::future::ready;
 use futures_util::{Stream, StreamExt};
 use kvorum_admin::Admin;
-use kvorum_admin::keys::store::KeyStore;
+use kvorum_keys::store::KeyStore;
 use kvorum_member::{ConnectionInfo, MemberHandle};
 use kvorum_pki::acme::AcmeStatus;
 use tokio::sync::watch;
@@ -20,7 +19,6 @@ use tokio::sync::watch;
 use crate::login::{ConsoleCaller, Gate};
 use crate::options::ConsoleOptions;
 use overview_stream::OverviewStream;
-use view_slots::ViewSlots;
 
 pub(crate) struct ConsoleState {
     pub(crate) admin: Admin,
@@ -28,7 +26,6 @@ pub(crate) struct ConsoleState {
     pub(crate) store: KeyStore,
     pub(crate) feed: Arc<OverviewStream>,
     pub(crate) gate: Arc<Gate>,
-    pub(crate) backup_views: ViewSlots,
     pub(crate) public: Option<watch::Receiver<AcmeStatus>>,
 }
 
@@ -37,7 +34,6 @@ impl ConsoleState {
     pub(crate) fn new(admin: Admin, options: &ConsoleOptions) -> Arc<Self> {
         let member = admin.member.clone();
         Arc::new(Self {
-            backup_views: ViewSlots::default(),
             store: admin.store.clone(),
             feed: OverviewStream::start(admin.clone(), options.stopping.clone()),
             gate: Arc::new(Gate::new(

@@ -395,3 +395,43 @@ async fn import_deletes_only_with_a_prefix_and_a_complete_file() {
     let after = "'app/a': 'new'\n'motd': 'hello again'\n'zoo/ä': '1'\n";
     assert_eq!(exported(&browser, "format=yaml").await, after);
 }
+
+#[tokio::test]
+async fn upload_needs_a_role_and_yields_to_root() {
+    let console = TestConsole::with_ada().await;
+    console.member.add_user("eve", "app/").await;
+    let (mut ada, mut eve) = (console.browser(), console.browser());
+    ada.sign_in("ada", PASSWORD).await;
+    eve.sign_in("eve", PASSWORD).await;
+
+    let elsewhere = eve.post_file("/admin/v1/keys/import?prefix=web/", b"#".to_vec());
+    assert_eq!(elsewhere.await.status, StatusCode::FORBIDDEN);
+
+    let (chunks, receiver) = tokio::sync::mpsc::channel::<io::Result<Vec<u8>>>(1);
+    let body = Body::from_stream(tokio_stream::wrappers::ReceiverStream::new(receiver));
+    let as_root = async {
+        // The third chunk fits into the channel once the first one is buffered.
+        let pool = console.member.handle.memory();
+        let unused = pool.unused_bytes();
+        for _ in 0..3 {
+            chunks
+                .send(Ok(vec![b'#'; 1 << 20]))
+                .await
+                .expect("it is being read");
+        }
+        assert!(
+            pool.unused_bytes() + (1 << 20) <= unused,
+            "the pool is not charged"
+        );
+
+        let imported: BulkChange = import(&ada, Some(9), "'new': '1'").await.json();
+        assert_eq!(
+            (imported.state, imported.created),
+            (BulkChangeState::Done, 1)
+        );
+        drop(chunks);
+    };
+
+    let (slow, ()) = tokio::join!(import_body(&eve, None, body), as_root);
+    assert_eq!(slow.json::<BulkChange>().state, BulkChangeState::Stopped);
+}

@@ -7,7 +7,7 @@ use kvorum_admin_api::changes::{
 use kvorum_admin_api::plan::KeyPlan;
 use serde_json::json;
 
-use super::harness::{PASSWORD, TestConsole, TestMember, member_options, wait_until};
+use super::harness::{TestConsole, TestMember, member_options};
 use super::login::Browser;
 
 async fn list(browser: &Browser<'_>, query: &str) -> ChangeList {
@@ -92,26 +92,40 @@ async fn entries_are_the_same_from_the_records_and_from_the_index() {
 }
 
 #[tokio::test]
-async fn heartbeat_is_one_row_and_is_left_out_of_a_rollback() {
-    let console = TestConsole::with_ada().await;
-    let (member, mut browser) = (&console.member, console.browser());
-    browser.sign_in("ada", PASSWORD).await;
-    let rollback = json!({"key": ByteString::new(b"app/"), "is_prefix": true, "source": {"revision": 9}, "prune": true});
-    member.put("app/new", b"").await;
+async fn busy_key_hides_no_deletion_author_or_single_change_and_is_rolled_back() {
+    let console = TestConsole::with_login(TestMember::start(member_options()).await);
+    let (member, mut browser) = (&console.member, console.sign_up_ada().await);
+    for number in 0..30 {
+        member.put("app/heartbeat", &[number]).await;
+        member.put("job/value", b"good").await;
+    }
+    let key = ByteString::new(b"app/heartbeat");
+    let request =
+        json!({"key": key, "value": ByteString::new(b"by hand"), "expected_revision": 60});
+    browser.post("/admin/v1/key", request).await;
+    member.delete("app/heartbeat").await;
+    for _ in 0..30 {
+        member.put("job/value", b"bad").await;
+    }
 
-    wait_until("the heartbeat is recognized", async || {
-        member.put("app/heartbeat", b"").await;
+    let heartbeat = list(&browser, "prefix=app/").await;
+    let newest = heartbeat
+        .entries
+        .iter()
+        .take(2)
+        .map(|entry| (entry.author.name(), entry.last_revision));
+    assert!(newest.eq([("local", 63), ("ada", 62)]), "{heartbeat:?}");
+    assert_eq!(
+        heartbeat.constant_keys[0].describe_omitted(),
+        "its regular updates are not listed"
+    );
 
-        let changes = list(&browser, "prefix=app/").await;
-        let plan: KeyPlan = browser
-            .post("/admin/v1/keys/plan", rollback.clone())
-            .await
-            .json();
-        changes.constant_count == 1
-            && changes.entries[0].last_revision == 10
-            && plan.default_exclusions() == [ByteString::new(b"app/heartbeat")]
-    })
-    .await;
+    let job = list(&browser, "prefix=job/").await;
+    assert_eq!((job.entries[0].last_revision, job.constant_count), (64, 0));
+
+    let rollback = json!({"key": ByteString::new(b"job/"), "is_prefix": true, "source": {"revision": 61}, "overwrite": true});
+    let plan: KeyPlan = browser.post("/admin/v1/keys/plan", rollback).await.json();
+    assert_eq!((plan.overwrite, plan.keys[0].obstacle), (1, None));
 }
 
 #[tokio::test]

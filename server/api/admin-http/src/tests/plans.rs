@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::http::StatusCode;
 use kvorum_admin_api::changes::{ChangeDetail, ChangeList};
 use kvorum_admin_api::plan::{KeyPlan, Obstacle};
-use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, ErrorCode, base64};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, ErrorCode, KeyHistory, base64};
 use kvorum_member::{AuthInfo, MemberOptions};
 use kvorum_proto::authpb::{Permission, permission};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{RoleGrant, auth_op};
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_test_support::{Rng, scaled, seeded_rng};
+use kvorum_tests::requests::{op, put, txn};
 use prost::Message as _;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -187,12 +188,20 @@ async fn roll_back_randomly(console: &TestConsole, random: &mut Rng, folder: &st
         .iter()
         .filter(|key| selected.contains(&name(key)))
         .count() as u64;
-    assert_eq!(ended.skipped, conflicts, "{ended:?}");
+    assert_eq!(
+        (ended.skipped, ended.conflicts.len() as u64),
+        (conflicts, conflicts),
+        "{ended:?}"
+    );
     if is_atomic && conflicts > 0 {
         assert_eq!((ended.state, end), (BulkChangeState::Failed, start));
         return "rejected";
     }
-    assert_eq!(ended.state, BulkChangeState::Done, "{ended:?}");
+    assert_eq!(
+        ended.state == BulkChangeState::Done,
+        conflicts == 0,
+        "{ended:?}"
+    );
     assert!(
         !is_atomic || end <= start + 1,
         "one transaction was promised"
@@ -372,4 +381,46 @@ async fn rename_moves_each_key_in_one_transaction() {
             .last_change(key.replace("new", "old").as_bytes(), i64::MAX);
         assert_eq!(deleted, Some(kv.mod_revision));
     }
+}
+
+#[tokio::test]
+async fn guess_of_a_masked_value_is_not_confirmed() {
+    const KEY: &str = "/app/secrets/default/pin";
+    let console = console().await;
+    let mut browser = eve(&console).await;
+    for _ in 0..2 {
+        console.member.put(KEY, CONFIDENTIAL.as_bytes()).await;
+    }
+
+    let plan: KeyPlan = discreet(&browser.post(PLAN, rollback("/app/", 2)).await);
+    assert_eq!((plan.overwrite, plan.unchanged), (1, 0));
+    let list: ChangeList = discreet(&browser.get("/admin/v1/keys/changes?prefix=/app/").await);
+    assert_eq!(list.entries[0].last_revision, 3);
+    let history: KeyHistory = discreet(
+        &browser
+            .get(&format!("/admin/v1/key/history?key={KEY}"))
+            .await,
+    );
+    assert_eq!(history.versions[0].difference, None);
+}
+
+#[tokio::test]
+async fn entry_names_no_unreadable_key_of_its_transactions() {
+    let console = console().await;
+    let keys = ["/app/a".to_owned(), format!("/private/{CONFIDENTIAL}")];
+    let request = txn(keys.iter().map(|key| op(put(key, "1"))).collect());
+    let written = console
+        .member
+        .handle
+        .txn(&AuthInfo::internal(), request)
+        .await;
+    written.expect("the write succeeds");
+
+    let path = "/admin/v1/keys/changes/entry?prefix=/app/&revision=2";
+    let detail: ChangeDetail = discreet(&eve(&console).await.get(path).await);
+    assert!(
+        detail
+            .undo_obstacle()
+            .is_some_and(|reason| reason.contains("may not read"))
+    );
 }

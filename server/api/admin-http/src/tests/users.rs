@@ -214,3 +214,25 @@ async fn user_routes_require_login() {
         assert_error(&response, ErrorCode::Forbidden, "login");
     }
 }
+
+#[tokio::test]
+async fn login_link_does_not_open_the_next_account_of_its_name() {
+    let console = TestConsole::with_ada().await;
+    let (member, mut ada) = (&console.member, console.browser());
+    ada.sign_in("ada", PASSWORD).await;
+    member.add_admin("bob", PASSWORD).await;
+    let link = member.handle.create_setup_link(false, "bob", "test").await;
+
+    ada.post(
+        "/admin/v1/users/change",
+        json!({"delete_user": {"name": "bob"}}),
+    )
+    .await;
+    member.add_admin("bob", PASSWORD).await;
+
+    let response = console
+        .browser()
+        .set_up(&link.expect("bob exists").code, PASSWORD)
+        .await;
+    assert_eq!(response.status, StatusCode::GONE);
+}

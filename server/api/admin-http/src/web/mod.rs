@@ -3,4 +3,3 @@
 pub(crate) mod compression;
 pub(crate) mod json_body;
 pub(crate) mod query;
-pub(crate) mod upload;

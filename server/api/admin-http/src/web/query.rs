@@ -2,17 +2,19 @@
 
 use std::ops::RangeInclusive;
 
-use kvorum_admin::inspect::changes::ChangesRequest;
-use kvorum_admin::inspect::key_search::KeySearchRequest;
-use kvorum_admin::keys::input::not_empty;
-use kvorum_admin::keys::key_range::KeyInterval;
-use kvorum_admin::keys::store::{HEAD_BYTES, PREVIEW_BYTES};
 use kvorum_admin_api::queries::{
     AccessQuery, ChangeCheckQuery, ChangeQuery, ChangesQuery, ExportQuery, FileFormat, ImportQuery,
     KeyQuery, KeysQuery, PrefixQuery, SearchQuery, ValueQuery,
 };
 use kvorum_admin_api::{KeyMask, base64};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_keys::inspect::changes::ChangesRequest;
+use kvorum_keys::inspect::key_search::KeySearchRequest;
+use kvorum_keys::plan::ImportRequest;
+use kvorum_keys::store::input::not_empty;
+use kvorum_keys::store::input::positive_revision;
+use kvorum_keys::store::key_range::KeyInterval;
+use kvorum_keys::store::{HEAD_BYTES, PREVIEW_BYTES};
 
 use crate::error::ApiError;
 
@@ -176,27 +178,27 @@ impl Validate for SearchQuery {
 }
 
 impl Validate for ImportQuery {
-    /// The prefix of all keys, and the keys to leave out.
-    type Valid = (Vec<u8>, Vec<Vec<u8>>);
+    type Valid = ImportRequest;
 
     fn validate(self) -> Result<Self::Valid, ApiError> {
-        let excluded = self.exclude64.iter().flat_map(|list| list.split(','));
-        let excluded = excluded.map(base64::decode).collect::<Option<_>>();
-        let excluded = excluded.ok_or_else(|| {
-            ApiError::unprocessable("exclude64 must be keys as base64, separated by commas")
-        })?;
-        Ok((prefix(self.prefix, self.prefix64)?, excluded))
-    }
-}
+        let keys = |name: &str, list: Option<String>| {
+            let keys = list.iter().flat_map(|list| list.split(','));
+            keys.map(base64::decode)
+                .collect::<Option<_>>()
+                .ok_or_else(|| {
+                    ApiError::unprocessable(format!(
+                        "{name} must be keys as base64, separated by commas"
+                    ))
+                })
+        };
 
-/// Rejects a number that cannot be a revision of the store. `name` is that of the parameter or field.
-pub(crate) fn positive_revision(name: &str, revision: i64) -> Result<i64, ApiError> {
-    if revision >= 1 {
-        Ok(revision)
-    } else {
-        Err(ApiError::invalid(format!(
-            "invalid {name} {revision}: must be a positive number"
-        )))
+        Ok(ImportRequest {
+            prefix: prefix(self.prefix, self.prefix64)?,
+            expected_revision: self.expected_revision,
+            prune: self.prune,
+            except: keys("except64", self.except64)?,
+            deselected: keys("exclude64", self.exclude64)?,
+        })
     }
 }
 

@@ -6,13 +6,14 @@ use std::os::unix::ffi::OsStrExt as _;
 use anyhow::{Result, bail};
 use clap::{Args, value_parser};
 use kvorum_admin_api::backups::{BackupEntry, BackupViewRef, OpenBackupRequest};
+use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BackupKeysQuery, BackupViewQuery};
 use kvorum_admin_api::{base64, endpoints, format};
 use kvorum_types::Timestamp;
 
 use super::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
-use crate::output::escape::{escape_for_terminal, escape_key};
+use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
 use crate::output::table::columns;
 use crate::output::time::parse_past;
@@ -26,7 +27,7 @@ pub(crate) struct PointArgs {
     /// Revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     pub(crate) revision: Option<i64>,
-    /// Timeline from `kvorum backup list` [default: the newest one that has the time or revision]
+    /// Timeline from `kvorum backup list` [default: the cluster's own for a time, the newest one that has a revision]
     #[arg(long, value_name = "ID")]
     pub(crate) timeline: Option<String>,
     #[command(flatten)]
@@ -139,5 +140,5 @@ fn row(entry: &BackupEntry) -> [String; 2] {
         Some(value) => escape_for_terminal(value),
         None => "(masked)".to_owned(),
     };
-    [escape_key(&entry.key.bytes()), content]
+    [escaped(&entry.key.bytes()), content]
 }

@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, bail};
+use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Arg, Args};
 use kvorum_ctl::extension::{Credentials, credentials};
 use kvorum_ctl::{Endpoint, EndpointOptions};
@@ -131,11 +131,14 @@ pub(crate) fn warn_if_stale(is_stale: bool) {
 /// Reads the workstation's profile. `--data-dir` selects a local member, which may be of another cluster, so it disables
 /// the profile. So does its variable, unless another one names endpoints.
 fn read_profile(data_dir: Option<&Path>) -> Result<Profile> {
-    let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     if data_dir.is_some() || (is_set(DATA_DIR_VARIABLE) && !is_set("KVORUM_ENDPOINTS")) {
         return Ok(Profile::default());
     }
     Profile::read(|name| std::env::var_os(name))
+}
+
+fn is_set(variable: &str) -> bool {
+    std::env::var_os(variable).is_some_and(|value| !value.is_empty())
 }
 
 fn with_profile(flags: &EndpointOptions) -> Result<EndpointOptions> {
@@ -170,6 +173,8 @@ pub(crate) fn find_endpoints(flags: &EndpointOptions) -> Result<Vec<Endpoint>> {
         && access.data_dir.is_none();
 
     let data_dir = data_dir_or_default(access.data_dir.as_ref());
+    let is_named =
+        access.endpoints.is_empty() && (access.data_dir.is_some() || is_set(DATA_DIR_VARIABLE));
     let local = if has_files || is_plain {
         None
     } else {
@@ -179,6 +184,15 @@ pub(crate) fn find_endpoints(flags: &EndpointOptions) -> Result<Vec<Endpoint>> {
     let addresses = match &local {
         _ if !access.endpoints.is_empty() => access.endpoints.clone(),
         Some(local) => local.addresses.clone(),
+        None if is_named && has_files => {
+            let saved = saved_addresses(&data_dir.join(PKI));
+            ensure!(
+                !saved.is_empty(),
+                "the addresses of the member in {} are not known; add --endpoints",
+                data_dir.display()
+            );
+            saved
+        }
         None => vec![DEFAULT_ENDPOINT.to_owned()],
     };
 
@@ -202,6 +216,7 @@ pub(crate) fn find_endpoints(flags: &EndpointOptions) -> Result<Vec<Endpoint>> {
         .filter(|_| !has_files && access.endpoints.is_empty())
     {
         own.data_dir = Some(data_dir);
+        own.is_socket_only = is_named && own.trusted_ca.is_none();
     }
 
     Ok(endpoints)
@@ -228,6 +243,12 @@ pub(crate) fn split_list(text: &str, separator: char) -> Vec<String> {
         .collect()
 }
 
+/// Returns the client URLs that a member has saved in its PKI directory. There are none until its first start completes.
+fn saved_addresses(dir: &Path) -> Vec<String> {
+    let saved = safe_path::read_to_string(&dir.join(ENDPOINTS)).unwrap_or_default();
+    split_list(&saved, '\n')
+}
+
 /// Admin credentials and client URLs of the local member.
 struct LocalMemberFiles {
     addresses: Vec<String>,
@@ -252,9 +273,7 @@ impl LocalMemberFiles {
             }
         }
 
-        // The file does not exist until the member's first start completes.
-        let saved = safe_path::read_to_string(&dir.join(ENDPOINTS)).unwrap_or_default();
-        let mut addresses = split_list(&saved, '\n');
+        let mut addresses = saved_addresses(dir);
         if addresses.is_empty() {
             addresses.push(format!("https://{DEFAULT_ENDPOINT}"));
         }

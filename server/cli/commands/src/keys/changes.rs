@@ -6,14 +6,14 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
-use kvorum_admin_api::changes::{ChangeEntry, ChangeList, append_entries};
-use kvorum_admin_api::queries::ChangesQuery;
+use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, ChangeList};
+use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::queries::{ChangeQuery, ChangesQuery};
 use kvorum_admin_api::{base64, endpoints, format};
-use kvorum_pki::shell_quote;
 use kvorum_types::Timestamp;
 
-use crate::client::EndpointArgs;
-use crate::output::escape::{escape_for_terminal, escape_key};
+use crate::client::{AdminClient, EndpointArgs};
+use crate::output::escape::{escape_for_terminal, shell_key};
 use crate::output::report::{JsonFlag, table};
 use crate::output::time::parse_past;
 
@@ -58,8 +58,7 @@ impl ChangesArgs {
         {
             query.before = list.next;
             let page = client.call(endpoints::ListChanges, &query)?;
-            append_entries(&mut list.entries, page.entries);
-            list.next = page.next;
+            list.append(page);
         }
 
         list.entries.retain(|entry| self.is_recent(entry));
@@ -67,7 +66,11 @@ impl ChangesArgs {
         list.next = first_omitted.map(|entry| entry.last_revision + 1);
         list.entries.truncate(limit);
 
-        let text = describe(&list, prefix)?;
+        let is_undoable = |newest: &&ChangeEntry| !newest.is_partial && !self.json.is_set;
+        let newest = list.entries.first().filter(is_undoable);
+        let newest = newest.map(|newest| entry(&client, prefix, newest.last_revision));
+
+        let text = describe(&list, prefix, newest.transpose()?)?;
         self.json.render(&list, |_| text)
     }
 
@@ -77,25 +80,37 @@ impl ChangesArgs {
     }
 }
 
-fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
+/// Requests the entry that ends at a revision.
+pub(super) fn entry(client: &AdminClient, prefix: &[u8], revision: i64) -> Result<ChangeDetail> {
+    let query = ChangeQuery {
+        prefix: None,
+        prefix64: Some(base64::encode_url(prefix)),
+        revision,
+    };
+    Ok(client.call(endpoints::GetChange, &query)?)
+}
+
+fn describe(list: &ChangeList, prefix: &[u8], newest: Option<ChangeDetail>) -> Result<String> {
     let rows = list.entries.iter().map(|entry| row(entry, prefix));
     let mut text = table(["REVISIONS", "TIME", "USER", "CHANGE", "KEYS"], rows);
 
     let mut notes = String::new();
     for constant in &list.constant_keys {
-        let key = escape_key(&constant.key.bytes());
+        let key = escaped(&constant.key.bytes());
         let author = escape_for_terminal(&constant.author.to_string());
         writeln!(
             notes,
-            "Left out: {key} {} by {author}.",
-            constant.describe_rate()
+            "{key} {} by {author}; {}:\n  kvorum keys history {}",
+            constant.describe_rate(),
+            constant.describe_omitted(),
+            shell_key(&constant.key.bytes())
         )?;
     }
     let unlisted = list.constant_count - list.constant_keys.len() as u64;
     if unlisted > 0 {
         writeln!(
             notes,
-            "Left out: {} more that change constantly.",
+            "{} more keys change constantly; to see them, use a longer prefix.",
             format::count(unlisted)
         )?;
     }
@@ -103,14 +118,18 @@ fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
         writeln!(notes, "Older entries are not shown; raise --limit.")?;
     }
 
-    let newest = list.entries.first().filter(|entry| !entry.is_partial);
-    if let Some(newest) = newest.filter(|_| !prefix.is_empty()) {
-        let (prefix, revision) = (shell_quote(&escape_key(prefix)), newest.first_revision - 1);
-        writeln!(notes, "To roll back to before the newest entry:")?;
-        writeln!(
-            notes,
-            "  kvorum keys restore --prefix {prefix} --revision {revision} --prune"
-        )?;
+    if let Some(newest) = newest {
+        match newest.undo_obstacle() {
+            Some(reason) => writeln!(notes, "The newest entry cannot be undone here: {reason}.")?,
+            None => {
+                let (prefix, revisions) = (shell_key(prefix), revisions(&newest.entry));
+                writeln!(notes, "To undo the newest entry:")?;
+                writeln!(
+                    notes,
+                    "  kvorum keys restore --prefix {prefix} --undo {revisions}"
+                )?;
+            }
+        }
     }
 
     if !notes.is_empty() {
@@ -119,12 +138,15 @@ fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
     Ok(text)
 }
 
-fn row(entry: &ChangeEntry, prefix: &[u8]) -> [String; 5] {
-    let revisions = match (entry.first_revision, entry.last_revision) {
+fn revisions(entry: &ChangeEntry) -> String {
+    match (entry.first_revision, entry.last_revision) {
         (first, last) if entry.is_partial => format!("<{first}-{last}"),
         (first, last) if first == last => first.to_string(),
         (first, last) => format!("{first}-{last}"),
-    };
+    }
+}
+
+fn row(entry: &ChangeEntry, prefix: &[u8]) -> [String; 5] {
     let time = entry
         .first_unix_ms
         .map(|unix_ms| format::moment(unix_ms.cast_signed()));
@@ -137,10 +159,10 @@ fn row(entry: &ChangeEntry, prefix: &[u8]) -> [String; 5] {
     let counts = counts.iter().filter(|(_, keys)| *keys > 0);
     let counts: Vec<_> = counts.map(|(sign, keys)| format!("{sign}{keys}")).collect();
     [
-        revisions,
+        revisions(entry),
         time.unwrap_or_else(|| "unknown".to_owned()),
         entry.author.to_string(),
         counts.join(" "),
-        entry.describe_keys(prefix, escape_key),
+        entry.describe_keys(prefix, escaped),
     ]
 }

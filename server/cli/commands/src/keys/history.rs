@@ -1,22 +1,29 @@
 //! `kvorum keys history`: prints who changed a key, and when.
 
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+
 use anyhow::{Result, bail};
 use clap::Args;
+use kvorum_admin_api::display::{escaped, excerpt};
 use kvorum_admin_api::queries::KeyQuery;
-use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion, endpoints, format};
+use kvorum_admin_api::{ChangeKind, KeyHistory, KeyVersion, base64, endpoints, format};
 
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
 
-/// Number of characters of a value that are shown.
-const VALUE_CHARS_MAX: usize = 60;
+/// Size of the largest value that is shown in full, in bytes. A larger one shows what has changed.
+const VALUE_BYTES_MAX: u64 = 60;
 
 #[derive(Debug, Args)]
 pub(crate) struct HistoryArgs {
     /// The key, which may have been deleted
     // The ID `key` belongs to the flag `--key`.
     #[arg(id = "name", value_name = "KEY")]
-    key: String,
+    key: OsString,
+    /// Show the changes before this revision
+    #[arg(long, value_name = "REVISION")]
+    before: Option<i64>,
     #[command(flatten)]
     json: JsonFlag,
     #[command(flatten)]
@@ -26,7 +33,8 @@ pub(crate) struct HistoryArgs {
 impl HistoryArgs {
     pub(super) fn run(self) -> Result<String> {
         let query = KeyQuery {
-            key: Some(self.key.clone()),
+            key64: Some(base64::encode_url(self.key.as_bytes())),
+            before: self.before,
             ..KeyQuery::default()
         };
         let history = self
@@ -34,7 +42,7 @@ impl HistoryArgs {
             .client()?
             .call(endpoints::GetKeyHistory, &query)?;
 
-        if history.versions.is_empty() && !self.json.is_set {
+        if history.versions.is_empty() && self.before.is_none() && !self.json.is_set {
             bail!(
                 "key {:?} has no history: it never existed, or was deleted before the last compaction",
                 self.key
@@ -51,8 +59,8 @@ fn describe(history: &KeyHistory) -> String {
     let starts_with_creation = history.versions.last().is_some_and(
         |oldest| matches!(&oldest.change, ChangeKind::Put { summary } if summary.version == 1),
     );
-    if history.is_truncated {
-        text + "\nOlder changes are not shown.\n"
+    if let Some(oldest) = history.versions.last().filter(|_| history.is_truncated) {
+        text + &format!("\nTo see older changes, add --before {}\n", oldest.revision)
     } else if starts_with_creation {
         text
     } else {
@@ -69,15 +77,14 @@ fn row(version: &KeyVersion) -> [String; 5] {
             } else {
                 "updated"
             };
-            let text = summary
-                .decoded
-                .clone()
-                .or_else(|| String::from_utf8(summary.preview.bytes()).ok());
-            let value = match text {
+            let value = match (&summary.decoded, &version.difference) {
                 _ if summary.is_masked => "(masked)".to_owned(),
-                Some(text) if text.chars().count() <= VALUE_CHARS_MAX => text,
-                Some(text) => text.chars().take(VALUE_CHARS_MAX).chain(['…']).collect(),
-                None => format!("({})", format::bytes(summary.value_bytes)),
+                (Some(decoded), _) => decoded.clone(),
+                _ if (1..=VALUE_BYTES_MAX).contains(&summary.value_bytes) => {
+                    escaped(&summary.preview.bytes())
+                }
+                (None, Some(difference)) => difference.clone(),
+                (None, None) => excerpt(&summary.preview.bytes()),
             };
             (change, value)
         }

@@ -3,18 +3,20 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
+use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{KeyPlan, KeySource, PlanAction, PlanRequest, PlannedKey};
 use kvorum_admin_api::queries::RevisionQuery;
-use kvorum_admin_api::{ByteString, ErrorCode, PrefixDeletion, endpoints};
+use kvorum_admin_api::{ByteString, ErrorCode, PrefixDeletion, endpoints, format};
 use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
-use super::plan::{PlanArgs, counts, describe_unlisted};
+use super::changes::entry;
+use super::plan::{PlanArgs, apply, counts, describe_unlisted, exclude_flags, total};
 use crate::backup::browse::PointArgs;
 use crate::client::{AdminClient, ClientError};
-use crate::output::escape::escape_key;
+use crate::output::escape::escape_for_terminal;
 
 const AFTER_HELP: &str = "\
 With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
@@ -22,7 +24,7 @@ from the backups. Without either, undoes the latest deletion of 100 or more keys
 
 Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless
 --yes is given. A key that changes after the preview is never overwritten, and keys with a lease
-are left alone. Only --prune deletes keys.";
+are left alone. Only --prune and --undo delete keys.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
@@ -40,8 +42,12 @@ pub(crate) struct RestoreArgs {
     /// Roll back completely: also overwrite, and delete the keys that did not exist then
     #[arg(long)]
     prune: bool,
-    /// Restore this key although it changes constantly; may be repeated
-    #[arg(long, value_name = "KEY")]
+    /// Undo one entry of `kvorum keys changes KEY`, such as 12-15, and touch only its keys
+    #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, requires = "prefix")]
+    #[arg(conflicts_with_all = ["at", "revision", "timeline", "prune"])]
+    undo: Option<(i64, i64)>,
+    /// Has no effect, because no key is left out unless --exclude names it
+    #[arg(long, value_name = "KEY", hide = true)]
     include: Vec<OsString>,
     #[command(flatten)]
     plan: PlanArgs,
@@ -67,7 +73,9 @@ impl RestoreArgs {
 
         // The backup stays open until the end.
         let view;
-        let (revision, source) = if let Some(revision) = self.revision_in_history(&client)? {
+        let (revision, source) = if let Some((first, _)) = self.undo {
+            (first - 1, KeySource::Revision(first - 1))
+        } else if let Some(revision) = self.revision_in_history(&client)? {
             (revision, KeySource::Revision(revision))
         } else {
             view = self.point.open(&client)?;
@@ -77,43 +85,31 @@ impl RestoreArgs {
             key: ByteString::new(self.key.as_bytes()),
             is_prefix: self.prefix,
             source,
-            overwrite: self.overwrite || self.prune,
+            overwrite: self.overwrite || self.deletes(),
+            except: self.plan.excluded(),
+            undo_until: self.undo.map(|(_, last)| last),
             prune: self.prune,
         };
 
         let plan = client.call(endpoints::PlanKeys, &request)?;
         ensure!(
-            plan.differing() + plan.unchanged + plan.leased > 0,
+            plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0,
             "{} does not exist at revision {revision}\nIf it was deleted, choose an earlier time or revision, which \
              `kvorum keys changes` or `kvorum backup browse` shows.",
-            escape_key(self.key.as_bytes())
+            escaped(self.key.as_bytes())
         );
-        let is_script = self.plan.is_plain_script() && !self.prune && self.include.is_empty();
-        let preview = if is_script {
-            self.plan.preview_with(plan, &[], |plan, excluded| {
-                Ok(describe_for_script(
-                    plan,
-                    excluded,
-                    revision,
-                    self.overwrite,
-                ))
-            })?
-        } else {
-            if !self.plan.json.is_set {
-                crate::print(&format!("From revision {revision}:\n"));
-            }
-            self.plan.preview(plan, &self.include)?
-        };
+        let is_script = self.plan.is_plain_script() && !self.deletes() && self.include.is_empty();
+        self.show_preview(&client, &plan, revision, is_script)?;
 
         let mut report = RestoreReport {
             revision,
             created: 0,
             overwritten: 0,
             deleted: 0,
-            preview: &preview.plan,
+            preview: &plan,
         };
-        if preview.total == 0 || self.plan.dry_run {
-            let advice = match (preview.total, preview.plan.keep) {
+        if total(&plan) == 0 || self.plan.dry_run {
+            let advice = match (total(&plan), plan.keep) {
                 (0, 0) => {
                     "Nothing to restore. To go back to an earlier state, use --at or --revision.\n"
                 }
@@ -125,25 +121,76 @@ impl RestoreArgs {
 
         self.plan.confirm("Restore these keys?", "restored")?;
         // A relative time would select another revision when the command is repeated.
-        let change = preview.apply(&client, request).map_err(|error| {
-            anyhow::anyhow!(
-                "{error:#}\nTo try again, repeat the command with --revision {revision}."
-            )
-        })?;
-
+        let again = match self.undo {
+            Some(_) => String::new(),
+            None => format!("\nTo try again, repeat the command with --revision {revision}."),
+        };
+        let change = apply(&client, request, &plan).map_err(|error| anyhow!("{error:#}{again}"))?;
         (report.created, report.overwritten) = (change.created, change.replaced);
         report.deleted = change.deleted;
-        let before = preview.plan.expected_revision;
+
         self.plan.json.render(&report, |_| {
-            let undo = format!("To undo this, use --revision {before} --prune.\n");
-            let advice = if is_script { "" } else { &undo };
+            let advice = if is_script {
+                String::new()
+            } else {
+                self.undo_advice(plan.expected_revision)
+            };
             format!("Restored: {}.\n{advice}", counts(&change))
         })
     }
 
+    const fn deletes(&self) -> bool {
+        self.prune || self.undo.is_some()
+    }
+
+    /// Prints where the keys come from, and the plan.
+    fn show_preview(
+        &self,
+        client: &AdminClient,
+        plan: &KeyPlan,
+        revision: i64,
+        is_script: bool,
+    ) -> Result<()> {
+        if self.plan.json.is_set {
+            return self.plan.preview(plan);
+        }
+
+        let source = plan
+            .source
+            .as_ref()
+            .map(|past| past.describe(format::moment));
+        let source = source.unwrap_or_else(|| format!("revision {revision}"));
+        if is_script {
+            eprintln!("Source: {source}");
+            crate::print(&describe_for_script(plan, revision, self.overwrite));
+            return Ok(());
+        }
+
+        if let Some((_, last)) = self.undo {
+            let detail = entry(client, self.key.as_bytes(), last)?;
+            let author = escape_for_terminal(&detail.entry.author.to_string());
+            crate::print(&format!("Undoing only the changes of {author}.\n"));
+            if let Some(outside) = detail.describe_outside() {
+                crate::print(&format!("Not undone: {outside}.\n"));
+            }
+        }
+        crate::print(&format!("From {source}:\n"));
+        self.plan.preview(plan)
+    }
+
+    /// Says how to get back to revision `before`, if that takes no wider request than this one.
+    fn undo_advice(&self, before: i64) -> String {
+        if self.prune && self.point.timeline.is_none() {
+            let excluded = exclude_flags(&self.plan.excluded());
+            format!("To undo this, use --revision {before} --prune{excluded}\n")
+        } else {
+            "To undo this, find it with `kvorum keys changes`.\n".to_owned()
+        }
+    }
+
     /// Selects the revision before the latest large deletion, unless the user has chosen a point.
     fn choose_default_point(&mut self, client: &AdminClient) -> Result<()> {
-        if self.point.at.is_some() || self.point.revision.is_some() {
+        if self.point.at.is_some() || self.point.revision.is_some() || self.undo.is_some() {
             return Ok(());
         }
         ensure!(!self.prune, "--prune requires --at or --revision");
@@ -191,28 +238,31 @@ impl RestoreArgs {
         let backups = client.get(endpoints::GetBackupOverview)?;
         ensure!(
             backups.setting(BACKUP_TARGET).is_some(),
-            "there are no backups, so only the history can be used: {reason}"
+            "{reason}\nOnly the history can be used, because there are no backups."
         );
         Ok(None)
     }
 }
 
+/// Parses the column REVISIONS of `kvorum keys changes`.
+fn parse_revisions(text: &str) -> Result<(i64, i64), &'static str> {
+    let (first, last) = text.split_once('-').unwrap_or((text, text));
+    let range = first.parse().ok().zip(last.parse().ok());
+    range
+        .filter(|(first, last)| (2..=*last).contains(first))
+        .ok_or("expected the revisions of an entry, such as 12 or 12-15")
+}
+
 /// Lists the keys of a plan without their values, in the form that scripts know from 0.1.0.
-fn describe_for_script(
-    plan: &KeyPlan,
-    excluded: &[ByteString],
-    revision: i64,
-    is_overwriting: bool,
-) -> String {
+fn describe_for_script(plan: &KeyPlan, revision: i64, is_overwriting: bool) -> String {
     let line = |key: &PlannedKey| {
         let action = match key.action {
-            _ if excluded.contains(&key.diff.key) => "Keep current",
             PlanAction::Create => "Create",
             PlanAction::Overwrite => "Overwrite",
             PlanAction::Delete => "Delete",
             PlanAction::Keep => "Keep current",
         };
-        format!("{action:<13}  {}\n", escape_key(&key.diff.key.bytes()))
+        format!("{action:<13}  {}\n", escaped(&key.diff.key.bytes()))
     };
     let keys = plan.keys.iter().map(line).collect::<String>() + &describe_unlisted(plan);
 

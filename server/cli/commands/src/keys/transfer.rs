@@ -8,15 +8,15 @@ use std::path::PathBuf;
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
+use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{ExportQuery, FileFormat, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
-use super::plan::{PlanArgs, check_ended, show_progress};
+use super::plan::{PlanArgs, check_ended, check_skipped, show_progress};
 use crate::backup::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
-use crate::output::escape::escape_key;
 use crate::output::progress::Progress;
 
 /// End of an export that has failed. It is no valid line, so an import rejects the file.
@@ -100,6 +100,7 @@ impl ImportArgs {
                 .as_ref()
                 .map(|prefix| base64::encode_url(prefix.as_bytes())),
             prune: self.prune,
+            except64: ImportQuery::list(&self.plan.excluded()),
             ..ImportQuery::default()
         };
 
@@ -108,15 +109,11 @@ impl ImportArgs {
         let compared = send(&client, &query, &file).context("nothing was imported")?;
         drop(progress);
 
-        // A member of 0.1.0 returns no plan, and rejects --prune and --exclude.
         let is_previewed = self.prune || !self.plan.is_plain_script();
-        let (total, overwritten) = match compared.plan.clone().filter(|_| is_previewed) {
-            Some(plan) => {
-                let preview = self.plan.preview(plan, &[])?;
-                (preview.total, preview.overwritten())
-            }
-            None => (compared.created + compared.replaced, compared.replaced),
-        };
+        if let Some(plan) = compared.plan.as_ref().filter(|_| is_previewed) {
+            self.plan.preview(plan)?;
+        }
+        let (total, overwritten) = (compared.written(), compared.replaced);
         if self.plan.dry_run {
             return self
                 .plan
@@ -133,14 +130,16 @@ impl ImportArgs {
             self.plan.confirm("Import these changes?", "imported")?;
         }
 
-        let query = query.applying(compared.revision, &self.plan.excluded());
+        let query = query.applying(compared.revision, &[]);
         let change = send_with_progress(&client, &query, &file, total);
         let change = change.context("the import is not complete; it can be repeated")?;
+        check_skipped(&change, compared.skipped)?;
+
         self.plan.json.render(&change, |change| {
             let skipped = change
                 .keys
                 .iter()
-                .map(|key| format!("skipped: {}\n", escape_key(&key.bytes())));
+                .map(|key| format!("skipped: {}\n", escaped(&key.bytes())));
             summary("Imported", change) + &skipped.collect::<Vec<_>>().concat()
         })
     }

@@ -1,6 +1,6 @@
 //! Escapes untrusted names, which could otherwise clear the screen or forge lines of output.
 
-use kvorum_pki::is_terminal_control;
+use kvorum_pki::{is_terminal_control, shell_quote};
 
 /// Escapes all characters of a name that control a terminal or the text direction.
 pub(crate) fn escape_for_terminal(name: &str) -> String {
@@ -15,9 +15,9 @@ pub(crate) fn escape_for_terminal(name: &str) -> String {
     escaped
 }
 
-/// Like [`escape_for_terminal`], for a key or value that may not be text.
-pub(crate) fn escape_key(key: &[u8]) -> String {
-    std::str::from_utf8(key).map_or_else(|_| key.escape_ascii().to_string(), escape_for_terminal)
+/// Quotes a key for a command that the user can copy.
+pub(crate) fn shell_key(key: &[u8]) -> String {
+    std::str::from_utf8(key).map_or_else(|_| format!("$'{}'", key.escape_ascii()), shell_quote)
 }
 
 /// Like [`escape_for_terminal`], but keeps line breaks and tabs.

@@ -1,5 +1,6 @@
 //! `kvorum top --clients`: the busiest clients and prefixes of the last minute.
 
+use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::{TrafficEntry, TrafficReport, format};
 
 use crate::output::escape::escape_for_terminal;
@@ -76,7 +77,7 @@ fn prefix(entry: &TrafficEntry) -> String {
         return "-".to_owned();
     };
 
-    let text = escape_for_terminal(&String::from_utf8_lossy(&prefix.bytes()));
+    let text = escaped(&prefix.bytes());
     match text.char_indices().nth(PREFIX_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &text[..end]),
         None => text,

@@ -18,6 +18,8 @@ pub struct Endpoint {
     pub key: Option<PathBuf>,
     /// Data directory of the member at `address`, if it runs on this host. Its Unix socket is tried first.
     pub data_dir: Option<PathBuf>,
+    /// Never connect to `address`, because nothing would prove that the server there is the member of `data_dir`.
+    pub is_socket_only: bool,
     /// Skip verification of the member's certificate.
     pub skip_verification: bool,
     pub dial_timeout: Duration,

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::ChangeAuthor;
+use super::display::{self, escaped};
 use crate::ByteString;
 
 /// Longest pause between two changes of one [`ChangeEntry`], in milliseconds.
@@ -16,7 +17,7 @@ pub struct ChangeList {
     pub revision: i64,
     /// Entries, newest first. There may be fewer than requested, even none, although `next` is set.
     pub entries: Vec<ChangeEntry>,
-    /// Up to 20 of the keys that change constantly. Their changes are in no entry.
+    /// Up to 200 of the keys that are written constantly, and whose changes are not all in the entries.
     pub constant_keys: Vec<ConstantKey>,
     /// Number of such keys that were found.
     pub constant_count: u64,
@@ -24,6 +25,32 @@ pub struct ChangeList {
     pub next: Option<i64>,
     /// Time at which the store's history begins, in Unix milliseconds; `None` if it is unknown.
     pub history_start_unix_ms: Option<u64>,
+}
+
+impl ChangeList {
+    /// Appends the next page.
+    pub fn append(&mut self, older: Self) {
+        append_entries(&mut self.entries, older.entries);
+        self.next = older.next;
+
+        for row in older.constant_keys {
+            match self
+                .constant_keys
+                .iter_mut()
+                .find(|known| known.key == row.key)
+            {
+                Some(known) => {
+                    known.unexamined_until = known.unexamined_until.or(row.unexamined_until);
+                    known.is_rewritten &= row.is_rewritten;
+                }
+                None => self.constant_keys.push(row),
+            }
+        }
+        self.constant_count = self
+            .constant_count
+            .max(older.constant_count)
+            .max(self.constant_keys.len() as u64);
+    }
 }
 
 /// Changes that one user made in quick succession. The revisions of different users' entries can overlap.
@@ -129,24 +156,45 @@ pub fn common_folder<'a>(a: &'a [u8], b: &[u8]) -> &'a [u8] {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ConstantKey {
-    /// The key, cut off after 512 bytes.
+    /// The key.
     pub key: ByteString,
     /// Average time between its latest changes, in milliseconds.
     pub interval_ms: u64,
     /// False if it has stopped changing.
     pub is_ongoing: bool,
-    /// Who made the latest change.
+    /// Who usually writes it.
     pub author: ChangeAuthor,
+    /// If set, its changes up to this revision were not examined, so the page may lack any of them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unexamined_until: Option<i64>,
+    /// True if it is usually written with the same value. Its other changes are then in the entries.
+    #[serde(default)]
+    pub is_rewritten: bool,
 }
 
 impl ConstantKey {
+    /// Says which of its changes only the key's history has.
+    #[must_use]
+    pub fn describe_omitted(&self) -> String {
+        let folded = (!self.is_rewritten).then(|| "its regular updates are not listed".to_owned());
+        let unexamined = self
+            .unexamined_until
+            .map(|revision| format!("its changes up to revision {revision} were not examined"));
+        folded
+            .into_iter()
+            .chain(unexamined)
+            .collect::<Vec<_>>()
+            .join(", and ")
+    }
+
     /// Describes the rate, such as `changes every 25 s`.
     #[must_use]
     pub fn describe_rate(&self) -> String {
-        let verb = if self.is_ongoing {
-            "changes"
-        } else {
-            "changed"
+        let verb = match (self.is_rewritten, self.is_ongoing) {
+            (true, true) => "is rewritten",
+            (true, false) => "was rewritten",
+            (false, true) => "changes",
+            (false, false) => "changed",
         };
         match self.interval_ms {
             ..750 => format!("{verb} more than once a second"),
@@ -166,6 +214,53 @@ pub struct ChangeDetail {
     pub entry: ChangeEntry,
     /// Its first 50 keys, in key order.
     pub diffs: Vec<KeyDiff>,
+    /// Set if the entry's transactions also wrote outside the prefix.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub outside: Option<OutsideWrites>,
+}
+
+impl ChangeDetail {
+    /// Says that the entry's transactions also wrote outside the prefix, if they did.
+    #[must_use]
+    pub fn describe_outside(&self) -> Option<String> {
+        let keys = self.outside.as_ref()?.keys.iter();
+        let names: Vec<_> = keys.map(|key| escaped(&key.bytes())).collect();
+        let which = if names.is_empty() {
+            "which you may not read".to_owned()
+        } else {
+            format!("such as {}", names.join(", "))
+        };
+        Some(format!(
+            "the same transactions also changed keys outside this folder, {which}"
+        ))
+    }
+
+    /// Returns the reason why the entry cannot be undone within its prefix, and what to do instead.
+    #[must_use]
+    pub fn undo_obstacle(&self) -> Option<String> {
+        let entry = &self.entry;
+        if entry.is_partial {
+            return Some("these changes are too many to undo as one entry; roll the folder back to a time or a revision".to_owned());
+        }
+
+        // After a rename, the added keys are the only ones that have the values.
+        let may_lose_values = entry.added == entry.key_count()
+            || entry.added > 0 && self.outside.as_ref()?.has_deletions;
+        let outside = self.describe_outside().filter(|_| may_lose_values)?;
+        Some(format!(
+            "{outside}, so undoing only this part could lose values; undo it in a folder that contains all of them"
+        ))
+    }
+}
+
+/// What the transactions of an entry wrote outside the requested prefix.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct OutsideWrites {
+    /// Up to three of those keys that the user may read.
+    pub keys: Vec<ByteString>,
+    /// True if they deleted keys there, as a rename does.
+    pub has_deletions: bool,
 }
 
 /// Two versions of a key.
@@ -183,6 +278,67 @@ pub struct KeyDiff {
     /// For a Kubernetes object, the fields that differ, or its kind and name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub decoded: Option<String>,
+    /// If both values exist and one is cut off, the parts in which the whole values differ. Empty if they are equal.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub hunks: Option<Vec<Hunk>>,
+    /// True if the values have more differences than `hunks` shows.
+    #[serde(default)]
+    pub is_shortened: bool,
+}
+
+impl KeyDiff {
+    /// Describes the versions in one line, such as `timeout_s: 4 → 45` with that `arrow`.
+    #[must_use]
+    pub fn describe(&self, arrow: &str) -> String {
+        if self.is_masked {
+            return "(masked)".to_owned();
+        }
+        if let Some(decoded) = &self.decoded {
+            return escaped(decoded.as_bytes());
+        }
+
+        match (&self.before, &self.after, self.hunks.as_deref()) {
+            (_, _, Some([])) => display::SAME_VALUE.to_owned(),
+            (_, _, Some([first, rest @ ..])) => {
+                let text = display::difference_from(
+                    first.line,
+                    &first.before.bytes(),
+                    &first.after.bytes(),
+                    arrow,
+                );
+                if rest.is_empty() && !self.is_shortened {
+                    text
+                } else {
+                    text + ", and more"
+                }
+            }
+            // A member of 0.2.0 sends no hunks.
+            (Some(before), Some(after), None)
+                if before.start == after.start && (before.is_cut() || after.is_cut()) =>
+            {
+                "(too large for this member to compare)".to_owned()
+            }
+            (Some(before), Some(after), None) => {
+                display::difference(&before.start.bytes(), &after.start.bytes(), arrow)
+            }
+            (Some(only), None, None) | (None, Some(only), None) => {
+                display::excerpt(&only.start.bytes())
+            }
+            (None, None, None) => String::new(),
+        }
+    }
+}
+
+/// A part in which two values differ, with some of the unchanged text around it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Hunk {
+    /// Number of its first line in the earlier value, starting at 1.
+    pub line: u64,
+    /// The part of the earlier value.
+    pub before: ByteString,
+    /// The part of the later value.
+    pub after: ByteString,
 }
 
 /// Start of a value.
@@ -196,6 +352,14 @@ pub struct ValuePreview {
     /// The full value as YAML, if it is a Kubernetes object of moderate size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub yaml: Option<String>,
+}
+
+impl ValuePreview {
+    /// Returns `true` if `start` is not the whole value.
+    #[must_use]
+    pub fn is_cut(&self) -> bool {
+        self.bytes > self.start.bytes().len() as u64
+    }
 }
 
 /// Whether keys under a prefix have changed.

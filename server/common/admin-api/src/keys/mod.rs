@@ -1,6 +1,7 @@
 //! Responses of the key browser: listings, single keys and their history.
 
 pub mod changes;
+pub mod display;
 pub(crate) mod mask;
 pub mod plan;
 
@@ -207,6 +208,9 @@ pub struct KeyVersion {
     pub author: ChangeAuthor,
     /// Type of the change.
     pub change: ChangeKind,
+    /// For an update of an unmasked key, its first difference from the previous value, in one line for a person.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub difference: Option<String>,
 }
 
 /// Origin of a change.

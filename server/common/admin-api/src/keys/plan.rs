@@ -42,6 +42,14 @@ pub struct PlanRequest {
     /// True to also delete the keys that the source lacks. Not with an empty prefix, a copy or a rename.
     #[serde(default)]
     pub prune: bool,
+    /// Keys to leave out. A name that ends with a slash covers that folder, and one that matches no key is an error. Members
+    /// of 0.2.0 reject this field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub except: Vec<ByteString>,
+    /// Undoes one entry of the changes: this is its `last_revision`, and the source is the revision before its first. Only
+    /// the entry's keys are written or deleted. Members of 0.2.0 reject this field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub undo_until: Option<i64>,
 }
 
 /// Request to apply a plan.
@@ -54,7 +62,7 @@ pub struct ApplyPlanRequest {
     /// `expected_revision` of the plan. No key that changed after it is written.
     #[cfg_attr(feature = "openapi", schema(minimum = 1))]
     pub expected_revision: i64,
-    /// Keys to leave out, usually including those that have an `obstacle`.
+    /// Keys of the plan to leave out, by their exact names.
     #[serde(default)]
     pub exclude: Vec<ByteString>,
 }
@@ -79,21 +87,10 @@ pub enum PlanAction {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Obstacle {
-    /// The key changes constantly, so it would probably change again before the plan is applied.
+    /// Sent only by members of 0.2.0. Ignore it: how often a key changes is no reason to leave it out.
     ChangesConstantly,
     /// The user may not write it.
     PermissionDenied,
-}
-
-impl Obstacle {
-    /// Returns the name for display.
-    #[must_use]
-    pub const fn label(self) -> &'static str {
-        match self {
-            Self::ChangesConstantly => "changes constantly",
-            Self::PermissionDenied => "no write permission",
-        }
-    }
 }
 
 /// Size of a transaction.
@@ -157,6 +154,42 @@ pub struct KeyPlan {
     pub limit: TxnSize,
     /// True if kube-apiserver owns some of the keys to write.
     pub has_kubernetes: bool,
+    /// Number of keys that `except` leaves out.
+    #[serde(default)]
+    pub excluded: u64,
+    /// For a rollback, the state that it restores.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub source: Option<PastState>,
+}
+
+/// An earlier state of the store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct PastState {
+    /// Its revision.
+    pub revision: i64,
+    /// Time at which that revision was written, in Unix milliseconds; `None` if it is unknown.
+    pub unix_ms: Option<u64>,
+    /// Its timeline in the backups; `None` for the store's history.
+    pub timeline: Option<String>,
+}
+
+impl PastState {
+    /// Names the state, such as `revision 3 of the history, written 14:05`. `moment` formats Unix milliseconds.
+    pub fn describe(&self, moment: impl Fn(i64) -> String) -> String {
+        let source = match &self.timeline {
+            Some(timeline) => format!("the backups (timeline {timeline})"),
+            None => "the history".to_owned(),
+        };
+        let time = self
+            .unix_ms
+            .map(|unix_ms| format!(", written {}", moment(unix_ms.cast_signed())));
+        format!(
+            "revision {} of {source}{}",
+            self.revision,
+            time.unwrap_or_default()
+        )
+    }
 }
 
 /// Key in a [`KeyPlan`].
@@ -173,6 +206,14 @@ pub struct PlannedKey {
     pub last_change: Option<LastChange>,
     /// Size of its writes.
     pub size: TxnSize,
+}
+
+impl PlannedKey {
+    /// Returns `true` if the user may not write the key.
+    #[must_use]
+    pub fn is_denied(&self) -> bool {
+        self.obstacle == Some(Obstacle::PermissionDenied)
+    }
 }
 
 /// Latest change of a key.
@@ -204,7 +245,7 @@ impl PlanSelection {
             "One transaction. If one of these keys changes first, nothing is written."
         } else {
             "Too large for one transaction, so clients will see intermediate states. A key that changes first is \
-             skipped. If interrupted, it can be repeated."
+             skipped, which is an error. If interrupted, it can be repeated."
         }
     }
 }
@@ -216,11 +257,12 @@ impl KeyPlan {
         self.create + self.overwrite + self.delete + self.keep
     }
 
-    /// Returns the keys that have an obstacle.
-    #[must_use]
-    pub fn default_exclusions(&self) -> Vec<ByteString> {
-        let hindered = self.keys.iter().filter(|key| key.obstacle.is_some());
-        hindered.map(|key| key.diff.key.clone()).collect()
+    /// Returns the keys that the user may not write.
+    pub fn denied(&self) -> impl Iterator<Item = &ByteString> {
+        self.keys
+            .iter()
+            .filter(|key| key.is_denied())
+            .map(|key| &key.diff.key)
     }
 
     /// Returns what remains without the `excluded` ones of the listed keys.
@@ -245,6 +287,7 @@ impl KeyPlan {
     pub fn describe_untouched(&self) -> String {
         let counts = [
             (self.unchanged, "unchanged"),
+            (self.excluded, "excluded"),
             (self.leased, "with a lease left alone"),
         ];
         let counts = counts.iter().filter(|(keys, _)| *keys > 0);

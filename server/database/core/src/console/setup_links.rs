@@ -15,6 +15,11 @@ const LINKS_MAX: usize = 16;
 const LIFETIME_MAX_MS: i64 = 24 * 60 * 60 * 1000;
 
 impl ConsoleStore {
+    /// Returns all links, including expired ones.
+    pub fn links(&self) -> impl Iterator<Item = &SetupLink> {
+        self.links.values().map(|link| &**link)
+    }
+
     /// Returns the link with this code digest, if it can be used now.
     pub fn link(
         &self,

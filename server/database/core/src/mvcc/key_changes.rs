@@ -14,11 +14,11 @@ impl MvccStore {
         last_change(self.index.get(key)?, at)
     }
 
-    /// Returns the retained change of `key` that precedes its latest one by `distance` changes.
+    /// Returns the retained change of `key` that precedes its latest one up to revision `at` by `distance` changes.
     #[must_use]
-    pub fn earlier_change(&self, key: &[u8], distance: usize) -> Option<i64> {
+    pub fn earlier_change(&self, key: &[u8], at: i64, distance: usize) -> Option<i64> {
         let index = self.index.get(key)?;
-        let position = index.change_count().checked_sub(distance + 1)?;
+        let position = changes_until(index, at).checked_sub(distance + 1)?;
         Some(index.change_revision(position).main)
     }
 
@@ -48,6 +48,12 @@ fn last_change(index: &KeyIndex, at: i64) -> Option<i64> {
         return Some(latest);
     }
 
+    let position = changes_until(index, at).checked_sub(1)?;
+    Some(index.change_revision(position).main)
+}
+
+/// Returns the number of retained changes up to revision `at`.
+fn changes_until(index: &KeyIndex, at: i64) -> usize {
     // The changes before `low` are up to `at`, and those from `high` on are later.
     let (mut low, mut high) = (0, index.change_count());
     while low < high {
@@ -58,5 +64,5 @@ fn last_change(index: &KeyIndex, at: i64) -> Option<i64> {
             high = middle;
         }
     }
-    Some(index.change_revision(low.checked_sub(1)?).main)
+    low
 }

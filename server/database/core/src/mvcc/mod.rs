@@ -28,6 +28,7 @@ pub mod response;
 pub mod stamp;
 mod state_digest;
 pub mod store;
+pub mod time_search;
 pub mod txn;
 pub mod validate;
 pub mod version_sample;

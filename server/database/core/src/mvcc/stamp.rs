@@ -39,16 +39,22 @@ pub fn decode(stamp: &[u8]) -> Option<ChangeStamp> {
         .filter(|_| !stamp.is_empty())
 }
 
-/// Returns the last of the revisions `first..=last` that was written at or before `unix_ms`, or `first - 1` if all are
+/// Returns the time in an encoded stamp, in Unix milliseconds, if it has one.
+#[must_use]
+pub fn unix_ms(stamp: &[u8]) -> Option<i64> {
+    Some(decode(stamp)?.unix_ms).filter(|unix_ms| *unix_ms > 0)
+}
+
+/// Estimates the last of the revisions `first..=last` that was written at or before `unix_ms`, or `first - 1` if all are
 /// later. `time_of` returns the time of a revision; one without a time counts as earlier.
 ///
 /// Times increase with the revision, except where a clock was wrong. A binary search that probed such a revision would
 /// continue in the wrong half, so each round reads evenly spaced revisions and continues in the gap that contradicts
-/// the fewest of them.
+/// the fewest of them. That suffices to offer a compaction; a rollback needs [`TimeSearch`](super::time_search::TimeSearch).
 ///
 /// # Errors
 /// Returns the errors of `time_of`.
-pub fn revision_at_time<E>(
+pub fn estimate_revision_at<E>(
     (first, last): (i64, i64),
     unix_ms: i64,
     mut time_of: impl FnMut(i64) -> Result<Option<i64>, E>,
@@ -83,7 +89,7 @@ mod tests {
 
     fn search(last: i64, unix_ms: i64, time_of: impl Fn(i64) -> i64) -> i64 {
         let time_of = |revision| Ok::<_, Infallible>(Some(time_of(revision)));
-        let Ok(found) = revision_at_time((2, last), unix_ms, time_of);
+        let Ok(found) = estimate_revision_at((2, last), unix_ms, time_of);
         found
     }
 

@@ -155,6 +155,12 @@ impl MvccStore {
         index_bytes(self.index.len(), self.key_bytes, self.size.count())
     }
 
+    /// Estimates how much a put of a new key adds to [`Self::index_bytes`]. One of an existing key adds less.
+    #[must_use]
+    pub fn index_cost(key: &[u8]) -> usize {
+        index_bytes(1, key.len(), 1)
+    }
+
     /// Returns the last applied entry.
     #[must_use]
     pub fn applied(&self) -> (Index, Term) {

@@ -83,6 +83,10 @@ impl Admission {
         self.epoch
     }
 
+    pub(crate) fn requester(&self) -> Option<Requester> {
+        Some(self.admitted.as_ref()?.requester.clone())
+    }
+
     /// Checks the credentials before a proposal. Returns them if the state machine can check them too.
     pub(crate) async fn authorize(
         &self,

@@ -13,3 +13,4 @@ pub(crate) mod reads;
 pub(crate) mod store_reader;
 pub(crate) mod watch_list;
 pub(crate) mod watch_stream;
+pub(crate) mod write_room;

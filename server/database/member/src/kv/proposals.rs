@@ -9,6 +9,7 @@ use kvorum_core::mvcc::{MvccStore, txn, validate, write_cost};
 use kvorum_core::{Error, LeaseId, alarm};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::Command;
+use kvorum_proto::kvorumpb::Requester;
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_telemetry::ClientOrigin;
 use pb::alarm_request::AlarmAction;
@@ -34,6 +35,23 @@ macro_rules! expect_response {
             _ => mismatched_response(),
         }
     };
+}
+
+fn new_command(
+    caller: &AuthInfo,
+    op: Op,
+    access_epoch: u64,
+    requester: Option<Requester>,
+) -> Command {
+    Command {
+        request_id: 0,
+        proposal_id: None,
+        access_epoch,
+        requester: requester.map(Box::new),
+        // Included even while authentication is disabled, because it may be enabled before this command is applied.
+        caller: caller.to_wire(),
+        op: Some(op),
+    }
 }
 
 impl MemberHandle {
@@ -447,21 +465,26 @@ impl MemberHandle {
             .map(drop)
     }
 
+    /// Returns `true` unless [`Self::txn`] would reject a transaction for its size in bytes.
+    #[must_use]
+    pub fn fits_request(&self, caller: &AuthInfo, request: pb::TxnRequest) -> bool {
+        let admission = Admission::current();
+        let command = new_command(
+            caller,
+            Op::Txn(request),
+            admission.epoch(),
+            admission.requester(),
+        );
+        command.encoded_len() <= self.shared.options.max_request_bytes
+    }
+
     /// Proposes a command and waits for its result.
     pub async fn propose(&self, caller: &AuthInfo, op: Op) -> Result<CommandResult, Error> {
         self.reject_anonymous(caller).await?;
         let admission = Admission::for_command(&op);
         let requester = admission.authorize(self).await?;
 
-        let command = Command {
-            request_id: 0,
-            proposal_id: None,
-            access_epoch: admission.epoch(),
-            requester: requester.map(Box::new),
-            // Included even while authentication is disabled, because it may be enabled before this command is applied.
-            caller: caller.to_wire(),
-            op: Some(op),
-        };
+        let command = new_command(caller, op, admission.epoch(), requester);
         if command.encoded_len() > self.shared.options.max_request_bytes {
             return Err(Error::RequestTooLarge);
         }

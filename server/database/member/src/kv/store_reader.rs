@@ -138,8 +138,8 @@ impl<'a> StoreReader<'a> {
         Ok(sizes)
     }
 
-    /// Returns the latest `limit` retained changes of a key, including deletions, newest first. Returns fewer if they
-    /// would take more than a quarter of the memory pool. Also returns `true` if there are older ones.
+    /// Returns the latest `limit` retained changes of a key before a revision, including deletions, newest first. Returns
+    /// fewer if they would take more than a quarter of the memory pool. Also returns `true` if there are older ones.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the key or the state store has failed.
@@ -147,12 +147,14 @@ impl<'a> StoreReader<'a> {
         self,
         caller: &AuthInfo,
         key: &[u8],
+        before: i64,
         limit: usize,
     ) -> Result<(Vec<RetainedChange>, bool), Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
         let bytes_max = self.handle.memory().capacity_bytes() / 4;
-        let versions = StoreHistory(&self.handle.shared.store).versions(key, limit, bytes_max);
+        let versions =
+            StoreHistory(&self.handle.shared.store).versions(key, before, limit, bytes_max);
         let versions = versions.map_err(|error| self.handle.storage_failed(error))?;
         self.handle.finish_read(caller, permit, required)?;
         Ok(versions)

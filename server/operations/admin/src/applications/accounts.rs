@@ -7,7 +7,8 @@ use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::{Application, KeyScope, OtherRole, ROLE_PREFIX};
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
-use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_keys::text::quote;
+use kvorum_member::{Actor, AuthInfo, MemberHandle};
 use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
@@ -16,12 +17,10 @@ use kvorum_proto::kvorumpb::{
     AuthEnable, ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
-use kvorum_trust::MemberCa as _;
 
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::text::quote;
-use crate::users;
+use crate::{removal, users};
 
 const NAME_BYTES_MAX: usize = 63;
 const PREFIX_BYTES_MAX: usize = 256;
@@ -395,7 +394,12 @@ impl Accounts<'_> {
     }
 
     /// Revokes an application's keys and tokens, and deletes its user and role. Can be repeated after a failure.
-    pub(super) async fn delete(&self, name: &str, by: &str) -> Result<(), AdminError> {
+    pub(super) async fn delete(
+        &self,
+        admin: &Admin,
+        actor: &Actor,
+        name: &str,
+    ) -> Result<(), AdminError> {
         let application = self.find(name)?;
         let store = self.member.auth().store();
         if store.is_root(name) {
@@ -406,10 +410,7 @@ impl Accounts<'_> {
         // A user that has only other roles does not belong to the application.
         let user = store.user(name);
         if application.has_user || user.is_none_or(|user| user.roles.is_empty()) {
-            self.member.ca().end_keys_of(name, by).await?;
-            if user.is_some() {
-                self.change(Op::UserDelete(name.to_owned())).await?;
-            }
+            removal::remove(admin, actor, name).await?;
         }
 
         self.change(Op::RoleDelete(role_name(name))).await

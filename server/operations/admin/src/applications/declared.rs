@@ -53,15 +53,6 @@ pub fn check_declared(application: &DeclaredApplication) -> Result<(), AdminErro
     checked.map(drop)
 }
 
-/// Returns where this member's configuration declares an application.
-pub(super) fn source(admin: &Admin, name: &str) -> Option<String> {
-    let declared = admin.process.applications.borrow();
-    let found = declared
-        .iter()
-        .find(|application| application.access.name == name);
-    found.map(|application| application.source.clone())
-}
-
 /// Keeps the users, roles and certificate directories of the declared applications in place, while the member runs.
 ///
 /// Sets `attempted` once the applications of this host can start, or the first attempt to set them up has failed.

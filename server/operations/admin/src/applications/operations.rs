@@ -9,20 +9,19 @@ use kvorum_admin_api::applications::{
     SetupProgress, UpdateAccessRequest,
 };
 use kvorum_admin_api::{ErrorCode, MemberReport};
+use kvorum_keys::text::quote;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 
 use super::accounts::{self, Accounts, describe_access, permissions};
 use super::credentials::{generate_password, issue_certificate};
-use super::declared;
 use super::endpoints::Endpoints;
 use super::snippets::Connection;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
 use crate::queries::MemberQuery;
-use crate::text::quote;
 
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
@@ -35,7 +34,7 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
     for application in &mut applications {
         let own = denials.extract_if(.., |denial| denial.user == application.name);
         application.denials = own.collect();
-        application.declared_in = declared::source(&admin, &application.name);
+        application.declared_in = admin.declaration_of(&application.name);
     }
 
     ApplicationsResponse {
@@ -184,8 +183,8 @@ pub async fn update_access(
         } = request;
         let mut is_read_only = read_only.unwrap_or_default();
         let updated = async {
-            check_not_declared(&admin, &name, "change")?;
-            catch_up(&admin).await?;
+            admin.check_not_declared(&name, "change")?;
+            admin.require_quorum().await?;
 
             let accounts = accounts(&admin, &actor);
             is_read_only = read_only.unwrap_or(accounts.find(&name)?.is_read_only());
@@ -203,18 +202,6 @@ pub async fn update_access(
         updated
     })
     .await
-}
-
-/// Rejects a change that the configuration file would undo.
-fn check_not_declared(admin: &Admin, name: &str, verb: &str) -> Result<(), AdminError> {
-    let Some(source) = declared::source(admin, name) else {
-        return Ok(());
-    };
-
-    let text = format!(
-        "{name} is declared in {source}: first {verb} it there on all hosts, and reload the service"
-    );
-    Err(AdminError::new(ErrorCode::Conflict, text))
 }
 
 /// Issues a new certificate or password.
@@ -243,9 +230,9 @@ pub async fn delete(
 ) -> Result<(), AdminError> {
     run_to_completion(async move {
         let deleted = async {
-            check_not_declared(&admin, &name, "remove")?;
-            catch_up(&admin).await?;
-            accounts(&admin, &actor).delete(&name, &actor.name).await
+            admin.check_not_declared(&name, "remove")?;
+            admin.require_quorum().await?;
+            accounts(&admin, &actor).delete(&admin, &actor, &name).await
         };
         let deleted = deleted.await;
         let attempt = AuditRecord {
@@ -270,23 +257,13 @@ fn accounts<'a>(admin: &'a Admin, actor: &Actor) -> Accounts<'a> {
     }
 }
 
-/// Waits until this member has applied all committed changes, so that nothing is started without a quorum or decided
-/// on stale users and certificates.
-async fn catch_up(admin: &Admin) -> Result<(), AdminError> {
-    let status = admin.member.auth().status().await;
-    status.map(drop).map_err(|error| {
-        let text = format!("{error}: nothing was changed; try again when the cluster has a leader");
-        AdminError::new(ErrorCode::Unavailable, text)
-    })
-}
-
 async fn endpoints(admin: &Admin) -> Result<Endpoints, AdminError> {
     if admin.member.is_self_arbiter() == Some(true) {
         let text = "an arbiter serves no clients: run this on another member";
         return Err(AdminError::new(ErrorCode::Conflict, text));
     }
 
-    catch_up(admin).await?;
+    admin.require_quorum().await?;
     let endpoints = Endpoints::of(&admin.member, admin.process.host.client_tls);
     if endpoints.urls.is_empty() {
         let text =
@@ -318,7 +295,7 @@ async fn grant_access(
     accounts::check_name(name)?;
     let permissions = permissions(&request.keys, request.read_only)?;
 
-    catch_up(admin).await?;
+    admin.require_quorum().await?;
     let accounts = accounts(admin, actor);
     if accounts.exists_with(name, &permissions) {
         return Ok(false);

@@ -8,6 +8,8 @@ use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
     Pressure, format,
 };
+use kvorum_keys::inspect::Inspector;
+use kvorum_keys::text::quote;
 use kvorum_member::{MemberHandle, earlier_files};
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_types::Timestamp;
@@ -19,10 +21,8 @@ use super::error_rate::error_rate;
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
-use crate::inspect::Inspector;
 use crate::process::ProcessInfo;
 use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
-use crate::text::quote;
 
 /// Time without a connection after which a member reports a peer as unreachable.
 const LINK_DOWN_AFTER: Duration = Duration::from_secs(5);

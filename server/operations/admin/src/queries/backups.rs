@@ -7,6 +7,7 @@ use kvorum_backup::{
     BackupError, BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint,
     Site, TargetError, TimelineId, ViewPlan,
 };
+use kvorum_core::mvcc::time_search::UnknownState;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::PreparedUpdate;
 use kvorum_types::Timestamp;
@@ -92,6 +93,8 @@ pub(crate) enum BackupRequestError {
     #[error(transparent)]
     Backup(#[from] BackupError),
     #[error(transparent)]
+    UnknownState(#[from] UnknownState),
+    #[error(transparent)]
     Task(#[from] tokio::task::JoinError),
     #[error("the backups do not contain that point; the last one before it is {0}")]
     NotCovered(kvorum_backup::RestorablePoint),
@@ -173,7 +176,8 @@ fn plan(
     let (plan, revision) = match catalog.plan(timeline, point) {
         Ok(plan) => (plan, None),
         Err(error) => {
-            // No file is written while no key changes, so a time may lie after the last one.
+            // No file is written while no key changes, so a time may lie after the last one. The requesting member checks
+            // that against its history.
             let last = error.fallback().ok_or(error)?;
             match point {
                 RestorePoint::Latest => {}
@@ -186,6 +190,10 @@ fn plan(
             )
         }
     };
+
+    if let RestorePoint::Time(time) = point {
+        catalog.check_time(plan.timeline, time, now)?;
+    }
 
     let plan = ViewPlan::new(catalog, plan);
     Ok(PlannedFiles {

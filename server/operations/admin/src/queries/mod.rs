@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_admin_api::{LogRequest, MemberProcess, MemberReport, MemberResponse, base64};
 use kvorum_core::MemberId;
+use kvorum_keys::inspect::Inspector;
 use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
 use kvorum_member::{AuthInfo, Error, MemberHandle};
 use kvorum_peer::PeerRequestError;
@@ -17,7 +18,6 @@ use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::inspect::Inspector;
 use crate::process::ProcessInfo;
 use crate::process::executable::PROBE_TIMEOUT;
 use crate::queries::backups::BackupRequest;

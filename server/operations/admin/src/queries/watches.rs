@@ -4,9 +4,8 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::{ByteString, ClientOrigin, WatchClient, WatchReport, WatchSummary};
+use kvorum_keys::text::{quote, truncate_utf8};
 use kvorum_member::{ClientWatch, MemberHandle};
-
-use crate::text::{quote, truncate_utf8};
 
 /// Number of watches that are grouped, those furthest behind first. It bounds the time and memory of a report.
 const WATCHES_MAX: usize = 50_000;

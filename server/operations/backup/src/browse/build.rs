@@ -4,15 +4,19 @@ use std::fs::{self, File};
 use std::io::{self, BufWriter, Read, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_core::mvcc::stamp;
+use kvorum_core::mvcc::time_search::{TimeSearch, UnknownState};
 use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, read_snapshot};
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_storage::{ScratchTable, ScratchWriter, StorageError};
+use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use super::{BackedUpVersion, BackupView, SUPERSEDED};
-use crate::catalog::{Catalog, RestorePlan};
+use crate::catalog::{Catalog, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, ChangeLogError, DecryptionKeys, Digest, EncryptionError, Entry,
     EntryKind, decode_snapshot, decrypt,
@@ -26,6 +30,9 @@ const SPACE_CHECK_BYTES: u64 = 16 << 20;
 /// Number of change logs before the snapshot that are searched for deletions.
 const EARLIER_FILES: usize = 100;
 
+/// A change log is dated a little after its last change, because the revision is polled.
+const DATING_DELAY: Duration = Duration::from_secs(5);
+
 /// Error building a view.
 #[derive(Debug, thiserror::Error)]
 pub enum ViewError {
@@ -33,6 +40,8 @@ pub enum ViewError {
     Io(#[from] io::Error),
     #[error(transparent)]
     Snapshot(#[from] StorageError),
+    #[error(transparent)]
+    UnknownState(#[from] UnknownState),
     #[error("{0}: the file is corrupt, or was altered")]
     Altered(String),
     #[error("{file}: {cause}")]
@@ -116,21 +125,25 @@ impl BackupView {
         let snapshot = download_snapshot(dir, plan, keys, source)?;
         let mut values = TempWriter::new(dir)?;
 
-        let (index, revision) = ScratchTable::build(unlinked_file(dir)?, |index| {
+        let (index, (revision, unix_ms)) = ScratchTable::build(unlinked_file(dir)?, |index| {
             let mut writer = ViewWriter {
                 index,
                 values: &mut values,
                 oldest_revision: plan.oldest_revision,
+                unix_ms: None,
             };
             writer.add_earlier(plan, keys, source)?;
             writer.add_snapshot(snapshot, plan, source)?;
-            writer.add_changes(plan, keys, source)
+            let revision = writer.add_changes(plan, keys, source)?;
+            Ok::<_, ViewError>((revision, writer.unix_ms))
         })?;
 
         Ok(Self {
             index,
             values: values.finish()?,
             revision,
+            time: unix_ms.map(Timestamp::from_unix_ms),
+            timeline: plan.files.timeline,
         })
     }
 }
@@ -183,6 +196,8 @@ struct ViewWriter<'a, 'table, 'dir> {
     index: &'a mut ScratchWriter<'table>,
     values: &'a mut TempWriter<'dir>,
     oldest_revision: i64,
+    /// Time of the last applied revision.
+    unix_ms: Option<i64>,
 }
 
 impl ViewWriter<'_, '_, '_> {
@@ -241,8 +256,13 @@ impl ViewWriter<'_, '_, '_> {
                     revision,
                     tombstone,
                     kv,
-                    ..
-                } => self.add(revision.main, tombstone, &kv),
+                    stamp,
+                } => {
+                    if revision.main == plan.files.snapshot.revision {
+                        self.unix_ms = stamp::unix_ms(&stamp);
+                    }
+                    self.add(revision.main, tombstone, &kv)
+                }
                 _ => Ok(()),
             };
             added.map_err(|error| StorageError::io(&name, "index", error))
@@ -257,24 +277,49 @@ impl ViewWriter<'_, '_, '_> {
         keys: &DecryptionKeys,
         source: &mut dyn ViewSource,
     ) -> Result<i64, ViewError> {
-        let mut applied = plan.files.snapshot.revision;
-        let mut files = plan.files.changes.iter();
+        let RestorePlan {
+            point,
+            snapshot,
+            changes,
+            ..
+        } = &plan.files;
+        let mut applied = snapshot.revision;
+        let mut read = snapshot.revision;
 
-        while let Some(file) = files.next() {
-            let log = read_changes(*file, keys, source)?;
-            let end = match files.len() {
-                0 => plan.files.point.end_in(*file, &log),
-                _ => file.end.revision,
-            };
+        // The times of the files say when a member noticed the changes. Their stamps say when they were made.
+        let wanted = match point {
+            RestorePoint::Time(time) => Some(*time),
+            _ => None,
+        };
+        let mut search = wanted.map(|time| TimeSearch::new(time.unix_ms()));
+        let mut includes = |revision, unix_ms| match (&mut search, point) {
+            (Some(search), _) => search.add(revision, unix_ms),
+            (None, RestorePoint::Revision(last)) => revision <= *last,
+            (None, _) => true,
+        };
+        includes(applied, self.unix_ms.or(Some(0)));
 
+        for file in changes {
             // The first change log may overlap the snapshot.
-            for record in log.records {
-                if record.revision.main > applied && record.revision.main <= end {
+            for record in read_changes(*file, keys, source)?.records {
+                let (revision, unix_ms) = (record.revision.main, stamp::unix_ms(&record.stamp));
+                if revision > read && includes(revision, unix_ms) {
                     let kv = KeyValue::decode(record.kv).map_err(io::Error::from)?;
-                    self.add(record.revision.main, record.tombstone, &kv)?;
+                    self.add(revision, record.tombstone, &kv)?;
+                    (applied, self.unix_ms) = (revision, unix_ms);
                 }
             }
-            applied = applied.max(end);
+            read = read.max(file.end.revision);
+        }
+
+        if let Some((search, wanted)) = search.zip(wanted) {
+            let end = changes.last().unwrap_or(snapshot).time;
+            let found = search.finish(end.unix_ms())?;
+
+            // If the last file was dated late, the next one may have more changes from before that time.
+            if found.is_none() || applied == read && end > wanted + DATING_DELAY {
+                return Err(UnknownState(vec![applied]).into());
+            }
         }
         Ok(applied)
     }

@@ -12,7 +12,10 @@ use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
 
 use kvorum_storage::ScratchTable;
+use kvorum_types::Timestamp;
 use prost::Message;
+
+use crate::format::TimelineId;
 
 pub use build::{ViewError, ViewPlan, ViewSource};
 
@@ -31,8 +34,9 @@ pub struct BackedUpVersion {
     /// Size of the value.
     #[prost(uint64, tag = "2")]
     pub bytes: u64,
+    /// Revision of the put.
     #[prost(int64, tag = "3")]
-    mod_revision: i64,
+    pub mod_revision: i64,
     /// Whether a lease was attached.
     #[prost(bool, tag = "4")]
     pub is_leased: bool,
@@ -63,6 +67,8 @@ pub struct BackupView {
     index: ScratchTable,
     values: File,
     revision: i64,
+    time: Option<Timestamp>,
+    timeline: TimelineId,
 }
 
 impl BackupView {
@@ -70,6 +76,18 @@ impl BackupView {
     #[must_use]
     pub const fn revision(&self) -> i64 {
         self.revision
+    }
+
+    /// Returns the time at which that revision was written, if the backup has it.
+    #[must_use]
+    pub const fn time(&self) -> Option<Timestamp> {
+        self.time
+    }
+
+    /// Returns the timeline that the view shows.
+    #[must_use]
+    pub const fn timeline(&self) -> TimelineId {
+        self.timeline
     }
 
     /// Lists up to `limit` folders and keys directly under `prefix`, starting at key `from`. Also returns the first key

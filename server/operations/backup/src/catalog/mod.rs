@@ -237,6 +237,7 @@ impl Catalog {
             folder,
             listed_unix_ms: now.unix_ms(),
             is_last_known: false,
+            timeline: None,
             ranges: ranges.take(LISTED_MAX).collect(),
             snapshot_count: all.len() as u64,
             snapshot_bytes: snapshots.clone().map(|snapshot| snapshot.bytes).sum(),

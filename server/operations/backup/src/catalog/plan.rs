@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Display};
 
+use kvorum_core::mvcc::time_search::{TimeSearch, UnknownState};
 use kvorum_types::Timestamp;
 
 use super::{Catalog, Timeline};
@@ -144,6 +145,26 @@ impl Catalog {
                 (None, None) => PlanError::Empty,
             },
         )
+    }
+
+    /// Checks that no step of a clock concerns a time in a timeline.
+    ///
+    /// # Errors
+    /// Returns the revisions that the time may mean.
+    pub fn check_time(
+        &self,
+        id: TimelineId,
+        time: Timestamp,
+        now: Timestamp,
+    ) -> Result<(), UnknownState> {
+        for timeline in self.timelines().iter().filter(|timeline| timeline.id == id) {
+            let mut search = TimeSearch::new(time.unix_ms());
+            for file in timeline.of_kind(EntryKind::Changes) {
+                search.add(file.end.revision, Some(file.time.unix_ms()));
+            }
+            search.finish(now.unix_ms())?;
+        }
+        Ok(())
     }
 
     /// Returns the last point of the most recent timeline that can be restored.

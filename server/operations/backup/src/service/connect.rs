@@ -318,6 +318,7 @@ impl BackupTask {
         let mut inventory = site
             .catalog
             .inventory(site.folder.to_string(), self.archive.now());
+        inventory.timeline = Some(timeline.writer.timeline_id().to_string());
         timeline.snapshot_times = timeline.writer.snapshot_times();
         self.status
             .set_files(Some(site.folder.clone()), inventory.clone());
@@ -327,6 +328,7 @@ impl BackupTask {
         self.replicate_outline().await;
 
         inventory.is_last_known = true;
+        inventory.timeline = None;
         inventory.ranges.truncate(RECORDED_MAX);
         inventory.snapshots.truncate(RECORDED_MAX);
         let value = serde_json::to_vec(&inventory).expect("plain data");

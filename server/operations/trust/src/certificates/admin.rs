@@ -161,12 +161,24 @@ impl CaHandle<'_> {
     /// after a failure. Does nothing in a cluster without a CA.
     pub async fn end_keys_of(self, user: &str, by: &str) -> Result<(), CaRequestError> {
         let ca_state = self.latest_state().await?;
-        if !ca_state.is_initialized() {
+        // etcd's API can create a user whose name fits into no certificate.
+        if !ca_state.is_initialized() || kvorum_pki::check_subject_name(user).is_err() {
             return Ok(());
         }
 
-        let changes = ca_state.ending_keys_of(user, by, self.handle.feature_level().level);
-        Ok(self.propose_all(changes).await?)
+        // Until a key is revoked, its holder can obtain another one.
+        loop {
+            let changes = self
+                .state()
+                .ending_keys_of(user, by, self.handle.feature_level().level);
+            let has_keys = changes
+                .iter()
+                .any(|change| matches!(change, Op::Revoke(_) | Op::TokenRevoke(_)));
+            self.propose_all(changes).await?;
+            if !has_keys {
+                return Ok(());
+            }
+        }
     }
 
     async fn create_join_token(

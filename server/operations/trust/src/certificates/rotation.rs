@@ -41,8 +41,11 @@ impl CaHandle<'_> {
 
 /// Timestamps a CA operation.
 pub(crate) fn at(now: Timestamp, op: Op) -> CaOp {
+    // A cutoff covers the certificates from before its second, and one may have been issued earlier in this second.
+    let rounding_s = i64::from(matches!(op, Op::UserCutoff(_)));
+
     CaOp {
-        now_unix_s: now.unix_s(),
+        now_unix_s: now.unix_s() + rounding_s,
         op: Some(op),
     }
 }

@@ -44,7 +44,8 @@ use crate::{CaOptions, CertificateLifetimes, ClientCertAuthenticator, create_ca}
 const LIFETIME_S: i64 = 90 * 24 * 3600;
 /// The application that every box declares.
 const DECLARED: &str = "shop";
-const USERS: [&str; 2] = [DECLARED, "web"];
+const USERS: [&str; 3] = [DECLARED, "web", ADMINISTRATOR];
+const ADMINISTRATOR: &str = "bob";
 const BY: &str = "ada";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -375,11 +376,16 @@ impl History {
 /// The commands. Each returns `None` if it does not apply.
 impl History {
     fn holder_order(user: &str, csr_der: Bytes, renews: Bytes) -> ClientCertificateOrder {
+        let kind = if user == ADMINISTRATOR {
+            CertificateKind::Admin
+        } else {
+            CertificateKind::Client
+        };
         ClientCertificateOrder {
             csr_der,
             lifetime_s: LIFETIME_S,
             key: ClientKey {
-                kind: CertificateKind::Client.into(),
+                kind: kind.into(),
                 user: user.to_owned(),
                 ..ClientKey::default()
             },
@@ -496,11 +502,17 @@ impl History {
         Some(format!("{step} {user}"))
     }
 
-    /// Removes an application, whose name anyone can then add again.
+    /// Removes an application or deletes a user, whose name anyone can then add again.
     fn remove(&mut self, user: &str) -> Option<String> {
         self.end_keys(|history, key| history.keys[key].user == user);
         self.apply_all(self.ca.ending_keys_of(user, BY, self.level));
         Some(format!("remove {user}"))
+    }
+
+    /// Loses the record of a new key to a restore, and removes its user, all within one second.
+    fn remove_after_restore(&mut self, user: &str) -> Option<String> {
+        let steps = [self.add(user)?, self.restore()?, self.remove(user)?];
+        Some(steps.join(", "))
     }
 
     fn delete_key_file(&mut self) -> Option<String> {
@@ -648,7 +660,7 @@ impl History {
     fn step(&mut self) {
         self.now = self.now + Duration::from_secs(1);
         let user = USERS[self.pick(USERS.len())];
-        let step = match self.pick(32) {
+        let step = match self.pick(33) {
             0..4 => self.add(user),
             4..8 => self.renew(),
             8..10 => self.change_series(true),
@@ -660,6 +672,7 @@ impl History {
             21..26 => self.swap(),
             26..28 => self.restore(),
             28..31 => self.lock_out(),
+            31 => self.remove_after_restore(user),
             _ => self.raise_or_purge(),
         };
         self.steps.extend(step);

@@ -106,6 +106,7 @@ mod tests {
             skipped: 3,
             keys: Vec::new(),
             plan: None,
+            conflicts: Vec::new(),
         };
 
         let text = "Deletion of keys under app/ in progress.";

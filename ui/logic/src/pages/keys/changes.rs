@@ -32,21 +32,6 @@ pub fn title(entry: &ChangeEntry) -> String {
     format!("{} {verb} {more}{keys}", entry.author)
 }
 
-/// Returns the key or prefix that a rollback of an entry covers, and `true` if it is a prefix.
-///
-/// That is the open folder. At the top level, it would undo the work of every application, so the entry's own folder or
-/// its only key is used.
-pub fn rollback_scope(prefix: &[u8], entry: &ChangeEntry) -> (Vec<u8>, bool) {
-    let is_top = |prefix: &[u8]| matches!(prefix, b"" | b"/");
-    let folder = entry.folder.bytes();
-
-    match &entry.keys[..] {
-        _ if !is_top(prefix) => (prefix.to_vec(), true),
-        [only] if is_top(&folder) => (only.bytes(), false),
-        _ => (folder, true),
-    }
-}
-
 /// Returns up to `limit` entries, newest first. Each user's latest one takes precedence, so that a busy user hides no other.
 pub fn highlights(entries: &[ChangeEntry], limit: usize) -> Vec<ChangeEntry> {
     let is_repeated = |position: &usize| {
@@ -104,15 +89,6 @@ mod tests {
             folder: ByteString::new(common_folder(first, last)),
             is_partial: false,
         }
-    }
-
-    #[test]
-    fn rollback_at_the_top_level_is_narrowed_to_the_entry() {
-        let scope = |prefix: &str, keys| rollback_scope(prefix.as_bytes(), &entry("ada", 2, keys));
-
-        assert_eq!(scope("/a/", &["/a/b/c"]), (b"/a/".to_vec(), true));
-        assert_eq!(scope("/", &["/a/b/c", "/a/b/d"]), (b"/a/b/".to_vec(), true));
-        assert_eq!(scope("", &["motd"]), (b"motd".to_vec(), false));
     }
 
     #[test]

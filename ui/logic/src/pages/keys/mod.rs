@@ -2,7 +2,6 @@
 
 pub mod bulk;
 pub mod changes;
-pub mod history;
 pub mod jump_controls;
 pub mod listing;
 pub mod past_sources;

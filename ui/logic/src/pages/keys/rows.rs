@@ -19,7 +19,9 @@ pub fn preview(row: &KeySummary) -> String {
     } else {
         ""
     };
-    match bytes::readable(&start) {
+    // The indentation of a document would fill the line. In any other value, white space is part of the content.
+    let is_document = |text: &&str| text.trim_ascii().contains('\n');
+    match bytes::readable(&start).filter(is_document) {
         Some(text) => bytes::one_line(text) + ellipsis,
         None => bytes::escaped(&start) + ellipsis,
     }

@@ -56,7 +56,9 @@ fn rows(lock: &LockSummary, send: SendChange<LeaseId>) -> Vec<TableRow> {
                 Cell::Link(name(lock), listing.clone()),
                 position(lock, index),
                 lease.map_or_else(unknown, client),
-                lease.map_or_else(unknown, remaining_ttl),
+                lease.map_or_else(unknown, |lease| {
+                    remaining_ttl(lease).sorted_by(lease.remaining_ms as f64)
+                }),
                 Cell::Link(
                     entry.lease_id.to_string(),
                     lease_href(&entry.lease_id.to_string()),

@@ -81,7 +81,7 @@ fn delete_user(
     send: SendChange<UserChange>,
 ) -> (&'static str, Confirmation) {
     let clients = if store.is_enforced {
-        "The user's tokens are invalidated, watches are canceled, and certificates no longer grant access."
+        "The user's sessions, tokens and watches end, and its certificates are revoked. The command below does not revoke them."
     } else {
         "Only certificates of the cluster CA lose their access, because authentication is disabled."
     };

@@ -4,8 +4,9 @@ use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, KeyDiff};
 use kvorum_admin_api::format;
 use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
+use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
-use kvorum_ui_logic::pages::keys::changes::{history_href, parent, rollback_scope, title};
+use kvorum_ui_logic::pages::keys::changes::{history_href, parent, title};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -39,7 +40,8 @@ pub(super) fn EntryPanel(
     view! { <article class="card panel entry" aria-label="Selected change" class:stale=is_loading>{content}</article> }.into_any()
 }
 
-fn content(url: Memo<ChangesUrl>, ChangeDetail { entry, diffs }: &ChangeDetail) -> AnyView {
+fn content(url: Memo<ChangesUrl>, detail: &ChangeDetail) -> AnyView {
+    let ChangeDetail { entry, diffs, .. } = detail;
     let prefix = url.get_untracked().prefix;
     let sections: Vec<_> = diffs
         .iter()
@@ -47,12 +49,12 @@ fn content(url: Memo<ChangesUrl>, ChangeDetail { entry, diffs }: &ChangeDetail) 
         .collect();
     let unlisted = entry.key_count() - diffs.len() as u64;
 
-    let (key, is_prefix) = rollback_scope(&prefix, entry);
-    // The point before a partial entry would be in the middle of it.
-    let can_roll_back = use_auth().can_write(&key) && !entry.is_partial;
+    let obstacle = detail.undo_obstacle();
+    let can_roll_back = use_auth().can_write_any() && obstacle.is_none();
+    let note = obstacle.or_else(|| detail.describe_outside());
     let rollback = Rollback {
-        key,
-        is_prefix,
+        key: prefix,
+        is_prefix: true,
         past: Past::History(entry.first_revision - 1),
         entry: Some(entry.clone()),
     };
@@ -70,9 +72,7 @@ fn content(url: Memo<ChangesUrl>, ChangeDetail { entry, diffs }: &ChangeDetail) 
             })}
         </header>
         <div class="diffs">
-            {entry.is_partial.then(|| view! {
-                <p class="empty-text">"These changes began even earlier. To roll them back, choose a time."</p>
-            })}
+            {note.map(|note| view! { <p class="callout">{sentence(&note)}</p> })}
             {sections}
             {(unlisted > 0).then(|| view! {
                 <p class="empty-text">{format::plural(unlisted, "more key is", "more keys are")}" not shown."</p>

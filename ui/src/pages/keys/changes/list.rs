@@ -3,6 +3,7 @@
 use kvorum_admin_api::changes::{ChangeEntry, ChangeList, ConstantKey};
 use kvorum_admin_api::format;
 use kvorum_ui_logic::changes_url::ChangesUrl;
+use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::pages::keys::changes::{describe_constant, history_href, parent};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
@@ -102,12 +103,7 @@ fn ConstantKeys(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView 
     let summary = Memo::new(move |_| list.with(|list| describe_constant(list, &folder.get())));
     let heading = move || {
         let (name, rate) = summary.get()?;
-        let verb = if list.with(|list| list.constant_count) == 1 {
-            "is"
-        } else {
-            "are"
-        };
-        Some(view! { <code>{name}</code>{format!(" {rate}, and {verb} left out below")} })
+        Some(view! { <code>{name}</code>{format!(" {rate}; not all of that is listed below")} })
     };
 
     let row = move |constant: &ConstantKey| {
@@ -117,15 +113,21 @@ fn ConstantKeys(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView 
                 <span class="key">{bytes::escaped(bytes::last_segment(&key, &folder.get()))}</span>
                 <span class="muted small">{constant.describe_rate()}</span>
                 {author_badge(&constant.author)}
+                <span class="muted small omitted">{sentence(&constant.describe_omitted())}</span>
             </a>
         }
         .into_any()
     };
     let rows = move || list.with(|list| list.constant_keys.iter().map(row).collect::<Vec<_>>());
 
+    let more = move || {
+        let has_more = list.with(|list| list.constant_count > list.constant_keys.len() as u64);
+        has_more.then(|| view! { <p class="empty-text">"To see the others, open a subfolder."</p> })
+    };
+
     view! {
         <Show when=move || summary.with(Option::is_some)>
-            <details class="constant"><summary>{heading}</summary>{rows}</details>
+            <details class="constant"><summary>{heading}</summary>{rows}{more}</details>
         </Show>
     }
     .into_any()

@@ -5,9 +5,9 @@ mod list;
 mod toolbar;
 
 use kvorum_admin_api::backups::OpenBackupRequest;
-use kvorum_admin_api::changes::{ChangeDetail, ChangeList, append_entries};
+use kvorum_admin_api::changes::{ChangeDetail, ChangeList};
 use kvorum_admin_api::queries::ChangeQuery;
-use kvorum_admin_api::{base64, endpoints};
+use kvorum_admin_api::{ErrorCode, base64, endpoints};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::changes_url::ChangesUrl;
@@ -58,11 +58,9 @@ struct Pages {
 impl Pages {
     /// Loads the first page, again when it changes, and after `refresh`.
     fn load(url: Memo<ChangesUrl>, refresh: RwSignal<u32>) -> Self {
-        let auth = use_auth();
         let filter = Memo::new(move |_| url.with(|url| url.select(None)));
         let reload = RwSignal::new(0);
         let first = use_async_value(filter, reload, move |filter| async move {
-            auth.check_read(&filter.prefix)?;
             let page = requests::changes(&filter, None).await?;
             Ok((filter, page))
         });
@@ -114,8 +112,7 @@ impl Pages {
 
             self.failure.set(page.as_ref().err().cloned());
             if let Ok(page) = page {
-                append_entries(&mut list.entries, page.entries);
-                list.next = page.next;
+                list.append(page);
                 self.extended.set(Some(list));
             }
         });
@@ -136,14 +133,12 @@ pub(crate) fn ChangesPage() -> impl IntoView {
     let (selected, detail) = use_selection(url, pages, retry);
     open_requested_rollback(url, dialog, pages.failure);
 
-    let auth = use_auth();
     let state = Memo::new(move |_| {
-        let is_readable = url.with(|url| auth.can_list(&url.prefix));
-        (
-            is_readable,
-            pages.list.with(Option::is_some),
-            pages.first.with(|first| first.failure.clone()),
-        )
+        let failure = pages.first.with(|first| first.failure.clone());
+        let is_readable = failure
+            .as_ref()
+            .is_none_or(|failure| failure.code != Some(ErrorCode::Forbidden));
+        (is_readable, pages.list.with(Option::is_some), failure)
     });
     let is_empty = move || list.with(|list| list.entries.is_empty());
     let entries = move || {
@@ -228,13 +223,11 @@ fn use_selection(
         selected.with(|((_, chosen), range)| range.map(|(_, last)| last).or(*chosen))
     });
 
-    let auth = use_auth();
     let request = Memo::new(move |_| (url.with(|url| url.prefix.clone()), selected.get()));
     let detail = use_async_value(request, retry, move |(prefix, revision)| async move {
         let Some(revision) = revision else {
             return Ok(None);
         };
-        auth.check_read(&prefix)?;
 
         let query = ChangeQuery {
             prefix: None,
@@ -246,7 +239,7 @@ fn use_selection(
     (selected, detail)
 }
 
-/// Opens the preview of the rollback that a link has requested, and removes that request from the URL.
+/// Opens the preview that a link to undo a deletion has requested, and removes that request from the URL.
 fn open_requested_rollback(
     url: Memo<ChangesUrl>,
     dialog: PlanDialog,
@@ -273,7 +266,7 @@ fn open_requested_rollback(
         let is_root = is_root.get_untracked();
         spawn_local(async move {
             match locate(point, is_root).await {
-                Ok(past) => dialog.roll_back(Rollback::of_folder(url.prefix, past)),
+                Ok(past) => dialog.recreate(Rollback::of_folder(url.prefix, past)),
                 Err(error) => drop(failure.try_set(Some(error))),
             }
         });

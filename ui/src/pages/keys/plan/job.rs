@@ -18,7 +18,7 @@ pub(crate) struct Rollback {
     pub(crate) key: Vec<u8>,
     pub(crate) is_prefix: bool,
     pub(crate) past: Past,
-    /// The entry that the user wants to undo.
+    /// The entry that the user wants to undo. Only its keys are written.
     pub(crate) entry: Option<ChangeEntry>,
 }
 
@@ -80,6 +80,9 @@ impl Job {
             key => bytes::escaped(key),
         };
         match self {
+            Self::RollBack(rollback) if rollback.entry.is_some() => {
+                format!("Roll back these keys to {}", rollback.describe_point())
+            }
             Self::RollBack(rollback) => format!(
                 "Roll back {} to {}",
                 name(&rollback.key),
@@ -135,9 +138,9 @@ impl Job {
     pub(super) fn option(&self, plan: &KeyPlan, is_set: bool) -> Option<&'static str> {
         let (label, is_useful) = match self {
             // With few keys, their checkboxes do the same.
-            Self::RollBack(_) => (
+            Self::RollBack(rollback) => (
                 "Only recreate deleted keys",
-                plan.create > 0 && plan.overwrite + plan.delete > 10,
+                rollback.entry.is_none() && plan.create > 0 && plan.overwrite + plan.delete > 10,
             ),
             Self::Copy { .. } => ("Overwrite existing keys", plan.keep > 0),
             Self::Import { prefix, .. } => (
@@ -157,7 +160,7 @@ impl Job {
                  and can break the API server.",
             ),
             (
-                matches!(self, Self::RollBack(rollback) if rollback.key.is_empty()),
+                matches!(self, Self::RollBack(rollback) if rollback.key.is_empty() && rollback.entry.is_none()),
                 "Keys that were added since then are kept. To delete them too, roll back a folder.",
             ),
             (
@@ -186,7 +189,9 @@ impl Job {
                     Past::Backup(point) => KeySource::Backup(api::backups::open(point).await?.view),
                 },
                 overwrite: !option,
-                prune: !option && !rollback.key.is_empty(),
+                prune: !option && !rollback.key.is_empty() && rollback.entry.is_none(),
+                except: Vec::new(),
+                undo_until: rollback.entry.as_ref().map(|entry| entry.last_revision),
             },
             Self::Copy {
                 from,
@@ -205,6 +210,8 @@ impl Job {
                     source: source(ByteString::new(from)),
                     overwrite: option,
                     prune: false,
+                    except: Vec::new(),
+                    undo_until: None,
                 }
             }
             Self::Import { prefix, .. } => {

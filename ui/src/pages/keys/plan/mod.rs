@@ -18,8 +18,8 @@ use leptos::task::spawn_local;
 use web_sys::File;
 
 use super::requests;
-use crate::api;
 use crate::components::{Dialog, Skeleton};
+use crate::{api, time_zone};
 use job::{Job, Prepared};
 
 pub(super) use job::Rollback;
@@ -70,20 +70,25 @@ impl PlanDialog {
     }
 
     pub(super) fn roll_back(self, rollback: Rollback) {
-        self.open(Job::RollBack(Box::new(rollback)));
+        self.open(Job::RollBack(Box::new(rollback)), false);
+    }
+
+    /// Like [`Self::roll_back`], but at first selects only the keys that are missing.
+    pub(super) fn recreate(self, rollback: Rollback) {
+        self.open(Job::RollBack(Box::new(rollback)), true);
     }
 
     /// Previews the import of a file, all of whose keys must start with `prefix`.
     pub(super) fn import(self, prefix: Vec<u8>, file: File) {
         let name = file.name();
         self.file.set_value(Some(file));
-        self.open(Job::Import { prefix, name });
+        self.open(Job::Import { prefix, name }, false);
     }
 
-    fn open(self, job: Job) {
+    fn open(self, job: Job, option: bool) {
         // The job may have waited for a response while the page was unmounted.
         if self.job.try_set(Some(job)).is_none() {
-            self.option.set(false);
+            self.option.set(option);
             self.excluded.set(Vec::new());
             self.compare();
             self.is_open.set(true);
@@ -104,7 +109,7 @@ impl PlanDialog {
 
             if let Phase::Preview(plan, _) = &phase {
                 self.excluded
-                    .update(|excluded| excluded.extend(plan.default_exclusions()));
+                    .update(|excluded| excluded.extend(plan.denied().cloned()));
             }
             self.phase.set(phase);
         });
@@ -185,7 +190,7 @@ impl PlanDialog {
                 Phase::Preview(plan, _) => self.preview(&job, *plan),
                 Phase::Writing(total) => self.writing(total),
                 Phase::Ended(change) => self.ended(&job, &change),
-                Phase::Failed(failure) => self.failed(&failure.message),
+                Phase::Failed(failure) => self.failed(&failure.message, &[]),
             }))
         };
         view! { <Dialog open=self.is_open title wide=true><div class="plan">{content}</div></Dialog> }.into_any()
@@ -196,7 +201,11 @@ impl PlanDialog {
     }
 
     fn preview(self, job: &Job, plan: KeyPlan) -> AnyView {
-        let summary = describe(&plan, job.source_name());
+        let source = plan
+            .source
+            .as_ref()
+            .map(|past| past.describe(time_zone::moment));
+        let summary = describe(&plan, source.as_deref().unwrap_or(job.source_name()));
         let warnings = job
             .warnings(&plan)
             .map(|text| view! { <p class="callout">{text}</p> })
@@ -272,16 +281,22 @@ impl PlanDialog {
         let written = describe_written(change);
         match change.state {
             BulkChangeState::Done => {}
-            BulkChangeState::Failed if change.written() == 0 => return self.failed(&change.error),
-            BulkChangeState::Failed => {
-                return self.failed(&format!("{} ({written})", change.error));
+            BulkChangeState::Failed if change.written() == 0 => {
+                return self.failed(&change.error, &change.conflicts);
             }
-            _ => return self.failed(&format!("stopped: {written}")),
+            BulkChangeState::Failed => {
+                return self.failed(&format!("{} ({written})", change.error), &change.conflicts);
+            }
+            _ => return self.failed(&format!("stopped: {written}"), &[]),
         }
 
         let skipped = (change.skipped > 0).then(|| {
-            let keys: Vec<_> = change.keys.iter().map(|key| bytes::escaped(&key.bytes())).collect();
-            view! { <p class="callout">"Skipped, because they changed after the preview or have a lease: "{keys.join(", ")}</p> }
+            let keys: Vec<_> = change
+                .keys
+                .iter()
+                .map(|key| bytes::escaped(&key.bytes()))
+                .collect();
+            view! { <p class="callout">"Skipped, because they have a lease: "{keys.join(", ")}</p> }
         });
         let destination = match job {
             Job::Copy {
@@ -304,11 +319,35 @@ impl PlanDialog {
         .into_any()
     }
 
-    fn failed(self, message: &str) -> AnyView {
+    /// `conflicts` are the keys that changed after the preview.
+    fn failed(self, message: &str, conflicts: &[ByteString]) -> AnyView {
+        let names: Vec<_> = conflicts
+            .iter()
+            .map(|key| bytes::escaped(&key.bytes()))
+            .collect();
+        let names = (names.len() > 1)
+            .then(|| view! { <p class="callout">"Changed: "{names.join(", ")}</p> });
+
+        let conflicts = conflicts.to_vec();
+        let leave_out = (!conflicts.is_empty()).then(|| {
+            let label = format!(
+                "Leave out {}",
+                format::plural(conflicts.len() as u64, "key", "keys")
+            );
+            let on_click = move |_| {
+                self.excluded
+                    .update(|excluded| excluded.extend_from_slice(&conflicts));
+                self.compare();
+            };
+            view! { <button on:click=on_click>{label}</button> }
+        });
+
         view! {
             <p class="form-error" role="alert">{sentence(message)}</p>
+            {names}
             <footer class="form-buttons">
                 {self.close_button("Close")}
+                {leave_out}
                 <button class="primary" on:click=move |_| self.compare()>"Preview again"</button>
             </footer>
         }
@@ -341,12 +380,15 @@ pub(super) fn copy_form(
                     "enter a name that differs from the current one",
                 ));
             }
-            dialog.open(Job::Copy {
-                from,
-                to,
-                is_prefix,
-                is_rename,
-            });
+            dialog.open(
+                Job::Copy {
+                    from,
+                    to,
+                    is_prefix,
+                    is_rename,
+                },
+                false,
+            );
             Ok(FormOutcome::Close)
         }
     })

@@ -1,8 +1,7 @@
 //! The keys of a plan, each of which can be left out.
 
-use kvorum_admin_api::plan::{KeyPlan, Obstacle, PlanAction, PlannedKey};
+use kvorum_admin_api::plan::{KeyPlan, PlanAction, PlannedKey};
 use kvorum_admin_api::{ByteString, format};
-use kvorum_ui_logic::pages::keys::plan::difference;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -54,7 +53,7 @@ pub(super) fn table(job: &Job, plan: &KeyPlan, excluded: RwSignal<Vec<ByteString
 fn row(job: &Job, key: &PlannedKey, excluded: RwSignal<Vec<ByteString>>) -> AnyView {
     let name = bytes::escaped(bytes::last_segment(&key.diff.key.bytes(), job.parent()));
     let (action, action_name) = (key.action, job.action_name(key.action));
-    let is_fixed = action == PlanAction::Keep || key.obstacle == Some(Obstacle::PermissionDenied);
+    let is_fixed = action == PlanAction::Keep || key.is_denied();
     let diff = StoredValue::new(key.diff.clone());
 
     let is_selected = Memo::new(move |_| {
@@ -82,7 +81,7 @@ fn row(job: &Job, key: &PlannedKey, excluded: RwSignal<Vec<ByteString>>) -> AnyV
             <td data-kind=kind>{move || if is_selected.get() { action_name } else { "Keep" }}</td>
             <td class="difference">
                 <button title="Show the diff" aria-expanded=move || is_expanded.get().to_string() on:click=move |_| is_expanded.update(|is_open| *is_open = !*is_open)>
-                    <code>{difference(&key.diff)}</code>
+                    <code>{key.diff.describe("→")}</code>
                 </button>
             </td>
             <td class="undoes">{last_change(job, key)}</td>
@@ -94,8 +93,8 @@ fn row(job: &Job, key: &PlannedKey, excluded: RwSignal<Vec<ByteString>>) -> AnyV
 
 /// Says why a key is left out, or whose change would be overwritten.
 fn last_change(job: &Job, key: &PlannedKey) -> AnyView {
-    if let Some(obstacle) = key.obstacle {
-        return obstacle.label().into_any();
+    if key.is_denied() {
+        return "no write permission".into_any();
     }
     let Some(change) = &key.last_change else {
         return ().into_any();

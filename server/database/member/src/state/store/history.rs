@@ -77,16 +77,16 @@ impl StoreHistory<'_> {
     /// Returns the time of a main revision, or `None` if it has none or no change of it is left.
     pub(crate) fn time_of(&self, main: i64) -> Result<Option<Timestamp>, BackendError> {
         let record = self.any_change(main)?;
-        let stamp = record.and_then(|record| stamp::decode(&record.stamp));
-        let time = stamp.map(|stamp| Timestamp::from_unix_ms(stamp.unix_ms));
-        Ok(time.filter(|time| *time > Timestamp::EPOCH))
+        let unix_ms = record.and_then(|record| stamp::unix_ms(&record.stamp));
+        Ok(unix_ms.map(Timestamp::from_unix_ms))
     }
 
-    /// Returns the latest `limit` retained changes of a key, newest first, or fewer once they exceed `bytes_max`. Also
-    /// returns `true` if there are older ones.
+    /// Returns the latest `limit` retained changes of a key before a revision, newest first, or fewer once they exceed
+    /// `bytes_max`. Also returns `true` if there are older ones.
     pub(crate) fn versions(
         &self,
         key: &[u8],
+        before: i64,
         limit: usize,
         bytes_max: usize,
     ) -> Result<(Vec<RetainedChange>, bool), BackendError> {
@@ -94,7 +94,11 @@ impl StoreHistory<'_> {
         let mut versions = Vec::new();
         let mut bytes = 0;
 
-        for change in changes.iter().rev() {
+        for change in changes
+            .iter()
+            .rev()
+            .skip_while(|change| change.revision.main >= before)
+        {
             if versions.len() == limit || bytes > bytes_max {
                 return Ok((versions, true));
             }

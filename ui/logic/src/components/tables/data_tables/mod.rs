@@ -25,9 +25,16 @@ pub enum Cell {
     Link(String, String),
     /// Several links, followed by a muted note.
     Links(Vec<(String, String)>, String),
+    /// Any other cell, with the number by which it is sorted.
+    Quantity(f64, Box<Cell>),
 }
 
 impl Cell {
+    /// Sorts the cell by this number instead of its text.
+    pub fn sorted_by(self, number: f64) -> Self {
+        Self::Quantity(number, Box::new(self))
+    }
+
     /// Creates a text cell without a note.
     pub fn text(text: impl Into<String>) -> Self {
         Self::Text(text.into(), String::new())

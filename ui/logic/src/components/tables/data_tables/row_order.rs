@@ -1,4 +1,4 @@
-//! Sorting and filtering of table rows by the text that they display.
+//! Sorting and filtering of table rows.
 
 use std::cmp::Ordering;
 
@@ -59,13 +59,12 @@ fn compare(a: &SortKey, b: &SortKey) -> Ordering {
 }
 
 fn sort_key(cell: &Cell) -> Option<SortKey> {
-    if let Cell::Time(unix_ms) = cell {
-        return Some((*unix_ms as f64, String::new()));
+    let text = text_and_note(cell).0.to_ascii_lowercase();
+    match cell {
+        Cell::Time(unix_ms) => Some((*unix_ms as f64, text)),
+        Cell::Quantity(number, _) => Some((*number, text)),
+        _ => (!matches!(&*text, "" | "–")).then_some((f64::INFINITY, text)),
     }
-
-    let (text, _) = text_and_note(cell);
-    let value = quantity(&text).unwrap_or(f64::INFINITY);
-    (!matches!(&*text, "" | "–")).then(|| (value, text.to_ascii_lowercase()))
 }
 
 fn searchable_text(cell: &Cell) -> String {
@@ -86,54 +85,8 @@ fn text_and_note(cell: &Cell) -> (String, &str) {
             let names: Vec<&str> = links.iter().map(|(name, _)| name.as_str()).collect();
             (names.join(" "), note)
         }
+        Cell::Quantity(_, cell) => text_and_note(cell),
         Cell::Time(_) => (String::new(), ""),
-    }
-}
-
-/// Parses the count, size, rate or duration at the start of a text, such as `1,200`, `3.5 MiB/s` or `2 h 5 min`.
-fn quantity(text: &str) -> Option<f64> {
-    let mut words = text
-        .split(' ')
-        .skip_while(|word| matches!(*word, "in" | "about"));
-    let mut total = None;
-    while let Some(number) = words.next().and_then(number) {
-        let unit = words.next().unwrap_or_default().trim_end_matches("/s");
-        total = Some(total.unwrap_or(0.0) + number * unit_factor(unit));
-    }
-    total
-}
-
-/// Parses a decimal number with thousands separators. The standard parser would add its tables to the bundle.
-fn number(word: &str) -> Option<f64> {
-    let word = word
-        .trim_end_matches("/s")
-        .trim_end_matches('%')
-        .replace(',', "");
-    let (whole, fraction) = word.split_once('.').unwrap_or((&word, ""));
-    let digits: u64 = format!("{whole}{fraction}").parse().ok()?;
-    Some(
-        fraction
-            .bytes()
-            .fold(digits as f64, |value, _| value / 10.0),
-    )
-}
-
-fn unit_factor(unit: &str) -> f64 {
-    const KIB: f64 = 1024.0;
-
-    match unit {
-        "KiB" => KIB,
-        "MiB" => KIB * KIB,
-        "GiB" => KIB * KIB * KIB,
-        "TiB" => KIB * KIB * KIB * KIB,
-        "µs" => 1e-6,
-        "ms" => 1e-3,
-        "min" | "minutes" => 60.0,
-        "h" | "hours" => 3600.0,
-        "d" | "days" => 86_400.0,
-        "weeks" => 7.0 * 86_400.0,
-        "months" => 30.0 * 86_400.0,
-        _ => 1.0,
     }
 }
 
@@ -153,19 +106,18 @@ mod tests {
     #[test]
     fn sorts_quantities_by_value() {
         let ascending = Sort::toggle(None, 0);
-        for expected in [
-            ["9", "10", "1,200", "–"],
-            ["900 B/s", "1.5 KiB/s", "12 KiB/s", "2 MiB/s"],
-            ["800 ms", "59 s", "1 min 5 s", "2 h"],
-            ["10.0.0.7", "ada", "Bob", "carol"],
-        ] {
-            let mut reversed = expected;
-            reversed.reverse();
-            assert_eq!(ids(&reversed, "", ascending), expected);
-        }
+        let rows = [("10", 10.0), ("< 0.1", 0.02), ("9", 9.0)].map(|(text, rate)| TableRow {
+            id: text.to_owned(),
+            cells: vec![Cell::text(text).sorted_by(rate)],
+            actions: Vec::new(),
+        });
+        assert_eq!(visible_ids(&rows, "", ascending), ["< 0.1", "9", "10"]);
 
         let descending = Sort::toggle(ascending, 0);
-        assert_eq!(ids(&["–", "9", "10"], "", descending), ["10", "9", "–"]);
+        assert_eq!(
+            ids(&["–", "ada", "Bob"], "", descending),
+            ["Bob", "ada", "–"]
+        );
         assert_eq!(Sort::toggle(descending, 0), None);
     }
 

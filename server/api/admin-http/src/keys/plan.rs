@@ -1,0 +1,43 @@
+//! Routes that preview and apply a rollback, an import, a copy or a rename.
+
+use std::io;
+
+use axum::http::header;
+use futures_util::TryStreamExt as _;
+use kvorum_admin_api::BulkChange;
+use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, PlanRequest};
+use kvorum_admin_api::queries::ImportQuery;
+use kvorum_keys::plan::{self, Upload};
+
+use crate::call::{Call, requester, run_to_completion};
+use crate::error::ApiError;
+use crate::web::query::Validate as _;
+
+pub(crate) async fn preview(call: Call, request: PlanRequest) -> Result<KeyPlan, ApiError> {
+    let requester = requester(&call.console.gate, call.caller, call.peer)?;
+    Ok(plan::preview(&call.console.store, &requester, &request).await?)
+}
+
+pub(crate) async fn apply(
+    call: Call,
+    request: ApplyPlanRequest,
+) -> Result<Option<BulkChange>, ApiError> {
+    let requester = requester(&call.console.gate, call.caller, call.peer)?;
+    let change = plan::apply(&call.console.store, requester, request).await?;
+    Ok(Some(change))
+}
+
+pub(crate) async fn import(call: Call, query: ImportQuery) -> Result<Option<BulkChange>, ApiError> {
+    let request = query.validate()?;
+    let requester = requester(&call.console.gate, call.caller, call.peer)?;
+
+    let size = call.headers.get(header::CONTENT_LENGTH);
+    let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
+    let upload = Upload::new(call.body.into_data_stream().map_err(io::Error::other), size);
+
+    run_to_completion(async move {
+        let change = plan::import(&call.console.store, requester, request, upload).await?;
+        Ok(Some(change))
+    })
+    .await
+}

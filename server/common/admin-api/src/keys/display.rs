@@ -1,0 +1,214 @@
+//! Keys and values on one line, for the console and the terminal. Different bytes never look equal.
+
+use std::fmt::Write as _;
+
+/// What [`difference`] returns for equal values.
+pub const SAME_VALUE: &str = "(same value)";
+
+/// Stands for a space that would not be noticed.
+const VISIBLE_SPACE: char = '␣';
+
+/// Number of bytes that are shown of a value, or of each side of a difference.
+const EXCERPT_BYTES: usize = 36;
+/// Number of equal bytes that are shown before a difference: of its word, and of the line before that word.
+const WORD_BYTES: usize = 20;
+const CONTEXT_BYTES: usize = 28;
+
+/// Formats bytes unambiguously on one line. Escapes what is not UTF-8, what is invisible, backslashes, and a Greek or
+/// Cyrillic letter beside a Latin one. A space at either end or beside another one becomes `␣`.
+#[must_use]
+pub fn escaped(bytes: &[u8]) -> String {
+    let mut line = String::with_capacity(bytes.len());
+
+    for chunk in bytes.utf8_chunks() {
+        let mut previous = ' ';
+        let mut characters = chunk.valid().chars().peekable();
+        while let Some(character) = characters.next() {
+            let neighbors = [previous, characters.peek().copied().unwrap_or(' ')];
+            push_escaped(&mut line, character, neighbors);
+            previous = character;
+        }
+        for byte in chunk.invalid() {
+            let _ = write!(line, "\\x{byte:02x}");
+        }
+    }
+    line
+}
+
+fn push_escaped(line: &mut String, character: char, neighbors: [char; 2]) {
+    let is_lookalike = matches!(character, '\u{370}'..='\u{52f}')
+        && neighbors.iter().any(char::is_ascii_alphabetic);
+
+    match character {
+        ' ' if neighbors.contains(&' ') => line.push(VISIBLE_SPACE),
+        '\n' | '\r' | '\t' | '\\' => line.extend(character.escape_default()),
+        _ if character.is_ascii_control() => {
+            let _ = write!(line, "\\x{:02x}", u32::from(character));
+        }
+        _ if is_invisible(character) || is_lookalike || character == VISIBLE_SPACE => {
+            line.extend(character.escape_unicode())
+        }
+        _ => line.push(character),
+    }
+}
+
+/// Returns `true` for a character beyond ASCII that has no shape of its own: controls, spaces, combining accents, and
+/// Unicode's default-ignorable code points.
+#[must_use]
+pub fn is_invisible(character: char) -> bool {
+    let is_blank = character.is_control() || character.is_whitespace();
+    !character.is_ascii() && is_blank
+        || matches!(
+            character,
+            '\u{ad}' | '\u{300}'..='\u{36f}' | '\u{61c}' | '\u{115f}' | '\u{1160}' | '\u{17b4}' | '\u{17b5}'
+                | '\u{180b}'..='\u{180f}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}'
+                | '\u{2800}' | '\u{3164}' | '\u{fe00}'..='\u{fe0f}' | '\u{feff}' | '\u{ffa0}' | '\u{e0000}'..='\u{e0fff}'
+        )
+}
+
+/// Formats the start of a value.
+#[must_use]
+pub fn excerpt(value: &[u8]) -> String {
+    match value {
+        [] => "(empty)".to_owned(),
+        b"(empty)" => "\\x28empty)".to_owned(),
+        _ if value.len() <= EXCERPT_BYTES => escaped(value),
+        _ => escaped(&value[..char_start(value, EXCERPT_BYTES)]) + "…",
+    }
+}
+
+/// Shows where two values begin to differ, such as `line 7: port: 80 → 8080` with that `arrow`.
+#[must_use]
+pub fn difference(before: &[u8], after: &[u8], arrow: &str) -> String {
+    difference_from(1, before, after, arrow)
+}
+
+/// Like [`difference`], for parts of values that start at this line.
+pub(super) fn difference_from(first_line: u64, before: &[u8], after: &[u8], arrow: &str) -> String {
+    if before == after {
+        return SAME_VALUE.to_owned();
+    }
+
+    // Widen what differs to whole words.
+    let (prefix, suffix) = common_ends(before, after);
+    let ends_word = |byte: &u8| b" \n\",={}[]".contains(byte);
+    let start = start_after(before, prefix, WORD_BYTES, |byte| {
+        ends_word(byte) || *byte == b':'
+    });
+    let tail = &before[before.len() - suffix..];
+    let unchanged = suffix - tail.iter().position(ends_word).unwrap_or(suffix);
+    let [old, new] = [before, after].map(|value| excerpt(&value[start..value.len() - unchanged]));
+
+    let line = first_line
+        + before[..start]
+            .iter()
+            .filter(|byte| **byte == b'\n')
+            .count() as u64;
+    let mut text = if line > 1 {
+        format!("line {line}: ")
+    } else {
+        String::new()
+    };
+
+    // What precedes them in the line or field usually has its name.
+    let context =
+        &before[start_after(before, start, CONTEXT_BYTES, |byte| b"\n,{".contains(byte))..start];
+    if context.len() >= CONTEXT_BYTES {
+        text.push('…');
+    }
+    let name = escaped(context.trim_ascii()).replace('"', "");
+    let is_separate = !name.is_empty()
+        && (context.ends_with(b" ") || context.contains(&b'"') && name.ends_with(':'));
+    let space = if is_separate { " " } else { "" };
+    let _ = write!(text, "{name}{space}{old} {arrow} {new}");
+
+    // Many letters look like one of another script.
+    let first = |value: &[u8]| value[prefix..].utf8_chunks().next()?.valid().chars().next();
+    if let Some((old, new)) = first(before).zip(first(after))
+        && !(old.is_ascii() && new.is_ascii())
+    {
+        let _ = write!(
+            text,
+            " (U+{:04X}, U+{:04X})",
+            u32::from(old),
+            u32::from(new)
+        );
+    }
+    text
+}
+
+/// Returns the position after the last separator before `end`, or else about `distance` bytes before it.
+fn start_after(
+    value: &[u8],
+    end: usize,
+    distance: usize,
+    is_separator: impl Fn(&u8) -> bool,
+) -> usize {
+    let earliest = char_start(value, end.saturating_sub(distance));
+    let separator = value[earliest..end].iter().rposition(is_separator);
+    earliest + separator.map_or(0, |position| position + 1)
+}
+
+/// Returns the number of equal bytes at the start of two values, in whole characters, and at the end of the rest.
+#[must_use]
+pub fn common_ends(first: &[u8], second: &[u8]) -> (usize, usize) {
+    let is_equal = |(left, right): &(&u8, &u8)| left == right;
+    let prefix = first.iter().zip(second).take_while(is_equal).count();
+    let ends = first[prefix..]
+        .iter()
+        .rev()
+        .zip(second[prefix..].iter().rev());
+    (char_start(first, prefix), ends.take_while(is_equal).count())
+}
+
+/// Moves a position back to the start of its UTF-8 character.
+#[must_use]
+pub fn char_start(value: &[u8], position: usize) -> usize {
+    let is_start = |position: &usize| value.get(*position).is_none_or(|byte| byte & 0xc0 != 0x80);
+    (position.saturating_sub(3)..=position)
+        .rfind(is_start)
+        .unwrap_or(position)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn similar_names_look_different() {
+        for (name, shown) in [
+            ("a b/straße/東京/цена", "a b/straße/東京/цена"),
+            (" a  b ", "␣a␣␣b␣"),
+            ("a␣", "a\\u{2423}"),
+            ("a\n\\n", "a\\n\\\\n"),
+            ("e\u{301}\u{ad}\u{2003}", "e\\u{301}\\u{ad}\\u{2003}"),
+            ("p\u{430}y", "p\\u{430}y"),
+        ] {
+            assert_eq!(escaped(name.as_bytes()), shown);
+        }
+    }
+
+    #[test]
+    fn difference_names_its_place() {
+        for (before, after, shown) in [
+            ("fast", "safe", "fast → safe"),
+            ("debug", "", "debug → (empty)"),
+            ("8080", "8080\n", "8080 → 8080\\n"),
+            ("8080 ", "8080", "8080␣ → 8080"),
+            (
+                r#"{"a":{"b":4},"c":"x"}"#,
+                r#"{"a":{"b":45},"c":"x"}"#,
+                "b: 4 → 45",
+            ),
+            (r#"{"b":4}"#, r#"{"b":"4"}"#, r#"b: 4 → "4""#),
+            (
+                "a:\n  db: test\nb: 1\n",
+                "a:\n  db: live\nb: 1\n",
+                "line 2: db: test → live",
+            ),
+            ("o", "\u{43e}", "o → \u{43e} (U+006F, U+043E)"),
+        ] {
+            assert_eq!(difference(before.as_bytes(), after.as_bytes(), "→"), shown);
+        }
+    }
+}

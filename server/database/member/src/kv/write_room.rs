@@ -1,0 +1,51 @@
+//! How much can be written before a write compacts the history, or is rejected for lack of space.
+
+use kvorum_core::alarm;
+use kvorum_core::mvcc::MvccStore;
+use kvorum_proto::etcdserverpb as pb;
+
+use crate::handle::MemberHandle;
+
+/// What is left of the quota, and of the memory for the key index. It reserves nothing.
+#[derive(Clone, Copy, Debug)]
+pub struct WriteRoom {
+    quota_bytes: u64,
+    index_bytes: usize,
+}
+
+impl WriteRoom {
+    /// Returns the rest of the quota, in bytes.
+    #[must_use]
+    pub const fn quota_bytes(&self) -> u64 {
+        self.quota_bytes
+    }
+
+    /// Deducts a put, at the cost that the quota check assumes. Returns `false` if it does not fit.
+    pub fn take(&mut self, key: &[u8], value_bytes: usize) -> bool {
+        let overhead = alarm::put_cost(&pb::PutRequest::default()).unsigned_abs();
+        let cost = overhead + (key.len() + value_bytes) as u64;
+
+        self.quota_bytes = self.quota_bytes.saturating_sub(cost);
+        self.index_bytes = self.index_bytes.saturating_sub(MvccStore::index_cost(key));
+        self.quota_bytes > 0 && self.index_bytes > 0
+    }
+}
+
+impl MemberHandle {
+    /// Returns the room for puts. There is none while the quota's alarm is raised.
+    #[must_use]
+    pub fn write_room(&self) -> WriteRoom {
+        let quota_bytes = if self.space_status().has_alarm {
+            0
+        } else {
+            self.shared.settings.quota_bytes()
+        };
+        let index_bytes_max = self.shared.memory.index_bytes_max();
+
+        let store = self.shared.store.read();
+        WriteRoom {
+            quota_bytes: (quota_bytes - store.size().total()).max(0).unsigned_abs(),
+            index_bytes: index_bytes_max.saturating_sub(store.index_bytes()),
+        }
+    }
+}

@@ -1,0 +1,42 @@
+//! The removal of a user or an application, which ends all access under that name.
+//!
+//! Deleting the user is not enough: an administrator's certificate needs no user, and any other would open the next account of
+//! that name.
+
+use kvorum_admin_api::ErrorCode;
+use kvorum_core::auth::ROOT_USER;
+use kvorum_member::{Actor, Admission, AuthInfo};
+use kvorum_proto::kvorumpb::auth_op::Op;
+use kvorum_trust::MemberCa as _;
+
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::session_epoch;
+
+/// Ends the sessions, login links, keys and tokens of a name, and deletes its user if there is one. The caller has caught up
+/// with the cluster. The user goes last, so that this can be repeated after a failure.
+pub(crate) async fn remove(admin: &Admin, actor: &Actor, name: &str) -> Result<(), AdminError> {
+    let member = &admin.member;
+    if name == ROOT_USER {
+        let message = "the root user cannot be deleted, because the members' own commands use its certificates: change its \
+                       password, or revoke a certificate by its serial number";
+        return Err(AdminError::new(ErrorCode::Conflict, message));
+    }
+
+    // This proposal checks the requester. It also follows the one with which a restored cluster sets its feature level.
+    session_epoch::advance(member, name).await?;
+
+    // Administrators may remove themselves, so the remaining steps cannot depend on the requester.
+    let rest = async {
+        member.ca().end_keys_of(name, &actor.name).await?;
+        if member.auth().store().user(name).is_some() {
+            let deletion = Op::UserDelete(name.to_owned());
+            member
+                .auth()
+                .change(&AuthInfo::internal(), deletion)
+                .await?;
+        }
+        Ok(())
+    };
+    Admission::default().scope(rest).await
+}

@@ -1,0 +1,153 @@
+//! The keys of one entry, which are also the keys that undoing it writes.
+
+use std::collections::BTreeSet;
+
+use kvorum_admin_api::changes::{ChangeDetail, OutsideWrites};
+use kvorum_admin_api::{ByteString, KeyMask};
+use kvorum_core::mvcc::encoding::key_of;
+use kvorum_core::{Error, Revision};
+
+use super::busy::BusyKey;
+use super::entry::{Entry, KeySpan};
+use super::examine::{ENTRY_BUDGET, Examined, Examiner, Kind};
+use super::walk::{Step, Walk};
+use crate::inspect::Inspector;
+
+/// Number of keys outside the prefix that are named.
+const OUTSIDE_KEYS: usize = 3;
+
+/// An entry with all its keys.
+#[derive(Debug)]
+pub struct EntryKeys {
+    /// The entry, without `diffs`.
+    pub detail: ChangeDetail,
+    /// Its keys, in key order.
+    pub keys: Vec<(Vec<u8>, KeySpan)>,
+}
+
+impl Inspector {
+    /// Returns all that the author of revision `last` changed under `prefix` from revision `first` on, including busy keys.
+    /// Without `first`, the entry begins where it does in the list. Returns `None` unless the author made a change there
+    /// at both revisions.
+    ///
+    /// # Errors
+    /// Returns an error if the entry is compacted, or the state store has failed.
+    pub(crate) fn change_entry(
+        &self,
+        prefix: &[u8],
+        mask: &KeyMask,
+        (first, last): (Option<i64>, i64),
+        may_read: impl Fn(&[u8]) -> bool,
+    ) -> Result<Option<EntryKeys>, Error> {
+        let (current, oldest) = self.history_bounds();
+        if first.unwrap_or(last) <= oldest {
+            return Err(Error::Compacted);
+        }
+
+        let mut examiner = Examiner::new(self, mask);
+        let mut entry = Entry::new(examiner.origin(last)?);
+        let floor = first.map_or(oldest, |first| first - 1);
+        let walk = Walk::new(self.store(), prefix, last.min(current), floor);
+        let (changes, is_complete) = collect(&mut entry, walk, first.is_some(), &mut examiner)?;
+
+        let mut revisions = BTreeSet::new();
+        for change in changes {
+            if entry.spans(&change.origin) {
+                revisions.insert(change.origin.revision);
+                entry.add(change.key, change.span, change.origin.unix_ms);
+            }
+        }
+        if !revisions.contains(&last)
+            || is_complete && first.is_some_and(|first| !revisions.contains(&first))
+        {
+            return Ok(None);
+        }
+
+        let (outside, is_scanned) =
+            find_outside(prefix, &revisions, Examiner::new(self, mask), may_read)?;
+        let summary = entry.summary(!is_complete || !is_scanned);
+        if self.history_bounds().1 >= summary.first_revision {
+            return Err(Error::Compacted);
+        }
+
+        Ok(Some(EntryKeys {
+            detail: ChangeDetail {
+                entry: summary,
+                diffs: Vec::new(),
+                outside,
+            },
+            keys: entry.keys.into_iter().collect(),
+        }))
+    }
+}
+
+/// Extends an entry toward the past: to the end of the walk if `is_bounded`, or else to its author's first pause. Returns that
+/// author's changes, which may go back further, and `false` if the budget did not suffice.
+fn collect(
+    entry: &mut Entry,
+    mut walk: Walk<'_>,
+    is_bounded: bool,
+    examiner: &mut Examiner<'_>,
+) -> Result<(Vec<Examined>, bool), Error> {
+    let mut changes = Vec::new();
+
+    while let Some(revision) = walk.position() {
+        let origin = examiner.origin(revision)?;
+        if !is_bounded && !entry.reaches(&origin) {
+            break;
+        }
+        if !examiner.may_step(ENTRY_BUDGET) {
+            return Ok((changes, false));
+        }
+
+        let found = match walk.step()? {
+            Step::Found(found) if origin.author == entry.last.author => found,
+            _ => continue,
+        };
+        let change = examiner.examine(found.clone())?;
+        if change.kind == Kind::Rewrite {
+            continue;
+        }
+
+        // A heartbeat never pauses, so it would extend the entry to the start of the history.
+        if is_bounded || !BusyKey::at(&found, examiner)?.is_some_and(|busy| busy.folds(&change)) {
+            entry.add(found.key, change.span, origin.unix_ms);
+        }
+        changes.push(change);
+    }
+    Ok((changes, true))
+}
+
+/// Returns what these transactions wrote outside `prefix`, and `false` if the budget did not suffice.
+fn find_outside(
+    prefix: &[u8],
+    revisions: &BTreeSet<i64>,
+    mut examiner: Examiner<'_>,
+    may_read: impl Fn(&[u8]) -> bool,
+) -> Result<(Option<OutsideWrites>, bool), Error> {
+    let mut outside: Option<OutsideWrites> = None;
+
+    for main in revisions.iter().filter(|_| !prefix.is_empty()) {
+        let mut next = Revision::first_of(*main);
+        while let Some(record) = examiner.read(next)? {
+            next.sub += 1;
+            if !examiner.may_step(ENTRY_BUDGET) {
+                return Ok((outside, false));
+            }
+
+            let key = key_of(&record.kv);
+            if key.starts_with(prefix) {
+                continue;
+            }
+            let OutsideWrites {
+                keys,
+                has_deletions,
+            } = outside.get_or_insert_default();
+            *has_deletions |= record.tombstone;
+            if keys.len() < OUTSIDE_KEYS && may_read(key) && !keys.contains(&ByteString::new(key)) {
+                keys.push(ByteString::new(key));
+            }
+        }
+    }
+    Ok((outside, true))
+}

@@ -1,0 +1,119 @@
+//! Combines one user's changes in quick succession.
+
+use std::collections::BTreeMap;
+
+use kvorum_admin_api::changes::{ChangeEntry, ENTRY_GAP_MS, common_folder};
+use kvorum_admin_api::{ByteString, ChangeAuthor};
+use kvorum_core::mvcc::stamp::ChangeStamp;
+
+use crate::inspect::stamps;
+use crate::text::truncate_utf8;
+
+/// Number of keys that an entry names.
+const NAMED_KEYS: usize = 3;
+/// Length at which a named key is cut off, in bytes.
+const KEY_BYTES_MAX: usize = 512;
+
+/// Time and author of a revision.
+#[derive(Clone, Debug)]
+pub(super) struct Origin {
+    pub(super) revision: i64,
+    pub(super) unix_ms: Option<u64>,
+    pub(super) author: ChangeAuthor,
+}
+
+impl Origin {
+    pub(super) fn new(revision: i64, stamp: Option<&ChangeStamp>) -> Self {
+        Self {
+            revision,
+            unix_ms: stamps::unix_ms(stamp),
+            author: stamps::author(stamp),
+        }
+    }
+}
+
+/// What an entry did to one key.
+#[derive(Clone, Copy, Debug)]
+pub struct KeySpan {
+    /// Revision of the key's first change in the entry.
+    pub first: i64,
+    /// Revision of its last one.
+    pub last: i64,
+    pub(crate) existed: bool,
+    pub(super) exists: bool,
+}
+
+/// Entry that grows toward the past.
+pub(super) struct Entry {
+    pub(super) last: Origin,
+    first_revision: i64,
+    first_unix_ms: Option<u64>,
+    pub(super) keys: BTreeMap<Vec<u8>, KeySpan>,
+}
+
+impl Entry {
+    pub(super) fn new(last: Origin) -> Self {
+        Self {
+            first_revision: last.revision,
+            first_unix_ms: last.unix_ms,
+            last,
+            keys: BTreeMap::new(),
+        }
+    }
+
+    /// Returns `true` if a change of the entry's author at this earlier revision and time would belong to it.
+    pub(super) fn reaches(&self, earlier: &Origin) -> bool {
+        let times = self.first_unix_ms.zip(earlier.unix_ms);
+        earlier.revision == self.first_revision
+            || times.is_some_and(|(first, earlier)| first.abs_diff(earlier) <= ENTRY_GAP_MS)
+    }
+
+    /// Returns `true` if a change is by the entry's author, and within its revisions.
+    pub(super) fn spans(&self, origin: &Origin) -> bool {
+        (self.first_revision..=self.last.revision).contains(&origin.revision)
+            && origin.author == self.last.author
+    }
+
+    /// Adds a change that is not newer than the entry's last one.
+    pub(super) fn add(&mut self, key: Vec<u8>, change: KeySpan, unix_ms: Option<u64>) {
+        if change.first < self.first_revision {
+            (self.first_revision, self.first_unix_ms) = (change.first, unix_ms);
+        }
+
+        let span = self.keys.entry(key).or_insert(change);
+        if change.first < span.first {
+            (span.first, span.existed) = (change.first, change.existed);
+        }
+        if change.last > span.last {
+            (span.last, span.exists) = (change.last, change.exists);
+        }
+    }
+
+    pub(super) fn summary(&self, is_partial: bool) -> ChangeEntry {
+        let count = |is_counted: fn(&&KeySpan) -> bool| {
+            self.keys.values().filter(is_counted).count() as u64
+        };
+        let name = |key: &Vec<u8>| {
+            let ellipsis = if key.len() > KEY_BYTES_MAX { "…" } else { "" };
+            ByteString::new(&[truncate_utf8(key, KEY_BYTES_MAX), ellipsis.as_bytes()].concat())
+        };
+        let ends = self.keys.keys().next().zip(self.keys.keys().next_back());
+        let folder = ends.map_or(&[][..], |(first, last)| {
+            common_folder(truncate_utf8(first, KEY_BYTES_MAX), last)
+        });
+
+        ChangeEntry {
+            author: self.last.author.clone(),
+            first_revision: self.first_revision,
+            last_revision: self.last.revision,
+            first_unix_ms: self.first_unix_ms,
+            last_unix_ms: self.last.unix_ms,
+            changed: count(|key| key.existed && key.exists),
+            added: count(|key| !key.existed && key.exists),
+            deleted: count(|key| !key.exists),
+            keys: self.keys.keys().take(NAMED_KEYS).map(name).collect(),
+            folder: ByteString::new(folder),
+            is_partial,
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! Reads what a change did, within a budget.
+
+use std::time::{Duration, Instant};
+
+use kvorum_admin_api::KeyMask;
+use kvorum_core::backend::Record;
+use kvorum_core::mvcc::stamp;
+use kvorum_core::{Error, Revision};
+
+use super::entry::{KeySpan, Origin};
+use super::walk::Change;
+use crate::inspect::Inspector;
+
+/// Number of steps that a request may take, however slow they are.
+const STEPS_MIN: usize = 2000;
+/// Reading this many bytes counts as a step.
+const STEP_BYTES: usize = 16 * 1024;
+
+/// Limits of the work for a page. Open pages repeat their request whenever keys change.
+pub(super) const PAGE_BUDGET: Budget = Budget {
+    steps: 20_000,
+    time: Duration::from_millis(150),
+};
+/// Limits of the work for one entry. A transaction is split only if it exceeds these.
+pub(super) const ENTRY_BUDGET: Budget = Budget {
+    steps: 200_000,
+    time: Duration::from_secs(3),
+};
+
+/// Longest pause before an update that can be routine, in milliseconds.
+pub(super) const ROUTINE_PAUSE_MS: u64 = 15 * 60_000;
+
+#[derive(Clone, Copy)]
+pub(super) struct Budget {
+    steps: usize,
+    time: Duration,
+}
+
+impl Budget {
+    pub(super) fn is_spent(self, steps: usize, started: Instant) -> bool {
+        steps >= self.steps || steps >= STEPS_MIN && started.elapsed() >= self.time
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Kind {
+    /// A put that kept the value and the lease. Never said of a masked key, because that would confirm a guess.
+    Rewrite,
+    /// A new value, soon after the last one and by the same author.
+    Routine,
+    /// A creation, a deletion, or any other update.
+    Notable,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Examined {
+    pub(super) key: Vec<u8>,
+    pub(super) span: KeySpan,
+    pub(super) origin: Origin,
+    pub(super) kind: Kind,
+}
+
+pub(super) struct Examiner<'a> {
+    pub(super) inspector: &'a Inspector,
+    mask: &'a KeyMask,
+    started: Instant,
+    pub(super) steps: usize,
+    /// The origin that was read last. All changes of a transaction share it.
+    origin: Option<Origin>,
+}
+
+impl<'a> Examiner<'a> {
+    pub(super) fn new(inspector: &'a Inspector, mask: &'a KeyMask) -> Self {
+        Self {
+            inspector,
+            mask,
+            started: Instant::now(),
+            steps: 0,
+            origin: None,
+        }
+    }
+
+    /// Counts a step. Returns `false` if the budget has none left.
+    pub(super) fn may_step(&mut self, budget: Budget) -> bool {
+        self.steps += 1;
+        !budget.is_spent(self.steps, self.started)
+    }
+
+    pub(super) fn examine(&mut self, Change { revision, key }: Change) -> Result<Examined, Error> {
+        let store = self.inspector.store();
+        let [before, after] =
+            [revision - 1, revision].map(|at| store.index().revision_at(&key, at));
+        let span = KeySpan {
+            first: revision,
+            last: revision,
+            existed: before.is_some(),
+            exists: after.is_some(),
+        };
+
+        let records = match before.zip(after) {
+            Some((before, after)) => self.read(before)?.zip(self.read(after)?),
+            None => None,
+        };
+        let Some((before, after)) = records else {
+            return Ok(Examined {
+                key,
+                span,
+                origin: self.origin(revision)?,
+                kind: Kind::Notable,
+            });
+        };
+
+        let [previous, origin] = [&before, &after]
+            .map(|record| Origin::new(record.revision.main, stamp::decode(&record.stamp).as_ref()));
+        let pause_ms = previous
+            .unix_ms
+            .zip(origin.unix_ms)
+            .map(|(earlier, later)| earlier.abs_diff(later));
+        let (before, after) = (store.decode_pair(before.kv)?, store.decode_pair(after.kv)?);
+
+        let kind = if !self.mask.is_masked(&key)
+            && before.value == after.value
+            && before.lease == after.lease
+        {
+            Kind::Rewrite
+        } else if previous.author == origin.author
+            && pause_ms.is_some_and(|pause_ms| pause_ms <= ROUTINE_PAUSE_MS)
+        {
+            Kind::Routine
+        } else {
+            Kind::Notable
+        };
+        Ok(Examined {
+            key,
+            span,
+            origin,
+            kind,
+        })
+    }
+
+    /// Returns a record, or `None` if there is none or it has just been compacted.
+    pub(super) fn read(&mut self, revision: Revision) -> Result<Option<Record>, Error> {
+        let record = self.inspector.store().change(revision)?;
+        self.steps += record
+            .as_ref()
+            .map_or(0, |record| record.kv.len() / STEP_BYTES);
+        Ok(record)
+    }
+
+    pub(super) fn origin(&mut self, revision: i64) -> Result<Origin, Error> {
+        let origin = match self.origin.take() {
+            Some(origin) if origin.revision == revision => origin,
+            _ => Origin::new(revision, self.inspector.stamp(revision)?.as_ref()),
+        };
+        Ok(self.origin.insert(origin).clone())
+    }
+}

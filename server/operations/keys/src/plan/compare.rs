@@ -1,0 +1,236 @@
+//! Compares a source with one revision of the store: first the source's keys, then the keys that it lacks. Puts
+//! therefore precede deletes, and nothing is deleted before the whole source has been read.
+
+use kvorum_admin_api::KeyMask;
+use kvorum_admin_api::plan::PlanAction;
+use kvorum_proto::mvccpb::KeyValue;
+
+use super::checks::{Exclusions, MissingSlash};
+use super::source::{Reader, Scope, Source, SourceKey, StoredKeys, Wanted};
+use crate::bulk::Step;
+use crate::error::StoreError;
+use crate::store::KeyChange;
+use crate::values::masking::key_mask;
+
+/// Result for one key.
+pub(super) enum Compared {
+    Unchanged,
+    /// The request leaves it out.
+    Excluded,
+    /// It has a lease, now or in the source. Its owner manages it, and without the lease it would never expire.
+    Leased(Vec<u8>),
+    Different(Box<Difference>),
+}
+
+pub(super) struct Difference {
+    pub(super) action: PlanAction,
+    pub(super) step: Step,
+    pub(super) current: Option<KeyValue>,
+    /// The masked key whose value the step copies.
+    pub(super) masked_origin: Option<Vec<u8>>,
+}
+
+impl Difference {
+    /// Returns `true` if the user may make its changes.
+    pub(super) fn is_permitted(&self, reader: &Reader) -> bool {
+        let mut changes = self.step.changes();
+        changes.all(|change| {
+            reader
+                .store
+                .may_write(reader.auth_info.clone(), &change.key)
+        })
+    }
+}
+
+pub(super) struct Comparison<'a> {
+    pub(super) reader: Reader,
+    pub(super) source: Source<'a>,
+    /// The keys that may be written.
+    pub(super) scope: Scope,
+    pub(super) revision: i64,
+    pub(super) mask: KeyMask,
+    overwrite: bool,
+    /// The current keys, if those that the source lacks are deleted.
+    prunable: Option<StoredKeys>,
+    is_source_read: bool,
+    exclusions: Exclusions,
+    missing_slash: Option<MissingSlash>,
+}
+
+/// What a request allows and leaves out.
+pub(super) struct Options {
+    pub(super) overwrite: bool,
+    pub(super) prune: bool,
+    pub(super) except: Vec<Vec<u8>>,
+}
+
+impl<'a> Comparison<'a> {
+    pub(super) fn new(
+        reader: Reader,
+        source: Source<'a>,
+        scope: Scope,
+        revision: i64,
+        options: Options,
+    ) -> Result<Self, StoreError> {
+        if options.prune {
+            if scope.key.is_empty() {
+                let message = "deleting keys requires a prefix that is not empty";
+                return Err(StoreError::Invalid(message.to_owned()));
+            }
+            reader.check_read(&scope)?;
+        }
+
+        let deletable = match &source {
+            Source::Copy {
+                from,
+                is_rename: true,
+            } => Some(&from.scope),
+            _ => options.prune.then_some(&scope),
+        };
+        let scopes: Vec<&Scope> = source.copied().into_iter().chain([&scope]).collect();
+
+        Ok(Self {
+            exclusions: Exclusions::new(options.except, &reader, &scopes),
+            missing_slash: deletable.and_then(|scope| MissingSlash::new(scope, &reader)),
+            mask: key_mask(&reader.store.member),
+            overwrite: options.overwrite,
+            prunable: options
+                .prune
+                .then(|| StoredKeys::new(scope.clone(), revision)),
+            is_source_read: false,
+            reader,
+            source,
+            scope,
+            revision,
+        })
+    }
+
+    /// Returns the result for the next key, or `None` after the last one.
+    pub(super) async fn next(&mut self) -> Result<Option<Compared>, StoreError> {
+        tokio::task::coop::consume_budget().await;
+
+        let Some(key) = self.next_key().await? else {
+            return Ok(None);
+        };
+        let compared = match key {
+            _ if self.is_excluded(&key) => Compared::Excluded,
+            SourceKey::Wanted(wanted) => self.compare(wanted).await?,
+            SourceKey::Unwanted(key) => self.remove(key).await?,
+            SourceKey::Untouched {
+                key,
+                is_leased: true,
+            } => Compared::Leased(key),
+            SourceKey::Untouched { .. } => Compared::Unchanged,
+        };
+
+        if let (Compared::Different(difference), Some(slash)) = (&compared, &mut self.missing_slash)
+        {
+            slash.check(&difference.step)?;
+        }
+        Ok(Some(compared))
+    }
+
+    /// Returns the next key of the source, and after those, the next current key that the source lacks.
+    async fn next_key(&mut self) -> Result<Option<SourceKey>, StoreError> {
+        if !self.is_source_read {
+            let next = self.source.next(&self.reader, &self.scope, self.revision);
+            if let Some(key) = next.await? {
+                return Ok(Some(key));
+            }
+            self.is_source_read = true;
+            self.exclusions.check_matched()?;
+        }
+
+        while let Some(keys) = &mut self.prunable
+            && let Some(key) = keys.next(&self.reader).await?
+        {
+            if !self.source.contains(&self.reader, &key).await? {
+                return Ok(Some(SourceKey::Unwanted(key)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// A copied or renamed key is left out by either of its names.
+    fn is_excluded(&mut self, key: &SourceKey) -> bool {
+        let (name, origin) = match key {
+            SourceKey::Wanted(wanted) => (&wanted.key, wanted.origin.as_ref()),
+            SourceKey::Unwanted(key) | SourceKey::Untouched { key, .. } => (key, None),
+        };
+
+        let is_origin_covered = origin.is_some_and(|(origin, _)| self.exclusions.cover(origin));
+        self.exclusions.cover(name) || is_origin_covered
+    }
+
+    async fn compare(&self, wanted: Wanted) -> Result<Compared, StoreError> {
+        let current = self.reader.get(&wanted.key, self.revision).await?;
+        if wanted.is_leased || current.as_ref().is_some_and(|current| current.lease != 0) {
+            return Ok(Compared::Leased(wanted.key));
+        }
+
+        let origin = wanted.origin.as_ref().map(|(key, _)| key);
+        let masked_origin = origin.filter(|key| self.mask.is_masked(key)).cloned();
+        let is_masked = masked_origin.is_some() || self.mask.is_masked(&wanted.key);
+        let is_rename = matches!(
+            self.source,
+            Source::Copy {
+                is_rename: true,
+                ..
+            }
+        );
+
+        // The user can choose one of two versions, so their equality would confirm a guess of a masked value. And a rename
+        // has to delete the old key even if the new one has its value.
+        let is_same_version =
+            wanted.version == current.as_ref().map(|current| current.mod_revision);
+        let may_be_unchanged = (!is_masked || is_same_version) && !is_rename;
+
+        let action = match &current {
+            None => PlanAction::Create,
+            Some(current) if may_be_unchanged && current.value == wanted.value => {
+                return Ok(Compared::Unchanged);
+            }
+            Some(_) if self.overwrite => PlanAction::Overwrite,
+            Some(_) => PlanAction::Keep,
+        };
+
+        let step = Step {
+            change: KeyChange {
+                key: wanted.key,
+                value: Some(wanted.value),
+                expected_revision: current.as_ref().map_or(0, |current| current.mod_revision),
+            },
+            removal: wanted
+                .origin
+                .filter(|_| is_rename)
+                .map(|(key, revision)| deletion(key, revision)),
+        };
+        Ok(Compared::Different(Box::new(Difference {
+            action,
+            step,
+            current,
+            masked_origin,
+        })))
+    }
+
+    async fn remove(&self, key: Vec<u8>) -> Result<Compared, StoreError> {
+        Ok(match self.reader.get(&key, self.revision).await? {
+            None => Compared::Unchanged,
+            Some(current) if current.lease != 0 => Compared::Leased(key),
+            Some(current) => Compared::Different(Box::new(Difference {
+                action: PlanAction::Delete,
+                step: deletion(key, current.mod_revision).into(),
+                current: Some(current),
+                masked_origin: None,
+            })),
+        })
+    }
+}
+
+const fn deletion(key: Vec<u8>, expected_revision: i64) -> KeyChange {
+    KeyChange {
+        key,
+        value: None,
+        expected_revision,
+    }
+}

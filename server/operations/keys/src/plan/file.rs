@@ -1,0 +1,297 @@
+//! Reads the keys of an uploaded file: an export, line by line as it arrives, or the output of `etcdctl get -w json`.
+
+use std::collections::HashSet;
+
+use bytes::{Buf as _, Bytes, BytesMut};
+use kvorum_member::MemoryReservation;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
+use sha2::{Digest as _, Sha256};
+
+use super::upload::Upload;
+use crate::bulk::BulkPermit;
+use crate::error::StoreError;
+use crate::store::blocking;
+use crate::text::quote;
+use crate::values::file_line::{FileLine, JsonLine, ParsedLine, is_blank};
+
+/// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
+const LINE_BYTES_MAX: usize = 4 << 20;
+/// Size limit of etcdctl's output, in bytes. It is one JSON object, which is kept in memory.
+const RESPONSE_BYTES_MAX: usize = 32 << 20;
+/// Number of leading bytes that tell etcdctl's output from an export.
+const START_BYTES: usize = 64;
+/// Number of keys that are remembered, to find repeated ones and those that the file lacks.
+const REMEMBERED_KEYS_MAX: usize = 1_000_000;
+/// Memory for each slot of that table, including its old copy while it grows.
+const REMEMBERED_KEY_BYTES: usize = 30;
+
+/// Output of `etcdctl get -w json`, which omits fields that are empty.
+#[derive(Deserialize)]
+struct RangeResponse<'a> {
+    #[serde(borrow)]
+    kvs: Option<&'a RawValue>,
+    #[serde(default)]
+    more: bool,
+    #[serde(default)]
+    count: usize,
+}
+
+enum Format {
+    Unknown,
+    Lines,
+    /// The text of the remaining elements of `kvs`. Parsed all at once, they could take several times its size.
+    Response(Bytes),
+}
+
+pub(super) struct KeyFile<'a> {
+    upload: &'a mut Upload,
+    permit: &'a BulkPermit,
+    /// Prefix that all keys must have.
+    prefix: Vec<u8>,
+    /// True if keys will be deleted because the file lacks them.
+    must_be_complete: bool,
+    format: Format,
+    /// Covers `buffer_bytes`, and `keys`.
+    memory: MemoryReservation,
+    /// Largest size of the buffer so far.
+    buffer_bytes: usize,
+    buffer: BytesMut,
+    /// Number of leading bytes in the buffer known to contain no newline.
+    searched: usize,
+    /// Number of the line that was read last.
+    number: u64,
+    keys: HashSet<[u8; 16]>,
+    has_values: bool,
+}
+
+impl<'a> KeyFile<'a> {
+    pub(super) fn new(
+        upload: &'a mut Upload,
+        permit: &'a BulkPermit,
+        prefix: Vec<u8>,
+        must_be_complete: bool,
+        memory: MemoryReservation,
+    ) -> Self {
+        Self {
+            upload,
+            permit,
+            prefix,
+            must_be_complete,
+            format: Format::Unknown,
+            memory,
+            buffer_bytes: 0,
+            buffer: BytesMut::new(),
+            searched: 0,
+            number: 0,
+            keys: HashSet::new(),
+            has_values: false,
+        }
+    }
+
+    /// Returns `true` if a key was read.
+    pub(super) fn contains(&self, key: &[u8]) -> bool {
+        self.keys.contains(&digest(key))
+    }
+
+    /// Returns the next key, or `None` after the last one or if a stop was requested.
+    ///
+    /// # Errors
+    /// Returns an error for an invalid line, and at the end if the file as a whole is not a usable source.
+    pub(super) async fn next(&mut self) -> Result<Option<FileLine>, StoreError> {
+        if matches!(self.format, Format::Unknown) {
+            self.format = self.detect_format().await?;
+        }
+
+        let parsed = match &mut self.format {
+            Format::Response(pairs) => next_element(pairs),
+            _ => self.next_line().await?.map(|line| FileLine::parse(&line)),
+        };
+        self.reserve_memory().await?;
+
+        match parsed {
+            Some(parsed) => self.accept(parsed).map(Some),
+            None if self.permit.is_stopping() => Ok(None),
+            None => self.check_end().map(|()| None),
+        }
+    }
+
+    fn accept(&mut self, parsed: Option<ParsedLine>) -> Result<FileLine, StoreError> {
+        let place = match self.format {
+            Format::Response(_) => "an element of kvs".to_owned(),
+            _ => format!("line {}", self.number),
+        };
+        let invalid = |problem: String| Err(StoreError::Invalid(format!("{place}{problem}")));
+
+        let Some(ParsedLine { line, has_value }) =
+            parsed.filter(|parsed| !parsed.line.key.is_empty())
+        else {
+            let expected =
+                r#" is not {"key": …, "value": …} with base64, or 'key': 'value' with quotes"#;
+            return invalid(expected.to_owned());
+        };
+        if !line.key.starts_with(&self.prefix) {
+            let (key, prefix) = (quote(&line.key), quote(&self.prefix));
+            return invalid(format!(
+                ": key {key} is not under {prefix}; choose a shorter prefix"
+            ));
+        }
+        if self.contains(&line.key) {
+            return invalid(format!(
+                ": key {} is repeated; remove one",
+                quote(&line.key)
+            ));
+        }
+
+        if self.keys.len() < REMEMBERED_KEYS_MAX {
+            self.keys.insert(digest(&line.key));
+        } else if self.must_be_complete {
+            let problem = ": an import that deletes keys is limited to a million; import each subfolder by itself";
+            return invalid(problem.to_owned());
+        }
+        self.has_values |= has_value;
+        Ok(line)
+    }
+
+    fn check_end(&self) -> Result<(), StoreError> {
+        let problem = if self.keys.is_empty() && self.must_be_complete {
+            "the file has no keys, so all keys under the prefix would be deleted; check the command that wrote it"
+        } else if !self.keys.is_empty() && !self.has_values {
+            "the file has keys, but no values; write it without --keys-only"
+        } else {
+            return Ok(());
+        };
+        Err(StoreError::Invalid(problem.to_owned()))
+    }
+
+    async fn detect_format(&mut self) -> Result<Format, StoreError> {
+        while self.buffer.len() < START_BYTES && self.receive().await? {}
+        let fields = self.buffer.trim_ascii_start().strip_prefix(b"{");
+        let first = fields.unwrap_or_default().trim_ascii_start();
+        let names = ["\"header\"", "\"kvs\"", "\"count\"", "\"more\""];
+        if !names.iter().any(|name| first.starts_with(name.as_bytes())) {
+            return Ok(Format::Lines);
+        }
+
+        while self.receive().await? {
+            if self.buffer.len() > RESPONSE_BYTES_MAX {
+                return Err(StoreError::TooLarge(format!(
+                    "etcdctl's output is larger than {} MiB; convert it to lines with `jq -c '.kvs[]'`",
+                    RESPONSE_BYTES_MAX >> 20
+                )));
+            }
+        }
+        let text = std::mem::take(&mut self.buffer);
+        let pairs = blocking(move || parse_response(&text.freeze())).await?;
+        Ok(Format::Response(pairs))
+    }
+
+    /// Returns the next line that is not blank.
+    async fn next_line(&mut self) -> Result<Option<BytesMut>, StoreError> {
+        loop {
+            let line = match self.buffered_line() {
+                Some(line) => line,
+                None if self.buffer.len() > LINE_BYTES_MAX => {
+                    let (number, kib) = (self.number + 1, LINE_BYTES_MAX / 1024);
+                    let message = format!("line {number} is longer than {kib} KiB");
+                    return Err(StoreError::TooLarge(message));
+                }
+                None if self.receive().await? => continue,
+                None if self.buffer.is_empty() || self.permit.is_stopping() => return Ok(None),
+                None => std::mem::take(&mut self.buffer),
+            };
+
+            self.number += 1;
+            if !is_blank(&line) {
+                return Ok(Some(line));
+            }
+            tokio::task::coop::consume_budget().await;
+        }
+    }
+
+    fn buffered_line(&mut self) -> Option<BytesMut> {
+        let new = self.buffer.get(self.searched..).unwrap_or_default();
+        let Some(end) = new.iter().position(|byte| *byte == b'\n') else {
+            self.searched = self.buffer.len();
+            return None;
+        };
+        let line = self.buffer.split_to(self.searched + end + 1);
+        self.searched = 0;
+        Some(line)
+    }
+
+    /// Charges the memory pool. A buffer that grows has its old and its new copy for a moment.
+    async fn reserve_memory(&mut self) -> Result<(), StoreError> {
+        let needed = 2 * self.buffer_bytes + REMEMBERED_KEY_BYTES * self.keys.capacity();
+        let missing = needed.saturating_sub(self.memory.bytes());
+
+        self.memory.grow(missing).await.map_err(|_| {
+let message = "the member has too little free memory for this file; split it, or convert etcdctl's output to lines with \
+                `jq -c '.kvs[]'`";
+StoreError::TooLarge(message.to_owned())
+})
+    }
+
+    /// Appends the next chunk to the buffer. Returns `false` at the end of the file, or if a stop was requested.
+    async fn receive(&mut self) -> Result<bool, StoreError> {
+        if !self.permit.should_continue()? {
+            return Ok(false);
+        }
+        let Some(chunk) = self.upload.next().await? else {
+            return Ok(false);
+        };
+
+        self.buffer_bytes = self.buffer_bytes.max(self.buffer.len() + chunk.len());
+        self.reserve_memory().await?;
+        self.buffer.extend_from_slice(&chunk);
+        self.permit
+            .update(|change| change.done += chunk.len() as u64);
+        self.permit.should_continue()
+    }
+}
+
+/// Checks that etcdctl's output is complete, and returns the text of its list `kvs`.
+fn parse_response(text: &Bytes) -> Result<Bytes, StoreError> {
+    let invalid = |error: serde_json::Error| {
+        StoreError::Invalid(format!(
+            "the file is not the output of `etcdctl get -w json`: unexpected input at line {}, column {}",
+            error.line(),
+            error.column()
+        ))
+    };
+    let response: RangeResponse = serde_json::from_slice(text).map_err(invalid)?;
+    let list = response.kvs.map(RawValue::get);
+    let elements: Vec<IgnoredAny> = serde_json::from_str(list.unwrap_or("[]")).map_err(invalid)?;
+
+    if response.more || response.count > elements.len() {
+        return Err(StoreError::Invalid(format!(
+            "the file has only {} of the keys that were selected; write it without --limit, --count-only and filters",
+            elements.len()
+        )));
+    }
+    Ok(text.slice_ref(list.unwrap_or_default().as_bytes()))
+}
+
+/// Removes the next element from the rest of a valid JSON list, with the bracket or comma before it. Returns `None` at the
+/// end, and `Some(None)` for an element that is not a key.
+fn next_element(list: &mut Bytes) -> Option<Option<ParsedLine>> {
+    let rest = list.trim_ascii_start().get(1..)?.trim_ascii_start();
+    if matches!(rest, [] | [b']']) {
+        return None;
+    }
+
+    let start = &rest[..rest.len().min(LINE_BYTES_MAX)];
+    let mut elements = serde_json::Deserializer::from_slice(start).into_iter::<JsonLine>();
+    let element = elements.next()?.ok();
+
+    let end = list.len() - rest.len() + elements.byte_offset();
+    list.advance(end);
+    Some(element.and_then(JsonLine::decode))
+}
+
+/// Returns a short form of a key, so that the memory for a file does not depend on the length of its keys.
+fn digest(key: &[u8]) -> [u8; 16] {
+    let digest = Sha256::digest(key);
+    std::array::from_fn(|position| digest[position])
+}

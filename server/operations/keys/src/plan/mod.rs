@@ -1,0 +1,350 @@
+//! Rollback, restore, import, copy and rename. They are one operation with different sources:
+//!
+//! ```text
+//! source -> compare -> preview, or write
+//! ```
+//!
+//! A preview compares the source with one revision of the store. Applying it repeats that comparison at the same
+//! revision, and makes each write conditional on the modification revision that the key had then. It therefore does what
+//! the preview showed or less, and the member keeps nothing in between. A client uploads a file twice.
+
+mod checks;
+mod compare;
+mod file;
+mod preview;
+mod source;
+mod upload;
+mod write;
+
+use std::time::Duration;
+
+use kvorum_admin_api::plan::{
+    ApplyPlanRequest, KeyPlan, KeySource, PastState, PlanAction, PlanRequest,
+};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString};
+use kvorum_core::auth::KeyAccess;
+use kvorum_member::Admission;
+use kvorum_types::Timestamp;
+
+use crate::bulk::{BulkPermit, Requester};
+use crate::error::StoreError;
+use crate::store::KeyStore;
+use crate::store::input::{decode_bytes, not_empty, positive_revision};
+use crate::text::quote;
+use crate::values::masking::key_mask;
+use compare::{Comparison, Options};
+use file::KeyFile;
+use source::{BackupKeys, Reader, Scope, Source, StoredKeys};
+use write::Writer;
+
+pub use upload::Upload;
+
+/// Time for which [`apply`] waits for the result, so that a client need not poll for a small plan.
+const RESULT_WAIT: Duration = Duration::from_secs(1);
+
+/// Parameters of [`import`].
+#[derive(Debug)]
+pub struct ImportRequest {
+    /// Prefix that all keys of the file must have.
+    pub prefix: Vec<u8>,
+    /// Revision of an earlier comparison. Without it, the file is only compared.
+    pub expected_revision: Option<i64>,
+    /// True to also delete the keys that the file lacks.
+    pub prune: bool,
+    /// Keys and folders to leave out, as in [`PlanRequest::except`].
+    pub except: Vec<Vec<u8>>,
+    /// Keys that the user has deselected in the preview.
+    pub deselected: Vec<Vec<u8>>,
+}
+
+/// Returns what a request would change.
+///
+/// # Errors
+/// Returns an error if the request is in doubt, or its writes would not fit.
+pub async fn preview(
+    store: &KeyStore,
+    requester: &Requester,
+    request: &PlanRequest,
+) -> Result<KeyPlan, StoreError> {
+    let revision = comparison_revision(store, None).await?;
+    let mut comparison = open(store, requester, request, revision).await?;
+
+    Ok(KeyPlan {
+        source: past_state(&comparison, request).await?,
+        ..preview::describe(&mut comparison, || true).await?
+    })
+}
+
+/// Starts applying a plan as a bulk operation, and returns its status. That also reports the errors of the writes.
+pub async fn apply(
+    store: &KeyStore,
+    requester: Requester,
+    request: ApplyPlanRequest,
+) -> Result<BulkChange, StoreError> {
+    let revision = comparison_revision(store, Some(request.expected_revision)).await?;
+    let rehearsal = open(store, &requester, &request.plan, revision).await?;
+    let mut comparison = open(store, &requester, &request.plan, revision).await?;
+    let writer = Writer {
+        excluded: decode_all("exclude", &request.exclude)?,
+    };
+
+    let kind = match request.plan.source {
+        KeySource::Revision(_) => BulkChangeKind::Restore,
+        KeySource::Backup(_) => BulkChangeKind::RestoreBackup,
+        KeySource::Copy(_) => BulkChangeKind::Copy,
+        KeySource::Rename(_) => BulkChangeKind::Rename,
+    };
+    let past = past_state(&comparison, &request.plan).await?;
+    let source_revision = past.map_or(revision, |past| past.revision);
+
+    let Scope { key, is_prefix } = &comparison.scope;
+    let origin = comparison.source.copied().map_or_else(
+        || format!("revision {source_revision}"),
+        |from| quote(&from.key),
+    );
+    let selection = if *is_prefix { "prefix" } else { "key" };
+    let detail = format!("{selection} {} from {origin}: started", quote(key));
+
+    let permit = BulkPermit::acquire(store, requester, kind, key, source_revision, 0)?;
+    let started = permit.status();
+    let task = tokio::spawn(Admission::current().scope(async move {
+        permit.record_start(detail).await;
+        let result = async {
+            writer.check(rehearsal).await?;
+            writer.write(&mut comparison, &permit).await
+        };
+        permit.finish_and_record(&result.await).await
+    }));
+
+    match tokio::time::timeout(RESULT_WAIT, task).await {
+        Ok(ended) => ended.map_err(|error| StoreError::Unavailable(error.to_string())),
+        Err(_) => Ok(started),
+    }
+}
+
+/// Compares a file with the store or, given the revision of that comparison, imports it. Returns the final status, which
+/// also reports the errors in the file. The caller must not cancel it, or its end is not audited.
+pub async fn import(
+    store: &KeyStore,
+    requester: Requester,
+    request: ImportRequest,
+    mut upload: Upload,
+) -> Result<BulkChange, StoreError> {
+    let change = receive(store, requester, request, &mut upload).await;
+    upload.discard_rest().await;
+    change
+}
+
+async fn receive(
+    store: &KeyStore,
+    requester: Requester,
+    request: ImportRequest,
+    upload: &mut Upload,
+) -> Result<BulkChange, StoreError> {
+    let ImportRequest { prefix, prune, .. } = request;
+    let (kind, access) = match request.expected_revision {
+        None => (BulkChangeKind::Compare, KeyAccess::Read),
+        Some(_) => (BulkChangeKind::Import, KeyAccess::Write),
+    };
+
+    let reader = reader(store, &requester);
+    let scope = Scope {
+        key: prefix.clone(),
+        is_prefix: true,
+    };
+    let revision = comparison_revision(store, request.expected_revision).await?;
+    store.check_any_access(&reader.auth_info, access, &scope.interval())?;
+
+    let size = upload.size.unwrap_or(0);
+    let permit = BulkPermit::acquire(store, requester, kind, &prefix, revision, size)?;
+    let memory = store.member.memory().client().reserve();
+    let file = Box::new(KeyFile::new(upload, &permit, prefix, prune, memory));
+    let options = Options {
+        overwrite: true,
+        prune,
+        except: request.except,
+    };
+    let mut comparison = Comparison::new(reader, Source::File(file), scope, revision, options)?;
+
+    if kind == BulkChangeKind::Compare {
+        let plan = preview::describe(&mut comparison, || !permit.is_stopping()).await;
+        return Ok(finish_comparison(&permit, plan));
+    }
+
+    permit.record_start("started".to_owned()).await;
+    let writer = Writer {
+        excluded: request.deselected.into_iter().collect(),
+    };
+    let result = writer.write(&mut comparison, &permit).await;
+    Ok(permit.finish_and_record(&result).await)
+}
+
+/// Publishes the result of comparing a file, and returns it with the plan.
+fn finish_comparison(permit: &BulkPermit, plan: Result<KeyPlan, StoreError>) -> BulkChange {
+    let plan = match plan {
+        Ok(plan) if !permit.is_stopping() => plan,
+        ended => return permit.finish(&ended.map(drop)),
+    };
+
+    let replaced = plan
+        .keys
+        .iter()
+        .filter(|key| key.action == PlanAction::Overwrite);
+    replaced.for_each(|key| permit.report_key(&key.diff.key.bytes()));
+    permit.update(|change| {
+        (change.created, change.replaced) = (plan.create, plan.overwrite);
+        (change.deleted, change.unchanged) = (plan.delete, plan.unchanged);
+        change.skipped = plan.leased;
+    });
+    BulkChange {
+        plan: Some(plan),
+        ..permit.finish(&Ok(()))
+    }
+}
+
+/// Returns the revision of the store to compare with: that of the preview, or else the cluster's latest.
+async fn comparison_revision(store: &KeyStore, seen: Option<i64>) -> Result<i64, StoreError> {
+    store.member.read_barrier().await?;
+
+    let current = store.member.store().index().current();
+    match seen {
+        None => Ok(current),
+        // With a future revision, no key would ever count as modified since the preview.
+        Some(seen) if seen > current => Err(StoreError::FutureRevision),
+        Some(seen) => positive_revision("expected_revision", seen),
+    }
+}
+
+/// Validates a request, and starts its comparison at `revision`.
+async fn open(
+    store: &KeyStore,
+    requester: &Requester,
+    request: &PlanRequest,
+    revision: i64,
+) -> Result<Comparison<'static>, StoreError> {
+    let reader = reader(store, requester);
+    let readable_scope = |name, key: &ByteString| {
+        let (key, is_prefix) = (decode_bytes(name, key)?, request.is_prefix);
+        let key = if is_prefix { key } else { not_empty(key)? };
+        let scope = Scope { key, is_prefix };
+        reader.check_read(&scope)?;
+        Ok::<_, StoreError>(scope)
+    };
+    let scope = readable_scope("key", &request.key)?;
+
+    let source = match (&request.source, request.undo_until) {
+        (KeySource::Revision(past), last) if last.max(Some(*past)) > Some(revision) => {
+            return Err(StoreError::FutureRevision);
+        }
+        (KeySource::Revision(past), None) => {
+            let past = StoredKeys::new(scope.clone(), positive_revision("revision", *past)?);
+            Source::History(past)
+        }
+        (KeySource::Revision(past), Some(last)) if request.is_prefix && !request.prune => {
+            entry_source(&reader, &scope, past + 1, last).await?
+        }
+        (_, Some(_)) => {
+            let message = "undoing an entry requires a prefix and a revision, and cannot prune";
+            return Err(StoreError::Invalid(message.to_owned()));
+        }
+        (KeySource::Backup(_), None) if !requester.is_root => return Err(StoreError::RootRequired),
+        (KeySource::Backup(view), None) => {
+            let view = store.backups().get(view, Some(&requester.actor.name))?;
+            Source::Backup(BackupKeys::new(view, scope.clone())?)
+        }
+        (KeySource::Copy(from) | KeySource::Rename(from), None) => {
+            let from = readable_scope("source", from)?;
+            check_copy(&from, &scope, request.prune)?;
+            Source::Copy {
+                from: StoredKeys::new(from, revision),
+                is_rename: matches!(request.source, KeySource::Rename(_)),
+            }
+        }
+    };
+
+    let options = Options {
+        overwrite: request.overwrite,
+        prune: request.prune,
+        except: decode_all("except", &request.except)?,
+    };
+    Comparison::new(reader, source, scope, revision, options)
+}
+
+/// Returns the source that undoes one user's changes in the revisions `first..=last`.
+async fn entry_source(
+    reader: &Reader,
+    scope: &Scope,
+    first: i64,
+    last: i64,
+) -> Result<Source<'static>, StoreError> {
+    let store = &reader.store;
+    let mask = key_mask(&store.member);
+    let found = store.entry(
+        reader.auth_info.clone(),
+        scope.key.clone(),
+        mask,
+        Some(first),
+        last,
+    );
+    let mut found = found.await?;
+
+    if let Some(reason) = found.detail.undo_obstacle() {
+        return Err(StoreError::Invalid(reason));
+    }
+    found.keys.sort_by_key(|(_, span)| !span.existed);
+    Ok(Source::Entry(found.keys.into_iter()))
+}
+
+/// Returns the earlier state that a plan restores, if it is a rollback.
+async fn past_state(
+    comparison: &Comparison<'_>,
+    request: &PlanRequest,
+) -> Result<Option<PastState>, StoreError> {
+    let (revision, time, timeline) = match (&comparison.source, &request.source) {
+        (Source::Backup(keys), _) => {
+            let read = keys.view.read(|view| Ok((view.time(), view.timeline())));
+            let (time, timeline) = read.await?;
+            (keys.revision, time, Some(timeline.to_string()))
+        }
+        (_, KeySource::Revision(past)) => (
+            *past,
+            comparison.reader.store.revision_time(*past).await?,
+            None,
+        ),
+        _ => return Ok(None),
+    };
+
+    Ok(Some(PastState {
+        revision,
+        unix_ms: time.map(Timestamp::unsigned_ms),
+        timeline,
+    }))
+}
+
+fn reader(store: &KeyStore, requester: &Requester) -> Reader {
+    Reader {
+        store: store.clone(),
+        auth_info: requester.actor.auth_info.clone(),
+    }
+}
+
+fn decode_all<T: FromIterator<Vec<u8>>>(field: &str, keys: &[ByteString]) -> Result<T, StoreError> {
+    keys.iter().map(|key| decode_bytes(field, key)).collect()
+}
+
+fn check_copy(from: &Scope, to: &Scope, prune: bool) -> Result<(), StoreError> {
+    let is_nested = from.key.starts_with(&to.key) || to.key.starts_with(&from.key);
+    let problem = if prune {
+        "a copy or a rename cannot prune its destination"
+    } else if from.key == to.key {
+        "the new name is the same as the old one"
+    } else if from.is_prefix && is_nested {
+        // A key could be both read and written, so that repeating an interrupted rename would move it twice.
+        "one prefix contains the other; use a temporary prefix outside of both"
+    } else if from.is_prefix && from.key.ends_with(b"/") && !to.key.ends_with(b"/") {
+        "the keys would lose the slash after their folder; end the new prefix with a slash"
+    } else {
+        return Ok(());
+    };
+    Err(StoreError::Invalid(problem.to_owned()))
+}

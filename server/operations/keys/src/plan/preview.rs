@@ -1,0 +1,132 @@
+//! Describes a comparison, without changing anything.
+
+use kvorum_admin_api::KUBERNETES_PREFIX;
+use kvorum_admin_api::plan::{KeyPlan, LastChange, Obstacle, PlanAction, PlannedKey};
+
+use super::checks::Capacity;
+use super::compare::{Compared, Comparison, Difference};
+use crate::error::StoreError;
+use crate::inspect::{Inspector, stamps};
+use crate::store::{PREVIEW_BYTES, blocking};
+use crate::values::difference::key_diff;
+
+/// Maximum number of listed keys for each action, and of those with an obstacle.
+const LISTED_KEYS: u64 = 200;
+const OBSTACLES_MAX: usize = 1000;
+/// Number of keys that are listed with up to `DETAILED_BYTES` of each value. Later ones have a short excerpt.
+const DETAILED_KEYS: usize = 50;
+const DETAILED_BYTES: usize = 8 * 1024;
+
+/// Returns the plan, or what it has so far once `should_continue` returns `false`.
+pub(super) async fn describe(
+    comparison: &mut Comparison<'_>,
+    should_continue: impl Fn() -> bool,
+) -> Result<KeyPlan, StoreError> {
+    let mut plan = KeyPlan {
+        expected_revision: comparison.revision,
+        limit: comparison.reader.store.txn_limit(),
+        ..KeyPlan::default()
+    };
+    let mut obstacles = 0;
+    let mut capacity = Capacity::new(&comparison.reader);
+
+    while let Some(compared) = comparison.next().await?
+        && should_continue()
+    {
+        let difference = match compared {
+            Compared::Different(difference) => difference,
+            Compared::Unchanged => {
+                plan.unchanged += 1;
+                continue;
+            }
+            Compared::Excluded => {
+                plan.excluded += 1;
+                continue;
+            }
+            Compared::Leased(_) => {
+                plan.leased += 1;
+                continue;
+            }
+        };
+
+        let mut obstacle = None;
+        if difference.action != PlanAction::Keep {
+            if difference.is_permitted(&comparison.reader) {
+                capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
+            } else if obstacles < OBSTACLES_MAX {
+                obstacle = Some(Obstacle::PermissionDenied);
+            } else {
+                // A client can leave out only the keys that are listed.
+                return Err(StoreError::Forbidden);
+            }
+        }
+        obstacles += usize::from(obstacle.is_some());
+
+        if count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() {
+            let is_detailed = plan.keys.len() < DETAILED_KEYS;
+            plan.keys
+                .push(list(comparison, difference, obstacle, is_detailed).await?);
+        } else if difference.action != PlanAction::Keep {
+            plan.unlisted = plan.unlisted + difference.step.size();
+        }
+    }
+
+    // What is left out comes last.
+    plan.keys
+        .sort_by_key(|key| key.obstacle.is_some() || key.action == PlanAction::Keep);
+    Ok(plan)
+}
+
+/// Counts a key, and returns the number of keys with its action.
+fn count(plan: &mut KeyPlan, difference: &Difference) -> u64 {
+    let mut changes = difference.step.changes();
+    plan.has_kubernetes |= changes.any(|change| change.key.starts_with(KUBERNETES_PREFIX));
+
+    let count = match difference.action {
+        PlanAction::Create => &mut plan.create,
+        PlanAction::Overwrite => &mut plan.overwrite,
+        PlanAction::Delete => &mut plan.delete,
+        PlanAction::Keep => &mut plan.keep,
+    };
+    *count += 1;
+    *count
+}
+
+async fn list(
+    comparison: &Comparison<'_>,
+    difference: Box<Difference>,
+    obstacle: Option<Obstacle>,
+    is_detailed: bool,
+) -> Result<PlannedKey, StoreError> {
+    let key = &difference.step.change.key;
+    let is_masked = difference.masked_origin.is_some() || comparison.mask.is_masked(key);
+    let value_bytes = if is_detailed {
+        DETAILED_BYTES
+    } else {
+        PREVIEW_BYTES
+    };
+
+    let member = &comparison.reader.store.member;
+    let changed = member.store().index().last_change(key, comparison.revision);
+    let inspector = Inspector::new(member);
+
+    blocking(move || {
+        let stamp = inspector.stamps(changed.as_slice())?.pop().flatten();
+        let change = &difference.step.change;
+        let current = difference.current.as_ref().map(|kv| &kv.value[..]);
+        let values = [current, change.value.as_deref()];
+
+        Ok(PlannedKey {
+            diff: key_diff(&change.key, values, is_masked, value_bytes),
+            action: difference.action,
+            obstacle,
+            last_change: changed.map(|revision| LastChange {
+                revision,
+                unix_ms: stamps::unix_ms(stamp.as_ref()),
+                author: stamps::author(stamp.as_ref()),
+            }),
+            size: difference.step.size(),
+        })
+    })
+    .await
+}

@@ -1,0 +1,132 @@
+//! Writes the differences of a comparison, as ordinary transactions of the user.
+
+use std::collections::HashSet;
+
+use kvorum_admin_api::plan::PlanAction;
+use kvorum_proto::AuditOperation;
+
+use super::checks::Capacity;
+use super::compare::{Compared, Comparison, Difference};
+use super::source::Source;
+use crate::bulk::{Batch, BulkPermit};
+use crate::error::StoreError;
+use crate::text::quote;
+use crate::values::masking::record_disclosure;
+
+/// Modification revision that no key has, so that a comparison with it fails.
+const NO_REVISION: i64 = -1;
+
+pub(super) struct Writer {
+    /// Keys that the user has deselected in the preview.
+    pub(super) excluded: HashSet<Vec<u8>>,
+}
+
+impl Writer {
+    /// Repeats the checks of the preview, because the store may have filled up since, and a client may have skipped it.
+    pub(super) async fn check(&self, mut comparison: Comparison<'_>) -> Result<(), StoreError> {
+        let mut capacity = Capacity::new(&comparison.reader);
+
+        while let Some(compared) = comparison.next().await.map_err(explain)? {
+            if let Compared::Different(difference) = compared
+                && self.is_selected(&difference)
+            {
+                if !difference.is_permitted(&comparison.reader) {
+                    return Err(StoreError::Forbidden);
+                }
+                capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn write(
+        &self,
+        comparison: &mut Comparison<'_>,
+        permit: &BulkPermit,
+    ) -> Result<(), StoreError> {
+        self.write_all(comparison, permit).await.map_err(explain)
+    }
+
+    async fn write_all(
+        &self,
+        comparison: &mut Comparison<'_>,
+        permit: &BulkPermit,
+    ) -> Result<(), StoreError> {
+        let mut batch = Batch::new(permit);
+        let mut is_disclosure_recorded = false;
+
+        // A file that was stopped appears to lack its remaining keys, so the stop is checked after each result.
+        while let Some(compared) = comparison.next().await?
+            && !permit.is_stopping()
+        {
+            let mut difference = match compared {
+                Compared::Different(difference) if self.is_selected(&difference) => difference,
+                Compared::Leased(key) if matches!(comparison.source, Source::File(_)) => {
+                    permit.skip(&key);
+                    continue;
+                }
+                _ => {
+                    permit.update(|change| change.unchanged += 1);
+                    continue;
+                }
+            };
+
+            if let Some(key) = difference
+                .masked_origin
+                .as_ref()
+                .filter(|_| !is_disclosure_recorded)
+            {
+                Self::record_copy(comparison, permit, key).await?;
+                is_disclosure_recorded = true;
+            }
+
+            // A transaction cannot tell a key that is still missing from one that was created and deleted again.
+            let change = &mut difference.step.change;
+            let member = &comparison.reader.store.member;
+            if member.store().index().last_change(&change.key, i64::MAX) > Some(comparison.revision)
+            {
+                change.expected_revision = NO_REVISION;
+            }
+            batch.add(difference.step).await?;
+        }
+
+        batch.finish().await
+    }
+
+    fn is_selected(&self, difference: &Difference) -> bool {
+        difference.action != PlanAction::Keep
+            && !self.excluded.contains(&difference.step.change.key)
+    }
+
+    /// Audits that masked values are copied, starting with that of `key`. Their copies may not be masked.
+    async fn record_copy(
+        comparison: &Comparison<'_>,
+        permit: &BulkPermit,
+        key: &[u8],
+    ) -> Result<(), StoreError> {
+        let (key, to) = (quote(key), quote(&comparison.scope.key));
+        let detail = if comparison.scope.is_prefix {
+            format!("{key} and any later masked keys, copied to the prefix {to}")
+        } else {
+            format!("{key}, copied to {to}")
+        };
+
+        let member = &comparison.reader.store.member;
+        record_disclosure(
+            member,
+            permit.actor(),
+            AuditOperation::ValueRevealed,
+            detail,
+        )
+        .await
+    }
+}
+
+fn explain(error: StoreError) -> StoreError {
+    match error {
+        StoreError::Compacted => StoreError::Invalid(
+            "the history has been compacted since the preview; preview it again".to_owned(),
+        ),
+        other => other,
+    }
+}

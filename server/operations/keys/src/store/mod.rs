@@ -1,0 +1,602 @@
+//! Key reads and compare-and-swap writes on behalf of a user.
+//!
+//! All reads are served from this member's applied state, so the console works without a quorum.
+
+pub(crate) mod bulk_status;
+pub mod input;
+pub mod key_range;
+pub mod open_backups;
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use bytes::Bytes;
+use kvorum_admin_api::KeyMask;
+use kvorum_admin_api::plan::TxnSize;
+use kvorum_core::auth::{AccessDecision, KeyAccess};
+use kvorum_core::mvcc::Interval;
+use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
+use kvorum_core::mvcc::listing_outline::ListingOutline;
+use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_member::{Actor, AuthInfo, Error, MemberHandle, RequiredPermission};
+use kvorum_proto::authpb::permission::Type;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::compare::TargetUnion;
+use kvorum_proto::etcdserverpb::request_op::Request;
+use kvorum_proto::kvorumpb::ChangeStamp;
+use kvorum_proto::mvccpb::KeyValue;
+use kvorum_telemetry::clients::{TrafficRecorder, TrafficSample};
+use kvorum_telemetry::history::{RequestCounters, RequestType};
+use kvorum_types::Timestamp;
+use prost::Message as _;
+
+use crate::error::StoreError;
+use crate::inspect::changes::EntryKeys;
+use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
+use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry};
+use crate::inspect::{Inspector, RevisionAtTime};
+use bulk_status::BulkChanges;
+use key_range::KeyInterval;
+use open_backups::OpenBackups;
+
+/// Value size limit in listings and search results, in bytes.
+pub const PREVIEW_BYTES: usize = 120;
+/// Number of leading bytes of a value that a listing reads. Enough to identify a Kubernetes object.
+pub const HEAD_BYTES: usize = 768;
+/// Number of times a write is retried after a concurrent change to users or roles.
+const RETRIES: usize = 5;
+/// Upper bounds of what the encoding adds to the key and value of a change, and to a transaction, in bytes.
+const CHANGE_OVERHEAD_BYTES: usize = 64;
+const TXN_OVERHEAD_BYTES: usize = 4096;
+
+/// Change to one key, applied only if the key was not modified since the user read it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct KeyChange {
+    pub key: Vec<u8>,
+    /// New value; `None` deletes the key.
+    pub value: Option<Vec<u8>>,
+    /// Expected modification revision; 0 if the key must not exist.
+    pub expected_revision: i64,
+}
+
+impl KeyChange {
+    /// Returns its share of a transaction, which has the key in the comparison and in the write.
+    #[must_use]
+    pub fn size(&self) -> TxnSize {
+        let value_bytes = self.value.as_ref().map_or(0, Vec::len);
+        TxnSize {
+            operations: 1,
+            bytes: (2 * self.key.len() + value_bytes + CHANGE_OVERHEAD_BYTES) as u64,
+        }
+    }
+}
+
+/// Page of the names of keys.
+#[derive(Debug)]
+pub struct KeyNames {
+    /// Keys in order. There may be none, even if `next` is set.
+    pub keys: Vec<Vec<u8>>,
+    /// Start of the next page; `None` on the last one.
+    pub next: Option<Vec<u8>>,
+}
+
+/// Key from a listing, with its value truncated to [`HEAD_BYTES`].
+#[derive(Debug)]
+pub struct ListedKey {
+    pub pair: KeyValue,
+    /// Size of the full value.
+    pub value_bytes: usize,
+}
+
+/// Result of reading one key.
+#[derive(Debug)]
+pub struct KeyAt {
+    pub revision: i64,
+    pub current_revision: i64,
+    /// `None` if the key does not exist at `revision`.
+    pub found: Option<KeyValue>,
+}
+
+/// Retained history of a key.
+#[derive(Debug)]
+pub struct KeyRevisions {
+    /// Changes, newest first.
+    pub changes: Vec<kvorum_member::RetainedChange>,
+    /// Whether older retained changes were omitted.
+    pub is_truncated: bool,
+    /// −1 if the store was never compacted.
+    pub compact_revision: i64,
+    pub current_revision: i64,
+}
+
+/// Write through the admin API, as the request of etcd's API that it corresponds to.
+#[derive(Debug)]
+pub struct CountedWrite<'a> {
+    /// Series in the metrics history.
+    pub request_type: RequestType,
+    /// Name of the RPC, such as `Txn`.
+    pub method: &'static str,
+    /// First key, if there is one.
+    pub key: Option<&'a [u8]>,
+    /// Size of the encoded request.
+    pub bytes: usize,
+    /// True if it returned an error.
+    pub has_failed: bool,
+}
+
+/// The member's key-value store. Every call checks the permissions of `auth_info`.
+#[derive(Clone)]
+pub struct KeyStore {
+    pub(crate) member: MemberHandle,
+    pub(crate) bulk: Arc<BulkChanges>,
+    backups: Arc<OpenBackups>,
+    time_search: Arc<tokio::sync::Mutex<()>>,
+    requests: Arc<RequestCounters>,
+    traffic: TrafficRecorder,
+}
+
+impl KeyStore {
+    /// Creates the store. Its clones share the bulk operation and the open backups.
+    #[must_use]
+    pub fn new(member: MemberHandle) -> Self {
+        Self {
+            bulk: Arc::default(),
+            backups: Arc::default(),
+            time_search: Arc::default(),
+            requests: member.telemetry().history().new_request_counters(),
+            traffic: member.telemetry().traffic().new_recorder(),
+            member,
+        }
+    }
+
+    /// Returns the backups that are open on this member.
+    #[must_use]
+    pub fn backups(&self) -> &OpenBackups {
+        &self.backups
+    }
+
+    /// Counts a write in the request metrics, and in the traffic of its user and of the prefix of `key`.
+    pub fn count_write(&self, actor: &Actor, write: &CountedWrite<'_>) {
+        if !write.has_failed {
+            self.requests.count_success(write.request_type);
+        }
+        self.requests.count_received(write.bytes as u64);
+
+        let sample = TrafficSample {
+            address: actor.source.parse().ok(),
+            user: &actor.name,
+            user_agent: b"admin API",
+            method: write.method,
+            key: write.key,
+            requests: 1,
+            failed: write.has_failed,
+            received_bytes: write.bytes,
+            sent_bytes: 0,
+        };
+        self.traffic.record(&sample, Instant::now());
+    }
+
+    /// Moves `auth_info` to the current auth revision. The session proves the user's identity regardless of what has
+    /// changed since the request started.
+    pub fn current(&self, auth_info: AuthInfo) -> AuthInfo {
+        auth_info.at_revision(self.member.auth().store().revision())
+    }
+
+    /// Checks that the user may read the whole keyspace.
+    pub fn check_read_all(&self, auth_info: AuthInfo) -> Result<(), StoreError> {
+        self.check_read(&self.current(auth_info), &KeyInterval::prefix(b""))
+    }
+
+    /// Checks that the user may read a range, given [current](Self::current) credentials.
+    pub fn check_read(&self, auth_info: &AuthInfo, range: &KeyInterval) -> Result<(), StoreError> {
+        let required = RequiredPermission::read(&range.key, &range.range_end);
+        Ok(self.member.authorize(auth_info, &[required])?)
+    }
+
+    /// Returns `true` if the user may write `key`. Each write is checked again when it is applied.
+    pub fn may_write(&self, auth_info: AuthInfo, key: &[u8]) -> bool {
+        let required = [RequiredPermission::write(key, &[])];
+        let auth_info = self.current(auth_info);
+        self.member.authorize(&auth_info, &required).is_ok()
+    }
+
+    /// Checks that the user has this access to at least one key of a range.
+    pub(crate) fn check_any_access(
+        &self,
+        auth_info: &AuthInfo,
+        access: KeyAccess,
+        range: &KeyInterval,
+    ) -> Result<(), StoreError> {
+        if auth_info.is_internal() {
+            return Ok(());
+        }
+
+        let users = self.member.auth().store();
+        let keys = Interval::new(&range.key, &range.range_end);
+        let other_type = if access == KeyAccess::Read {
+            Type::Write
+        } else {
+            Type::Read
+        };
+        let has_any = match auth_info
+            .user_name()
+            .and_then(|user| users.decide_access(user, access, keys))
+        {
+            Some(AccessDecision::Root | AccessDecision::Allowed(_)) => true,
+            Some(AccessDecision::Denied(overlapping)) => overlapping
+                .iter()
+                .any(|granted| granted.permission.perm_type() != other_type),
+            None => false,
+        };
+        has_any.then_some(()).ok_or(StoreError::Forbidden)
+    }
+
+    /// Returns `true` if [`Self::change`] accepts the size of these changes. [`Self::txn_limit`] is cheaper, but has a margin.
+    pub(crate) fn fits_request<'a>(
+        &self,
+        auth_info: &AuthInfo,
+        changes: impl Iterator<Item = &'a KeyChange>,
+    ) -> bool {
+        let request = compare_and_swap(changes.cloned().collect(), None);
+        self.member.fits_request(auth_info, request)
+    }
+
+    /// Runs a report on the blocking pool, if the user may read the keys that it covers.
+    pub async fn inspect<T: Send + 'static>(
+        &self,
+        auth_info: AuthInfo,
+        range: &KeyInterval,
+        report: impl FnOnce(&Inspector) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, StoreError> {
+        self.check_read(&self.current(auth_info.clone()), range)?;
+        let inspector = Inspector::new(&self.member);
+        let report = blocking(move || Ok(report(&inspector)?)).await?;
+
+        // The report may include changes from after a revocation.
+        self.check_read(&self.current(auth_info), range)?;
+        Ok(report)
+    }
+
+    /// Returns one page of the keys with `prefix` that existed at `revision`, from the key `from` on. Reads no values.
+    pub fn names(
+        &self,
+        auth_info: AuthInfo,
+        prefix: &[u8],
+        from: &[u8],
+        revision: i64,
+    ) -> Result<KeyNames, StoreError> {
+        self.check_read(&self.current(auth_info), &KeyInterval::prefix(prefix))?;
+        let index = self.member.store().index();
+        let mut scan = KeyScan::new(&index, prefix, from, revision)?;
+
+        let mut keys = Vec::new();
+        scan.page(&index, |live: LiveKey<'_>| {
+            keys.push(live.key.to_vec());
+            ScanStep::NextKey
+        })?;
+        Ok(KeyNames {
+            keys,
+            next: scan.next_key().map(<[u8]>::to_vec),
+        })
+    }
+
+    /// Returns the size of the largest transaction that [`Self::change`] accepts.
+    #[must_use]
+    pub fn txn_limit(&self) -> TxnSize {
+        let bytes = self.member.request_bytes_max();
+        TxnSize {
+            operations: self.member.txn_ops_max() as u64,
+            bytes: bytes.saturating_sub(TXN_OVERHEAD_BYTES) as u64,
+        }
+    }
+
+    /// Returns one page of a listing.
+    pub async fn list(
+        &self,
+        auth_info: AuthInfo,
+        request: PrefixListingRequest,
+    ) -> Result<KeyListing, StoreError> {
+        let auth_info = self.current(auth_info);
+        let inspector = Inspector::new(&self.member);
+        Ok(inspector
+            .list_prefix(&auth_info, request, HEAD_BYTES)
+            .await?)
+    }
+
+    /// Returns the size of a listing and cursors into it. Scans every key under `prefix`.
+    pub async fn outline(
+        &self,
+        auth_info: AuthInfo,
+        prefix: &[u8],
+        delimiter: &[u8],
+        revision: i64,
+    ) -> Result<ListingOutline, StoreError> {
+        let auth_info = self.current(auth_info);
+        let inspector = Inspector::new(&self.member);
+        Ok(inspector
+            .outline_prefix(&auth_info, prefix, delimiter, revision)
+            .await?)
+    }
+
+    /// Returns one page of search results, limited by match count and time.
+    pub async fn search(
+        &self,
+        auth_info: AuthInfo,
+        request: KeySearchRequest,
+    ) -> Result<KeySearchResult, StoreError> {
+        let auth_info = self.current(auth_info);
+        let inspector = Inspector::new(&self.member);
+        blocking(move || Ok(inspector.search_keys(&auth_info, &request)?)).await
+    }
+
+    /// Reads one key at `revision`, or at the latest revision if that is 0.
+    pub async fn get(
+        &self,
+        auth_info: AuthInfo,
+        key: Vec<u8>,
+        revision: i64,
+    ) -> Result<KeyAt, StoreError> {
+        let request = pb::RangeRequest {
+            key: key.into(),
+            revision,
+            serializable: true,
+            ..Default::default()
+        };
+        let response = self.member.range(&self.current(auth_info), request).await?;
+
+        let found = response
+            .kvs
+            .first()
+            .cloned()
+            .map(KeyValue::decode)
+            .transpose();
+        let found = found.map_err(|error| {
+            StoreError::Unavailable(format!("failed to decode stored key-value pair: {error}"))
+        })?;
+        Ok(KeyAt {
+            revision: if revision > 0 {
+                revision
+            } else {
+                response.revision
+            },
+            current_revision: response.revision,
+            found,
+        })
+    }
+
+    /// Returns the full value of a key that was listed at `revision`.
+    pub async fn full_value(
+        &self,
+        auth_info: AuthInfo,
+        listed: ListedKey,
+        revision: i64,
+    ) -> Result<Bytes, StoreError> {
+        if listed.pair.value.len() == listed.value_bytes {
+            return Ok(listed.pair.value);
+        }
+
+        let read = self
+            .get(auth_info, listed.pair.key.into(), revision)
+            .await?;
+        // The key existed at this revision, so only a compaction can have removed it.
+        read.found.map(|kv| kv.value).ok_or(StoreError::Compacted)
+    }
+
+    /// Returns the latest `limit` retained changes of a key before a revision.
+    pub async fn history(
+        &self,
+        auth_info: AuthInfo,
+        key: Vec<u8>,
+        before: i64,
+        limit: usize,
+    ) -> Result<KeyRevisions, StoreError> {
+        let auth_info = self.current(auth_info);
+        let member = self.member.clone();
+
+        // Versions that are not cached are read from disk one by one.
+        blocking(move || {
+            let (changes, is_truncated) = member
+                .store()
+                .key_history(&auth_info, &key, before, limit)?;
+            let status = member.status();
+
+            Ok(KeyRevisions {
+                changes,
+                is_truncated,
+                compact_revision: status.compact_revision,
+                current_revision: status.revision,
+            })
+        })
+        .await
+    }
+
+    /// Returns the time and user of each revision. Pass only revisions of keys that the user has read.
+    pub async fn stamps(
+        &self,
+        revisions: Vec<i64>,
+    ) -> Result<Vec<Option<ChangeStamp>>, StoreError> {
+        let inspector = Inspector::new(&self.member);
+        blocking(move || Ok(inspector.stamps(&revisions)?)).await
+    }
+
+    /// Returns the revision that the store had at a time. That reads the whole history, so users other than root take turns.
+    pub async fn revision_at_time(
+        &self,
+        time: Timestamp,
+        is_root: bool,
+    ) -> Result<RevisionAtTime, StoreError> {
+        let turn = if is_root {
+            None
+        } else {
+            Some(Arc::clone(&self.time_search).lock_owned().await)
+        };
+
+        let inspector = Inspector::new(&self.member);
+        blocking(move || {
+            let _turn = turn;
+            Ok(inspector.revision_at_time(time)?)
+        })
+        .await
+    }
+
+    /// Returns what the author of revision `last` changed under `prefix`, from revision `first` on, or else in the entry
+    /// that ends there. Its `diffs` are empty.
+    pub async fn entry(
+        &self,
+        auth_info: AuthInfo,
+        prefix: Vec<u8>,
+        mask: KeyMask,
+        first: Option<i64>,
+        last: i64,
+    ) -> Result<EntryKeys, StoreError> {
+        let (store, user) = (self.clone(), self.current(auth_info.clone()));
+        let may_read = move |key: &[u8]| {
+            store
+                .check_read(&user, &KeyInterval::key(key.to_vec()))
+                .is_ok()
+        };
+
+        let range = KeyInterval::prefix(&prefix);
+        let found = self.inspect(auth_info, &range, move |inspector| {
+            inspector.change_entry(&prefix, &mask, (first, last), may_read)
+        });
+
+        found.await?.ok_or_else(|| {
+            let start = first.map_or_else(String::new, |first| {
+                format!("begins at revision {first} and ")
+            });
+            StoreError::NotFound(format!(
+                "no entry of these changes {start}ends at revision {last}"
+            ))
+        })
+    }
+
+    /// Returns the time of a revision, if it has one.
+    pub async fn revision_time(&self, revision: i64) -> Result<Option<Timestamp>, StoreError> {
+        let inspector = Inspector::new(&self.member);
+        blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
+    }
+
+    /// Applies all changes atomically and returns their revision. A put keeps the key's lease.
+    pub async fn change(&self, actor: &Actor, changes: Vec<KeyChange>) -> Result<i64, StoreError> {
+        self.submit(actor, compare_and_swap(changes, None), false)
+            .await
+    }
+
+    /// Applies one change. With `lease`, attaches the key to that lease, or to none if it is 0. A user who may write but
+    /// not read the key can create it, and then overwrites it if it exists.
+    pub async fn change_with_lease(
+        &self,
+        actor: &Actor,
+        change: KeyChange,
+        lease: Option<i64>,
+    ) -> Result<i64, StoreError> {
+        let is_creation = change.value.is_some() && change.expected_revision == 0;
+        self.submit(actor, compare_and_swap(vec![change], lease), is_creation)
+            .await
+    }
+
+    async fn submit(
+        &self,
+        actor: &Actor,
+        request: pb::TxnRequest,
+        may_write_blindly: bool,
+    ) -> Result<i64, StoreError> {
+        let auth_info = &actor.auth_info;
+        let first_key = request.compare.first().map(|compare| compare.key.clone());
+        let bytes = request.encoded_len();
+        let mut response = self
+            .member
+            .txn(&self.current(auth_info.clone()), request.clone())
+            .await;
+
+        // `AuthOldRevision` means that users or roles changed concurrently and nothing was written.
+        for _ in 0..RETRIES {
+            if !matches!(response, Err(Error::AuthOldRevision)) {
+                break;
+            }
+            response = self
+                .member
+                .txn(&self.current(auth_info.clone()), request.clone())
+                .await;
+        }
+
+        // Comparisons require read permission. A write-only user cannot have read a version, so write unconditionally.
+        if matches!(response, Err(Error::PermissionDenied)) && may_write_blindly {
+            let unconditional = pb::TxnRequest {
+                compare: Vec::new(),
+                ..request
+            };
+            response = self
+                .member
+                .txn(&self.current(auth_info.clone()), unconditional)
+                .await;
+        }
+
+        let write = CountedWrite {
+            request_type: RequestType::Txn,
+            method: "Txn",
+            key: first_key.as_deref(),
+            bytes,
+            has_failed: response.is_err(),
+        };
+        self.count_write(actor, &write);
+
+        let response = response?;
+        if response.succeeded {
+            Ok(response.header.map_or(0, |header| header.revision))
+        } else {
+            Err(StoreError::Conflict)
+        }
+    }
+}
+
+/// Returns the keys of a listing page, skipping folders.
+pub fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item = ListedKey> {
+    entries.into_iter().filter_map(|entry| match entry {
+        KeyListingEntry::Key { pair, value_bytes } => Some(ListedKey { pair, value_bytes }),
+        KeyListingEntry::CommonPrefix { .. } => None,
+    })
+}
+
+/// Runs a read that may access the disk on the blocking pool.
+pub async fn blocking<T: Send + 'static>(
+    read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
+) -> Result<T, StoreError> {
+    let result = tokio::task::spawn_blocking(read).await;
+    result.unwrap_or_else(|error| Err(StoreError::Unavailable(error.to_string())))
+}
+
+/// Builds a transaction that applies the changes if every key still has its expected modification revision.
+fn compare_and_swap(changes: Vec<KeyChange>, lease: Option<i64>) -> pb::TxnRequest {
+    let mut request = pb::TxnRequest::default();
+    for change in changes {
+        let key = Bytes::from(change.key);
+        request.compare.push(pb::Compare {
+            result: pb::compare::CompareResult::Equal.into(),
+            target: pb::compare::CompareTarget::Mod.into(),
+            key: key.clone(),
+            target_union: Some(TargetUnion::ModRevision(change.expected_revision)),
+            ..Default::default()
+        });
+
+        let operation = match change.value {
+            Some(value) => Request::RequestPut(pb::PutRequest {
+                key,
+                value: value.into(),
+                lease: lease.unwrap_or_default(),
+                ignore_lease: lease.is_none() && change.expected_revision != 0,
+                ..Default::default()
+            }),
+            None => Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                key,
+                ..Default::default()
+            }),
+        };
+        request.success.push(pb::RequestOp {
+            request: Some(operation),
+        });
+    }
+
+    request
+}

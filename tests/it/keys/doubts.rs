@@ -1,0 +1,155 @@
+//! Requests that are in doubt fail before the first write, and their advice works.
+
+use std::fs;
+
+use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+
+/// Runs a command, given as words between spaces, in the test's directory.
+fn run(member: &Member, line: &str) -> Result<String, String> {
+    let args: Vec<_> = line.split(' ').collect();
+    succeeded(&output(member.cli(&args).current_dir(member.dir().path())))
+}
+
+fn write_file(member: &Member, text: &str) {
+    fs::write(member.dir().path().join("file"), text).expect("writes");
+}
+
+fn names(member: &Member) -> String {
+    let names = member.run_ok(&["get", "--prefix", "/", "--keys-only"]);
+    names.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn revision(member: &Member) -> i64 {
+    let list = member.admin("GET /admin/v1/keys/changes?prefix=none", None);
+    list.body["revision"].as_i64().expect("a number")
+}
+
+#[track_caller]
+fn assert_rejected(member: &Member, line: &str, advice: &str) {
+    let before = revision(member);
+    for mode in ["--dry-run", "--yes"] {
+        let error = run(member, &format!("{line} {mode}")).expect_err(line);
+        assert!(error.contains(advice), "{line}: {error}");
+    }
+    assert_eq!(revision(member), before, "{line}");
+}
+
+#[test]
+fn nothing_beside_the_folder_or_in_an_exclusion_is_deleted() {
+    let member = Member::plain(&TestDir::new("keys-scope")).started();
+    for key in ["/shop/price", "/shop/orders/1", "/shop2/price"] {
+        member.run_ok(&["put", key, "1"]);
+    }
+    write_file(&member, "'/shop/price': '2'");
+
+    for command in [
+        "keys import file --prune",
+        "keys restore --revision 2 --prune",
+    ] {
+        assert_rejected(
+            &member,
+            &format!("{command} --prefix /shop"),
+            r#"use "/shop/""#,
+        );
+        assert_rejected(
+            &member,
+            &format!("{command} --prefix /shop/ --exclude /shop/orders"),
+            "final slash",
+        );
+        run(
+            &member,
+            &format!("{command} --prefix /shop/ --exclude /shop/orders/ --yes"),
+        )
+        .expect(command);
+    }
+
+    assert_rejected(
+        &member,
+        "keys rename --prefix /shop /store",
+        r#"use "/shop/""#,
+    );
+    assert_rejected(&member, "keys copy --prefix /shop/ /store", "with a slash");
+    run(
+        &member,
+        "keys rename --prefix /shop/ /store/ --exclude /shop/orders/ --yes",
+    )
+    .expect("renames");
+    assert_eq!(names(&member), "/shop/orders/1 /shop2/price /store/price");
+}
+
+#[test]
+fn plan_that_does_not_fit_keeps_its_source() {
+    let flags = ["--quota-backend-bytes=4MiB", "--max-request-bytes=200000"];
+    let member = Member::plain(&TestDir::new("keys-quota"))
+        .flags(flags)
+        .started();
+    let file = |letter: &str| {
+        let lines =
+            (10..26).map(|number| format!("'/shop/{number}': '{}'\n", letter.repeat(96_000)));
+        lines.collect::<Vec<_>>().concat()
+    };
+
+    write_file(
+        &member,
+        &format!("{}'/shop/z': '{}'", file("a"), "a".repeat(200_000)),
+    );
+    assert_rejected(&member, "keys import file", "max-request-bytes");
+    run(&member, "keys import file --exclude /shop/z").expect("imports");
+    let good = revision(&member);
+    write_file(&member, &file("b"));
+    run(&member, "keys import file --overwrite").expect("imports");
+
+    assert_rejected(
+        &member,
+        &format!("keys restore --prefix /shop/ --revision {good} --prune"),
+        "keys export",
+    );
+    write_file(
+        &member,
+        &run(&member, &format!("keys export /shop/ --revision {good}")).expect("exports"),
+    );
+    run(
+        &member,
+        &format!("compaction --physical {}", revision(&member)),
+    )
+    .expect("compacts");
+    run(&member, "keys import file --prefix /shop/ --prune --yes").expect("imports");
+    assert!(run(&member, "keys export") == Ok(file("a")));
+}
+
+#[test]
+fn undoing_a_rename_keeps_the_values_and_other_keys() {
+    let member = Member::plain(&TestDir::new("keys-undo")).started();
+    member.run_ok(&["put", "/old/a", "1"]);
+    member.run_ok(&["compaction", "2"]);
+    run(&member, "keys rename --prefix /old/ /new/ --yes").expect("renames");
+
+    let changes = member.run_ok(&["keys", "changes", "/new/"]);
+    assert!(
+        changes.contains("/old/a") && !changes.contains("keys restore"),
+        "{changes}"
+    );
+    assert_rejected(
+        &member,
+        "keys restore --prefix /new/ --undo 3",
+        "could lose values",
+    );
+
+    let changes = member.run_ok(&["keys", "changes", "/"]);
+    let (_, advised) = changes.trim().rsplit_once("kvorum ").expect("a command");
+    member.run_ok(&["put", "/other", "1"]);
+    run(&member, &format!("{advised} --yes")).expect(advised);
+    assert_eq!(names(&member), "/old/a /other");
+}
+
+/// Another server may listen on the default address.
+#[test]
+fn data_directory_of_a_stopped_member_has_no_fallback() {
+    let mut member = Member::plain(&TestDir::new("keys-stopped")).started();
+    member.stop();
+
+    let error = run(&member, "del /other --command-timeout=1s").expect_err("the member is stopped");
+    assert!(error.contains("socket in this data directory"), "{error}");
+}

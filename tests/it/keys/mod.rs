@@ -1,0 +1,4 @@
+//! The commands `kvorum keys`, with what they print and their exit status.
+
+mod doubts;
+mod model;
