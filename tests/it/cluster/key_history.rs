@@ -11,7 +11,12 @@ use serde_json::{Value, json};
 fn versions(member: &Member, key: &str) -> Vec<Value> {
     let history = member.run_ok(&["keys", "history", key, "--json"]);
     let history: Value = serde_json::from_str(&history).expect("JSON");
-    history["versions"].as_array().expect("a list").clone()
+    let mut versions = history["versions"].as_array().expect("a list").clone();
+    // It needs the previous version, which a compaction removes.
+    for version in &mut versions {
+        version["difference"] = Value::Null;
+    }
+    versions
 }
 
 fn now_ms() -> u64 {

@@ -169,7 +169,9 @@ fn edited_export_overwrites_only_on_request() {
     let changes = run("keys changes app/ --since 10m");
     let (_, advice) = changes.trim_end().rsplit_once("kvorum ").expect(&changes);
     run(&format!("{advice} --yes"));
-    let revision = advice.split(' ').rev().nth(1).expect(advice);
+    let (_, revisions) = advice.rsplit_once(' ').expect(advice);
+    let first = revisions.split('-').next().expect(advice);
+    let revision = first.parse::<i64>().expect(advice) - 1;
     let earlier = run(&format!("keys export --revision {revision}"));
     assert_eq!(run("keys export"), earlier);
 }

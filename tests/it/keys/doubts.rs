@@ -153,3 +153,27 @@ fn data_directory_of_a_stopped_member_has_no_fallback() {
     let error = run(&member, "del /other --command-timeout=1s").expect_err("the member is stopped");
     assert!(error.contains("socket in this data directory"), "{error}");
 }
+
+#[test]
+fn key_with_the_name_of_a_folder_does_not_expose_that_folder() {
+    let member = Member::plain(&TestDir::new("keys-marker")).started();
+    member.run_ok(&["put", "/shop/orders", "marker"]);
+    member.run_ok(&["put", "/shop/orders/1", "paid"]);
+
+    let line = "keys restore --prefix /shop/ --revision 2 --prune --exclude /shop/orders";
+
+    assert_rejected(&member, line, "final slash");
+}
+
+#[test]
+fn undo_does_not_silently_include_a_later_change() {
+    let member = Member::plain(&TestDir::new("keys-later")).started();
+    member.run_ok(&["put", "/shop/mode", "first"]);
+    member.run_ok(&["put", "/shop/mode", "later"]);
+    let undo = "keys restore --prefix /shop/ --undo 2";
+
+    assert_rejected(&member, undo, "--exclude=/shop/mode");
+
+    run(&member, &format!("{undo} --overwrite --yes")).expect("as advised");
+    assert_eq!(names(&member), "");
+}

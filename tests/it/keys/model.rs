@@ -82,7 +82,8 @@ impl Site {
     }
 
     async fn read(&self) -> (i64, State) {
-        let response = self.member.rpc().await.call(range("/", "0")).await;
+        let rpc = self.users[0].connect(self.member.address()).await;
+        let response = rpc.expect("connects").call(range("/", "0")).await;
         let response = response.expect("the range succeeds");
         let pairs = response
             .kvs
@@ -335,6 +336,7 @@ async fn time_resolves_only_in_the_timeline_of_a_restored_cluster() {
     let mut restore = site.member.cli_with_settings(&[
         "restore",
         "--from=backups",
+        "--original-is-gone",
         "--recovery-key=recovery.key",
         &revision,
     ]);

@@ -516,13 +516,14 @@ impl<'a> Batch<'a> {
 
         for step in &steps {
             let is_conflict = if self.is_atomic {
-                self.is_modified(step)
+                self.modified(step).is_some()
             } else {
                 !self.write(std::slice::from_ref(step)).await?
             };
             if is_conflict {
                 self.conflicts += 1;
-                self.permit.skip_conflict(&step.change.key);
+                self.permit
+                    .skip_conflict(&self.modified(step).unwrap_or(&step.change).key);
             }
         }
 
@@ -551,9 +552,9 @@ impl<'a> Batch<'a> {
         }
     }
 
-    fn is_modified(&self, step: &Step) -> bool {
+    fn modified<'s>(&self, step: &'s Step) -> Option<&'s KeyChange> {
         let index = self.permit.store.member.store().index();
-        step.changes().any(|change| {
+        step.changes().find(|change| {
             let latest = index.latest(&change.key);
             latest.map_or(0, |latest| latest.revision.main) != change.expected_revision
         })

@@ -122,7 +122,7 @@ async fn errors_have_etcd_message_and_advice() {
         (
             json!({"delete_user": {"name": "root"}}),
             ErrorCode::Conflict,
-            "must keep",
+            "cannot be deleted",
         ),
         (
             json!({"add_user": {"name": "root", "password": SECRET}}),

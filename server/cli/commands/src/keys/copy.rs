@@ -7,9 +7,9 @@ use anyhow::{Result, ensure};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{KeySource, PlanRequest};
-use kvorum_admin_api::{ByteString, endpoints, format};
+use kvorum_admin_api::{ByteString, format};
 
-use super::plan::{PlanArgs, apply, counts, total};
+use super::plan::{PlanArgs, apply, counts, request_plan, total};
 use crate::client::EndpointArgs;
 
 #[derive(Debug, Args)]
@@ -44,7 +44,7 @@ impl CopyArgs {
             undo_until: None,
         };
 
-        let plan = client.call(endpoints::PlanKeys, &request)?;
+        let plan = request_plan(&client, &request)?;
         ensure!(
             plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0,
             "{} does not exist\nFor a folder, add --prefix.",

@@ -5,14 +5,14 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, PlanAction, PlanRequest, PlannedKey};
-use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, endpoints, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, ErrorCode, endpoints, format};
 
 use crate::backup::POLL_INTERVAL;
-use crate::client::AdminClient;
+use crate::client::{AdminClient, ClientError};
 use crate::output::escape::{escape_for_terminal, shell_key};
 use crate::output::progress::{Progress, Unit};
 use crate::output::report::{JsonFlag, table};
@@ -124,6 +124,25 @@ fn row(key: &PlannedKey) -> [String; 3] {
 /// Returns the number of keys that a plan writes.
 pub(super) fn total(plan: &KeyPlan) -> u64 {
     plan.select(&[]).keys
+}
+
+/// Returns what a request would change.
+pub(super) fn request_plan(client: &AdminClient, request: &PlanRequest) -> Result<KeyPlan> {
+    let has_new_option = !request.except.is_empty() || request.undo_until.is_some();
+    client
+        .call(endpoints::PlanKeys, request)
+        .map_err(|error| explain_version(error, has_new_option))
+}
+
+/// Adds advice to the error with which a member of 0.2.0 rejects an option that it does not know.
+pub(super) fn explain_version(error: ClientError, has_new_option: bool) -> anyhow::Error {
+    match error {
+        ClientError::Rejected {
+            code: ErrorCode::InvalidArgument,
+            message,
+        } if has_new_option => anyhow!("{message}\nIf the member runs 0.2.0, upgrade it first."),
+        error => error.into(),
+    }
 }
 
 /// Applies the plan that `request` returned, and waits until the member has written all of it.

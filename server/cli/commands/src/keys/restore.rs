@@ -13,7 +13,7 @@ use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
 use super::changes::entry;
-use super::plan::{PlanArgs, apply, counts, describe_unlisted, exclude_flags, total};
+use super::plan::{PlanArgs, apply, counts, describe_unlisted, exclude_flags, request_plan, total};
 use crate::backup::browse::PointArgs;
 use crate::client::{AdminClient, ClientError};
 use crate::output::escape::escape_for_terminal;
@@ -66,6 +66,13 @@ struct RestoreReport<'a> {
     preview: &'a KeyPlan,
 }
 
+/// Where the requested point is read from.
+enum Location {
+    History(i64),
+    /// With the start of the error, should they lack it too.
+    Backups(String),
+}
+
 impl RestoreArgs {
     pub(super) fn run(mut self) -> Result<String> {
         let client = self.point.cluster.client()?;
@@ -75,11 +82,17 @@ impl RestoreArgs {
         let view;
         let (revision, source) = if let Some((first, _)) = self.undo {
             (first - 1, KeySource::Revision(first - 1))
-        } else if let Some(revision) = self.revision_in_history(&client)? {
-            (revision, KeySource::Revision(revision))
         } else {
-            view = self.point.open(&client)?;
-            (view.revision, KeySource::Backup(view.id.clone()))
+            match self.locate(&client)? {
+                Location::History(revision) => (revision, KeySource::Revision(revision)),
+                Location::Backups(why) => {
+                    view = self
+                        .point
+                        .open(&client)
+                        .map_err(|error| anyhow!("{why}{error:#}"))?;
+                    (view.revision, KeySource::Backup(view.id.clone()))
+                }
+            }
         };
         let request = PlanRequest {
             key: ByteString::new(self.key.as_bytes()),
@@ -91,7 +104,8 @@ impl RestoreArgs {
             prune: self.prune,
         };
 
-        let plan = client.call(endpoints::PlanKeys, &request)?;
+        let plan = request_plan(&client, &request)?;
+        self.check_undo(&client, &plan)?;
         ensure!(
             plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0,
             "{} does not exist at revision {revision}\nIf it was deleted, choose an earlier time or revision, which \
@@ -121,9 +135,9 @@ impl RestoreArgs {
 
         self.plan.confirm("Restore these keys?", "restored")?;
         // A relative time would select another revision when the command is repeated.
-        let again = match self.undo {
-            Some(_) => String::new(),
-            None => format!("\nTo try again, repeat the command with --revision {revision}."),
+        let again = match self.point.at {
+            None => String::new(),
+            Some(_) => format!("\nTo try again, use --revision {revision} instead of --at."),
         };
         let change = apply(&client, request, &plan).map_err(|error| anyhow!("{error:#}{again}"))?;
         (report.created, report.overwritten) = (change.created, change.replaced);
@@ -137,6 +151,33 @@ impl RestoreArgs {
             };
             format!("Restored: {}.\n{advice}", counts(&change))
         })
+    }
+
+    /// Rejects an undo of only the end of an entry, or one that would also undo later changes.
+    fn check_undo(&self, client: &AdminClient, plan: &KeyPlan) -> Result<()> {
+        let Some((first, last)) = self.undo else {
+            return Ok(());
+        };
+        let start = entry(client, self.key.as_bytes(), last)?
+            .entry
+            .first_revision;
+        ensure!(
+            first <= start,
+            "this entry begins at revision {start}; use --undo {start}-{last}"
+        );
+
+        let later = plan.keys.iter().filter(|key| {
+            key.last_change
+                .as_ref()
+                .is_some_and(|change| change.revision > last)
+        });
+        let later = Vec::from_iter(later.map(|key| key.diff.key.clone()));
+        ensure!(
+            self.overwrite || later.is_empty(),
+            "some keys have changed since\nTo undo that too, add --overwrite. To keep them, add{}",
+            exclude_flags(&later)
+        );
+        Ok(())
     }
 
     const fn deletes(&self) -> bool {
@@ -169,7 +210,7 @@ impl RestoreArgs {
         if let Some((_, last)) = self.undo {
             let detail = entry(client, self.key.as_bytes(), last)?;
             let author = escape_for_terminal(&detail.entry.author.to_string());
-            crate::print(&format!("Undoing only the changes of {author}.\n"));
+            crate::print(&format!("Undoing the changes of {author}.\n"));
             if let Some(outside) = detail.describe_outside() {
                 crate::print(&format!("Not undone: {outside}.\n"));
             }
@@ -207,12 +248,12 @@ impl RestoreArgs {
         Ok(())
     }
 
-    /// Returns the revision to restore from, if the store's own history has it. Returns `None` for the backups.
-    fn revision_in_history(&self, client: &AdminClient) -> Result<Option<i64>> {
+    /// Prefers the store's own history to the backups.
+    fn locate(&self, client: &AdminClient) -> Result<Location> {
         let point = &self.point;
         // The same revision of another timeline has other keys.
         if point.timeline.is_some() {
-            return Ok(None);
+            return Ok(Location::Backups(String::new()));
         }
 
         let query = match point.at {
@@ -227,7 +268,7 @@ impl RestoreArgs {
             Ok(found) if point.at.is_some() && found.revision == 1 => {
                 "that time precedes the first change".to_owned()
             }
-            Ok(found) => return Ok(Some(found.revision)),
+            Ok(found) => return Ok(Location::History(found.revision)),
             Err(ClientError::Rejected {
                 code: ErrorCode::Compacted | ErrorCode::NotFound | ErrorCode::FutureRevision,
                 message,
@@ -240,7 +281,9 @@ impl RestoreArgs {
             backups.setting(BACKUP_TARGET).is_some(),
             "{reason}\nOnly the history can be used, because there are no backups."
         );
-        Ok(None)
+        Ok(Location::Backups(format!(
+            "{reason}\nThe backups do not have it either: "
+        )))
     }
 }
 

@@ -307,9 +307,9 @@ impl Endpoint {
     pub(super) async fn dial(&self) -> Result<TcpStream, ConnectError> {
         if let Some(dir) = self.data_dir.as_ref().filter(|_| self.is_socket_only) {
             return Err(ConnectError::NotListening {
-authority: dir.display().to_string(),
-reason: "no member responds on the socket in this data directory; start it, run this as its user, or use --endpoints".to_owned(),
-});
+                authority: dir.display().to_string(),
+                reason: "no member responds on its socket".to_owned(),
+            });
         }
 
         let (_, authority) = self.authority();

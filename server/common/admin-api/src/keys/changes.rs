@@ -243,9 +243,9 @@ impl ChangeDetail {
             return Some("these changes are too many to undo as one entry; roll the folder back to a time or a revision".to_owned());
         }
 
-        // After a rename, the added keys are the only ones that have the values.
+        // After a rename, the written keys are the only ones that have the values.
         let may_lose_values = entry.added == entry.key_count()
-            || entry.added > 0 && self.outside.as_ref()?.has_deletions;
+            || entry.added + entry.changed > 0 && self.outside.as_ref()?.has_deletions;
         let outside = self.describe_outside().filter(|_| may_lose_values)?;
         Some(format!(
             "{outside}, so undoing only this part could lose values; undo it in a folder that contains all of them"

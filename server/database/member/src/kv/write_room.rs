@@ -5,6 +5,7 @@ use kvorum_core::mvcc::MvccStore;
 use kvorum_proto::etcdserverpb as pb;
 
 use crate::handle::MemberHandle;
+use crate::options::CompactionPolicy;
 
 /// What is left of the quota, and of the memory for the key index. It reserves nothing.
 #[derive(Clone, Copy, Debug)]
@@ -32,9 +33,10 @@ impl WriteRoom {
 }
 
 impl MemberHandle {
-    /// Returns the room for puts. There is none while the quota's alarm is raised.
+    /// Returns the room for puts. There is none while the quota's alarm is raised. Unless `keep_history` is set, it includes
+    /// the space that a write would get by compacting.
     #[must_use]
-    pub fn write_room(&self) -> WriteRoom {
+    pub fn write_room(&self, keep_history: bool) -> WriteRoom {
         let quota_bytes = if self.space_status().has_alarm {
             0
         } else {
@@ -43,8 +45,14 @@ impl MemberHandle {
         let index_bytes_max = self.shared.memory.index_bytes_max();
 
         let store = self.shared.store.read();
+        let used_bytes = match self.shared.settings.compaction() {
+            CompactionPolicy::BySize if !keep_history => {
+                store.live_bytes().try_into().unwrap_or(i64::MAX)
+            }
+            _ => store.size().total(),
+        };
         WriteRoom {
-            quota_bytes: (quota_bytes - store.size().total()).max(0).unsigned_abs(),
+            quota_bytes: (quota_bytes - used_bytes).max(0).unsigned_abs(),
             index_bytes: index_bytes_max.saturating_sub(store.index_bytes()),
         }
     }

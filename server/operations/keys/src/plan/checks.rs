@@ -35,6 +35,23 @@ impl Exclusions {
         is_covered
     }
 
+    /// Rejects a deletion in a folder that has the name of an excluded key, because the folder may have been meant.
+    pub(super) fn check_deletions(&self, step: &Step) -> Result<(), StoreError> {
+        for deleted in step.changes().filter(|change| change.value.is_none()) {
+            let mut folders = self
+                .0
+                .iter()
+                .map(|(name, _)| [&name.key[..], b"/"].concat());
+            if let Some(folder) = folders.find(|folder| deleted.key.starts_with(folder)) {
+                let (key, folder) = (quote(&deleted.key), quote(&folder));
+                return Err(StoreError::Invalid(format!(
+                    "this would delete {key}; to keep it, exclude {folder} with its final slash"
+                )));
+            }
+        }
+        Ok(())
+    }
+
     /// Rejects a name that is in neither the store nor the source, because it does not protect the keys that were meant.
     pub(super) fn check_matched(&self) -> Result<(), StoreError> {
         let Some((name, _)) = self.0.iter().find(|(_, has_matched)| !has_matched) else {
@@ -88,16 +105,17 @@ impl MissingSlash {
 
 /// Checks that each write fits into a request, and all of them into the store.
 ///
-/// A write that finds the store full compacts the history. That would remove the revisions that the plan is reading,
-/// and with them the values that a rollback has not restored yet.
+/// A write that finds the store full compacts the history. That would remove the values that a rollback has not
+/// restored yet. Other sources outlast a compaction, so they may use the space of the history.
 pub(super) struct Capacity {
     room: WriteRoom,
     free_bytes: u64,
 }
 
 impl Capacity {
-    pub(super) fn new(reader: &Reader) -> Self {
-        let room = reader.store.member.write_room();
+    pub(super) fn new(reader: &Reader, source: &Source<'_>) -> Self {
+        let needs_history = matches!(source, Source::History(_) | Source::Entry(_));
+        let room = reader.store.member.write_room(needs_history);
         Self {
             free_bytes: room.quota_bytes(),
             room,

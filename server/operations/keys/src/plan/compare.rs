@@ -123,9 +123,11 @@ impl<'a> Comparison<'a> {
             SourceKey::Untouched { .. } => Compared::Unchanged,
         };
 
-        if let (Compared::Different(difference), Some(slash)) = (&compared, &mut self.missing_slash)
-        {
-            slash.check(&difference.step)?;
+        if let Compared::Different(difference) = &compared {
+            self.exclusions.check_deletions(&difference.step)?;
+            if let Some(slash) = &mut self.missing_slash {
+                slash.check(&difference.step)?;
+            }
         }
         Ok(Some(compared))
     }

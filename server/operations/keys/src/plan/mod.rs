@@ -291,6 +291,8 @@ async fn entry_source(
     if let Some(reason) = found.detail.undo_obstacle() {
         return Err(StoreError::Invalid(reason));
     }
+    // A key that the entry created and deleted again needs no undoing, and may be someone else's by now.
+    found.keys.retain(|(_, span)| span.existed || span.exists);
     found.keys.sort_by_key(|(_, span)| !span.existed);
     Ok(Source::Entry(found.keys.into_iter()))
 }

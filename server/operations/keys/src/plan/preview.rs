@@ -28,7 +28,7 @@ pub(super) async fn describe(
         ..KeyPlan::default()
     };
     let mut obstacles = 0;
-    let mut capacity = Capacity::new(&comparison.reader);
+    let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
     while let Some(compared) = comparison.next().await?
         && should_continue()

@@ -24,7 +24,7 @@ pub(super) struct Writer {
 impl Writer {
     /// Repeats the checks of the preview, because the store may have filled up since, and a client may have skipped it.
     pub(super) async fn check(&self, mut comparison: Comparison<'_>) -> Result<(), StoreError> {
-        let mut capacity = Capacity::new(&comparison.reader);
+        let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
         while let Some(compared) = comparison.next().await.map_err(explain)? {
             if let Compared::Different(difference) = compared

@@ -40,7 +40,7 @@ pub struct KeySpan {
     /// Revision of its last one.
     pub last: i64,
     pub(crate) existed: bool,
-    pub(super) exists: bool,
+    pub(crate) exists: bool,
 }
 
 /// Entry that grows toward the past.
