@@ -10,6 +10,7 @@ mod malicious_clients;
 mod pings;
 mod range_stream;
 mod router;
+mod sorted_pages;
 mod streams;
 mod test_server;
 mod transport;

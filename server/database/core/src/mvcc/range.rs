@@ -184,7 +184,7 @@ impl<'r> RangeScan<'r> {
     /// sorts or filters.
     fn rows_needed(&self) -> usize {
         let r = self.request;
-        let all = r.limit <= 0 || r.sort_order != 0 || has_filters(r);
+        let all = r.limit <= 0 || has_filters(r) || r.sort_order != 0 && !is_unsorted(r);
         if r.count_only {
             0
         } else if all {

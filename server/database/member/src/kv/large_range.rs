@@ -17,6 +17,7 @@ use kvorum_core::mvcc::range::{
 use kvorum_core::mvcc::response::{ROW_BYTES, Slot, slots};
 use kvorum_core::mvcc::{RangeScan, ReadError, ReadTxn, txn, validate};
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pb::response_op::Response;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint};
 use tokio::task::coop::consume_budget;
@@ -323,7 +324,7 @@ impl MemberHandle {
                     self.load_from_cache(&mut rows);
                     self.fetch_rows(&rows, oldest, &mut sink, meter).await?;
                 }
-                slot.set_pairs(decode_pairs(sink.rows));
+                slot.set_pairs(decode_pairs(sink.sorted.rows));
             }
             (_, DeferredRead::Range(..)) => unreachable!("each read belongs to a slot of its kind"),
         }
@@ -353,7 +354,7 @@ trait RowSink {
 
 /// Returns `true` if the values are needed for the response or for its order.
 fn needs_values(request: &pb::RangeRequest) -> bool {
-    !request.keys_only || request.sort_target == pb::range_request::SortTarget::Value as i32
+    !request.keys_only || request.sort_target == SortTarget::Value as i32
 }
 
 /// Returns the encoded size of a key-value pair as a message field.
@@ -366,6 +367,73 @@ fn limit_of(request: &pb::RangeRequest) -> usize {
     limit.unwrap_or(usize::MAX)
 }
 
+/// Pairs that are collected to be sorted. With a limit, it keeps only those that can still be in the result, so a page
+/// needs little memory in any order.
+#[derive(Default)]
+struct SortBuffer {
+    rows: Vec<Bytes>,
+    /// Number and memory of all pairs so far, also in a pass that only measures.
+    seen_rows: usize,
+    seen_bytes: usize,
+    largest_bytes: usize,
+    /// Memory that was added to the meter.
+    counted_bytes: usize,
+}
+
+impl SortBuffer {
+    /// Adds pairs that follow the earlier ones in key order. Each needs `copies` times its size.
+    fn extend(
+        &mut self,
+        request: &pb::RangeRequest,
+        mut kvs: Vec<Bytes>,
+        copies: usize,
+        meter: &mut ResponseMeter<'_>,
+    ) -> Result<(), Error> {
+        // One row beyond the limit shows that there are more. Twice that many let the sorts be rare.
+        let needed_rows = limit_of(request).saturating_add(1);
+        let rows_max = needed_rows.saturating_mul(2);
+
+        for kv in &kvs {
+            let bytes = row_bytes(kv, copies);
+            self.seen_rows += 1;
+            self.seen_bytes += bytes;
+            self.largest_bytes = self.largest_bytes.max(bytes);
+        }
+        let bytes = self
+            .seen_bytes
+            .min(self.largest_bytes.saturating_mul(rows_max));
+        meter.add(bytes - self.counted_bytes)?;
+        self.counted_bytes = bytes;
+        if meter.is_measuring() {
+            return Ok(());
+        }
+
+        if meter.reservation().is_large() || self.seen_rows > rows_max {
+            // Copy, because a slice would keep the entire underlying buffer alive.
+            self.rows
+                .extend(kvs.iter().map(|kv| Bytes::copy_from_slice(kv)));
+        } else {
+            self.rows.append(&mut kvs);
+        }
+
+        if self.rows.len() > rows_max {
+            self.rows = filter_and_sort(request, std::mem::take(&mut self.rows));
+            self.rows.truncate(needed_rows);
+            // The next sort expects rows that it considers equal in key order. Only this order has changed that.
+            if (request.sort_target(), request.sort_order())
+                == (SortTarget::Key, SortOrder::Descend)
+            {
+                self.rows.reverse();
+            }
+        }
+        Ok(())
+    }
+}
+
+fn row_bytes(kv: &[u8], copies: usize) -> usize {
+    copies * kv.len() + ROW_BYTES
+}
+
 /// Builds a response's key-value pairs: encodes them immediately, or collects them if they must be sorted.
 struct RangeEncoder<'r> {
     request: &'r pb::RangeRequest,
@@ -373,7 +441,7 @@ struct RangeEncoder<'r> {
     /// Number of pairs that may still be encoded.
     remaining: usize,
     more: bool,
-    rows: Vec<Bytes>,
+    sorted: SortBuffer,
     chunks: Vec<Bytes>,
     current_chunk: BytesMut,
 }
@@ -385,7 +453,7 @@ impl<'r> RangeEncoder<'r> {
             is_unsorted: is_unsorted(request),
             remaining: limit_of(request),
             more: false,
-            rows: Vec::new(),
+            sorted: SortBuffer::default(),
             chunks: Vec::new(),
             current_chunk: BytesMut::new(),
         }
@@ -435,7 +503,7 @@ impl<'r> RangeEncoder<'r> {
     }
 
     fn finish(mut self, scan: &RangeScan<'_>) -> EncodedRange {
-        let rows = filter_and_sort(self.request, std::mem::take(&mut self.rows));
+        let rows = filter_and_sort(self.request, std::mem::take(&mut self.sorted.rows));
         self.encode_all(rows);
         self.finish_chunk();
 
@@ -457,19 +525,15 @@ impl RowSink for RangeEncoder<'_> {
             kvs.iter_mut().for_each(strip_value);
         }
 
-        let encoded_bytes: usize = kvs.iter().map(|kv| field_bytes(kv)).sum();
-        let row_bytes = if self.is_unsorted { 0 } else { ROW_BYTES };
-        meter.add(encoded_bytes * meter.reservation().response_copies() + kvs.len() * row_bytes)?;
-        if meter.is_measuring() {
-            return Ok(());
+        let copies = meter.reservation().response_copies();
+        if !self.is_unsorted {
+            return self.sorted.extend(self.request, kvs, copies, meter);
         }
 
-        if self.is_unsorted {
+        let encoded_bytes: usize = kvs.iter().map(|kv| field_bytes(kv)).sum();
+        meter.add(encoded_bytes * copies)?;
+        if !meter.is_measuring() {
             self.encode_all(kvs);
-        } else {
-            // Copy, because a slice would keep the entire underlying buffer alive.
-            self.rows
-                .extend(kvs.iter().map(|kv| Bytes::copy_from_slice(kv)));
         }
         Ok(())
     }
@@ -478,30 +542,25 @@ impl RowSink for RangeEncoder<'_> {
 /// Key-value pairs of a range inside a transaction, decoded for its response.
 struct TxnRangeDecoder<'r> {
     request: &'r pb::RangeRequest,
-    rows: Vec<Bytes>,
-    /// Number and memory of the pairs, also in a pass that only measures.
-    counted_rows: usize,
-    counted_bytes: usize,
+    sorted: SortBuffer,
 }
 
-/// Returns the memory for pairs in a decoded response: at least twice their size, as they are copied when it is encoded.
-fn decoded_bytes(kvs: &[Bytes], meter: &ResponseMeter<'_>) -> usize {
-    let copies = meter.reservation().response_copies().max(2);
-    kvs.iter().map(|kv| copies * kv.len() + ROW_BYTES).sum()
+/// Returns the memory for each byte of a decoded response: at least two, as it is copied when it is encoded.
+fn decoded_copies(meter: &ResponseMeter<'_>) -> usize {
+    meter.reservation().response_copies().max(2)
 }
 
 impl<'r> TxnRangeDecoder<'r> {
-    const fn new(request: &'r pb::RangeRequest) -> Self {
+    fn new(request: &'r pb::RangeRequest) -> Self {
         Self {
             request,
-            rows: Vec::new(),
-            counted_rows: 0,
-            counted_bytes: 0,
+            sorted: SortBuffer::default(),
         }
     }
 
     fn finish(self, scan: &RangeScan<'_>, meter: &mut ResponseMeter<'_>) -> pb::RangeResponse {
-        let mut rows = filter_and_sort(self.request, self.rows);
+        let sorted = self.sorted;
+        let mut rows = filter_and_sort(self.request, sorted.rows);
         let limit = limit_of(self.request);
         let more = !self.request.count_only && rows.len() > limit;
         rows.truncate(limit);
@@ -510,11 +569,12 @@ impl<'r> TxnRangeDecoder<'r> {
         }
 
         let kept_bytes = if meter.is_measuring() {
-            self.counted_bytes / self.counted_rows.max(1) * self.counted_rows.min(limit)
+            sorted.seen_bytes / sorted.seen_rows.max(1) * sorted.seen_rows.min(limit)
         } else {
-            decoded_bytes(&rows, meter)
+            let copies = decoded_copies(meter);
+            rows.iter().map(|kv| row_bytes(kv, copies)).sum()
         };
-        meter.subtract(self.counted_bytes - kept_bytes);
+        meter.subtract(sorted.counted_bytes - kept_bytes);
 
         let header = pb::ResponseHeader {
             revision: scan.header_revision(),
@@ -536,20 +596,7 @@ impl RowSink for TxnRangeDecoder<'_> {
             kvs.iter_mut().for_each(strip_value);
         }
 
-        let bytes = decoded_bytes(&kvs, meter);
-        meter.add(bytes)?;
-        self.counted_rows += kvs.len();
-        self.counted_bytes += bytes;
-        if meter.is_measuring() {
-            return Ok(());
-        }
-
-        if meter.reservation().is_large() {
-            self.rows
-                .extend(kvs.iter().map(|kv| Bytes::copy_from_slice(kv)));
-        } else {
-            self.rows.append(&mut kvs);
-        }
-        Ok(())
+        self.sorted
+            .extend(self.request, kvs, decoded_copies(meter), meter)
     }
 }
