@@ -19,7 +19,7 @@ use super::usage::{MemoryUsage, Priority};
 use crate::options::MemberOptions;
 use crate::state::store::SharedStore;
 
-/// How long a request waits for memory.
+/// How long a request waits for memory in a line that does not advance.
 const TIMEOUT: Duration = Duration::from_secs(20);
 /// Memory of a lease without keys on the leader, in bytes.
 const LEASE_BYTES: usize = 320;

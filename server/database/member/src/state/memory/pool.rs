@@ -10,7 +10,7 @@ use std::time::Duration;
 use kvorum_core::Error;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::timeout;
 
 use super::ledger::{ClaimId, ClientId, Ledger};
 use super::usage::{MemoryUsage, Priority};
@@ -41,8 +41,8 @@ impl std::fmt::Debug for MemoryPool {
 }
 
 impl MemoryPool {
-    /// Creates a pool. Requests can use `request_bytes_min` even if it is full, and each waits for at most `timeout` in
-    /// total. `resize_cache` is called with the size in bytes that the cache may have from then on.
+    /// Creates a pool. Requests can use `request_bytes_min` even if it is full, and wait until the line has not advanced
+    /// for `timeout`. `resize_cache` is called with the size in bytes that the cache may have from then on.
     pub fn new(
         capacity_bytes: usize,
         request_bytes_min: usize,
@@ -148,7 +148,6 @@ impl MemoryClient {
             bytes: 0,
             reusable_bytes: 0,
             response_copies: 1,
-            waited: Duration::ZERO,
         }
     }
 
@@ -221,7 +220,6 @@ pub struct MemoryReservation {
     bytes: usize,
     reusable_bytes: usize,
     response_copies: u8,
-    waited: Duration,
 }
 
 impl MemoryReservation {
@@ -302,7 +300,7 @@ impl MemoryReservation {
     /// Grows the reservation, and waits in line if needed.
     ///
     /// # Errors
-    /// Returns `ResponseTooLarge` if waiting cannot help. Returns `MemoryLimit` if no memory becomes available in time, or
+    /// Returns `ResponseTooLarge` if waiting cannot help. Returns `MemoryLimit` if the line stops advancing, or
     /// if an earlier request needs what this one already holds.
     pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         if self.try_grow(bytes) {
@@ -323,22 +321,27 @@ impl MemoryReservation {
         }
 
         let claim = self.claim();
-        let (sender, outcome) = oneshot::channel();
+        let (sender, mut outcome) = oneshot::channel();
         self.client.pool.update(|state| {
             if state.ledger.enqueue(claim, total_bytes) {
                 state.waiters.insert(claim, sender);
             }
         });
 
-        let start = Instant::now();
-        let deadline = start + self.client.pool.timeout.saturating_sub(self.waited);
         let waiting = Waiting(self);
-        let Ok(Ok(outcome)) = timeout_at(deadline, outcome).await else {
-            return Err(Error::MemoryLimit);
+        let pool = &waiting.0.client.pool;
+        let served_turns = || pool.state.lock().ledger.served_turns();
+        let outcome = loop {
+            let served_before = served_turns();
+            match timeout(pool.timeout, &mut outcome).await {
+                Ok(Ok(outcome)) => break outcome,
+                Err(_) if served_turns() > served_before => {}
+                _ => return Err(Error::MemoryLimit),
+            }
         };
 
         outcome?;
-        waiting.0.waited += start.elapsed();
+
         waiting.0.bytes = total_bytes;
         Ok(())
     }
@@ -425,5 +428,17 @@ mod tests {
         drop((held, canceled));
         drop(served.await.expect("memory was released"));
         assert_eq!(pool.unused_bytes(), 8 * MIB);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn request_keeps_its_place_while_the_line_advances() {
+        let pool = MemoryPool::new(8 * MIB, 0, Duration::from_secs(20), drop);
+        let listings = (0..20).map(|_| async {
+            let _memory = pool.client().reserve_exact(6 * MIB).await?;
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            Ok::<_, Error>(())
+        });
+
+        assert_eq!(futures_util::future::join_all(listings).await, [Ok(()); 20]);
     }
 }

@@ -83,6 +83,8 @@ pub(super) struct Ledger {
     /// Waiting requests by turn.
     line: BTreeMap<(u64, ClaimId), Waiter>,
     blocked: Blocked,
+    /// Number of requests that have been served in their turn, after a wait.
+    served_turns: u64,
 }
 
 impl Ledger {
@@ -99,6 +101,11 @@ impl Ledger {
 
     pub(super) const fn usage(&self) -> MemoryUsage {
         self.usage
+    }
+
+    /// Returns a number that grows whenever the line advances. Requests that overtake do not count.
+    pub(super) const fn served_turns(&self) -> u64 {
+        self.served_turns
     }
 
     /// Returns the memory that nothing but caches uses, in bytes.
@@ -282,6 +289,7 @@ impl Ledger {
                 continue;
             }
             if self.try_hold(id, total_bytes) {
+                self.served_turns += u64::from(!self.blocked.concerns(id.client));
                 outcomes.push((id, Ok(())));
                 continue;
             }
