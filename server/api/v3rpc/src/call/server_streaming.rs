@@ -18,6 +18,7 @@ use crate::access::client_identity::ClientIdentity;
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
 use crate::call::learner;
+use crate::connection::calls::OpenCall;
 use crate::connection::calls::Watchdog;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
@@ -76,7 +77,7 @@ impl ResponseEvents {
     }
 }
 
-/// Checks a streaming call and starts it.
+/// Checks a streaming call and starts it. Keeps `open` until its last response has been sent.
 pub(crate) async fn start(
     cx: &Rc<IoContext>,
     info: &Rc<ConnectionInfo>,
@@ -84,6 +85,7 @@ pub(crate) async fn start(
     rpc: Stream,
     headers: HeaderMap,
     body: RequestBody,
+    open: Option<OpenCall>,
 ) -> Result<ResponseEvents, Status> {
     let mut record = CallRecord::new(&route.metrics);
     let credentials = Credentials::read(&cx.options, &info.identity, &headers);
@@ -129,6 +131,7 @@ pub(crate) async fn start(
             bytes: Rc::clone(&cx.bytes),
             info: Rc::clone(info),
             traffic,
+            open,
         },
         credentials,
     };

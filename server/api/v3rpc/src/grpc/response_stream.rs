@@ -1,10 +1,11 @@
 //! Responses of a streaming call, sent as fast as the client reads.
 
-use std::{any::Any, cell::RefCell, future::poll_fn, rc::Rc, task::Poll};
+use std::{cell::RefCell, future::poll_fn, rc::Rc, task::Poll};
 
 use bytes::Buf as _;
 use prost::Message;
 
+use crate::connection::calls::OpenCall;
 use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message};
@@ -22,6 +23,8 @@ pub(crate) struct ResponseStream {
     pub(crate) bytes: Rc<ByteMetrics>,
     pub(crate) info: Rc<ConnectionInfo>,
     pub(crate) traffic: StreamTraffic,
+    /// Makes a stopping listener wait for this call, if its response is finite.
+    pub(crate) open: Option<OpenCall>,
 }
 
 impl ResponseStream {
@@ -35,11 +38,10 @@ impl ResponseStream {
         self.wait_for_capacity().await;
     }
 
-    /// Sends one message as fast as the client reads it, releasing its memory reservation incrementally. Drops `held`
-    /// once the entire message has been sent.
-    pub(crate) async fn send_response(&mut self, response: EncodedResponse, held: Rc<dyn Any>) {
+    /// Sends one message as fast as the client reads it, releasing its memory reservation incrementally.
+    pub(crate) async fn send_response(&mut self, response: EncodedResponse, call: LargeCall) {
         self.count_sent(1, response.message_bytes());
-        let mut message = response.into_large(&self.info, LargeCall::Stream(held));
+        let mut message = response.into_large(&self.info, call);
         while let Some(chunk) = message.next().await {
             self.wait_for_capacity().await;
             self.next.replace(Some(chunk));

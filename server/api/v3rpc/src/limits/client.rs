@@ -30,8 +30,6 @@ use crate::limits::unread_responses::UnreadResponses;
 pub(crate) const QUEUED_PER_CALL: usize = 64;
 /// Queued probes and scrapes per concurrent one.
 const QUEUED_PER_PROBE: usize = 8;
-/// Maximum number of concurrent `RangeStream` calls per client. Each may hold 128 KiB of unread response.
-const RANGE_STREAMS_MAX: usize = 64;
 /// Maximum number of concurrent probes from one address.
 const PROBES_MAX: usize = 16;
 
@@ -102,7 +100,6 @@ pub(crate) struct ClientLimiter {
     unread: Arc<UnreadResponses>,
     snapshots: Semaphore,
     through_gateway: Arc<Semaphore>,
-    range_streams: Arc<Semaphore>,
 }
 
 impl ClientLimiter {
@@ -125,7 +122,6 @@ impl ClientLimiter {
             unread: UnreadResponses::new(limits.unread_bytes),
             snapshots: semaphore(SNAPSHOTS_MAX),
             through_gateway: Arc::new(semaphore(limits.through_gateway)),
-            range_streams: Arc::new(semaphore(RANGE_STREAMS_MAX)),
         }
     }
 
@@ -230,11 +226,6 @@ impl ClientLimiter {
     /// Permits for calls through the JSON gateway.
     pub(crate) const fn through_gateway(&self) -> &Arc<Semaphore> {
         &self.through_gateway
-    }
-
-    /// Permits for `RangeStream` calls, each held until the client has all of the response.
-    pub(crate) const fn range_streams(&self) -> &Arc<Semaphore> {
-        &self.range_streams
     }
 
     /// Counter of small unread responses.

@@ -39,7 +39,7 @@ use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
 use crate::listener::io_turn::IoTurn;
 use crate::options::{ListenerScope, ServerOptions};
-use crate::route::Rpc;
+use crate::route::{Rpc, Stream};
 use crate::services::reflection;
 use crate::shutdown::ShutdownSignal;
 
@@ -88,12 +88,12 @@ where
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
     let identity = info.identity.clone();
-    let unary_calls = Rc::new(Cell::new(0));
+    let finite_calls = Rc::new(Cell::new(0));
     let service = {
         let cx = Rc::clone(&cx);
         let info = Rc::new(info);
-        let unary_calls = Rc::clone(&unary_calls);
-        service_fn(move |request| respond(&cx, &info, &unary_calls, request))
+        let finite_calls = Rc::clone(&finite_calls);
+        service_fn(move |request| respond(&cx, &info, &finite_calls, request))
     };
 
     let options = &cx.options;
@@ -130,23 +130,25 @@ where
         Some(_) => REVOKED_DRAIN_TIMEOUT,
         None => options.drain_timeout,
     };
+    // Unless the client has closed the connection, it may not have read the last frames yet.
+    let should_linger = !matches!(outcome, Some(Ok(())));
     let outcome = match outcome {
         Some(outcome) => outcome,
-        None => drain(&mut driver, &unary_calls, drain_timeout).await,
+        None => drain(&mut driver, &finite_calls, drain_timeout).await,
     };
-    close(socket, outcome.is_err()).await;
+    close(socket, should_linger).await;
     outcome
 }
 
 /// Flushes the final frames, such as a GOAWAY with its reason.
-async fn close<S>(socket: CoalescingIo<S>, has_failed: bool)
+async fn close<S>(socket: CoalescingIo<S>, should_linger: bool)
 where
     S: AsyncRead + AsyncWrite + Unpin,
 {
     socket.allow_reading(usize::MAX);
     let rest = std::future::poll_fn(|task| socket.poll_flush_buffer(task));
     let _ = timeout(CLOSE_TIMEOUT, rest).await;
-    if has_failed {
+    if should_linger {
         let _ = timeout(CLOSE_TIMEOUT, lingering_close(socket)).await;
     }
 }
@@ -342,11 +344,11 @@ where
     }
 }
 
-/// Sends GOAWAY and completes the unary calls in flight. Open streams end with the connection, which makes clients
-/// resume them on another member.
+/// Sends GOAWAY and completes the calls that have a finite response. Other streams end with the connection, which makes
+/// clients resume them on another member.
 async fn drain<S, C>(
     driver: &mut Driver<'_, S, C>,
-    unary_calls: &Cell<usize>,
+    finite_calls: &Cell<usize>,
     drain_timeout: Duration,
 ) -> io::Result<()>
 where
@@ -359,7 +361,7 @@ where
         if let Poll::Ready(closed) = driver.poll(task) {
             return Poll::Ready(closed);
         }
-        if linger.as_mut().poll(task).is_ready() && unary_calls.get() == 0 {
+        if linger.as_mut().poll(task).is_ready() && finite_calls.get() == 0 {
             return Poll::Ready(Ok(()));
         }
         Poll::Pending
@@ -375,7 +377,7 @@ type ResponseFuture = Pin<Box<dyn Future<Output = Result<Response<CallBody>, Inf
 fn respond(
     cx: &Rc<IoContext>,
     info: &Rc<ConnectionInfo>,
-    unary_calls: &Rc<Cell<usize>>,
+    finite_calls: &Rc<Cell<usize>>,
     request: Request<Incoming>,
 ) -> ResponseFuture {
     let cx = Rc::clone(cx);
@@ -383,7 +385,7 @@ fn respond(
     let route = cx.routes.find(request.uri().path()).cloned();
     let is_call = route.is_ok() || headers::is_grpc(request.headers());
     if info.scope != ListenerScope::Client || !is_call {
-        let open = OpenCall::new(unary_calls);
+        let open = OpenCall::new(finite_calls);
         return Box::pin(async move {
             let response = gateway::respond(&cx, &info, request).await;
             Ok(response.map(|body| CallBody::http(body, open)))
@@ -407,7 +409,7 @@ fn respond(
     let body = RequestBody::Http2(body);
     match route.rpc {
         Rpc::Unary(rpc) => {
-            let open = OpenCall::new(unary_calls);
+            let open = OpenCall::new(finite_calls);
             Box::pin(async move {
                 let result = unary::handle(&cx, &info, &route, rpc, &headers, body).await;
                 Ok(match result {
@@ -416,13 +418,17 @@ fn respond(
                 })
             })
         }
-        Rpc::Stream(rpc) => Box::pin(async move {
-            let started = server_streaming::start(&cx, &info, &route, rpc, headers, body);
-            Ok(match started.await {
-                Ok(events) => framing::response_head().map(|()| CallBody::stream(events)),
-                Err(status) => error_response(&status),
+        Rpc::Stream(rpc) => {
+            let is_finite = matches!(rpc, Stream::Range | Stream::Snapshot);
+            let open = is_finite.then(|| OpenCall::new(finite_calls));
+            Box::pin(async move {
+                let started = server_streaming::start(&cx, &info, &route, rpc, headers, body, open);
+                Ok(match started.await {
+                    Ok(events) => framing::response_head().map(|()| CallBody::stream(events)),
+                    Err(status) => error_response(&status),
+                })
             })
-        }),
+        }
     }
 }
 

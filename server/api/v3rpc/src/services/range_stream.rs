@@ -1,6 +1,6 @@
 //! `KV.RangeStream` of etcd 3.7: a range in several responses, all at the same revision.
 
-use std::{any::Any, rc::Rc, sync::Arc};
+use std::rc::Rc;
 
 use bytes::Bytes;
 use kvorum_core::Error;
@@ -17,11 +17,15 @@ use crate::grpc::framing::new_message_buffer;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::range_response::{RangeResponseParts, field_bytes, put_length};
 use crate::grpc::response_stream::ResponseStream;
-use crate::grpc::response_writer::EncodedResponse;
+use crate::grpc::response_writer::{EncodedResponse, LargeCall};
 use crate::limits::client::ClientLimiter;
 
+/// Part of a message that HTTP/2 buffers while the client does not read, in bytes. Unlike the rest, it cannot be taken
+/// back, so it counts as standing memory.
+const UNREAD_BYTES_MAX: usize = 128 * 1024;
+
 /// Sends a range in chunks. The next chunk is read once the client has taken the previous one, so a slow client costs
-/// the memory of two, one of them charged to the pool. Each chunk acquires a call permit.
+/// the memory of one. Each chunk acquires a call permit.
 pub(crate) async fn range_stream(
     handle: &MemberHandle,
     chunk_bytes: usize,
@@ -32,7 +36,6 @@ pub(crate) async fn range_stream(
 ) -> Result<(), Status> {
     let request: RangeRequest = out.receive_single(messages).await?;
     check_streamable(&request)?;
-    let held: Rc<dyn Any> = Rc::new(Arc::clone(limiter.range_streams()).acquire_owned().await);
     let permit = limiter.acquire_step().await;
     let auth_info = credentials.auth_info(handle).await?;
     out.traffic.set_user(&auth_info);
@@ -52,22 +55,23 @@ pub(crate) async fn range_stream(
         out.wait_for_capacity().await;
         let permit = limiter.acquire_step().await;
         let mut reservation = limiter.memory.reserve();
-        // The last key-value pair may be as large as the rest.
-        reservation.grow(2 * chunk_bytes).await?;
-
-        let chunk = chunks.next().await?;
+        let chunk = chunks.next(&mut reservation).await?;
         drop(permit);
         let last = chunk.last.is_some();
         let header = chunk.last.map(|last| handle.header(last.revision));
         let message = chunk_frame(&chunk, header)?;
         drop(chunk);
 
-        // A pair is larger still if `max-request-bytes` was once higher.
-        reservation.shrink_to(message.len());
-        let missing = message.len().saturating_sub(reservation.bytes());
-        reservation.grow(missing).await?;
+        let unread_bytes = message.len().min(UNREAD_BYTES_MAX);
+        let unread =
+            handle.hold_reserved_memory(&limiter.memory, &out.traffic.client, unread_bytes);
+        let call = match (unread, out.open.clone()) {
+            // Clients do not retry this call, so it shares their limit of unread responses instead, as a `Range` does.
+            (Err(_), Some(open)) => LargeCall::Unary(open),
+            (unread, open) => LargeCall::Stream(Rc::new((unread?, open))),
+        };
         let response = EncodedResponse::with_reservation(message, reservation);
-        out.send_response(response, Rc::clone(&held)).await;
+        out.send_response(response, call).await;
         if last {
             return Ok(());
         }

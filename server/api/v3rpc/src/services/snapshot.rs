@@ -1,5 +1,7 @@
 //! `Maintenance.Snapshot`: the file in chunks, followed by its checksum. As in etcd, responses have no header.
 
+use std::rc::Rc;
+
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -7,8 +9,10 @@ use kvorum_telemetry::ClientOrigin;
 
 use crate::access::credentials::Credentials;
 use crate::error::Status;
+use crate::grpc::framing::encode_message;
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
+use crate::grpc::response_writer::LargeCall;
 use crate::limits::client::ClientLimiter;
 use crate::services::audit;
 use crate::version::STORAGE_VERSION;
@@ -46,7 +50,9 @@ pub(crate) async fn snapshot(
             blob: chunk.blob,
             version: STORAGE_VERSION.to_owned(),
         };
-        out.send_message(&response).await?;
+        let call = LargeCall::Stream(Rc::new(out.open.clone()));
+        out.send_response(encode_message(&response)?.into(), call)
+            .await;
     }
 
     Ok(())

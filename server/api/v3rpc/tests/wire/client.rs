@@ -144,7 +144,9 @@ impl Call {
     /// Returns the HTTP status of the response.
     pub(crate) async fn status(&mut self) -> u16 {
         let response = self.response.take().expect("called only once");
-        response.await.expect("a response").status().as_u16()
+        let (head, body) = response.await.expect("a response").into_parts();
+        self.body = Some(body);
+        head.status.as_u16()
     }
 
     pub(crate) fn send(&mut self, request: &impl Message) {

@@ -1,11 +1,14 @@
 //! RangeStream: the chunks together must equal the result of a range.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb::{
     AuthEnableRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserGrantRoleRequest,
     AuthenticateRequest, AuthenticateResponse, CompactionRequest, CompactionResponse, PutRequest,
     PutResponse, RangeRequest, RangeResponse, RangeStreamResponse,
 };
+use tokio::time::timeout;
 
 use crate::client::{CallError, Client, framed};
 use crate::test_server::start_server;
@@ -297,4 +300,46 @@ async fn rejects_unsupported_requests() {
         let error = chunks(&client, &request).await.expect_err("rejected");
         assert_eq!((error.code, &*error.message), (code, text));
     }
+}
+
+#[tokio::test]
+async fn paused_streams_do_not_delay_another() {
+    let server = start_server().await;
+    let client = Client::connect(&server).await;
+    fill(&client).await;
+    let mut paused = Vec::new();
+
+    for _ in 0..100 {
+        let mut call = Client::connect(&server).await.open(RANGE_STREAM, &[]).await;
+        call.send(&all(0));
+        let first = timeout(Duration::from_secs(30), call.next::<RangeStreamResponse>()).await;
+        assert!(first.expect("served").expect("open").is_some());
+        paused.push(call);
+    }
+}
+
+#[tokio::test]
+async fn stopping_listener_completes_the_stream() {
+    let mut server = start_server().await;
+    let client = Client::connect(&server).await;
+    fill(&client).await;
+    let mut call = client.open(RANGE_STREAM, &[]).await;
+    call.send(&all(0));
+    call.next::<RangeStreamResponse>().await.expect("open");
+    let mut watch = Client::connect(&server)
+        .await
+        .open("/etcdserverpb.Watch/Watch", &[])
+        .await;
+    watch.status().await;
+
+    let stopped = tokio::task::spawn_blocking(move || server.stop_listener());
+    // The end of an infinite stream shows that the listener no longer waits for such calls.
+    assert!(watch.next::<()>().await.is_err());
+
+    let mut count = 0;
+    while let Some(chunk) = call.next::<RangeStreamResponse>().await.expect("open") {
+        count = chunk.range_response.expect("a chunk").count;
+    }
+    assert_eq!(count, 200);
+    stopped.await.expect("stops");
 }

@@ -29,7 +29,19 @@ impl MemberHandle {
         bytes: usize,
     ) -> Result<StandingMemory, Error> {
         self.shared.memory.wait_for_room(bytes).await?;
+        self.hold_reserved_memory(client, origin, bytes)
+    }
 
+    /// Like [`Self::hold_memory`], for memory that a request has already reserved, and that may outlast it.
+    ///
+    /// # Errors
+    /// Returns `TooManyWatchers` if the client may have no more.
+    pub fn hold_reserved_memory(
+        &self,
+        client: &Arc<MemoryClient>,
+        origin: &ClientOrigin,
+        bytes: usize,
+    ) -> Result<StandingMemory, Error> {
         let mut memory = client.standing();
         admission::admit_standing(self.local_checks(), &mut memory, (bytes, None), origin)?;
         Ok(memory)

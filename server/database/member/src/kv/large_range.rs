@@ -358,7 +358,7 @@ fn needs_values(request: &pb::RangeRequest) -> bool {
 }
 
 /// Returns the encoded size of a key-value pair as a message field.
-fn field_bytes(kv: &[u8]) -> usize {
+pub(super) fn field_bytes(kv: &[u8]) -> usize {
     1 + encoded_len_varint(kv.len() as u64) + kv.len()
 }
 

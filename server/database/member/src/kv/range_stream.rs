@@ -1,6 +1,6 @@
 //! Streams a range in chunks at a single revision, for results that are too large to hold in memory.
 
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_core::Error;
@@ -14,6 +14,8 @@ use prost::Message;
 
 use crate::auth::permissions::ReadPermit;
 use crate::handle::MemberHandle;
+use crate::kv::large_range::field_bytes;
+use crate::state::memory::pool::MemoryReservation;
 
 /// Key-value pairs in the first chunk. Small, so that it arrives quickly. (etcd 3.7: initialStreamChunkLimit)
 const FIRST_PAIRS: i64 = 10;
@@ -21,6 +23,7 @@ const FIRST_PAIRS: i64 = 10;
 const PAIRS: i64 = 16;
 /// Number of reads after which the task yields.
 const READS_PER_YIELD: u32 = 64;
+const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Part of a range result.
 #[derive(Clone, Debug)]
@@ -73,7 +76,7 @@ impl MemberHandle {
     ) -> Result<RangeStream, Error> {
         validate::range(&request)?;
         if !request.serializable {
-            self.read_barrier().await?;
+            self.read_barrier_across_elections().await?;
         }
 
         let permit = self.begin_read(caller, || required_permissions::range(&request))?;
@@ -102,16 +105,31 @@ impl MemberHandle {
             },
         })
     }
+
+    /// Waits for a read index through elections, for up to the request timeout. Other reads fail early without a leader, so
+    /// that their client tries another member, but etcd's client never retries a stream.
+    async fn read_barrier_across_elections(&self) -> Result<(), Error> {
+        let deadline = Instant::now() + self.shared.options.request_timeout();
+        loop {
+            match self.read_barrier().await {
+                Err(Error::NoLeader | Error::LeaderChanged) if Instant::now() < deadline => {
+                    tokio::time::sleep(ELECTION_POLL_INTERVAL).await;
+                }
+                result => return result,
+            }
+        }
+    }
 }
 
 impl RangeStream {
-    /// Returns the next chunk. It must not be called again after the chunk with `last`.
+    /// Returns the next chunk, and grows the empty `reservation` to its size. The chunk is smaller if memory is scarce. It
+    /// must not be called again after the chunk with `last`.
     ///
     /// # Errors
-    /// Returns an error if the revision is in the future or was compacted, perhaps after some chunks, or if users or
-    /// roles have changed.
-    pub async fn next(&mut self) -> Result<RangeChunk, Error> {
-        let chunk = self.next_chunk().await?;
+    /// Returns an error if the revision is in the future or was compacted, perhaps after some chunks, if users or
+    /// roles have changed, or if no memory becomes available.
+    pub async fn next(&mut self, reservation: &mut MemoryReservation) -> Result<RangeChunk, Error> {
+        let chunk = self.next_chunk(reservation).await?;
         let (key, range_end) = &self.range;
         self.handle.finish_read(&self.caller, self.permit, || {
             vec![RequiredPermission::read(key, range_end)]
@@ -119,7 +137,10 @@ impl RangeStream {
         Ok(chunk)
     }
 
-    async fn next_chunk(&mut self) -> Result<RangeChunk, Error> {
+    async fn next_chunk(
+        &mut self,
+        reservation: &mut MemoryReservation,
+    ) -> Result<RangeChunk, Error> {
         if self.request.count_only {
             let count = self.count().await?;
             return Ok(self.last_chunk(Vec::new(), false, count));
@@ -131,10 +152,23 @@ impl RangeStream {
             let first = self.sent == 0;
             self.request.limit = if first { FIRST_PAIRS } else { PAIRS }.min(self.remaining);
             let result = self.read(self.chunk_bytes - bytes).await?;
+
+            let read_bytes: usize = result.kvs.iter().map(|kv| field_bytes(kv)).sum();
+            let missing_bytes = (bytes + read_bytes).saturating_sub(reservation.bytes());
+            if !reservation.try_grow(missing_bytes) {
+                if !kvs.is_empty() {
+                    break;
+                }
+                // A waiting stream must hold nothing. The revision is fixed, so the next read has the same size.
+                drop(result);
+                reservation.grow(missing_bytes).await?;
+                continue;
+            }
+
             let pairs = i64::try_from(result.kvs.len()).unwrap_or(i64::MAX);
             self.sent += pairs;
             self.remaining -= pairs;
-            bytes += result.kvs.iter().map(Bytes::len).sum::<usize>();
+            bytes += read_bytes;
             if let Some(pair) = result.kvs.last() {
                 self.request.key = self.key_after(pair)?;
             }

@@ -42,7 +42,7 @@ pub(super) async fn serve(
 ) -> Result<Response<ReplyBody>, Status> {
     let headers = call.metadata.clone();
     let started =
-        server_streaming::start(cx, &call.info, &call.route, rpc, headers, requests).await;
+        server_streaming::start(cx, &call.info, &call.route, rpc, headers, requests, None).await;
     let mut lines = match started {
         Ok(events) => Lines {
             call,
