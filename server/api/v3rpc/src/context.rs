@@ -9,8 +9,10 @@ use http::HeaderMap;
 use kvorum_core::Error;
 use kvorum_member::{MemberHandle, StandingMemory};
 use kvorum_telemetry::clients::TrafficRecorder;
+use tonic::Code;
 
 use crate::access::cert_connections::CertConnections;
+use crate::access::client_identity::ClientIdentity;
 use crate::connection::info::ConnectionInfo;
 use crate::error::Status;
 use crate::grpc::metadata::Metadata;
@@ -18,6 +20,7 @@ use crate::limits::client::LimiterClasses;
 use crate::limits::limit_error::ClientLimitError;
 use crate::limits::receive::MessageLimits;
 use crate::metrics::{ByteMetrics, ClientVersions, ServerMetrics};
+use crate::options::ListenerScope;
 use crate::options::ServerOptions;
 use crate::route::{Route, Routes, Rpc, Unary};
 use crate::services::detached_tasks::DetachedTasks;
@@ -94,6 +97,9 @@ impl IoContext {
     /// Checks that this member can serve the call. Until it has caught up with a leader, it serves only administrative
     /// calls, and reads on the Unix socket.
     pub(crate) async fn check_ready(&self, route: &Route, is_local: bool) -> Result<(), Status> {
+        if self.handle.is_withdrawn() {
+            check_withdrawn(route, is_local)?;
+        }
         if self.is_ready.get() {
             return Ok(());
         }
@@ -126,6 +132,17 @@ impl IoContext {
         Err(error.into())
     }
 
+    /// Resolves when a connection must close, so that its client moves to a member whose disk has space.
+    pub(crate) async fn turned_away(&self, scope: ListenerScope, identity: &ClientIdentity) {
+        if scope == ListenerScope::Metrics || identity.is_local() {
+            return std::future::pending().await;
+        }
+
+        // A connection that was opened during a withdrawal is for administration, and may stay.
+        self.handle.wait_withdrawn(false).await;
+        self.handle.wait_withdrawn(true).await;
+    }
+
     /// Runs the checks common to all calls, in etcd's order: metadata, then leader. Counts the call by client version.
     pub(crate) fn check_call<'a>(
         &self,
@@ -156,4 +173,18 @@ impl IoContext {
     pub(crate) fn has_leader(&self) -> bool {
         self.handle.leader() != 0
     }
+}
+
+/// Rejects the calls of applications on a member that has withdrawn, with codes that etcd's client retries.
+fn check_withdrawn(route: &Route, is_local: bool) -> Result<(), Status> {
+    let code = match route.rpc {
+        _ if route.is_health_service() => Code::Unavailable,
+        _ if route.is_administration() => return Ok(()),
+        Rpc::Unary(Unary::Range) if is_local => return Ok(()),
+        Rpc::Stream(_) | Rpc::Unary(Unary::Range) => Code::Unavailable,
+        // The only code after which it repeats a write.
+        Rpc::Unary(_) => Code::DeadlineExceeded,
+    };
+    let message = "kvorum: this member's disk is full; use another endpoint";
+    Err(Status::new(code, message))
 }

@@ -144,6 +144,10 @@ async fn check(handle: &MemberHandle, name: &str) -> Result<(), HealthError> {
 
 /// Reads one key, which need not exist.
 async fn read(handle: &MemberHandle, serializable: bool) -> Result<(), Status> {
+    if !serializable && handle.is_withdrawn() {
+        return Err(Status::new(tonic::Code::Unavailable, "the disk is full"));
+    }
+
     let request = RangeRequest {
         key: Bytes::from_static(&[0]),
         limit: 1,

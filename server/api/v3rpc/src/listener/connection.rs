@@ -307,7 +307,7 @@ async fn serve_protocol(
         let info = client.api_info(api, config);
         let _memory = hold_connection(cx, api, &info).await?;
         let deadline = Instant::now() + HOLD_TIMEOUT;
-        let read_ahead = if api.handle.is_ready() {
+        let read_ahead = if api.handle.is_ready() && !api.handle.is_withdrawn() {
             read_ahead
         } else {
             setup_step(deadline, &mut stop, hold(api, &mut socket)).await?
@@ -367,16 +367,21 @@ impl ConnectedClient {
     }
 }
 
-/// Delays the HTTP/2 handshake until the member is ready or the client sends a request. Returns all that the client has
-/// sent, including the preface.
+/// Delays the HTTP/2 handshake until the member serves applications or the client sends a request. Returns all that the
+/// client has sent, including the preface.
 ///
 /// A gRPC load balancer uses a connection only after the server's settings have arrived, so it avoids this member
 /// meanwhile, as it avoids an etcd that has not joined. Probes, scrapers and our own commands do not wait for settings.
 async fn hold(cx: &IoContext, socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+    let serves_applications = async || {
+        cx.handle.ready().await;
+        cx.handle.wait_withdrawn(false).await;
+    };
+
     let mut received = BytesMut::from(HTTP2_PREFACE);
     while received.len() < HELD_BYTES_MAX && !has_request(&received[HTTP2_PREFACE.len()..]) {
         tokio::select! {
-            () = cx.handle.ready() => break,
+            () = serves_applications() => break,
             read = socket.read_buf(&mut received) => if read? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             },

@@ -45,8 +45,8 @@ pub(crate) async fn serve_gateway(
     stop: ShutdownSignal,
 ) -> io::Result<()> {
     let options = Arc::clone(&cx.options);
-    let identity = info.identity.clone();
-    let idle_timeout = match info.scope {
+    let (scope, identity) = (info.scope, info.identity.clone());
+    let idle_timeout = match scope {
         ListenerScope::Metrics => SHORT_IDLE_TIMEOUT,
         _ => IDLE_TIMEOUT,
     };
@@ -57,8 +57,12 @@ pub(crate) async fn serve_gateway(
     // An administrator who revokes their own certificate must still get the response. No later request is served.
     let is_change = Rc::new(Cell::new(false));
     let service_is_change = Rc::clone(&is_change);
+    let context = Rc::clone(&cx);
     let revoked = async {
-        identity.wait_revoked().await;
+        tokio::select! {
+            _ = identity.wait_revoked() => {}
+            () = context.turned_away(scope, &identity) => {}
+        }
         if is_change.get() {
             sleep(REVOKED_DRAIN_TIMEOUT).await;
         }
@@ -84,6 +88,7 @@ pub(crate) async fn serve_gateway(
         tokio::select! {
             biased;
             _ = identity.wait_revoked() => {}
+            () = context.turned_away(scope, &identity) => {}
             () = after_http => {}
         }
     }

@@ -87,7 +87,7 @@ where
     let socket = CoalescingIo::new(socket, read_ahead);
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
-    let identity = info.identity.clone();
+    let (scope, identity) = (info.scope, info.identity.clone());
     let finite_calls = Rc::new(Cell::new(0));
     let service = {
         let cx = Rc::clone(&cx);
@@ -123,6 +123,7 @@ where
         () = std::future::poll_fn(|_| poll_revoked(&cx, &identity)) => None,
         outcome = std::future::poll_fn(|task| driver.poll(task)) => Some(outcome),
         () = stop.wait() => None,
+        () = cx.turned_away(scope, &identity) => None,
         _ = identity.wait_revoked() => None,
     };
 

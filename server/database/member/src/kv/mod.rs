@@ -3,6 +3,7 @@
 //! Start reading at [`proposals`] for writes and [`reads`] for reads.
 
 pub mod auto_compaction;
+mod full_disk;
 pub(crate) mod hash;
 mod health_key;
 pub(crate) mod large_range;

@@ -399,10 +399,7 @@ impl MemberHandle {
             _ => alarm::lease_cost(),
         };
         if let Ok(bytes @ 1..) = usize::try_from(cost) {
-            self.shared
-                .disk
-                .admit(bytes, self.shared.options.request_timeout())
-                .await?;
+            self.admit_to_disk(bytes).await?;
         }
 
         let memory = &self.shared.memory;

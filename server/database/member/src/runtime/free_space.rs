@@ -265,7 +265,7 @@ pub(crate) fn set_disk_full(shared: &MemberState, full: bool) {
         .set(i64::from(full));
     if full {
         tracing::error!(
-            "the disk is almost full: writes that need more space are rejected, deletes and reads continue; free some \
+            "the disk is almost full: writes that need more space are rejected unless a majority has it; free some \
              space, or delete keys and compact"
         );
     } else {

@@ -1,10 +1,13 @@
 //! Admission of puts by free disk space.
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use kvorum_core::Error;
+use kvorum_core::MemberId;
 use kvorum_core::backend::stored_bytes_max;
+use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
@@ -68,4 +71,16 @@ impl DiskGate {
 
         Err(Error::NoSpace)
     }
+}
+
+/// What a member with a full disk knows about the disks of the others.
+#[derive(Debug, Default)]
+pub(crate) struct PeerDisks {
+    /// Space for puts that each peer has reported in the last round, in bytes.
+    pub(crate) put_bytes: Mutex<BTreeMap<MemberId, u64>>,
+    /// Limits the puts that are passed on between two rounds.
+    pub(crate) gate: DiskGate,
+    /// Whether applications are turned away.
+    pub(crate) is_withdrawn: AtomicBool,
+    pub(crate) withdrawal_changed: Notify,
 }

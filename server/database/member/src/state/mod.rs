@@ -43,7 +43,7 @@ use auth::authenticator::Authenticator;
 use auth::shared_store::SharedAuthStore;
 use batch_queue::BatchQueue;
 use console_query::ConsoleQuery;
-use disk_gate::DiskGate;
+use disk_gate::{DiskGate, PeerDisks};
 use inputs::{ReplicaInput, StoreInput};
 use io_threads::IoThreads;
 use keys::MemberKeys;
@@ -71,6 +71,7 @@ pub(crate) struct MemberState {
     pub(crate) store: SharedStore,
     pub(crate) log: SharedLog,
     pub(crate) disk: DiskGate,
+    pub(crate) peer_disks: PeerDisks,
     pub(crate) memory: MemberMemory,
 
     pub(crate) published: PublishedStatus,
@@ -117,6 +118,7 @@ impl MemberState {
             store: recovered.store,
             log: SharedLog::new(recovered.log),
             disk: DiskGate::default(),
+            peer_disks: PeerDisks::default(),
             published: PublishedStatus::default(),
             replicated: ReplicatedState::default(),
             settings: SettingsState::new(&options),

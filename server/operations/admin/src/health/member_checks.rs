@@ -184,6 +184,7 @@ impl MemberChecks {
             listed_hosts: declared_hosts::listed_hosts(&self.handle, &self.absences.borrow()),
             transfers: declared_hosts::transfers(&self.handle),
             memory: Some(self.handle.memory().usage().into()),
+            put_bytes: Some(self.handle.put_space_bytes()),
             failovers: count_failovers(&inspector.leader_changes(), now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),
@@ -281,6 +282,12 @@ impl MemberChecks {
                  tolerating a failure."
             );
             HealthCheck::new(name, Warning, "Disk full", detail)
+        } else if self.handle.has_majority_with_space() {
+            let detail = format!(
+                "The disk of {member} is almost full: writes continue on the other members, but may stop with the next \
+                 failure. Free some space, or enlarge it."
+            );
+            HealthCheck::new(name, Critical, "Disk full", detail)
         } else {
             let detail = format!(
                 "The disk of {member} is almost full: writes are rejected until space is freed."

@@ -42,6 +42,7 @@ pub async fn monitor(admin: Admin) {
     let (absences_sender, absences) = watch::channel(Absences::new());
     let (failed_for_sender, backups_failed_for) = watch::channel(Duration::ZERO);
     tokio::join!(
+        admin.member.withdraw_while_full(),
         declared_hosts::explain_absences(&admin.member, absences_sender),
         collect_reports(&admin, absences, backups_failed_for, sender),
         evaluate_cluster(&admin, receiver, failed_for_sender)
@@ -69,18 +70,21 @@ async fn collect_reports(
         process.health.local.send_replace(Some(local));
 
         let members = queries.query_all(MemberQuery::Health).await;
-        share_peer_memory(member, &members);
+        share_peer_resources(member, &members);
         reports.send_replace(Reports { request, members });
         forced_recovery::finish_if_complete(member).await;
         let _ = timeout(REPORT_INTERVAL, requested.changed()).await;
     }
 }
 
-fn share_peer_memory(member: &MemberHandle, reports: &[MemberReport<MemberHealth>]) {
+fn share_peer_resources(member: &MemberHandle, reports: &[MemberReport<MemberHealth>]) {
     let usage = |peer: &MemberReport<MemberHealth>| Some(peer.report()?.memory?.usage());
     let peers = reports.iter().filter(|report| !report.is_self);
-    let peers: Vec<_> = peers.map(|peer| (peer.member_id.0, usage(peer))).collect();
-    member.set_peer_memory(&peers);
+    let memory = peers.clone().map(|peer| (peer.member_id.0, usage(peer)));
+    member.set_peer_memory(&Vec::from_iter(memory));
+
+    let space = peers.filter_map(|peer| Some((peer.member_id, peer.report()?.put_bytes?)));
+    member.set_peer_space(space.collect());
 }
 
 async fn evaluate_cluster(

@@ -64,6 +64,9 @@ pub(crate) struct MemberHealth {
     /// Memory pool; `None` from a member of 0.1.0.
     #[serde(default)]
     pub(crate) memory: Option<MemoryReport>,
+    /// Disk space that is left for puts, in bytes; `None` from a member of 0.2.0.
+    #[serde(default)]
+    pub(crate) put_bytes: Option<u64>,
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle
