@@ -2,19 +2,20 @@
 
 use std::io::{self, Cursor};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use bytes::{Bytes, BytesMut};
-use kvorum_member::{MemoryReservation, StandingMemory};
+use kvorum_member::MemoryReservation;
 use kvorum_net::{ConnectionSlot, stream_socket};
 use kvorum_pki::tls::describe_io_error;
 use rustls::server::Acceptor;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_rustls::LazyConfigAcceptor;
 
 use crate::access::cert_connections::CertConnections;
@@ -36,6 +37,8 @@ const TLS_HANDSHAKE: u8 = 0x16;
 const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 /// Maximum time for which a connection is held until the member is ready. gRPC clients reconnect after 20 s.
 const HOLD_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time after which a connection is closed if the pool cannot keep it.
+const BRIEF_LIFETIME: Duration = Duration::from_secs(1);
 /// Maximum size of the frames that are read from a held connection.
 const HELD_BYTES_MAX: usize = 4096;
 /// Memory of a connection without open calls, in bytes. Most of it is buffers of HTTP/2 and TLS.
@@ -238,24 +241,65 @@ async fn reserve_handshake(
     Ok(Some((reserved.await.map_err(io::Error::other)?, limiter)))
 }
 
-/// Charges the client for its connection. Probes and administrators get through even if the pool is full.
-async fn hold_connection(
+/// Serves a connection to the API, and charges its client for it. Probes and administrators get through even if the pool
+/// is full.
+async fn serve_api(
     cx: &ConnectionContext,
-    api: &IoContext,
-    info: &ConnectionInfo,
-) -> io::Result<Option<StandingMemory>> {
-    if info.scope == ListenerScope::Metrics || info.identity.administrator().is_some() {
-        return Ok(None);
+    api: &Rc<IoContext>,
+    info: ConnectionInfo,
+    (mut socket, read_ahead): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, Bytes),
+    mut stop: ShutdownSignal,
+) -> io::Result<()> {
+    let is_free = info.scope == ListenerScope::Metrics || info.identity.administrator().is_some();
+    let memory = if is_free {
+        Ok(None)
+    } else {
+        api.hold_memory(&info, CONNECTION_BYTES).await.map(Some)
+    };
+
+    // A probe on the client port looks like any client until it has sent its request. So a connection that may not stay is
+    // still served for a moment, with the memory of a request. Its streams are rejected, as they would stay too.
+    let is_brief = memory.is_err();
+    let (end, ended) = ShutdownSignal::new();
+    let mut _reservation = None;
+    if is_brief {
+        if let Some(from) = info.from {
+            cx.rejection_log.log(from, "memory limit reached");
+        }
+        let reserved = Arc::clone(&info.limiter.memory).try_reserve_exact(CONNECTION_BYTES);
+        _reservation = Some(reserved.ok_or(io::ErrorKind::OutOfMemory)?);
+        stop = ended;
     }
 
-    let held = api.hold_memory(info, CONNECTION_BYTES).await;
-    held.map(Some).map_err(|_| {
-        let reason = "memory limit reached";
-        if let Some(from) = info.from {
-            cx.rejection_log.log(from, reason);
+    let mut served = pin!(async {
+        if read_ahead != HTTP2_PREFACE {
+            return http1::serve_gateway(Rc::clone(api), info, rewind(socket, read_ahead), stop)
+                .await;
         }
-        io::Error::new(io::ErrorKind::OutOfMemory, reason)
-    })
+
+        let deadline = Instant::now() + HOLD_TIMEOUT;
+        let read_ahead = setup_step(deadline, &mut stop, hold(api, is_brief, &mut socket)).await?;
+        let socket = PacedReads::new(socket, Arc::clone(&info.limiter));
+        http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await
+    });
+    if !is_brief {
+        return served.await;
+    }
+
+    if let Ok(closed) = timeout(BRIEF_LIFETIME, &mut served).await {
+        return closed;
+    }
+    end.send_replace(true);
+    timeout(api.options.drain_timeout, served).await?
+}
+
+/// Puts bytes that were read back in front of a socket.
+fn rewind(
+    socket: impl AsyncRead + AsyncWrite + Send,
+    read_ahead: Bytes,
+) -> impl AsyncRead + AsyncWrite + Unpin + Send {
+    let (reader, writer) = tokio::io::split(socket);
+    tokio::io::join(Cursor::new(read_ahead).chain(reader), writer)
 }
 
 /// Runs one step of connection setup, until the deadline or until the listener stops.
@@ -301,34 +345,16 @@ async fn serve_protocol(
         slot.authenticate();
     }
 
-    if let Service::Api(api) = &cx.service
-        && read_ahead == HTTP2_PREFACE
-    {
-        let info = client.api_info(api, config);
-        let _memory = hold_connection(cx, api, &info).await?;
-        let deadline = Instant::now() + HOLD_TIMEOUT;
-        let read_ahead = if api.handle.is_ready() && !api.handle.is_withdrawn() {
-            read_ahead
-        } else {
-            setup_step(deadline, &mut stop, hold(api, &mut socket)).await?
-        };
-        let socket = PacedReads::new(socket, Arc::clone(&info.limiter));
-        return http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await;
-    }
-
-    let (reader, writer) = tokio::io::split(socket);
-    let socket = tokio::io::join(Cursor::new(read_ahead).chain(reader), writer);
     match &cx.service {
         Service::Api(api) => {
             let info = client.api_info(api, config);
-            let _memory = hold_connection(cx, api, &info).await?;
-            http1::serve_gateway(Rc::clone(api), info, socket, stop).await
+            serve_api(cx, api, info, (socket, read_ahead), stop).await
         }
         Service::Router(router) => {
             http1::serve_router(
                 router.clone(),
                 (client.info(), client.slot),
-                socket,
+                rewind(socket, read_ahead),
                 &cx.options,
                 &client.identity,
                 stop,
@@ -372,7 +398,11 @@ impl ConnectedClient {
 ///
 /// A gRPC load balancer uses a connection only after the server's settings have arrived, so it avoids this member
 /// meanwhile, as it avoids an etcd that has not joined. Probes, scrapers and our own commands do not wait for settings.
-async fn hold(cx: &IoContext, socket: &mut (impl AsyncRead + Unpin)) -> io::Result<Bytes> {
+async fn hold(
+    cx: &IoContext,
+    is_brief: bool,
+    socket: &mut (impl AsyncRead + Unpin),
+) -> io::Result<Bytes> {
     let serves_applications = async || {
         cx.handle.ready().await;
         cx.handle.wait_withdrawn(false).await;
@@ -381,7 +411,8 @@ async fn hold(cx: &IoContext, socket: &mut (impl AsyncRead + Unpin)) -> io::Resu
     let mut received = BytesMut::from(HTTP2_PREFACE);
     while received.len() < HELD_BYTES_MAX && !has_request(&received[HTTP2_PREFACE.len()..]) {
         tokio::select! {
-            () = serves_applications() => break,
+            biased;
+            () = serves_applications(), if !is_brief => break,
             read = socket.read_buf(&mut received) => if read? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             },

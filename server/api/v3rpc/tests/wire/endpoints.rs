@@ -302,3 +302,21 @@ async fn closes_stalled_connections() {
         let _ = socket.read_to_end(&mut rest).await;
     }
 }
+
+#[tokio::test]
+async fn probe_passes_while_idle_connections_fill_the_pool() {
+    let options = TestServerOptions {
+        pool_bytes: 2 << 20,
+        ..Default::default()
+    };
+    let server = TestServer::start(options).await;
+    let mut idle = Vec::new();
+
+    for _ in 0..60 {
+        let client = Client::connect(&server).await;
+        assert_eq!(client.get("/livez").await.0, 200);
+        idle.push(client);
+    }
+
+    assert!(server.handle().memory().usage().standing_bytes < 1 << 20);
+}

@@ -162,6 +162,14 @@ impl MemoryClient {
         Ok(reservation)
     }
 
+    /// Like [`Self::reserve_exact`], but returns `None` instead of waiting.
+    #[must_use]
+    pub fn try_reserve_exact(self: Arc<Self>, bytes: usize) -> Option<MemoryReservation> {
+        let mut reservation = self.reserve();
+        reservation.claim();
+        reservation.try_grow(bytes).then_some(reservation)
+    }
+
     /// Returns an empty guard for standing memory.
     pub(crate) fn standing(self: &Arc<Self>) -> StandingMemory {
         StandingMemory {
