@@ -181,8 +181,9 @@ async fn leaking_client_is_rejected_before_ordinary_ones() {
         status.contains(&format!("a stream with {count} watchers")),
         "{status}"
     );
+    // The watchers use more memory than the leases, so only they are named.
     assert!(
-        status.contains("leases, a member has reached its memory-limit"),
+        !status.contains("leases, a member has reached its memory-limit"),
         "{status}"
     );
 }

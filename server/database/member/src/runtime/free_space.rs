@@ -18,13 +18,6 @@ use crate::cluster::earlier_files;
 use crate::handle::MemberHandle;
 use crate::state::MemberState;
 
-const INDEX_NEAR_LIMIT: Condition = Condition::new(
-    CheckName::MemoryLimit,
-    CheckSeverity::Warning,
-    "Memory limit",
-)
-.with_link("View storage", "/storage");
-
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
 /// buffered removals.
 const FLUSH_BYTES: u64 = 20 << 20;
@@ -129,31 +122,6 @@ fn reusable_bytes(shared: &MemberState) -> u64 {
 /// Returns the disk usage of the state file. The file is sparse, so this is less than its length.
 pub(crate) fn stored_bytes(shared: &MemberState) -> u64 {
     allocated_bytes(&shared.options.data_dir.join(STATE))
-}
-
-/// Warns when the key index approaches its share of the memory limit.
-pub(crate) fn check_index_memory(shared: &MemberState) {
-    let bytes = shared.store.read().index_bytes();
-    let bytes_max = shared.memory.index_bytes_max();
-    let percent = bytes / (bytes_max / 100).max(1);
-    let is_warned = shared.telemetry.local_checks().is_set(INDEX_NEAR_LIMIT);
-    let threshold = if is_warned {
-        WARNING_RESET_PERCENT
-    } else {
-        WARNING_PERCENT
-    };
-
-    let detail = (percent as u64 >= threshold.unsigned_abs()).then(|| {
-        format!(
-            "The key index uses {percent}% of its {} MiB; at 100%, this member rejects puts. Delete keys and compact, \
-             or raise memory-limit.",
-            bytes_max >> 20
-        )
-    });
-    shared
-        .telemetry
-        .local_checks()
-        .set(INDEX_NEAR_LIMIT, detail);
 }
 
 /// Quota warning, logged once until the store has become smaller.

@@ -145,7 +145,7 @@ impl StoreThread {
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
                 self.quota_warning.check(&self.shared);
-                free_space::check_index_memory(&self.shared);
+                self.shared.report_memory();
             }
 
             if stopping {

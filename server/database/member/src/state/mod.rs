@@ -147,6 +147,14 @@ impl MemberState {
             .refresh(checks, &self.options, &self.store, self.lease_count());
     }
 
+    /// Publishes the uses of the memory pool, and warns before it is full.
+    pub(crate) fn report_memory(&self) {
+        let stored = (self.store.read().index_bytes(), self.lease_count());
+        let members = self.replicated.view().members.clone();
+        self.memory
+            .report(&self.telemetry, stored, &self.identity.name, &members);
+    }
+
     pub(crate) fn wall_clock(&self) -> &WallClock {
         self.peers.clock()
     }

@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use kvorum_core::mvcc::OpCounts;
 use kvorum_storage::{AppendStats, FlushStats};
-use prometheus::{Histogram, HistogramVec, IntCounter, IntGauge, Registry};
+use prometheus::{GaugeVec, Histogram, HistogramVec, IntCounter, IntGauge, Registry};
 
 use crate::metrics::apply::ApplyMetrics;
 use crate::metrics::commit_timeline::CommitMetrics;
-use crate::metrics::families::{ExponentialBuckets, counter, gauge, histogram, histograms};
+use crate::metrics::families::{ExponentialBuckets, counter, gauge, gauges, histogram, histograms};
 use crate::metrics::latency::LatencyHistogram;
 
 /// Counters and latencies of a member.
@@ -433,11 +433,13 @@ fn register_placeholder_metrics(registry: &Registry) {
     }
 }
 
-/// Metrics of disk space and quota.
+/// Metrics of disk space, quota and memory.
 #[derive(Debug)]
 pub struct FreeSpaceMetrics {
     pub quota_warning: IntGauge,
     pub disk_full: IntGauge,
+    pub memory_pool: IntGauge,
+    pub memory_used: GaugeVec,
 }
 
 impl FreeSpaceMetrics {
@@ -451,7 +453,18 @@ impl FreeSpaceMetrics {
             disk_full: gauge(
                 registry,
                 "kvorum_disk_full",
-                "1 while writes are rejected because the disk is full.",
+                "1 while the disk has no space for puts.",
+            ),
+            memory_pool: gauge(
+                registry,
+                "kvorum_memory_pool_bytes",
+                "Part of the memory limit that keys, leases, clients and requests share.",
+            ),
+            memory_used: gauges(
+                registry,
+                "kvorum_memory_used_bytes",
+                "Use of the memory pool by keys, leases, clients and requests.",
+                &["use"],
             ),
         }
     }

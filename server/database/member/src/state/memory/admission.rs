@@ -11,6 +11,8 @@ use std::time::Duration;
 use kvorum_admin_api::format;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::Error;
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_telemetry::Telemetry;
 use kvorum_telemetry::{ClientOrigin, Condition, LocalChecks};
 use parking_lot::Mutex;
 
@@ -32,6 +34,16 @@ const FEW_WATCHERS_MAX: usize = 16;
 /// Memory that must be available again before a warning ends, in bytes.
 const RECOVERED_BYTES: usize = 1 << 20;
 
+/// Share of a limit at which the warning begins, and below which it ends, in percent.
+const WARNING_PERCENT: usize = 80;
+const WARNING_RESET_PERCENT: usize = 75;
+
+const NEAR_LIMIT: Condition = Condition::new(
+    CheckName::MemoryLimit,
+    CheckSeverity::Warning,
+    "Memory limit",
+)
+.with_link("View storage", "/storage");
 const TOO_MANY_WATCHERS: Condition = Condition::new(
     CheckName::MemoryLimit,
     CheckSeverity::Warning,
@@ -52,6 +64,8 @@ pub(crate) struct MemberMemory {
     /// Account for what the member does on its own behalf.
     pub(crate) own: Arc<MemoryClient>,
     peers: Mutex<BTreeMap<u64, MemoryUsage>>,
+    /// IDs of the peers that have not reported in the last round.
+    silent: Mutex<Vec<u64>>,
     index_bytes_max: AtomicUsize,
 }
 
@@ -66,6 +80,7 @@ impl MemberMemory {
             own: pool.client(),
             pool,
             peers: Mutex::default(),
+            silent: Mutex::default(),
             index_bytes_max: AtomicUsize::new(options.index_bytes_max),
         }
     }
@@ -78,6 +93,9 @@ impl MemberMemory {
     /// Records the reports of all other members, by ID. One that has not reported has lost its clients, but will still
     /// have to store everything.
     pub(crate) fn set_peers(&self, reports: &[(u64, Option<MemoryUsage>)]) {
+        let silent = reports.iter().filter(|(_, report)| report.is_none());
+        *self.silent.lock() = silent.map(|(id, _)| *id).collect();
+
         let mut peers = self.peers.lock();
         let without_clients = |usage: &MemoryUsage| MemoryUsage {
             standing_bytes: 0,
@@ -129,7 +147,11 @@ impl MemberMemory {
             return Ok(());
         }
 
-        if !checks.is_set(TOO_MANY_LEASES) {
+        // Otherwise this client is not the cause, which the general warning names.
+        let is_largest_use = members
+            .iter()
+            .all(|member| lease_bytes >= index_bytes.max(member.standing_bytes));
+        if is_largest_use && !checks.is_set(TOO_MANY_LEASES) {
             let client = ClientOrigin {
                 user: user.unwrap_or_default().to_owned(),
                 ..ClientOrigin::default()
@@ -143,6 +165,73 @@ impl MemberMemory {
             checks.set(TOO_MANY_LEASES, Some(detail));
         }
         Err(Error::TooManyLeases)
+    }
+
+    /// Sets the metrics, and warns before anything is rejected. A member that is down still limits the others, and cannot
+    /// warn of that, so they do.
+    pub(crate) fn report(
+        &self,
+        telemetry: &Telemetry,
+        (index_bytes, leases): (usize, usize),
+        own_name: &str,
+        members: &[pb::Member],
+    ) {
+        let lease_bytes = leases * LEASE_BYTES;
+        let own = self.pool.usage();
+        let metrics = &telemetry.metrics().free_space;
+        metrics
+            .memory_pool
+            .set(own.capacity_bytes.try_into().unwrap_or(i64::MAX));
+        for (name, bytes) in [
+            ("keys", index_bytes),
+            ("leases", lease_bytes),
+            ("clients", own.standing_bytes),
+            ("requests", self.pool.request_bytes()),
+        ] {
+            metrics
+                .memory_used
+                .with_label_values(&[name])
+                .set(bytes as f64);
+        }
+
+        let index_percent = index_bytes / (self.index_bytes_max() / 100).max(1);
+        let mut fullest = (
+            own.percent(lease_bytes).max(index_percent),
+            own_name,
+            own.standing_bytes,
+        );
+        let silent = self.silent.lock().clone();
+        for member in members.iter().filter(|member| silent.contains(&member.id)) {
+            if let Some(mut usage) = self.peers.lock().get(&member.id).copied() {
+                usage.stored_bytes = own.stored_bytes;
+                if usage.percent(lease_bytes) > fullest.0 {
+                    fullest = (usage.percent(lease_bytes), &member.name, 0);
+                }
+            }
+        }
+
+        let (percent, member, standing_bytes) = fullest;
+        let checks = telemetry.local_checks();
+        let threshold = if checks.is_set(NEAR_LIMIT) {
+            WARNING_RESET_PERCENT
+        } else {
+            WARNING_PERCENT
+        };
+        // These say the same, and name a client.
+        let is_explained = checks.is_set(TOO_MANY_LEASES) || checks.is_set(TOO_MANY_WATCHERS);
+        let detail = (percent >= threshold && !is_explained).then(|| {
+            let keys = (index_bytes, "the key index", "Delete keys and compact");
+            let leases = (lease_bytes, "leases", "Revoke leases");
+            let clients = (standing_bytes, "watchers and connections", "Close some");
+            let (bytes, largest, remedy) = keys.max(leases).max(clients);
+            format!(
+                "{member} uses {}% of its memory for keys, leases and clients; at 100%, it rejects new ones. The largest use \
+                 is {largest}, with {}. {remedy}, or raise memory-limit.",
+                percent.min(100),
+                format::bytes(bytes as u64)
+            )
+        });
+        checks.set(NEAR_LIMIT, detail);
     }
 
     /// Measures what is stored, resizes the cache, and clears the conditions that no longer hold.
@@ -203,7 +292,8 @@ pub(crate) fn admit_standing(
         return Ok(());
     }
 
-    if !checks.is_set(TOO_MANY_WATCHERS) {
+    let usage = memory.pool_usage();
+    if usage.standing_bytes >= usage.stored_bytes && !checks.is_set(TOO_MANY_WATCHERS) {
         let stream = stream_watchers.map_or(String::new(), |count| {
             let watchers = format::plural(count as u64, "watcher", "watchers");
             format!(", on a stream with {watchers}")

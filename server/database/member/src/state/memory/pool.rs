@@ -89,6 +89,10 @@ impl MemoryPool {
         self.state.lock().ledger.unused_bytes()
     }
 
+    pub(super) fn request_bytes(&self) -> usize {
+        self.state.lock().ledger.request_bytes()
+    }
+
     pub(super) fn has_room_for(&self, bytes: usize) -> bool {
         self.state.lock().ledger.has_room_for(bytes)
     }
@@ -193,6 +197,10 @@ pub struct StandingMemory {
 }
 
 impl StandingMemory {
+    pub(super) fn pool_usage(&self) -> MemoryUsage {
+        self.client.pool.usage()
+    }
+
     /// Returns `false` if the memory is rejected.
     pub(super) fn try_grow(&mut self, bytes: usize, priority: Priority) -> bool {
         let MemoryClient { pool, id } = &*self.client;

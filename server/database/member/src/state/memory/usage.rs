@@ -48,6 +48,13 @@ impl MemoryUsage {
         bytes + margin_bytes + self.headroom_bytes() <= self.free_bytes()
     }
 
+    /// Returns how close the pool is to its first rejection, in percent, if leases are `lease_bytes` of what is stored.
+    pub(super) fn percent(self, lease_bytes: usize) -> usize {
+        let margin_bytes = lease_bytes.max(self.standing_bytes) / 4;
+        let used_bytes = self.stored_bytes + self.standing_bytes + margin_bytes;
+        used_bytes / ((self.capacity_bytes - self.headroom_bytes()) / 100).max(1)
+    }
+
     /// Returns the standing memory up to which nothing is rejected, even if it all belongs to one client, in bytes.
     #[must_use]
     pub fn standing_bytes_max(self) -> usize {
@@ -87,6 +94,27 @@ mod tests {
             assert!(own_bytes > bulk_bytes + bulk_bytes / 10);
             assert!(leak(&mut usage, 0, Priority::Bulk) > own_bytes / 12);
             assert!(usage.free_bytes() >= usage.headroom_bytes());
+        }
+    }
+
+    #[test]
+    fn percent_reaches_the_limit_before_a_rejection() {
+        for mib in 0..20 {
+            for (keys, leases, standing) in [(mib, 0, 0), (1, mib, 1), (1, 1, mib)] {
+                let usage = MemoryUsage {
+                    capacity_bytes: 20 << 20,
+                    stored_bytes: (keys + leases) << 20,
+                    standing_bytes: standing << 20,
+                };
+
+                let admits = |held: usize| usage.admits(held << 20, 320, Priority::Bulk);
+
+                assert_eq!(
+                    admits(leases) && admits(standing),
+                    usage.percent(leases << 20) < 100,
+                    "{usage:?}"
+                );
+            }
         }
     }
 }

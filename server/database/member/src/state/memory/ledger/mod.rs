@@ -108,6 +108,10 @@ impl Ledger {
         self.served_turns
     }
 
+    pub(super) const fn request_bytes(&self) -> usize {
+        self.held_bytes
+    }
+
     /// Returns the memory that nothing but caches uses, in bytes.
     pub(super) const fn unused_bytes(&self) -> usize {
         self.usage.free_bytes().saturating_sub(self.held_bytes)
