@@ -41,6 +41,8 @@ use crate::{fleet, join};
 const JOIN_QUEUE_LEN: usize = 16;
 /// Timeout for one reconciliation, after which it restarts with the latest CA state.
 const RECONCILE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time for confirming that this member is current before it warns of a client.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time that a new leader needs to learn which members are reachable.
 const LEADER_SETTLE_TIME: Duration = Duration::from_secs(5);
 /// Reconciliation interval when nothing changes. During a rotation, other members wait for this member's reports.
@@ -173,8 +175,13 @@ impl CertificateManager {
 
             let in_use = &self.listeners.authenticator.in_use;
             let expiring =
-                in_use.report_expiry(&handle.ca().state(), handle.time().now, &client_expiry);
-            handle.local_checks().set(CLIENT_ACCESS_ENDS, expiring);
+                || in_use.report_expiry(&handle.ca().state(), handle.time().now, &client_expiry);
+            // To a member that is joining, cut off or behind, new keys look forged and renewed ones expired.
+            if expiring().is_none() {
+                handle.local_checks().set(CLIENT_ACCESS_ENDS, None);
+            } else if timeout(CONFIRM_TIMEOUT, handle.read_barrier()).await == Ok(Ok(())) {
+                handle.local_checks().set(CLIENT_ACCESS_ENDS, expiring());
+            }
 
             tokio::select! {
                 // Completes when the member stops.
