@@ -54,6 +54,8 @@ fn filter(level: Level) -> Targets {
         .with_default(libraries)
         // h2 warns about the responses to our own pings.
         .with_target("h2", libraries.min(Level::ERROR))
+        // rustls warns about each unusual handshake. The listeners log those that fail, at a limited rate.
+        .with_target("rustls", libraries.min(Level::ERROR))
         .with_target("kvorum", level)
         .with_target(AUDIT_LOG_TARGET, Level::INFO)
 }
@@ -361,5 +363,10 @@ mod tests {
         assert_eq!(value["msg"], "say \"hi\"\n");
         assert_eq!(value["urls"], "http://[::1]:1");
         assert_eq!(value["count"], 3);
+    }
+
+    #[test]
+    fn handshakes_cannot_flood_the_log() {
+        assert!(!filter(Level::INFO).would_enable("rustls::msgs::handshake", &Level::WARN));
     }
 }
