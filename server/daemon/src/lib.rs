@@ -38,6 +38,10 @@ pub fn serve(read: ReadSettings<'_>, requires_existing: bool) -> ProcessExit {
         Ok(settings) => settings,
         Err(problems) => return report_invalid_settings(&problems),
     };
+    if std::env::var_os(kvorum_admin::CHECK_SETTINGS_VARIABLE).is_some() {
+        return ProcessExit::Success;
+    }
+
     logging::start(settings.logging);
     host::process::abort_on_panic();
     host::systemd::limit_start(settings.timing.election_timeout);

@@ -93,7 +93,7 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
 
     install(Path::new("/bin/false"), &binary);
     let (succeeded, output) = upgrade(&cluster, 0).await;
-    assert!(!succeeded && output.contains("is unusable"), "{output}");
+    assert!(!succeeded && output.contains("would not start"), "{output}");
 
     let script = dir.path().join("future-version");
     let build = r#"{"version":"9.0.0","feature_level_min":900,"feature_level_max":901}"#;

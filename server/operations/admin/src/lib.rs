@@ -33,7 +33,7 @@ pub mod users;
 pub use context::Admin;
 pub use error::AdminError;
 pub use kvorum_member::Actor;
-pub use process::executable::{BuildInfo, Executable};
+pub use process::executable::{BuildInfo, CHECK_SETTINGS_VARIABLE, Executable};
 pub use process::health_results::HealthResults;
 pub use process::host::{ClientTls, HostInfo, Launch, Supervisor};
 pub use process::notifications::Notifications;

@@ -1,10 +1,10 @@
 //! The binary of this process: detects that its file was replaced, checks the new file, and requests the restart.
 
-use std::io::{self, Read as _};
+use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -25,6 +25,12 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 /// Lets the response to a restart request leave before the member drains.
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
+/// With this variable, a command line that would start a member only reads its settings, and prints their errors. Other
+/// versions set it, so its name must stay stable.
+pub const CHECK_SETTINGS_VARIABLE: &str = "_KVORUM_CHECK_SETTINGS";
+/// The running binary, even after its file has been replaced.
+const RUNNING_BINARY: &str = "/proc/self/exe";
+
 /// Why a member is not restarted outside of an upgrade.
 pub(crate) const OTHER_BINARY: &str = "another binary is installed on its host, so a restart would be an upgrade: start the upgrade instead";
 
@@ -34,6 +40,9 @@ pub struct BuildInfo {
     version: String,
     feature_level_min: u32,
     feature_level_max: u32,
+    /// True if it knows [`CHECK_SETTINGS_VARIABLE`]. An earlier binary would start a member instead.
+    #[serde(default)]
+    checks_settings: bool,
 }
 
 impl BuildInfo {
@@ -44,6 +53,7 @@ impl BuildInfo {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             feature_level_min: supported_levels().min.0,
             feature_level_max: supported_levels().max.0,
+            checks_settings: true,
         }
     }
 }
@@ -124,7 +134,7 @@ impl Executable {
         Ok(())
     }
 
-    /// Schedules a restart, unless that would start another binary. The error is sent to the requesting member.
+    /// Schedules a restart, unless that would start another binary or fail. The error is sent to the requesting member.
     pub(crate) async fn request_same_binary(
         self: &Arc<Self>,
         handle: &MemberHandle,
@@ -133,7 +143,11 @@ impl Executable {
             BinaryState::Current if self.path.is_none() => {
                 Err("the member cannot locate its binary".to_owned())
             }
-            BinaryState::Current | BinaryState::Restarting => {
+            BinaryState::Restarting => Ok(()),
+            BinaryState::Current => {
+                let checked =
+                    tokio::task::spawn_blocking(|| check_settings(Path::new(RUNNING_BINARY)));
+                checked.await.map_err(|error| error.to_string())??;
                 self.schedule_restart(env!("CARGO_PKG_VERSION"));
                 Ok(())
             }
@@ -180,22 +194,49 @@ impl Executable {
             return BinaryState::Current;
         }
 
-        let reason = match probe(path) {
-            Ok(build) => {
-                let levels = SupportedLevels::new(build.feature_level_min, build.feature_level_max);
-                match levels.check(level) {
-                    Ok(()) => {
-                        return BinaryState::Replaced {
-                            version: build.version,
-                        };
-                    }
-                    Err(error) => format!("{}: {error}", path.display()),
-                }
-            }
-            Err(error) => format!("failed to run {}: {error}", path.display()),
-        };
-        BinaryState::Unusable { reason }
+        match check_installed(path, level) {
+            Ok(version) => BinaryState::Replaced { version },
+            Err(reason) => BinaryState::Unusable { reason },
+        }
     }
+}
+
+/// Returns the version of the binary at `path`, or why this member would not start with it.
+fn check_installed(path: &Path, level: FeatureLevel) -> Result<String, String> {
+    let name = path.display();
+    let build = describe(path).map_err(|error| format!("failed to run {name}: {error}"))?;
+    let levels = SupportedLevels::new(build.feature_level_min, build.feature_level_max);
+    levels
+        .check(level)
+        .map_err(|error| format!("{name}: {error}"))?;
+
+    // For an earlier binary, the running one finds at least the typing errors.
+    check_settings(if build.checks_settings {
+        path
+    } else {
+        Path::new(RUNNING_BINARY)
+    })?;
+    Ok(build.version)
+}
+
+/// Lets a binary read the settings from the arguments, the environment and the files of this process.
+fn check_settings(path: &Path) -> Result<(), String> {
+    let mut arguments = std::env::args_os();
+    let mut command = Command::new(path);
+    command
+        .arg0(arguments.next().unwrap_or_default())
+        .args(arguments)
+        .env(CHECK_SETTINGS_VARIABLE, "1");
+
+    let (status, errors) =
+        probe(&mut command).map_err(|error| format!("failed to check the settings: {error}"))?;
+    if status.success() {
+        return Ok(());
+    }
+    let errors = errors.trim();
+    Err(format!(
+        "it would not start until its settings are corrected: {errors}"
+    ))
 }
 
 fn file_id(path: &Path) -> io::Result<(u64, u64)> {
@@ -203,15 +244,27 @@ fn file_id(path: &Path) -> io::Result<(u64, u64)> {
 }
 
 /// Runs the binary at `path` to learn its version and feature levels.
-fn probe(path: &Path) -> io::Result<BuildInfo> {
-    let mut child = Command::new(path)
-        // Another name may select etcd mode.
+fn describe(path: &Path) -> io::Result<BuildInfo> {
+    let mut command = Command::new(path);
+    // Another name may select etcd mode.
+    command
         .arg0("kvorum")
-        .args(["upgrade", "--describe-binary"])
+        .args(["upgrade", "--describe-binary"]);
+
+    let (status, output) = probe(&mut command)?;
+    let build = serde_json::from_str(&output)
+        .ok()
+        .filter(|_| status.success());
+    build.ok_or_else(|| io::Error::other(format!("it did not report its version ({status})")))
+}
+
+/// Runs a command for a limited time. Returns the start of its standard output, or of its standard error if it fails.
+fn probe(command: &mut Command) -> io::Result<(ExitStatus, String)> {
+    let mut child = command
         .env_remove("NOTIFY_SOCKET")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
-        .stderr(Stdio::null())
+        .stderr(Stdio::piped())
         .spawn()?;
 
     let start = Instant::now();
@@ -227,8 +280,12 @@ fn probe(path: &Path) -> io::Result<BuildInfo> {
         std::thread::sleep(PROBE_POLL_INTERVAL);
     };
 
-    let output = child.stdout.take().filter(|_| status.success());
-    let build =
-        output.and_then(|output| serde_json::from_reader(output.take(PROBE_BYTES_MAX)).ok());
-    build.ok_or_else(|| io::Error::other(format!("it did not report its version ({status})")))
+    let pipe: Box<dyn Read> = if status.success() {
+        Box::new(child.stdout.expect("piped"))
+    } else {
+        Box::new(child.stderr.expect("piped"))
+    };
+    let mut output = Vec::new();
+    pipe.take(PROBE_BYTES_MAX).read_to_end(&mut output)?;
+    Ok((status, String::from_utf8_lossy(&output).into_owned()))
 }

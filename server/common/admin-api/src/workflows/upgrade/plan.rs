@@ -110,7 +110,7 @@ impl UpgradePlan {
             if let BinaryState::Unusable { reason } = &member.binary {
                 let name = &member.name;
                 return Some(format!(
-                    "the binary installed on {name} is unusable: {reason}"
+                    "{name} would not start with its installed binary: {reason}"
                 ));
             }
         }
