@@ -13,7 +13,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        suite: [tests, sim, chaos, fuzz]
+        suite: [tests, sim, chaos, conformance, fuzz]
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

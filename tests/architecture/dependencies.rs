@@ -465,6 +465,13 @@ const RULES: &[Rule] = &[
         deny_transitive: &[],
     },
     Rule {
+        krate: "kvorum-conformance",
+        workspace: &["kvorum-core", "kvorum-proto", "kvorum-storage"],
+        only: None,
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
         krate: "kvorum-sim",
         workspace: &[
             "kvorum-core",

@@ -4,6 +4,7 @@
 
 mod build;
 mod chaos;
+mod conformance;
 mod console;
 mod dist;
 mod fresh;
@@ -51,6 +52,8 @@ enum Task {
     Machines(machines::Options),
     /// Run `run` and `test` as an ordinary user in a minimal Debian; needs root
     Fresh,
+    /// Run the test suites of Kubernetes and etcd against kvorum; needs root
+    Conformance(conformance::Options),
     /// Fuzz the parsers of untrusted input
     Fuzz(fuzz::Options),
     /// Regenerate the table of Kubernetes field names; needs Go
@@ -102,6 +105,7 @@ fn perform(task: Task) -> Result<()> {
         Task::Dist(options) => dist::run(&repo, &options),
         Task::Release(options) => release::run(&repo, &options),
         Task::Machines(options) => machines::run(&repo, &options),
+        Task::Conformance(options) => conformance::run(&repo, &options),
         Task::Fuzz(options) => fuzz::run(&repo, &options),
         Task::KubernetesSchema(options) => kubernetes_schema::run(&repo, &options),
         Task::Screenshots => screenshots::run(&repo),

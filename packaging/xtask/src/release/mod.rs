@@ -66,6 +66,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
         eprintln!("\n==> both test tiers");
         execute(repo.command(repo.path().join(".ci/run")).arg("--all"))
             .context("the tests failed")?;
+        execute(&mut repo.cargo(&["xtask", "conformance"]))?;
     }
 
     let mut package_dirs = Vec::new();

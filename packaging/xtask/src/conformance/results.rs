@@ -1,0 +1,125 @@
+//! The output of a Go test, compared with the list of expected failures.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::ops::AddAssign;
+
+/// Numbers of top-level tests by their outcome.
+#[derive(Debug, Default)]
+pub(super) struct Tally {
+    passed: usize,
+    skipped: usize,
+    expected: usize,
+    pub(super) unexpected: usize,
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.passed += other.passed;
+        self.skipped += other.skipped;
+        self.expected += other.expected;
+        self.unexpected += other.unexpected;
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "{} passed, {} skipped themselves, {} failed as expected, {} failed",
+            self.passed, self.skipped, self.expected, self.unexpected
+        )
+    }
+}
+
+/// Names of the form `package/Test/subtest`. Each covers its subtests.
+#[derive(Debug, Default)]
+pub(super) struct ExpectedFailures(Vec<String>);
+
+impl ExpectedFailures {
+    pub(super) fn parse(text: &str) -> Self {
+        let names = text
+            .lines()
+            .filter(|line| !line.is_empty() && !line.starts_with('#'));
+        Self(names.map(str::to_owned).collect())
+    }
+
+    /// Counts one top-level test by its verbose output, and prints all but a plain success.
+    pub(super) fn judge(
+        &self,
+        package: &str,
+        test: &str,
+        output: &str,
+        has_succeeded: bool,
+    ) -> Tally {
+        let mut tally = Tally::default();
+        let name = format!("{package}/{test}");
+        if has_succeeded && names_after("--- SKIP:", output).contains(test) {
+            eprintln!("skipped: {name}");
+            tally.skipped = 1;
+        } else if has_succeeded {
+            if self.0.iter().any(|listed| covers(&name, listed)) {
+                eprintln!("passed, but is listed as a failure: {name}");
+            }
+            tally.passed = 1;
+        } else {
+            for failed in failed_tests(test, output) {
+                let failed = format!("{package}/{failed}");
+                if !self.0.iter().any(|listed| covers(listed, &failed)) {
+                    eprintln!("FAILED: {failed}");
+                    tally.unexpected = 1;
+                }
+            }
+            tally.expected = 1 - tally.unexpected;
+        }
+        tally
+    }
+}
+
+fn covers(parent: &str, name: &str) -> bool {
+    name.strip_prefix(parent)
+        .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+fn names_after<'a>(marker: &str, output: &'a str) -> BTreeSet<&'a str> {
+    let rests = output
+        .lines()
+        .filter_map(|line| line.trim_start().strip_prefix(marker));
+    rests
+        .filter_map(|rest| rest.split_whitespace().next())
+        .collect()
+}
+
+/// Returns the innermost tests that have failed. After a panic or a timeout, others have not run, so it is all of `test`.
+fn failed_tests<'a>(test: &'a str, output: &'a str) -> Vec<&'a str> {
+    let failed = names_after("--- FAIL:", output);
+    if failed.is_empty() || !output.lines().any(|line| line == "FAIL") {
+        return vec![test];
+    }
+
+    let is_innermost = |name: &&str| {
+        !failed
+            .iter()
+            .any(|other| other != name && covers(name, other))
+    };
+    failed.iter().copied().filter(is_innermost).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_listed_failures_are_expected() {
+        let expected = ExpectedFailures::parse("# Reason.\ne2e/TestA/one\n");
+        let is_expected =
+            |output: &str| expected.judge("e2e", "TestA", output, false).unexpected == 0;
+        let failure = |subtest| format!("--- FAIL: TestA (1s)\n  --- FAIL: TestA/{subtest} (1s)\n");
+
+        assert!(is_expected(&(failure("one") + "FAIL\n")));
+        assert!(is_expected(&(failure("one/deeper") + "FAIL\n")));
+        assert!(!is_expected(&(failure("one_more") + "FAIL\n")));
+        assert!(!is_expected(&(failure("one") + "panic: nil pointer\n")));
+        assert!(!is_expected("panic: test timed out\n"));
+    }
+}
