@@ -87,6 +87,19 @@ impl Client {
         self.unary("/etcdserverpb.KV/Range", request).await
     }
 
+    /// Reads a range through `RangeStream`, and returns the number of pairs.
+    pub(crate) async fn stream_range(&mut self, request: pb::RangeRequest) -> Result<usize> {
+        let request = tokio_stream::once(request);
+        let mut chunks = self
+            .streaming("/etcdserverpb.KV/RangeStream", request)
+            .await?;
+        let mut pairs = 0;
+        while let Some(pb::RangeStreamResponse { range_response }) = chunks.message().await? {
+            pairs += range_response.map_or(0, |chunk| chunk.kvs.len());
+        }
+        Ok(pairs)
+    }
+
     pub(crate) async fn txn(&mut self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
         self.unary("/etcdserverpb.KV/Txn", request).await
     }

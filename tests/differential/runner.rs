@@ -173,6 +173,9 @@ impl ScenarioRunner {
                 self.raise_nospace_in_model();
             }
 
+            if rpc == Rpc::Range && is_streamable(request) {
+                self.stream_range(request).await?;
+            }
             if rpc == Rpc::LeaseGrant {
                 self.revoke_short_lease(&outcomes).await?;
             }
@@ -182,6 +185,30 @@ impl ScenarioRunner {
         }
 
         Ok(step_outcome)
+    }
+
+    /// Repeats a range through `RangeStream`. The servers may divide it differently, so the chunks are merged.
+    async fn stream_range(&mut self, request: &Bytes) -> Result<StepOutcome, Difference> {
+        *self
+            .stats
+            .kinds
+            .entry("RangeStream".to_owned())
+            .or_default() += 1;
+        let head = Head::grpc("/etcdserverpb.KV/RangeStream");
+        let replies = self.call_both(&head, framed(request)).await;
+
+        let [kvorum, etcd] = replies.map(|mut reply| {
+            // Protobuf merges messages that are concatenated.
+            let merged =
+                pb::RangeStreamResponse::decode(&*reply.messages.concat()).expect("valid chunks");
+            reply.messages = Vec::from_iter(
+                merged
+                    .range_response
+                    .map(|range| range.encode_to_vec().into()),
+            );
+            Outcome::of(Rpc::Range, reply)
+        });
+        self.compare(RequestKind::Call(Rpc::Range, request), kvorum, etcd)
     }
 
     /// Applies a successful request to the model.
@@ -406,4 +433,11 @@ pub(crate) fn format_difference(
         cut(&kvorum),
         cut(&etcd)
     )
+}
+
+/// Returns `false` where etcd's stream differs from its own `Range`: for a negative revision, and for a sort target
+/// without an order.
+fn is_streamable(request: &Bytes) -> bool {
+    pb::RangeRequest::decode(request.clone())
+        .is_ok_and(|range| range.revision >= 0 && (range.sort_target == 0 || range.sort_order != 0))
 }

@@ -167,6 +167,31 @@ impl Rpc {
         first.ok_or_else(|| Status::aborted("the server ended the stream"))
     }
 
+    /// Reads a range through `RangeStream`, and merges the chunks.
+    pub async fn stream_range(
+        &self,
+        request: pb::RangeRequest,
+    ) -> Result<pb::RangeResponse, Status> {
+        let mut grpc = self.grpc();
+        grpc.ready()
+            .await
+            .map_err(|error| Status::unavailable(error.to_string()))?;
+        let path = PathAndQuery::from_static("/etcdserverpb.KV/RangeStream");
+        let call = grpc.server_streaming(Request::new(request), path, ProstCodec::new());
+        let mut chunks = call.await?.into_inner();
+
+        let mut merged = pb::RangeResponse::default();
+        while let Some(pb::RangeStreamResponse { range_response }) = chunks.message().await? {
+            let mut chunk = range_response.unwrap_or_default();
+            merged.kvs.append(&mut chunk.kvs);
+            merged = pb::RangeResponse {
+                kvs: merged.kvs,
+                ..chunk
+            };
+        }
+        Ok(merged)
+    }
+
     /// Makes a unary call.
     pub async fn call<Q: Call>(&self, request: Q) -> Result<Q::Response, Status> {
         self.call_with(Q::PATH, request, MetadataMap::new()).await

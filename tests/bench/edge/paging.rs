@@ -26,6 +26,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric("Paging: keys", Goal::None),
     Metric("Paging: server CPU time per page of 500, ms", Goal::AtMost(3.0)),
     Metric("Paging: server CPU time to count all keys, ms", Goal::AtMost(1.0)),
+    Metric("Paging: server CPU time per 500 keys through RangeStream, ms", Goal::None),
 ];
 
 const PAGE_KEYS: u64 = 500;
@@ -70,6 +71,18 @@ pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
                 "counted {count} of {keys} keys"
             );
         }
-        Ok(vec![keys as f64, paged_ms - start_ms, cpu_ms()? - paged_ms])
+        let counted_ms = cpu_ms()?;
+        let listed = client
+            .stream_range(request::page(Bytes::from_static(PREFIX), 0, 0))
+            .await?;
+        ensure!(listed as u64 == keys, "listed {listed} of {keys} keys");
+        let streamed_ms = (cpu_ms()? - counted_ms) * (requests * PAGE_KEYS) as f64 / keys as f64;
+
+        Ok(vec![
+            keys as f64,
+            paged_ms - start_ms,
+            counted_ms - paged_ms,
+            streamed_ms,
+        ])
     })
 }

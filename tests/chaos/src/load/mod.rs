@@ -330,8 +330,9 @@ async fn record(
     request: Request,
     calls: &mut Vec<Call>,
 ) -> Result<Reply, Status> {
+    let is_streamed = calls.len().is_multiple_of(2);
     let called = shared.clock.nanos();
-    let response = timeout(RESPONSE_TIMEOUT, send(rpc, &request)).await;
+    let response = timeout(RESPONSE_TIMEOUT, send(rpc, &request, is_streamed)).await;
     let returned = shared.clock.nanos();
     let response =
         response.unwrap_or_else(|_| Err(Status::deadline_exceeded("the request timed out")));
@@ -358,7 +359,7 @@ fn may_write(request: &Request) -> bool {
 }
 
 /// Sends a request and strips the response header down to the revision, the only field that the model knows.
-async fn send(rpc: &Rpc, request: &Request) -> Result<Reply, Status> {
+async fn send(rpc: &Rpc, request: &Request, is_streamed: bool) -> Result<Reply, Status> {
     let revision_only = |header: Option<pb::ResponseHeader>| {
         header.map(|header| pb::ResponseHeader {
             revision: header.revision,
@@ -367,7 +368,11 @@ async fn send(rpc: &Rpc, request: &Request) -> Result<Reply, Status> {
     };
     Ok(match request.clone() {
         Request::Range(request) => {
-            let mut reply = rpc.call(request).await?;
+            let mut reply = if is_streamed {
+                rpc.stream_range(request).await?
+            } else {
+                rpc.call(request).await?
+            };
             reply.header = revision_only(reply.header);
             Reply::Range(reply)
         }
