@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
@@ -379,4 +380,114 @@ async fn delayed_compaction_survives_crash() {
     let rpc = restarted.rpc().await;
     let found = rpc.call(get("a")).await.expect("range");
     assert_eq!(found.header.expect("header").revision, 5);
+}
+
+/// Starts three members on disks of their own, and returns the paths of those.
+fn start_cluster(name: &str) -> Option<(Cluster, Vec<PathBuf>)> {
+    if !can_unshare_or_skip("mount namespaces", "-rm") {
+        return None;
+    }
+
+    let mut cluster = Cluster::proxied(name, 3);
+    for member in &mut cluster.members {
+        fs::create_dir_all(&member.data_dir).expect("a directory");
+        let dir = member.data_dir.display();
+        let script =
+            format!("mount -t tmpfs -o size={DISK_BYTES},mode=700 tmpfs '{dir}' && exec \"$@\"");
+        member.wrapper = ["unshare", "-rm", "sh", "-c", &script, "sh"]
+            .map(str::to_owned)
+            .into();
+    }
+
+    let cluster = cluster.started();
+    let outside = |member: &Member| {
+        format!(
+            "/proc/{}/root{}",
+            member.process().pid(),
+            member.data_dir.display()
+        )
+        .into()
+    };
+    let disks = cluster.members.iter().map(outside).collect();
+    Some((cluster, disks))
+}
+
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn one_full_disk_passes_writes_on_then_withdraws_and_returns() {
+    let Some((cluster, disks)) = start_cluster("one-full-disk") else {
+        return;
+    };
+    let leader = cluster.wait_converged().await;
+    let full = (leader + 1) % 3;
+    let probe = |path| cluster.members[full].page(path).map(|page| page.status);
+
+    let filler = fill(&disks[full]);
+    cluster.members[full].wait_log(|line| line.contains("the disk is almost full"));
+    until_async(async || cluster.call(full, put("passed", "on")).await).await;
+
+    until_async(async || {
+        let _ = cluster.call(leader, put("k", &"v".repeat(500_000))).await;
+        let has_withdrawn = cluster.members[full].log().contains("too full to apply");
+        has_withdrawn.then_some(()).ok_or("it still applies")
+    })
+    .await;
+    let rejected = cluster
+        .call(full, put("k", "v"))
+        .await
+        .expect_err("withdrawn");
+    assert_eq!(rejected.code(), Code::DeadlineExceeded);
+    assert!(rejected.message().contains("disk is full"), "{rejected}");
+    assert_eq!((probe("/livez"), probe("/readyz")), (Some(200), Some(503)));
+
+    fs::remove_file(filler).expect("the filler");
+    until_async(async || cluster.call(full, put("back", "again")).await).await;
+}
+
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn disks_that_fill_together_can_be_emptied_through_any_member() {
+    let Some((cluster, _)) = start_cluster("three-full-disks") else {
+        return;
+    };
+    let value = "v".repeat(500_000);
+    let (mut number, mut rejections) = (0, 0);
+    while rejections < 9 {
+        number += 1;
+        assert!(number < 2000, "writes are never rejected");
+        match cluster
+            .call(number % 3, put(&format!("k/{number}"), &value))
+            .await
+        {
+            Err(status) if status.message() == NO_SPACE => rejections += 1,
+            _ => rejections = 0,
+        }
+    }
+
+    let all = pb::DeleteRangeRequest {
+        range_end: "k0".into(),
+        ..delete("k/")
+    };
+    let mut revision = 0;
+    for index in 0..3 {
+        cluster
+            .call(index, get("k/1"))
+            .await
+            .expect("reads continue");
+        let deleted = cluster
+            .call(index, all.clone())
+            .await
+            .expect("deletes continue");
+        revision = deleted.header.expect("a header").revision;
+    }
+    cluster
+        .rpc(0)
+        .await
+        .call(compact(revision))
+        .await
+        .expect("compacts");
+
+    for index in 0..3 {
+        until_async(async || cluster.call(index, put("k", "v")).await).await;
+    }
 }

@@ -11,6 +11,7 @@ use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::until::until;
+use serde_json::json;
 
 use crate::support::compare::{put, range};
 
@@ -267,4 +268,33 @@ fn restart_does_not_repeat_force_new_cluster() {
         log => Err(log),
     });
     assert!(!server.log().contains(FORCED), "{}", server.log());
+}
+
+#[test]
+fn member_does_not_stop_for_settings_that_it_cannot_read() {
+    let dir = TestDir::new("restart-settings");
+    let (binary, config) = (dir.path().join("kvorum"), dir.path().join("kvorum.toml"));
+    install(&kvorum_bin(), &binary);
+    fs::write(&config, "").expect("writes");
+    let member = Member::plain(&dir)
+        .under([
+            "sh",
+            "-c",
+            r#"shift; exec "$0" "$@""#,
+            &binary.to_string_lossy(),
+        ])
+        .flag(format!("--config={}", config.display()))
+        .started();
+    let plan = member.admin("GET /admin/v1/upgrade", None).body;
+    let restart =
+        json!({"member_id": plan["members"][0]["id"], "same_binary": true, "allow_downtime": true});
+
+    fs::write(&config, "memory-limt = '1GiB'").expect("writes");
+    let restarted = member.admin("POST /admin/v1/upgrade/restart", Some(&restart));
+    install(&kvorum_bin(), &binary);
+    let upgraded = text(&member.run_cli(&["upgrade", "--allow-downtime"]));
+
+    assert!(restarted.text.contains("memory-limt"), "{}", restarted.text);
+    assert!(upgraded.contains("memory-limt"), "{upgraded}");
+    assert!(!member.log().contains(RESTARTED));
 }
