@@ -65,7 +65,7 @@ let bad;
 await check("undoes the bad deployment from the Overview", async () => {
   while (exported("/config/").includes("tax-rates"));
   bad = exported("/config/");
-  const first = JSON.parse(kvorum("get", "/config/checkout", "-w", "json")).kvs[0].mod_revision;
+  const first = JSON.parse(kvorum("get", "/config/database", "-w", "json")).kvs[0].mod_revision;
   good = exported("/config/", "--revision", `${first - 1}`);
   expect(bad.includes("db.staging") && !good.includes("staging"), "the demo has no bad deployment");
 
@@ -77,7 +77,7 @@ await check("undoes the bad deployment from the Overview", async () => {
   await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
   await page.locator("ins").getByText("db.staging.example.com").waitFor();
   await click(button("Roll back to before this…"));
-  await dialog.getByText("timeout_s: 4 → 45").waitFor();
+  await dialog.getByText("line 247: timeout: 30ms → 30s").waitFor();
   await click(button("Roll back 4 keys"));
   await dialog.getByText("Done: 2 overwritten, 1 created, 1 deleted.").waitFor();
 
@@ -114,7 +114,7 @@ await check("sets a heartbeat aside, and undoes only the keys of an entry", asyn
     await capture("entry");
 
     await button("Roll back to before this…").click();
-    await dialog.getByRole("row", { name: /checkout Restore .* a later change by ada/ }).waitFor();
+    await dialog.getByRole("row", { name: /database Restore .* a later change by ada/ }).waitFor();
     await capture("roll-back");
     await button("Roll back 4 keys").click();
     await button("Close").click();

@@ -46,11 +46,8 @@ export async function checkEditing(browser, base, capture) {
     await value.fill('{\n  "limit": 20,\n  "open": true\n');
     await page.reload();
     expect((await value.inputValue()).includes("20"), "the reload lost the text");
-    await button("Review").click();
-    await panel.getByText("no longer valid JSON").waitFor();
-    await button("Back").click();
+    await button("Save with the error…").waitFor();
     await value.fill('{\n  "limit": 20,\n  "open": true\n}');
-    await button("Review").click();
     expect((await panel.locator("del").innerText()).includes("10"), "the old line is not shown");
     expect((await panel.locator("ins").innerText()).includes("20"), "the new line is not shown");
     const auditResult = await capture("key-review");
@@ -60,11 +57,39 @@ export async function checkEditing(browser, base, capture) {
     return auditResult;
   });
 
+  await check("edits a large file at full width, and saves broken YAML only on request", async () => {
+    const key = "files/routes.yaml";
+    const route = (_, number) => `  - name: route-${number}\n    upstream: http://service-${number}.example.com:8080\n    timeout: 30s\n`;
+    const original = `routes:\n${Array.from({ length: 2200 }, route).join("")}`;
+    await write(key, original);
+    await page.goto(`${base}/keys?key=${key}&edit=1`);
+    await page.waitForFunction(() => document.activeElement.id === "new-value");
+    const opened = await value.evaluate((area) => [area.selectionStart, area.scrollTop, area.clientWidth > innerWidth / 3]);
+    expect(opened.join() === "0,0,true", `cursor, scroll position and width: ${opened}`);
+    await panel.getByText("No client watches this key.").or(panel.getByText(/\d watchers?/).first()).waitFor();
+
+    const end = original.indexOf("\n  - name: route-1000\n");
+    await value.evaluate((area, end) => area.setSelectionRange(end, end), end);
+    await page.keyboard.type("\nretries: a: b");
+    await value.press("Control+Enter");
+    await button("Cancel").click();
+    await button("Line 3002").click();
+    await panel.locator(".code-editor .json-key").getByText("retries").waitFor();
+    expect(text(await read(key)) === original, "broken YAML was saved without a confirmation");
+    const auditResult = await capture("key-file");
+
+    await button("Save with the error…").click();
+    await button("Save anyway").click();
+    await link("Edit").waitFor();
+    expect(text(await read(key)) === `${original.slice(0, end)}\n    retries: a: b${original.slice(end)}`, "other bytes have changed");
+    await page.goto(`${base}/keys?prefix=shop/&key=${KEY}`);
+    return auditResult;
+  });
+
   await check("shows both sides of a conflict", async () => {
     await link("Edit").click();
     await value.fill('{\n  "limit": 30,\n  "open": true\n}');
     await write(KEY, '{\n  "limit": 20,\n  "open": false\n}');
-    await button("Review").click();
     await browser.expectingErrors(async () => {
       await button("Save").click();
       await page.getByRole("alert").getByText(/This key was modified by \S+ at revision/).waitFor();
@@ -116,7 +141,7 @@ export async function checkEditing(browser, base, capture) {
   });
 
   await check("shows a JSON error while typing, and saves with Ctrl-Enter", async () => {
-    const error = panel.getByRole("status").getByText("no longer valid JSON");
+    const error = button("Line 1");
     await link("Edit").click();
     await value.fill('{"limit": 40}');
     await page.keyboard.press("Backspace");
@@ -171,7 +196,6 @@ export async function checkEditing(browser, base, capture) {
       await write(key, content);
       await page.goto(`${base}/keys?key=${key}&edit=1`);
       await value.fill((await value.inputValue()) + add);
-      await button("Review").click();
       await button("Save").click();
       await link("Edit").waitFor();
       const saved = text(await read(key));
@@ -189,7 +213,6 @@ export async function checkEditing(browser, base, capture) {
     await page.getByLabel("Lease", { exact: true }).selectOption("new");
     await page.getByLabel("TTL (seconds)").fill("900");
     const auditResult = await capture("key-lease");
-    await button("Review").click();
     await button("Save").click();
     await link("Edit").waitFor();
     const saved = await read(key);
@@ -215,7 +238,6 @@ export async function checkEditing(browser, base, capture) {
     await button("Reveal").click();
     await link("Edit").click();
     await value.fill((await value.inputValue()) + "!");
-    await button("Review").click();
     const drafts = await page.evaluate(() => JSON.stringify({ ...sessionStorage }));
     expect(!drafts.includes("hunter2"), "the draft is stored");
     await button("Save").click();

@@ -188,8 +188,6 @@ await check("creates, edits and deletes a key by keyboard", async () => {
   await tabTo("Value");
   await keyboard.press("Control+a");
   await keyboard.type("second");
-  await tabTo("Review");
-  await keyboard.press("Enter");
   await button("Save").waitFor();
   await tabTo("Save");
   await keyboard.press("Enter");

@@ -102,7 +102,6 @@ await step("shows both sides of a conflict and the original value", "3-conflict"
   await anchor("Edit").click();
   await field("Value").fill("limit: 20\nopen: true\n");
   await billing.put(KEY, "limit: 10\nopen: false\n");
-  await button("Review").click();
   await browser.expectingErrors(async () => {
     await button("Save").click();
     await page.getByRole("alert").getByText(/This key was modified by \S+ at revision/).waitFor();

@@ -277,6 +277,7 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     session.ok("keys restore motd --revision 2 --yes");
     assert!(session.ok("keys export motd").contains("hello"));
     assert!(session.ok("keys history motd").contains("hello"));
+    assert!(session.ok("keys list").contains("motd"));
     session.ok("keys import /dev/null");
     assert!(session.ok("keys changes").contains("motd"));
     session.ok("keys copy motd greeting --yes");
@@ -285,10 +286,12 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 
-    session.rejected(
-        "keys revision-at 2100-01-01T00:00Z",
-        "no revision is recorded",
-    );
+    // It reveals no key, so an application may ask too.
+    let line = "keys revision-at 2100-01-01T00:00Z";
+    for workstation in [&session.administrator, &session.application] {
+        assert!(text(&workstation.run(line)).contains("no revision is recorded"));
+    }
+    session.lines.push(line.to_owned());
 }
 
 fn manage_notifications(session: &mut Session) {
@@ -363,8 +366,22 @@ impl Client<'_> {
     }
 }
 
-/// Access rules that admit a client.
+/// Access rules that admit a client, or single routes.
 const NONE: &[&str] = &[];
+const APPLICATION: &[&str] = &[
+    "ApplyPlan",
+    "DownloadValue",
+    "ExportKeys",
+    "FindRevision",
+    "GetBulkChange",
+    "GetChange",
+    "GetKeyHistory",
+    "ImportKeys",
+    "ListChanges",
+    "ListDeletions",
+    "ListKeys",
+    "PlanKeys",
+];
 const ANONYMOUS: &[&str] = &["public"];
 const USER: &[&str] = &["public", "session", "signed_in", "user"];
 const ROOT: &[&str] = &["public", "session", "signed_in", "user", "root"];
@@ -392,7 +409,8 @@ fn assert_access(member: &Member, clients: &[(&str, Client<'_>, &[&str])]) {
 
             for (name, client, rules) in clients {
                 let is_denied = client.is_denied(member, &request, body);
-                if is_denied == rules.contains(&rule) {
+                let id = operation["operationId"].as_str().expect("an ID");
+                if is_denied == (rules.contains(&rule) || rules.contains(&id)) {
                     mismatches.push(format!("{request} from {name}: denied = {is_denied}"));
                 }
             }
@@ -448,6 +466,8 @@ fn every_route_has_an_access_rule_on_every_listener() {
         .each_ref()
         .map(|cookie| [&browser[..], &[cookie]].concat());
     member.run_ok(&["cert", "revoke", "--user", "eve"]);
+    let retired = member.issue(&dir.path().join("old"), "old", &["--all-keys"]);
+    member.run_ok(&["cert", "revoke", "--user", "old"]);
 
     let as_administrator = |headers| Client::Remote(&administrator, headers);
     let root_cookie = [&*cookies[0]];
@@ -469,11 +489,20 @@ fn every_route_has_an_access_rule_on_every_listener() {
             as_administrator(&["Grpcgateway-Accept: */*"]),
             NONE,
         ),
-        ("an application", Client::Remote(&application, &[]), NONE),
+        (
+            "an application",
+            Client::Remote(&application, &[]),
+            APPLICATION,
+        ),
+        (
+            "an application behind a proxy",
+            Client::Remote(&application, &["Grpcgateway-Accept: */*"]),
+            NONE,
+        ),
         (
             "a cookie on the client port",
             Client::Remote(&application, &root_cookie),
-            NONE,
+            APPLICATION,
         ),
         ("a browser", Client::Browser(console, &browser), ANONYMOUS),
         (
@@ -491,6 +520,8 @@ fn every_route_has_an_access_rule_on_every_listener() {
         // Rejected in the handshake, and so for every route.
         let response = revoked.request(member.address(), "GET /admin/v1/users", &[], "");
         response.expect_err("the user is revoked");
+        let response = retired.request(member.address(), "GET /admin/v1/keys", &[], "");
+        response.expect_err("the application is revoked");
     }
 }
 

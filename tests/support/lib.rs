@@ -9,9 +9,11 @@
 //!
 //! This crate depends on no part of kvorum. The harness for real processes is `kvorum-tests`.
 
+mod hostile;
 mod inputs;
 mod temp_dir;
 
 pub use fastrand::Rng;
+pub use hostile::hostile_text;
 pub use inputs::{scaled, seed, seeded_rng, seeds};
 pub use temp_dir::TempDir;

@@ -23,6 +23,7 @@ pub(crate) const TEST_TOOLS: &[Tool] = &[
     Tool::debian("ip", "iproute2"),
     Tool::debian("openssl", "openssl"),
     Tool::debian("pebble", "pebble"),
+    Tool::debian("/usr/bin/python3", "python3-yaml").probed_with(&["-c", "import yaml"]),
     // The Prometheus of conda-forge lacks it.
     Tool::debian_archive("promtool", "prometheus"),
     Tool::debian("strace", "strace"),

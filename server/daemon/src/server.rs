@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin::{Executable, HealthResults, Notifications, ProcessInfo};
+use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_http::Login;
 use kvorum_backup::{BackupService, Backups};
@@ -74,6 +75,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
 
     let admin_api = AdminApi {
         router: Arc::default(),
+        user_paths: KEY_COMMAND_ROUTES.map(|route| route.path).into(),
         runtime: runtime.handle().clone(),
     };
     let options = server_options(&settings, certificates.as_ref(), &admin_api)?;

@@ -82,7 +82,6 @@ async function tour(page, { link, password }, demo) {
   await open("/keys?prefix=/config/&key=/config/checkout");
   await page.getByRole("link", { name: "Edit", exact: true }).click();
   await field("Value").fill((await field("Value").inputValue()).replace('"retries": 3', '"retries": 5'));
-  await button("Review").click();
   await button("Save").click();
   await page.getByRole("link", { name: "History" }).click();
   await page.locator(".history ins").waitFor();

@@ -129,7 +129,7 @@ fn edited_export_overwrites_only_on_request() {
         );
         assert_eq!(
             member.run_ok(&["keys", "export"]),
-            format!("'app/limit': '{value}'\n")
+            format!("# kvorum export\n'app/limit': '{value}'\n# end of the export\n")
         );
     }
 
@@ -198,7 +198,10 @@ fn interrupted_export_cannot_be_imported() {
     fs::write(&file, exported).expect("the directory is writable");
     let import = member.run_cli(&["keys", "import", &file, "--prefix=app/", "--prune", "--yes"]);
     assert!(!import.status.success(), "{import:?}");
-    assert_eq!(member.run_ok(&["keys", "export"]).lines().count(), 400);
+    assert_eq!(
+        member.run_ok(&["keys", "export"]).matches("'app/").count(),
+        400
+    );
 }
 
 #[test]

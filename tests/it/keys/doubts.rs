@@ -7,7 +7,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 
 /// Runs a command, given as words between spaces, in the test's directory.
-fn run(member: &Member, line: &str) -> Result<String, String> {
+pub(super) fn run(member: &Member, line: &str) -> Result<String, String> {
     let args: Vec<_> = line.split(' ').collect();
     succeeded(&output(member.cli(&args).current_dir(member.dir().path())))
 }
@@ -16,7 +16,7 @@ fn write_file(member: &Member, text: &str) {
     fs::write(member.dir().path().join("file"), text).expect("writes");
 }
 
-fn names(member: &Member) -> String {
+pub(super) fn names(member: &Member) -> String {
     let names = member.run_ok(&["get", "--prefix", "/", "--keys-only"]);
     names.split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -116,7 +116,7 @@ fn plan_that_does_not_fit_keeps_its_source() {
     )
     .expect("compacts");
     run(&member, "keys import file --prefix /shop/ --prune --yes").expect("imports");
-    assert!(run(&member, "keys export") == Ok(file("a")));
+    assert!(run(&member, "keys export").is_ok_and(|export| export.contains(&file("a"))));
 }
 
 #[test]
@@ -151,7 +151,10 @@ fn data_directory_of_a_stopped_member_has_no_fallback() {
     member.stop();
 
     let error = run(&member, "del /other --command-timeout=1s").expect_err("the member is stopped");
-    assert!(error.contains("socket in this data directory"), "{error}");
+    assert!(
+        error.contains("no member responds on its socket"),
+        "{error}"
+    );
 }
 
 #[test]

@@ -1,4 +1,5 @@
 //! The commands `kvorum keys`, with what they print and their exit status.
 
 mod doubts;
+mod files;
 mod model;

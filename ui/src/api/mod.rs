@@ -16,6 +16,7 @@ use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use gloo_net::http::{Request, Response};
+use js_sys::Uint8Array;
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
 use kvorum_admin_api::{
     ByteString, ChangePasswordRequest, DeleteKeyRequest, Empty, Endpoint, ErrorBody, ErrorCode,
@@ -30,6 +31,7 @@ use leptos::prelude::*;
 use serde::de::DeserializeOwned;
 use wasm_bindgen::closure::Closure;
 use wasm_bindgen::{JsCast, JsValue};
+use wasm_bindgen_futures::JsFuture;
 use web_sys::{EventSource, File, MessageEvent};
 
 use crate::polling::use_hidden;
@@ -247,11 +249,19 @@ pub(crate) async fn get_filtered<E: Endpoint<Response: DeserializeOwned>>(
     parse_json(&send(Request::get(&format!("{path}?{query}")).build()).await?)
 }
 
+/// Reads a file that the user has selected.
+pub(crate) async fn read_file(file: &File) -> Result<Vec<u8>, ApiError> {
+    let contents = JsFuture::from(file.array_buffer()).await;
+    let contents = contents
+        .map_err(|_| ApiError::invalid_input("failed to read the file; select it again"))?;
+    Ok(Uint8Array::new(&contents).to_vec())
+}
+
 /// Sends a request with a file.
 pub(crate) async fn upload<E: Endpoint<Response: DeserializeOwned>>(
     endpoint: E,
     query: &E::Request,
-    file: File,
+    file: impl Into<JsValue>,
 ) -> Result<E::Response, ApiError> {
     parse_json(&send(post(&endpoint.url(query), &file.into())).await?)
 }

@@ -71,6 +71,6 @@ pub(crate) fn sees_all_checks(member: &MemberHandle, caller: &ConsoleCaller) -> 
         ConsoleCaller::Administrator(..) => true,
         ConsoleCaller::SignedIn(_) => caller.user().is_some_and(|user| users.is_root(user)),
         ConsoleCaller::AuthDisabled => !users.is_enabled(),
-        ConsoleCaller::Anonymous | ConsoleCaller::Idle(_) => false,
+        ConsoleCaller::Anonymous | ConsoleCaller::Idle(_) | ConsoleCaller::Client(_) => false,
     }
 }

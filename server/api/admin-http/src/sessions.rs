@@ -40,9 +40,9 @@ pub(crate) async fn session(
 fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionState {
     let users = gate.member.auth().store();
     match caller {
-        ConsoleCaller::AuthDisabled | ConsoleCaller::Administrator(..) => {
-            SessionState::LoginDisabled
-        }
+        ConsoleCaller::AuthDisabled
+        | ConsoleCaller::Administrator(..)
+        | ConsoleCaller::Client(_) => SessionState::LoginDisabled,
         ConsoleCaller::Anonymous | ConsoleCaller::Idle(_) => SessionState::SignedOut {
             is_idle: matches!(caller, ConsoleCaller::Idle(_)),
             first_run: users.users().all(|user| user.password.is_empty()),

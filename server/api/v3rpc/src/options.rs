@@ -70,6 +70,8 @@ pub struct AdminApi {
     /// Handles the requests of administrators, each of which has a [`kvorum_member::Administrator`] and a
     /// [`kvorum_member::ConnectionInfo`] in its extensions. Requests wait until it is set.
     pub router: Arc<SetOnce<Router>>,
+    /// Paths that also admit other users. Their requests have a [`kvorum_member::VerifiedUser`] instead.
+    pub user_paths: Vec<&'static str>,
     /// Runtime on which the router runs.
     pub runtime: Handle,
 }

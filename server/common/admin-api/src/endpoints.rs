@@ -22,10 +22,10 @@ use crate::members::{
 use crate::notifications::{ChannelRef, NotificationsResponse, SaveChannelRequest, SavedChannel};
 use crate::plan::{ApplyPlanRequest, KeyPlan, PlanRequest};
 use crate::queries::{
-    AccessQuery, AuditQuery, BackupFileQuery, BackupKeysQuery, BackupViewQuery, ChangeCheckQuery,
-    ChangeQuery, ChangesQuery, CompactionQuery, CrlQuery, EventsQuery, ExportQuery, HistoryQuery,
-    ImportQuery, KeyQuery, KeysQuery, LeasesQuery, LogQuery, PrefixQuery, ReviewQuery,
-    RevisionQuery, SearchQuery, SessionQuery, TrafficQuery, ValueQuery,
+    AccessQuery, AuditQuery, BackupFileQuery, BackupKeysQuery, BackupViewQuery, BulkChangeQuery,
+    ChangeCheckQuery, ChangeQuery, ChangesQuery, CompactionQuery, CrlQuery, EventsQuery,
+    ExportQuery, HistoryQuery, ImportQuery, KeyQuery, KeysQuery, LeasesQuery, LogQuery,
+    PrefixQuery, ReviewQuery, RevisionQuery, SearchQuery, SessionQuery, TrafficQuery, ValueQuery,
 };
 use crate::recovery::RecoveryPlan;
 use crate::settings::{ClusterConfig, UpdateConfigRequest};
@@ -51,6 +51,22 @@ const BACKUP_TIMEOUT_S: u64 = 300;
 const PLAN_TIMEOUT_S: u64 = 600;
 /// The response follows the last key of the file.
 const IMPORT_TIMEOUT_S: u64 = 3600;
+
+/// The routes that `kvorum keys` needs. On the client port, only these admit users who are not administrators.
+pub const KEY_COMMAND_ROUTES: [Route; 12] = [
+    ApplyPlan::ROUTE,
+    DownloadValue::ROUTE,
+    ExportKeys::ROUTE,
+    FindRevision::ROUTE,
+    GetBulkChange::ROUTE,
+    GetChange::ROUTE,
+    GetKeyHistory::ROUTE,
+    ImportKeys::ROUTE,
+    ListChanges::ROUTE,
+    ListDeletions::ROUTE,
+    ListKeys::ROUTE,
+    PlanKeys::ROUTE,
+];
 
 endpoints! {
     // Sessions
@@ -235,7 +251,7 @@ endpoints! {
     /// Keys and values under a prefix, as JSON Lines or YAML. Audited if it includes masked values
     ExportKeys: Get "/keys/export" (ExportQuery) -> Download, media_type("application/x-ndjson");
     /// Latest bulk operation on this member
-    GetBulkChange: Get "/keys/bulk" (Empty) -> Option<BulkChange>;
+    GetBulkChange: Get "/keys/bulk" (BulkChangeQuery) -> Option<BulkChange>;
     /// Stops a bulk operation
     StopBulkChange: Post "/keys/bulk/stop" (StopBulkChangeRequest) -> Option<BulkChange>;
     /// Deletes the keys with a prefix

@@ -275,6 +275,18 @@ pub struct ExportQuery {
     /// Format of the file. Defaults to `jsonl`.
     #[cfg_attr(feature = "openapi", param(inline))]
     pub format: Option<FileFormat>,
+    /// Write YAML with block scalars. `kvorum keys import` and the console read those, but `/keys/import` does not.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub multiline: bool,
+}
+
+/// Parameters of [`GetBulkChange`](crate::endpoints::GetBulkChange).
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
+#[serde(deny_unknown_fields)]
+pub struct BulkChangeQuery {
+    /// Number of a recent operation. Defaults to the latest.
+    pub number: Option<i64>,
 }
 
 /// Format of an export.
@@ -366,7 +378,7 @@ pub struct AccessQuery {
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub struct SearchQuery {
-    /// Text to find. The case of ASCII letters is ignored.
+    /// Text to find. Case is ignored.
     #[cfg_attr(feature = "openapi", param(min_length = 1, max_length = 1024))]
     pub text: String,
     /// Whether to search values as well, except masked ones.
@@ -406,6 +418,9 @@ pub struct ImportQuery {
     /// Keys and folders to leave out of the comparison and the import, in the same form as `exclude64`. A name that ends with
     /// a slash covers that folder, and one that matches no key is an error. Members of 0.2.0 reject this parameter.
     pub except64: Option<String>,
+    /// Do not prune keys in which a name below the prefix starts with a dot, as the import of a directory skips those.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_hidden: bool,
 }
 
 impl ImportQuery {

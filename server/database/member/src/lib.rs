@@ -34,7 +34,7 @@ mod version;
 pub use crate::cluster::{arbiter, data_loss, earlier_files, fence};
 pub use auth::admission::Admission;
 pub use auth::authentication::AuthenticateError;
-pub use auth::connection_info::{AdminIdentity, Administrator, ConnectionInfo};
+pub use auth::connection_info::{AdminIdentity, Administrator, ConnectionInfo, VerifiedUser};
 pub use auth::identity::{CallerIdentity, Credential};
 pub use auth::permissions::ReadPermit;
 pub use cluster::address_change::RelocateError;

@@ -53,8 +53,8 @@ impl BulkPermit {
     /// Starts an operation with `total` units of work.
     ///
     /// # Errors
-    /// Returns a conflict if another operation is in progress.
-    pub(crate) fn acquire(
+    /// Returns a conflict if other operations keep it waiting for too long.
+    pub(crate) async fn acquire(
         store: &KeyStore,
         requester: Requester,
         kind: BulkChangeKind,
@@ -81,14 +81,17 @@ impl BulkPermit {
             conflicts: Vec::new(),
             plan: None,
         };
-        let operation = store.bulk.start(Operation {
-            change,
-            author: requester.actor.name.clone(),
-            is_by_root: requester.is_root,
-            is_stopping: false,
-            has_written: false,
-            changed: Vec::new(),
-        })?;
+        let operation = store
+            .bulk
+            .start(Operation {
+                change,
+                author: requester.actor.name.clone(),
+                is_by_root: requester.is_root,
+                is_stopping: false,
+                has_written: false,
+                changed: Vec::new(),
+            })
+            .await?;
 
         Ok(Self {
             store: store.clone(),
@@ -272,10 +275,15 @@ impl Drop for BulkPermit {
     }
 }
 
-/// Returns the latest operation if `user` started it, or `is_root`. Others must not see its key names.
+/// Returns operation `number`, or the latest, if `user` started it or `is_root`. Others must not see its key names.
 #[must_use]
-pub fn latest(store: &KeyStore, user: Option<&str>, is_root: bool) -> Option<BulkChange> {
-    let latest = store.bulk.latest()?;
+pub fn status(
+    store: &KeyStore,
+    number: Option<i64>,
+    user: Option<&str>,
+    is_root: bool,
+) -> Option<BulkChange> {
+    let latest = store.bulk.get(number)?;
     let latest = latest.lock();
     (is_root || user == Some(&latest.author)).then(|| latest.change.clone())
 }
@@ -288,8 +296,8 @@ pub async fn stop(
     is_root: bool,
     number: i64,
 ) -> Option<BulkChange> {
-    let operation = store.bulk.latest()?;
-    let change = latest(store, Some(&actor.name), is_root)?;
+    let operation = store.bulk.get(None)?;
+    let change = status(store, None, Some(&actor.name), is_root)?;
 
     if change.number == number && change.state == BulkChangeState::Running {
         operation.lock().is_stopping = true;
@@ -303,7 +311,7 @@ pub async fn stop(
             .await;
     }
 
-    latest(store, Some(&actor.name), is_root)
+    status(store, None, Some(&actor.name), is_root)
 }
 
 /// Starts to delete a prefix in the background, and returns the initial status.
@@ -335,7 +343,8 @@ pub async fn delete_prefix(
         &prefix,
         outline.revision,
         outline.entries,
-    )?;
+    )
+    .await?;
     let detail = format!(
         "{} at revision {}: started",
         quote(&prefix),

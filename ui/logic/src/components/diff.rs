@@ -1,11 +1,8 @@
 //! Line-based comparison of two texts, with the changed words marked.
 
-use std::collections::BTreeSet;
-
+use kvorum_admin_api::display::{escape_changed_lines, escape_invisible};
 use similar::algorithms::{Capture, Replace, myers};
 use similar::{DiffOp, DiffTag, group_diff_ops};
-
-use crate::text::bytes::{escape_invisible, escaped};
 
 /// Number of unchanged lines shown around a change.
 const CONTEXT: usize = 3;
@@ -72,7 +69,10 @@ pub fn compare(before: &str, after: &str) -> Vec<DiffLine> {
 
             let removed: Vec<_> = old[op.old_range()].iter().map(text).collect();
             let added: Vec<_> = added.collect();
-            let (removed, added) = mark_changes(reveal(&removed, &added), reveal(&added, &removed));
+            let (removed, added) = mark_changes(
+                escape_changed_lines(&removed, &added),
+                escape_changed_lines(&added, &removed),
+            );
             lines.extend(removed.into_iter().map(DiffLine::Removed));
             lines.extend(added.into_iter().map(DiffLine::Added));
         }
@@ -84,21 +84,6 @@ pub fn compare(before: &str, after: &str) -> Vec<DiffLine> {
         lines.push(DiffLine::Gap(old.len() - shown));
     }
     lines
-}
-
-/// Escapes changed lines, and also shows the white space of those that could be mistaken for one of the `others`.
-fn reveal(lines: &[String], others: &[String]) -> Vec<String> {
-    let shape = |line: &String| escape_invisible(line.split_ascii_whitespace().collect());
-    let shapes: BTreeSet<String> = others.iter().map(shape).collect();
-
-    let reveal = |line: &String| {
-        if shapes.contains(&shape(line)) {
-            escaped(line.as_bytes())
-        } else {
-            escape_invisible(line.clone())
-        }
-    };
-    lines.iter().map(reveal).collect()
 }
 
 /// Highlights the changed words, if the same number of lines was removed and added.

@@ -11,7 +11,7 @@ const PAGE_KEYWORDS: &[(&str, &str)] = &[
     ("/", "home dashboard health status attention warning alert"),
     (
         "/keys",
-        "browse data value edit delete import export secret kubernetes history",
+        "browse data value edit delete secret kubernetes history",
     ),
     ("/watches", "watcher stream lag"),
     ("/leases", "ttl keepalive expire election mutex"),
@@ -61,6 +61,11 @@ type Action = (&'static str, &'static str, &'static str);
 /// Actions that need no root role.
 const ACTIONS: &[Action] = &[
     ("Create key", "/keys?edit=1", "new add put"),
+    (
+        "Import or export keys",
+        "/keys?whole=1",
+        "upload download file yaml json bulk",
+    ),
     (
         "Leader changes",
         "/events?kind=leader",

@@ -3,8 +3,8 @@
 use std::fmt::Write;
 
 use kvorum_admin_api::KUBERNETES_PREFIX;
+pub use kvorum_admin_api::display::escape_invisible;
 pub use kvorum_admin_api::display::escaped;
-use kvorum_admin_api::display::is_invisible;
 
 /// Shown instead of a masked value.
 pub(crate) const MASKED: &str = "•••••• masked";
@@ -21,22 +21,13 @@ pub fn readable(bytes: &[u8]) -> Option<&str> {
 
 /// Escapes bidirectional control characters, which could be used to disguise a text.
 pub fn escape_bidi(text: String) -> String {
-    escape(text, is_bidi_control)
-}
-
-/// Escapes the invisible characters beyond ASCII.
-pub fn escape_invisible(text: String) -> String {
-    escape(text, is_invisible)
-}
-
-fn escape(text: String, needs_escape: fn(char) -> bool) -> String {
-    if !text.contains(needs_escape) {
+    if !text.contains(is_bidi_control) {
         return text;
     }
 
     let mut output = String::with_capacity(text.len());
     for c in text.chars() {
-        if needs_escape(c) {
+        if is_bidi_control(c) {
             output.extend(c.escape_unicode())
         } else {
             output.push(c)

@@ -10,12 +10,17 @@ pub type Tokens<'a> = Vec<(TokenKind, &'a str)>;
 
 /// Splits a text into tokens. A text that is neither JSON nor YAML is a single token.
 pub fn tokens(text: &str) -> Tokens<'_> {
+    tokens_of_part(text, text)
+}
+
+/// Splits some consecutive lines of `whole` into tokens.
+pub fn tokens_of_part<'a>(whole: &str, text: &'a str) -> Tokens<'a> {
     let mut tokens = Vec::new();
     if text.len() > TEXT_BYTES_MAX {
         tokens.push((TokenKind::Text, text));
-    } else if text.trim_start().starts_with(['{', '[']) {
+    } else if whole.trim_start().starts_with(['{', '[']) {
         json(text, &mut tokens);
-    } else if is_yaml(text) {
+    } else if is_yaml(whole) {
         yaml(text, &mut tokens);
     } else {
         tokens.push((TokenKind::Text, text));

@@ -190,17 +190,6 @@ pub fn comparable(before: &[u8], after: &[u8]) -> (String, String) {
     (notation.write(before), notation.write(after))
 }
 
-/// Returns a warning if an edit turns valid JSON into invalid JSON.
-pub fn json_warning(before: &[u8], after: &[u8]) -> Option<String> {
-    let error = json_error(after).filter(|_| value_format::is_json(before))?;
-    Some(format!("The value is no longer valid JSON: {error}."))
-}
-
-/// Returns why a value is not valid JSON, with the line and column.
-pub fn json_error(value: &[u8]) -> Option<serde_json::Error> {
-    serde_json::from_slice::<serde::de::IgnoredAny>(value).err()
-}
-
 /// Returns the etcdctl command that writes a value. `lease` is empty, or an option with its leading space.
 pub fn put_command(key: &[u8], value: &[u8], lease: &str) -> String {
     const INLINE_BYTES_MAX: usize = 400;
@@ -287,13 +276,5 @@ mod tests {
             let error = Notation::Hex.read(text, b"").expect_err(text).to_string();
             assert!(error.contains(word), "{error}");
         }
-    }
-
-    #[test]
-    fn warns_only_when_json_becomes_invalid() {
-        assert_eq!(json_warning(b"text", b"{"), None);
-        assert_eq!(json_warning(b"{}", b"[1]"), None);
-        let warning = json_warning(b"{}", b"{\n\"a\": }").expect("invalid JSON");
-        assert!(warning.contains("line 2"), "{warning}");
     }
 }

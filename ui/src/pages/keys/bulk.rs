@@ -61,7 +61,7 @@ impl Bulk {
         }
 
         spawn_local(async move {
-            match requests::bulk_change().await {
+            match requests::bulk_change(None).await {
                 Ok(latest) => {
                     let _ = self
                         .change

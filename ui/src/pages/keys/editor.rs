@@ -1,15 +1,21 @@
-//! Key editor. It shows a diff before saving, and both sides of a write conflict.
+//! Key editor. It shows the diff of the edit, and both sides of a write conflict.
+
+use std::time::Duration;
 
 use kvorum_admin_api::{
     ByteString, ChangeKind, ErrorCode, KeyVersion, PutKeyRequest, endpoints, format,
 };
+use kvorum_key_files::FileError;
+use kvorum_key_files::syntax::Syntax;
 use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::form::sentence;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::text::bytes::{self, is_kubernetes_key};
 use kvorum_ui_logic::text::value_text::{self, InvalidHex, Notation};
 use leptos::ev::{KeyboardEvent, SubmitEvent};
+use leptos::html::Textarea;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 use leptos_router::NavigateOptions;
@@ -18,25 +24,32 @@ use wasm_bindgen::JsCast as _;
 use web_sys::HtmlElement;
 
 use super::KeysContext;
-use super::code::CodeEditor;
+use super::code::{CodeEditor, go_to_line};
 use super::draft::{self, Draft};
 use super::lease_field::{LeaseChoice, LeaseField};
 use super::masking::MaskedValue;
 use super::version_diff::{ValueDiff, Version, version};
+use super::watchers::WatchedBy;
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
-use crate::components::{CommandLine, ErrorView, Field, FormError, Icon, Skeleton, SubmitButton};
+use crate::components::{
+    CommandLine, ConfirmContext, ErrorView, Field, FormError, Icon, Skeleton, SubmitButton,
+};
 
 /// Number of changes that are searched for the author of a conflicting one.
 const CONFLICT_HISTORY: i64 = 5;
+/// Number of lines above which the editor takes the full width.
+const PANEL_LINES_MAX: usize = 10;
+/// A text of more than this size is compared, checked and kept as a draft only after a pause in the typing.
+const INSTANT_BYTES_MAX: usize = 4096;
+const TYPING_PAUSE: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Debug, PartialEq)]
 enum EditorStep {
     /// Editing the value.
     Write,
-    /// Reviewing the diff of the value to save.
-    Review(Vec<u8>),
+
     /// The key was modified concurrently. Holds their change and our value.
     Conflict(TheirChange, Vec<u8>),
 }
@@ -54,6 +67,10 @@ struct EditorState {
     url: StoredValue<KeysUrl>,
     new_key: RwSignal<String>,
     text: RwSignal<String>,
+    /// Notified after changes of `text`, for the work that is too slow for each keystroke.
+    settled: Trigger,
+    /// Syntax of the value that is replaced.
+    previous_syntax: Option<Syntax>,
     notation: RwSignal<Notation>,
     lease: RwSignal<LeaseChoice>,
     /// Version from which the text was derived.
@@ -121,23 +138,34 @@ pub(super) fn KeyEditor() -> impl IntoView {
 
 #[component]
 fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
-    // When restoring an old version, skip straight to the review step.
-    let restored = (url.at.is_some() && !draft.is_kept).then(|| draft.start.value.clone());
     let state = EditorState {
         base_key: RwSignal::new(url.key.clone().unwrap_or_default()),
         url: StoredValue::new(url),
         new_key: RwSignal::new(draft.new_key),
         text: RwSignal::new(draft.text),
+        settled: Trigger::new(),
+        previous_syntax: Syntax::of_value(&draft.base.value),
         notation: RwSignal::new(draft.notation),
         lease: RwSignal::new(draft.lease),
         start: StoredValue::new(draft.start),
         is_kept: draft.is_kept,
         base: RwSignal::new(draft.base),
-        step: RwSignal::new(restored.map_or(EditorStep::Write, EditorStep::Review)),
+        step: RwSignal::new(EditorStep::Write),
         busy: RwSignal::new(false),
         failure: RwSignal::new(None),
     };
+    Effect::new(move |pending: Option<Option<TimeoutHandle>>| {
+        if let Some(pending) = pending.flatten() {
+            pending.clear();
+        }
+        if state.text.with(String::len) <= INSTANT_BYTES_MAX {
+            state.settled.notify();
+            return None;
+        }
+        set_timeout_with_handle(move || state.settled.notify(), TYPING_PAUSE).ok()
+    });
     Effect::new(move |before: Option<Draft>| {
+        state.settled.track();
         let draft = state.draft();
         // Save a draft only after an actual edit.
         if before.is_some_and(|before| before != draft) {
@@ -158,7 +186,7 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
     let save = state.save_callback();
     move || match state.step.get() {
         EditorStep::Write => view! { <Write state save/> }.into_any(),
-        EditorStep::Review(value) => view! { <Review state save value/> }.into_any(),
+
         EditorStep::Conflict(theirs, ours) => {
             view! { <Conflict state save theirs ours/> }.into_any()
         }
@@ -180,7 +208,7 @@ impl EditorState {
     fn draft(self) -> Draft {
         Draft {
             new_key: self.new_key.get(),
-            text: self.text.get(),
+            text: self.text.get_untracked(),
             notation: self.notation.get(),
             lease: self.lease.get(),
             start: self.start.get_value(),
@@ -196,7 +224,8 @@ impl EditorState {
 
     /// Returns the value that the text represents.
     fn value(self) -> Result<Vec<u8>, InvalidHex> {
-        let (notation, text) = (self.notation.get(), self.text.get());
+        self.settled.track();
+        let (notation, text) = (self.notation.get(), self.text.get_untracked());
         self.start
             .with_value(|start| notation.read(&text, &start.value))
     }
@@ -231,19 +260,40 @@ impl EditorState {
         .into_any()
     }
 
-    /// Returns what is wrong with the text: invalid hex digits, or JSON that has become invalid.
-    fn syntax_error(self) -> Option<String> {
-        match self.value() {
-            Err(error) => Some(sentence(&error.to_string())),
-            // A new value has no format to keep, so its first character has to suggest one.
-            Ok(value) if self.is_new() && value.starts_with(b"{") => {
-                value_text::json_error(&value).map(|error| format!("Not valid JSON: {error}."))
-            }
-            Ok(value) => self.start.with_value(|start| {
-                value_text::json_warning(&start.value, &value)
-                    .filter(|_| start.value.starts_with(b"{") || start.value.starts_with(b"["))
-            }),
-        }
+    /// Returns the syntax that the value should have, by the key's name or else by its previous value.
+    fn syntax(self) -> Option<Syntax> {
+        self.new_key.track();
+        Syntax::of_name(&self.key()).or(self.previous_syntax)
+    }
+
+    fn syntax_error(self) -> Option<FileError> {
+        self.syntax()?.check(&self.value().ok()?).err()
+    }
+
+    /// Saves the value, after a confirmation if it has a syntax error.
+    fn submit(self, confirm: ConfirmContext, save: Callback<Vec<u8>>) {
+        self.failure.set(None);
+        let value = match self.value() {
+            Ok(value) => value,
+            Err(error) => return self.set_error(ErrorCode::InvalidArgument, error.to_string()),
+        };
+        let Some((syntax, error)) = self.syntax().zip(self.syntax_error()) else {
+            return save.run(value);
+        };
+
+        let title = format!("Save invalid {}?", syntax.name());
+        let text = sentence(&error.to_string())
+            + " Unless this value is a template, its readers may fail.";
+        confirm.open(Confirmation::new(
+            title,
+            text,
+            "Save anyway",
+            String::new(),
+            move || {
+                save.run(value.clone());
+                async { Ok(()) }
+            },
+        ));
     }
 
     /// Returns `true` if Kubernetes owns the key.
@@ -393,28 +443,28 @@ fn notation_hint(state: EditorState) -> AnyView {
     view! { <p class="muted small">{hint}</p> }.into_any()
 }
 
-/// Edit step: the value, and the name of a new key.
+/// Edit step: the value beside its diff, and the name of a new key.
 #[component]
 fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
-    let error = Memo::new(move |_| state.syntax_error());
-    let proceed = move |skips_review: bool| {
-        state.failure.set(None);
-        match untrack(|| state.value()) {
-            Err(error) => state.set_error(ErrorCode::InvalidArgument, error.to_string()),
-            // A new key has nothing to diff against.
-            Ok(value) if skips_review || state.expected_revision() == 0 && state.is_new() => {
-                save.run(value)
-            }
-            Ok(value) => state.step.set(EditorStep::Review(value)),
-        }
-    };
+    let confirm: ConfirmContext = expect_context();
+    let proceed = move || untrack(|| state.submit(confirm, save));
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        proceed(false);
+        proceed();
     };
-    // A value that may break its readers is still reviewed.
-    let on_key = on_ctrl_enter(move || {
-        proceed(error.with_untracked(Option::is_none) && !state.is_kubernetes())
+
+    let error = Memo::new(move |_| state.syntax_error());
+    let label = Signal::derive(move || match error.get() {
+        Some(_) => "Save with the error…",
+        None if state.is_new() => "Create",
+        None => "Save",
+    });
+    // It does not shrink again, which would move the text under the cursor.
+    let is_long = Memo::new(move |was_long: Option<&bool>| {
+        was_long == Some(&true)
+            || state
+                .text
+                .with(|text| text.lines().count() > PANEL_LINES_MAX)
     });
 
     let name = state.is_new().then(|| {
@@ -441,42 +491,82 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
         })
     };
 
-    let label = if state.is_new() { "Create" } else { "Review" };
     let command = move || {
-        let key = state.new_key.with(|key| key.clone().into_bytes());
-        if !state.is_new() || key.is_empty() {
-            return None;
-        }
-
-        let text =
-            value_text::put_command(&key, &state.value().ok()?, &state.lease.get().flag(false));
+        state.new_key.track();
+        let key = Some(state.key()).filter(|key| !key.is_empty())?;
+        let lease = state.lease.get().flag(state.expected_revision() != 0);
+        let text = value_text::put_command(&key, &state.value().ok()?, &lease);
         Some(view! { <p class="muted small">"Equivalent command:"</p> <CommandLine text/> })
     };
 
     view! {
-        <form class="edit" on:submit=submit on:keydown=on_key>
+        <form class="edit" class:long=is_long on:submit=submit on:keydown=on_ctrl_enter(proceed)>
             <fieldset class="form" disabled=state.busy>
-                {draft_notice}
-                {name}
-                {overwrite_warning}
-                {state.kubernetes_warning()}
-                <div class="field">
-                    <label for="new-value">"Value"</label>
-                    <CodeEditor id="new-value" text=state.text/>
-                    <p class="syntax-error small" role="status">{error}</p>
-                    {notation_hint(state)}
+                <div class="form">
+                    {draft_notice}
+                    {name}
+                    {overwrite_warning}
+                    {state.kubernetes_warning()}
+                    {value_field(state, error)}
                 </div>
-                <LeaseField choice=state.lease current=current_lease/>
-                <FormError failure=state.failure/>
-                <div class="form-buttons">
-                    <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd>"saves now"</span>
-                    <Discard state/>
-                    <SubmitButton label busy=state.busy/>
+                <div class="form">
+                    {(!state.is_new()).then(|| consequences(state))}
+                    <LeaseField choice=state.lease current=current_lease/>
+                    {move || state.lease.get().describe().map(|note| view! { <p class="callout">{note}</p> })}
+                    <FormError failure=state.failure/>
+                    <div class="form-buttons">
+                        <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd></span>
+                        <Discard state/>
+                        <SubmitButton label busy=state.busy/>
+                    </div>
+                    {command}
                 </div>
-                {command}
             </fieldset>
         </form>
     }
+}
+
+/// Renders the text, and below it its first error, its syntax and its size.
+fn value_field(state: EditorState, error: Memo<Option<FileError>>) -> AnyView {
+    let area = NodeRef::<Textarea>::new();
+    let error_line = Signal::derive(move || Some(error.get()?.line));
+    let show_line = move |_| {
+        if let Some((area, line)) = area.get_untracked().zip(error_line.get_untracked()) {
+            go_to_line(&area, line);
+        }
+    };
+    let problem = move || {
+        let FileError { line, problem } = error.get()?;
+        Some(view! { <button type="button" on:click=show_line>"Line "{line}</button>": "{problem} })
+    };
+    let summary = move || match (state.value(), state.syntax()) {
+        (Ok(value), Some(syntax)) => {
+            format!("{} · {}", syntax.name(), format::bytes(value.len() as u64))
+        }
+        (Ok(value), None) => format::bytes(value.len() as u64),
+        (Err(error), _) => sentence(&error.to_string()),
+    };
+
+    view! {
+        <div class="field">
+            <label for="new-value">"Value"</label>
+            <CodeEditor id="new-value" text=state.text area error_line/>
+            <p class="editor-status small"><span class="syntax-error" role="status">{problem}</span><span class="muted">{summary}</span></p>
+            {notation_hint(state)}
+        </div>
+    }
+    .into_any()
+}
+
+/// Renders what the edit changes, and whom that will reach.
+fn consequences(state: EditorState) -> AnyView {
+    let value = Memo::new(move |_| state.value().ok());
+    let diff = move || {
+        let after = state.edited(value.get()?);
+        Some(view! { <ValueDiff before=state.base.get() after label="Your change"/> })
+    };
+    view! { <div class="field"><h3>"Your change"</h3>{diff}</div> <WatchedBy key=state.key()/> }
+        .into_any()
 }
 
 /// Returns a key handler that calls `action` on Ctrl+Enter, or Command+Enter on a Mac.
@@ -504,47 +594,6 @@ fn Discard(state: EditorState) -> impl IntoView {
     };
     view! {
         <a href=back class="button" on:click=move |_| state.url.with_value(draft::discard)>"Discard"</a>
-    }
-}
-
-/// Review step: the diff to be saved.
-#[component]
-fn Review(state: EditorState, save: Callback<Vec<u8>>, value: Vec<u8>) -> impl IntoView {
-    let base = state.base.get_untracked();
-    let warning = value_text::json_warning(&base.value, &value)
-        .map(|warning| view! { <p class="callout">{warning}</p> });
-    let exists = state.expected_revision() != 0;
-    let lease = state.lease.get_untracked();
-    let command = value_text::put_command(&state.key(), &value, &lease.flag(exists));
-    let is_same = base.value == value && exists && lease == LeaseChoice::Keep;
-    let lease_note = lease
-        .describe()
-        .map(|note| view! { <p class="callout">{note}</p> });
-    let after = state.edited(value.clone());
-
-    let value = StoredValue::new(value);
-    let on_key = on_ctrl_enter(move || save.run(value.get_value()));
-    let submit = move |event: SubmitEvent| {
-        event.prevent_default();
-        save.run(value.get_value());
-    };
-    view! {
-        <form class="edit" on:submit=submit on:keydown=on_key>
-            <fieldset class="form" disabled=state.busy>
-                <h3 tabindex="-1" data-first="">"Your change"</h3>
-                <ValueDiff before=base after label="Your change"/>
-                {warning}
-                {lease_note}
-                {state.kubernetes_warning()}
-                <FormError failure=state.failure/>
-                <div class="form-buttons">
-                    <button type="button" on:click=move |_| state.step.set(EditorStep::Write)>"Back"</button>
-                    {(!is_same).then(|| view! { <SubmitButton label="Save" busy=state.busy/> })}
-                </div>
-                <p class="muted small">"Equivalent command:"</p>
-                <CommandLine text=command/>
-            </fieldset>
-        </form>
     }
 }
 

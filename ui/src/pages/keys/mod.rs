@@ -24,6 +24,7 @@ mod toolbar;
 mod upload;
 mod value;
 mod version_diff;
+mod watchers;
 
 use kvorum_admin_api::backups::OpenBackupRequest;
 use kvorum_admin_api::changes::common_folder;

@@ -16,6 +16,7 @@ use super::prefix_panel::describe_undo;
 use super::upload::UploadButton;
 use super::value::ValueSection;
 use super::version_diff::VersionDiff;
+use super::watchers::WatchedBy;
 use crate::api;
 use crate::async_value::use_async_value;
 use crate::auth::use_auth;
@@ -72,6 +73,7 @@ pub(super) fn KeyPanel() -> impl IntoView {
             <OldVersion view/>
             {move || body(shown, context)}
             <VersionDiff params=request/>
+            {move || view! { <WatchedBy key=params.get().0/> }}
         }
     };
 

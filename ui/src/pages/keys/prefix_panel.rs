@@ -133,7 +133,7 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
             {warning}
             <div class="actions">
                 {(!is_empty).then(|| view! {
-                    <a href=format!("{href}&format=yaml") class="button" download="" rel="external">"Export YAML"</a>
+                    <a href=format!("{href}&format=yaml&multiline=true") class="button" download="" rel="external">"Export YAML"</a>
                     <a href=href class="button" download="" rel="external">"Export JSON Lines"</a>
                 })}
                 <Show when=move || can_write>

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::changes::ChangeList;
+use kvorum_admin_api::queries::BulkChangeQuery;
 use kvorum_admin_api::queries::{ChangesQuery, ExportQuery, SearchQuery};
 use kvorum_admin_api::{
     BulkChange, BulkChangeRequest, ByteString, KeyOutline, KeySearchPage, RevisionTime,
@@ -49,9 +50,9 @@ pub(super) fn export_href(prefix: &[u8], revision: i64) -> String {
     })
 }
 
-/// Returns the latest bulk operation.
-pub(super) async fn bulk_change() -> Result<Option<BulkChange>, ApiError> {
-    api::get(endpoints::GetBulkChange).await
+/// Returns the bulk operation with this number, or the latest.
+pub(super) async fn bulk_change(number: Option<i64>) -> Result<Option<BulkChange>, ApiError> {
+    api::call(endpoints::GetBulkChange, &BulkChangeQuery { number }).await
 }
 
 /// Stops a bulk operation if it is still running, and returns the latest operation.

@@ -6,7 +6,6 @@ use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::text::bytes;
 use leptos::html::Input;
 use leptos::prelude::*;
-use wasm_bindgen_futures::JsFuture;
 use web_sys::{File, HtmlInputElement};
 
 use crate::api;
@@ -51,14 +50,10 @@ fn confirm_upload(row: KeySummary, file: File) -> Confirmation {
 }
 
 async fn upload(row: KeySummary, file: File) -> Result<(), ApiError> {
-    let contents = JsFuture::from(file.array_buffer()).await;
-    let contents = contents
-        .map_err(|_| ApiError::invalid_input("failed to read the file; select it again"))?;
-
     let request = PutKeyRequest {
         key: row.key,
         value: ByteString {
-            base64: base64::encode(&js_sys::Uint8Array::new(&contents).to_vec()),
+            base64: base64::encode(&api::read_file(&file).await?),
             text: None,
         },
         expected_revision: row.mod_revision,

@@ -1,6 +1,7 @@
 //! Routes of the bulk operations.
 
-use kvorum_admin_api::{BulkChange, BulkChangeRequest, Empty, StopBulkChangeRequest};
+use kvorum_admin_api::queries::BulkChangeQuery;
+use kvorum_admin_api::{BulkChange, BulkChangeRequest, StopBulkChangeRequest};
 use kvorum_keys::bulk;
 
 use crate::call::{Call, requester, run_to_completion};
@@ -11,10 +12,11 @@ pub(crate) async fn status(
     Call {
         console, caller, ..
     }: Call,
-    _: Empty,
+    query: BulkChangeQuery,
 ) -> Result<Option<BulkChange>, ApiError> {
-    Ok(bulk::latest(
+    Ok(bulk::status(
         &console.store,
+        query.number,
         caller.user(),
         caller.is_root(),
     ))

@@ -9,13 +9,15 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::stream;
 use kvorum_admin_api::queries::{ExportQuery, FileFormat};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
+use kvorum_key_files::line::FileLine;
+use kvorum_key_files::yaml;
 use kvorum_keys::StoreError;
 use kvorum_keys::store::{ListedKey, listed_keys};
 use kvorum_keys::text::quote;
-use kvorum_keys::values::file_line::FileLine;
 use kvorum_keys::values::masking::{key_mask, record_disclosure};
 use kvorum_member::ConnectionInfo;
 use kvorum_proto::AuditOperation;
@@ -38,6 +40,8 @@ struct Export {
     peer: ConnectionInfo,
     request: PrefixListingRequest,
     format: FileFormat,
+    /// True for YAML with block scalars, until its last line has been sent.
+    is_multiline: bool,
     /// Keys that were listed but not yet sent.
     pending: VecDeque<ListedKey>,
     is_last_page: bool,
@@ -53,6 +57,7 @@ pub(crate) async fn export(
     }: Call,
     query: ExportQuery,
 ) -> Result<Response, ApiError> {
+    let is_multiline = query.multiline && matches!(query.format, Some(FileFormat::Yaml));
     let (request, format) = query.validate()?;
     let mut export = Export {
         request: PrefixListingRequest {
@@ -61,6 +66,7 @@ pub(crate) async fn export(
             ..request
         },
         format,
+        is_multiline,
         pending: VecDeque::new(),
         is_last_page: false,
         is_audited: false,
@@ -80,7 +86,8 @@ pub(crate) async fn export(
         "attachment; filename=\"keys-at-{}.{extension}\"",
         export.request.revision
     );
-    let chunks = stream::try_unfold(export, Export::next_chunk);
+    let start = stream::iter(is_multiline.then_some(Ok(Bytes::from(yaml::START))));
+    let chunks = start.chain(stream::try_unfold(export, Export::next_chunk));
 
     let headers = [
         (header::CONTENT_TYPE, content_type.to_owned()),
@@ -136,6 +143,9 @@ impl Export {
         while chunk.len() < CHUNK_BYTES {
             let Some(kv) = self.pending.pop_front() else {
                 if self.is_last_page {
+                    if std::mem::take(&mut self.is_multiline) {
+                        chunk.extend(yaml::END.bytes());
+                    }
                     break;
                 }
                 self.list().await?;
@@ -152,8 +162,11 @@ impl Export {
                     .await?
                     .into(),
             };
-            chunk.extend(line.write(self.format).into_bytes());
-            chunk.push(b'\n');
+            let entry = match self.format {
+                FileFormat::Jsonl => line.to_json(),
+                FileFormat::Yaml => yaml::entry(&line, self.is_multiline),
+            };
+            chunk.extend(entry.into_bytes());
         }
 
         Ok((!chunk.is_empty()).then(|| (chunk.into(), self)))

@@ -43,6 +43,8 @@ pub(crate) enum ConsoleCaller {
     Idle(Arc<Session>),
     /// Client of the admin socket or the client port. It has no session, and all rights.
     Administrator(Administrator, AuthInfo),
+    /// Other user on the client port. It has no session, and may use only the routes of `kvorum keys`.
+    Client(AuthInfo),
 }
 
 /// Signed-in user of a request.
@@ -58,6 +60,7 @@ impl ConsoleCaller {
     pub(crate) fn user(&self) -> Option<&str> {
         match self {
             Self::SignedIn(user) => Some(&user.session.user),
+            Self::Client(auth_info) => auth_info.user_name(),
             Self::Administrator(administrator, _) => Some(administrator.name()),
             Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => None,
         }
@@ -76,7 +79,7 @@ impl ConsoleCaller {
         match self {
             Self::SignedIn(user) => user.is_root.then_some(&user.session.user),
             Self::Administrator(administrator, _) => administrator.root_user(),
-            Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => None,
+            Self::Client(_) | Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => None,
         }
     }
 
@@ -104,7 +107,7 @@ impl ConsoleCaller {
     pub(crate) fn auth_info(&self) -> AuthInfo {
         match self {
             Self::SignedIn(user) => user.auth_info.clone(),
-            Self::Administrator(_, auth_info) => auth_info.clone(),
+            Self::Administrator(_, auth_info) | Self::Client(auth_info) => auth_info.clone(),
             Self::AuthDisabled | Self::Anonymous | Self::Idle(_) => AuthInfo::anonymous(),
         }
     }
@@ -198,6 +201,14 @@ impl Gate {
         }
     }
 
+    /// Returns the caller for a user whom the client listener has verified; anonymous if the user is revoked.
+    pub(crate) fn client(&self, user: &str) -> ConsoleCaller {
+        self.identify(user)
+            .map_or(ConsoleCaller::Anonymous, |identity| {
+                ConsoleCaller::Client(identity.auth_info)
+            })
+    }
+
     /// Identifies a user who has signed in. Fails if the user is revoked.
     pub(super) fn identify(&self, user: &str) -> Result<CallerIdentity, Error> {
         self.member.auth().identify(&Credential::Login(user.into()))
@@ -272,6 +283,9 @@ impl Gate {
             ConsoleCaller::Administrator(administrator, _) => {
                 self.administrator(administrator.clone()).is_root()
             }
+            ConsoleCaller::Client(_) => caller
+                .user()
+                .is_some_and(|user| self.identify(user).is_ok()),
             ConsoleCaller::SignedIn(user) => self.is_live(&user.session, peer),
             ConsoleCaller::Idle(session) => self.may_idle(session, peer),
         }
@@ -284,6 +298,7 @@ impl Gate {
             ConsoleCaller::AuthDisabled
             | ConsoleCaller::Anonymous
             | ConsoleCaller::Idle(_)
+            | ConsoleCaller::Client(_)
             | ConsoleCaller::Administrator(..) => self.may_stream(caller, peer),
         }
     }

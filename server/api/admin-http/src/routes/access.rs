@@ -2,6 +2,8 @@
 
 use axum::http::{HeaderValue, Method, header};
 use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::Input;
+use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
 
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::table::RULES;
@@ -48,7 +50,12 @@ pub(crate) fn authorize(
         });
     };
 
+    let is_key_command = KEY_COMMAND_ROUTES
+        .iter()
+        .any(|route| route.path == path && (route.input != Input::Get) == (method == Method::POST));
     let denial = match (required, caller) {
+        (SignedIn | User, ConsoleCaller::Client(_)) if is_key_command => return Ok(()),
+        (_, ConsoleCaller::Client(_)) => "only administrators may do this",
         (Public | Session, ConsoleCaller::Administrator(..)) => {
             "sessions exist only on the console's port"
         }

@@ -1,4 +1,4 @@
-//! Middleware of the admin socket and the client port, whose listeners identify the administrator.
+//! Middleware of the admin socket and the client port, whose listeners identify the caller.
 
 use std::sync::Arc;
 
@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use kvorum_admin_api::ErrorCode;
-use kvorum_member::Administrator;
+use kvorum_member::{Administrator, VerifiedUser};
 
 use super::access::authorize;
 use super::table;
@@ -39,11 +39,17 @@ async fn guard_request(
 }
 
 fn admit(gate: &Gate, request: &mut Request) -> Result<(), ApiError> {
-    let administrator = request.extensions_mut().remove::<Administrator>();
-    let administrator = administrator
-        .ok_or_else(|| ApiError::new(ErrorCode::Forbidden, "only administrators may do this"))?;
-
-    let caller = gate.administrator(administrator);
+    let extensions = request.extensions_mut();
+    let caller = match (extensions.remove::<Administrator>(), extensions.remove()) {
+        (Some(administrator), _) => gate.administrator(administrator),
+        (None, Some(VerifiedUser(user))) => gate.client(&user),
+        (None, None) => {
+            return Err(ApiError::new(
+                ErrorCode::Forbidden,
+                "only administrators may do this",
+            ));
+        }
+    };
     authorize(request.method(), request.uri().path(), &caller)?;
     request.extensions_mut().insert(caller);
     Ok(())

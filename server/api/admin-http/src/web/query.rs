@@ -196,6 +196,7 @@ impl Validate for ImportQuery {
             prefix: prefix(self.prefix, self.prefix64)?,
             expected_revision: self.expected_revision,
             prune: self.prune,
+            keep_hidden: self.keep_hidden,
             except: keys("except64", self.except64)?,
             deselected: keys("exclude64", self.exclude64)?,
         })

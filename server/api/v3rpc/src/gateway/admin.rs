@@ -1,4 +1,4 @@
-//! The admin API on the client port: admits administrators, and passes their requests to its router.
+//! The admin API on the client port: admits administrators, and other users to the routes for their keys.
 //!
 //! All other requests are rejected here, on the I/O thread, so that they cannot load the thread of the control plane.
 
@@ -9,7 +9,8 @@ use futures_util::{StreamExt as _, stream};
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, StreamBody};
 use hyper::body::Incoming;
-use kvorum_member::Administrator;
+use kvorum_core::Error;
+use kvorum_member::VerifiedUser;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tower::ServiceExt as _;
@@ -35,15 +36,11 @@ pub(super) async fn respond(
     request: Request<Incoming>,
 ) -> Response<ReplyBody> {
     let (mut head, body) = request.into_parts();
-    let administrator = match admit(cx, info, &head).await {
-        Ok(administrator) => administrator,
-        Err(status) => {
-            super::drain(Box::pin(body.map_err(Into::into))).await;
-            return error(&status);
-        }
-    };
+    if let Err(status) = admit(cx, info, api, &mut head).await {
+        super::drain(Box::pin(body.map_err(Into::into))).await;
+        return error(&status);
+    }
 
-    head.extensions.insert(administrator);
     head.extensions.insert(kvorum_member::ConnectionInfo {
         address: info.from.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
         key: info.identity.key(),
@@ -58,11 +55,13 @@ pub(super) async fn respond(
     .map(ReplyBody::new)
 }
 
+/// Adds the caller to the extensions of a request.
 async fn admit(
     cx: &IoContext,
     info: &ConnectionInfo,
-    head: &http::request::Parts,
-) -> Result<Administrator, Status> {
+    api: &AdminApi,
+    head: &mut http::request::Parts,
+) -> Result<(), Status> {
     // A browser sends its certificate with the requests of any page. `--cors` does not apply: it is meant for etcd's API.
     if is_cross_site(info.is_tls, &head.uri, &head.headers) {
         let text = "cross-site requests are not allowed";
@@ -70,10 +69,27 @@ async fn admit(
     }
 
     let credentials = Credentials::read(&cx.options, &info.identity, &head.headers);
-    let mut caller = credentials.identify(&cx.handle).await?;
-    let administrator = caller.administrator.take();
-    let has_cluster_ca = cx.cert_connections.has_cluster_ca();
-    administrator.ok_or_else(|| not_administrator(&cx.handle, has_cluster_ca, &caller))
+    let caller = credentials.identify(&cx.handle).await?;
+    if let Some(administrator) = caller.administrator {
+        head.extensions.insert(administrator);
+        return Ok(());
+    }
+
+    // While authentication is disabled, a caller whose roles are not enforced would pass every permission check.
+    let users = cx.handle.auth().store();
+    let is_admitted =
+        api.user_paths.contains(&head.uri.path()) && users.is_checked(&caller.auth_info);
+    let Some(user) = caller.auth_info.user_name().filter(|_| is_admitted) else {
+        let has_cluster_ca = cx.cert_connections.has_cluster_ca();
+        return Err(not_administrator(&cx.handle, has_cluster_ca, &caller));
+    };
+    // The user's password may have changed since this token was issued.
+    if caller.auth_info.auth_revision() < users.revision() {
+        return Err(Error::InvalidAuthToken.into());
+    }
+
+    head.extensions.insert(VerifiedUser(user.to_owned()));
+    Ok(())
 }
 
 /// Runs on the thread of the control plane. The body is produced there too, so that an export delays no client.

@@ -37,13 +37,13 @@ pub(crate) struct EndpointArgs {
     /// CA certificates for verifying the members (PEM)
     #[arg(long, value_name = "FILE")]
     cacert: Option<PathBuf>,
-    /// Administrator certificate (PEM)
+    /// Certificate of an administrator or, for `kvorum keys`, of an application (PEM)
     #[arg(long, value_name = "FILE")]
     cert: Option<PathBuf>,
     /// Private key of the certificate (PEM)
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
-    /// Log in as this user, who must have the root role. The password is $KVORUM_PASSWORD, or is prompted for
+    /// Log in as this user, who needs the root role except for `kvorum keys`. The password is $KVORUM_PASSWORD, or is prompted for
     #[arg(long = "user", value_name = "NAME[:PASSWORD]")]
     login: Option<String>,
 }

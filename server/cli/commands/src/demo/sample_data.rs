@@ -44,8 +44,7 @@ const CONFIGURATION: [(&str, &str); 16] = [
 
 /// A deployment of the staging configuration by mistake, for the user to find and roll back. `None` deletes a key.
 #[rustfmt::skip]
-pub(super) const BAD_DEPLOYMENT: [(&str, Option<&str>); 4] = [
-    ("/config/checkout", Some(r#"{"currency":"EUR","payment":{"timeout_s":4,"retries":3,"contactless":true},"receipt":"email"}"#)),
+pub(super) const BAD_DEPLOYMENT: [(&str, Option<&str>); 3] = [
     ("/config/database", Some(r#"{"host":"db.staging.example.com","port":5432,"pool_size":20}"#)),
     ("/config/new-basket", Some("on")),
     ("/config/tax-rates", None),
@@ -54,7 +53,30 @@ pub(super) const BAD_DEPLOYMENT: [(&str, Option<&str>); 4] = [
 /// Returns the versions of the configuration, oldest first.
 pub(super) fn configuration() -> impl Iterator<Item = Entry> {
     let owned = |(key, value): (&str, &str)| (key.to_owned(), value.to_owned());
-    CONFIGURATION.into_iter().map(owned)
+    std::iter::once(routes("30s")).chain(CONFIGURATION.into_iter().map(owned))
+}
+
+/// Returns the routing table of the gateway, in 13 kB of YAML. The bad deployment changes one timeout in its middle.
+pub(super) fn routes(checkout_timeout: &str) -> Entry {
+    let services = "accounts baskets catalog checkout coupons delivery invoices labels loyalty payments prices receipts returns search stock";
+    let mut yaml =
+        "# Routes of the store's gateway. Deployed from Git.\nlisten: 0.0.0.0:8443\nroutes:\n"
+            .to_owned();
+    for department in DEPARTMENTS {
+        for service in services.split(' ') {
+            let timeout = if (department, service) == ("frozen", "checkout") {
+                checkout_timeout
+            } else {
+                "30s"
+            };
+            let _ = write!(
+                yaml,
+                "  - name: {department}-{service}\n    path: /{department}/{service}\n    \
+                 upstream: http://{service}.example.com:8080\n    timeout: {timeout}\n    methods: [GET, POST]\n"
+            );
+        }
+    }
+    ("/config/routes.yaml".to_owned(), yaml)
 }
 
 /// Returns a number below `limit` that looks random, but depends only on `seed`.

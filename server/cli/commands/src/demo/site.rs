@@ -132,7 +132,9 @@ impl Service {
                     Some(value) => Action::Put((key.to_owned(), value.to_owned())),
                     None => Action::Delete(key.to_owned()),
                 };
-                sample_data::BAD_DEPLOYMENT.map(action).into()
+                let mut actions = Vec::from(sample_data::BAD_DEPLOYMENT.map(action));
+                actions.push(Action::Put(sample_data::routes("30ms")));
+                actions
             }
             Self::Rollout => {
                 let percent = 10 + step % 10 * 10;

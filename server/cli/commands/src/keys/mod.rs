@@ -2,11 +2,15 @@
 
 mod changes;
 mod copy;
+mod directory;
+mod export;
 mod history;
+mod import;
+mod list;
 mod plan;
 mod restore;
 mod revision_at;
-mod transfer;
+mod unified_diff;
 
 use anyhow::Result;
 use clap::Subcommand;
@@ -18,12 +22,14 @@ pub(crate) enum KeysCommand {
     Changes(changes::ChangesArgs),
     /// Duplicate a key or a prefix
     Copy(copy::CopyArgs),
-    /// Print keys and values in a format that can be edited and imported
-    Export(transfer::ExportArgs),
+    /// Print keys and values as YAML, or write them to a directory
+    Export(export::ExportArgs),
     /// Show who changed a key, and when
     History(history::HistoryArgs),
-    /// Write the keys of an exported file
-    Import(transfer::ImportArgs),
+    /// Write the keys of a directory or a file
+    Import(import::ImportArgs),
+    /// Show the subfolders and keys of a folder
+    List(list::ListArgs),
     /// Rename a key or a prefix
     Rename(copy::CopyArgs),
     /// Restore or roll back a key or a prefix, from the history or the backups
@@ -40,6 +46,7 @@ impl KeysCommand {
             Self::Export(args) => args.run(),
             Self::History(args) => args.run(),
             Self::Import(args) => args.run(),
+            Self::List(args) => args.run(),
             Self::Rename(args) => args.run(KeySource::Rename),
             Self::Restore(args) => args.run(),
             Self::RevisionAt(args) => args.run(),

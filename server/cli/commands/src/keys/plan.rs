@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, PlanAction, PlanRequest, PlannedKey};
+use kvorum_admin_api::queries::BulkChangeQuery;
 use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, ErrorCode, endpoints, format};
 
 use crate::backup::POLL_INTERVAL;
@@ -54,10 +55,12 @@ impl PlanArgs {
         }
 
         if let Some(key) = plan.denied().next() {
-            bail!(
-                "nothing was written: you may not write {}\nLeave it out with --exclude.",
-                escaped(&key.bytes())
+            let key = escaped(&key.bytes());
+            ensure!(
+                self.dry_run,
+                "nothing was written: you may not write {key}\nLeave it out with --exclude."
             );
+            eprintln!("note: these credentials may not write {key}, so they could not apply this");
         }
         Ok(())
     }
@@ -164,8 +167,15 @@ pub(super) fn apply(
     while change.state == BulkChangeState::Running {
         show_progress(&mut progress, &change, total(plan));
         std::thread::sleep(POLL_INTERVAL);
-        let latest = client.get(endpoints::GetBulkChange)?;
-        let latest = latest.filter(|latest| latest.number == change.number);
+        // A member of 0.2.0 reports only the latest operation.
+        let own = |number| {
+            let found = client.call(endpoints::GetBulkChange, &BulkChangeQuery { number });
+            found.map(|found| found.filter(|found| found.number == change.number))
+        };
+        let latest = match own(None)? {
+            None => own(Some(change.number))?,
+            latest => latest,
+        };
         change = latest.context("the operation has ended; the audit log has its result")?;
     }
 

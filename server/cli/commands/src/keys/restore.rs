@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{KeyPlan, KeySource, PlanAction, PlanRequest, PlannedKey};
@@ -276,7 +276,13 @@ impl RestoreArgs {
             Err(error) => return Err(error.into()),
         };
 
-        let backups = client.get(endpoints::GetBackupOverview)?;
+        let backups = match client.get(endpoints::GetBackupOverview) {
+            Err(ClientError::Rejected {
+                code: ErrorCode::Forbidden,
+                ..
+            }) => bail!("{reason}\nReading the backups requires the root role."),
+            backups => backups?,
+        };
         ensure!(
             backups.setting(BACKUP_TARGET).is_some(),
             "{reason}\nOnly the history can be used, because there are no backups."

@@ -85,11 +85,6 @@ impl Progress {
         self.bar.wrap_write(output)
     }
 
-    /// Returns how much of the current step is done, in its unit.
-    pub(crate) fn done(&self) -> u64 {
-        self.bar.position()
-    }
-
     /// Returns `true` if the step has changed.
     fn switch(&mut self, step: &str, template: &'static str) -> bool {
         let is_current = |shown: &(String, &str)| shown.0 == step && shown.1 == template;

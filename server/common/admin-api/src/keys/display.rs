@@ -1,5 +1,6 @@
 //! Keys and values on one line, for the console and the terminal. Different bytes never look equal.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 /// What [`difference`] returns for equal values.
@@ -171,6 +172,57 @@ pub fn char_start(value: &[u8], position: usize) -> usize {
         .unwrap_or(position)
 }
 
+/// Escapes the invisible characters, except spaces, tabs and line feeds.
+#[must_use]
+pub fn escape_invisible(text: String) -> String {
+    let is_hidden = |c: char| is_invisible(c) || c.is_control() && !matches!(c, '\t' | '\n');
+    if !text.contains(is_hidden) {
+        return text;
+    }
+
+    let show = |c: char| {
+        if is_hidden(c) {
+            c.escape_default().to_string()
+        } else {
+            c.to_string()
+        }
+    };
+    text.chars().map(show).collect()
+}
+
+/// Escapes changed lines, and also shows the white space of those that could be mistaken for one of the `others`.
+#[must_use]
+pub fn escape_changed_lines(lines: &[String], others: &[String]) -> Vec<String> {
+    let shape = |line: &String| escape_invisible(line.split_ascii_whitespace().collect());
+    let shapes: BTreeSet<String> = others.iter().map(shape).collect();
+
+    let reveal = |line: &String| {
+        if shapes.contains(&shape(line)) {
+            escaped(line.as_bytes())
+        } else {
+            escape_invisible(line.clone())
+        }
+    };
+    lines.iter().map(reveal).collect()
+}
+
+/// Converts a text to lower case for a search. The few letters whose size in UTF-8 would change stay as they are, so a
+/// match has the same position in the original.
+#[must_use]
+pub fn fold_case(text: &str) -> String {
+    if text.is_ascii() {
+        return text.to_ascii_lowercase();
+    }
+
+    let fold = |letter: char| match letter.to_lowercase().next() {
+        // Greek has a second form of this letter for the end of a word.
+        Some('ς') => 'σ',
+        Some(lower) if lower.len_utf8() == letter.len_utf8() => lower,
+        _ => letter,
+    };
+    text.chars().map(fold).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -211,5 +263,14 @@ mod tests {
         ] {
             assert_eq!(difference(before.as_bytes(), after.as_bytes(), "→"), shown);
         }
+    }
+
+    #[test]
+    fn folding_the_case_keeps_positions() {
+        assert_eq!(
+            fold_case("/KÖLN/МОСКВА/ΟΔΌΣ"),
+            fold_case("/köln/москва/οδός")
+        );
+        assert_eq!(fold_case("İẞK").len(), "İẞK".len());
     }
 }

@@ -46,6 +46,10 @@ impl Administrator {
     }
 }
 
+/// User whose roles are enforced, as verified by the client listener; attached to its requests for keys to the admin API.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VerifiedUser(pub String);
+
 /// Client of a connection; attached to every request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ConnectionInfo {

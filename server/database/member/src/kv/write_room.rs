@@ -52,7 +52,9 @@ impl MemberHandle {
             _ => store.size().total(),
         };
         WriteRoom {
-            quota_bytes: (quota_bytes - used_bytes).max(0).unsigned_abs(),
+            quota_bytes: (quota_bytes - used_bytes.min(store.size().total()))
+                .max(0)
+                .unsigned_abs(),
             index_bytes: index_bytes_max.saturating_sub(store.index_bytes()),
         }
     }

@@ -4,6 +4,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_admin_api::KeyMask;
+use kvorum_admin_api::display::fold_case;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::mvcc::key_scan::{KeyScan, ScanStep};
 use kvorum_core::mvcc::listing_outline::{ListingOutline, OutlineScan};
@@ -24,7 +25,7 @@ const BYTES_BEFORE: usize = 30;
 /// Request for one page of search results.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySearchRequest {
-    /// Text to find. The case of ASCII letters is ignored.
+    /// Text to find. Case is ignored.
     pub text: Vec<u8>,
     /// Whether to search values as well.
     pub in_values: bool,
@@ -215,7 +216,7 @@ fn excerpt_start(value: &[u8], at: usize) -> usize {
             .count()
 }
 
-/// ASCII case-insensitive substring search.
+/// Case-insensitive substring search.
 struct TextFinder {
     finder: Finder<'static>,
     lowercase: Vec<u8>,
@@ -223,16 +224,24 @@ struct TextFinder {
 
 impl TextFinder {
     fn new(text: &[u8]) -> Self {
+        let mut lowercase = Vec::new();
+        fold_into(&mut lowercase, text);
         Self {
-            finder: Finder::new(&text.to_ascii_lowercase()).into_owned(),
-            lowercase: Vec::new(),
+            finder: Finder::new(&lowercase).into_owned(),
+            lowercase,
         }
     }
 
     fn find(&mut self, bytes: &[u8]) -> Option<usize> {
-        self.lowercase.clear();
-        self.lowercase.extend_from_slice(bytes);
-        self.lowercase.make_ascii_lowercase();
+        fold_into(&mut self.lowercase, bytes);
         self.finder.find(&self.lowercase)
+    }
+}
+
+fn fold_into(lowercase: &mut Vec<u8>, bytes: &[u8]) {
+    lowercase.clear();
+    for chunk in bytes.utf8_chunks() {
+        lowercase.extend_from_slice(fold_case(chunk.valid()).as_bytes());
+        lowercase.extend_from_slice(chunk.invalid());
     }
 }

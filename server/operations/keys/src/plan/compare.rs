@@ -3,6 +3,7 @@
 
 use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::plan::PlanAction;
+use kvorum_key_files::is_hidden;
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::checks::{Exclusions, MissingSlash};
@@ -52,6 +53,7 @@ pub(super) struct Comparison<'a> {
     overwrite: bool,
     /// The current keys, if those that the source lacks are deleted.
     prunable: Option<StoredKeys>,
+    keep_hidden: bool,
     is_source_read: bool,
     exclusions: Exclusions,
     missing_slash: Option<MissingSlash>,
@@ -61,6 +63,7 @@ pub(super) struct Comparison<'a> {
 pub(super) struct Options {
     pub(super) overwrite: bool,
     pub(super) prune: bool,
+    pub(super) keep_hidden: bool,
     pub(super) except: Vec<Vec<u8>>,
 }
 
@@ -97,6 +100,7 @@ impl<'a> Comparison<'a> {
             prunable: options
                 .prune
                 .then(|| StoredKeys::new(scope.clone(), revision)),
+            keep_hidden: options.keep_hidden,
             is_source_read: false,
             reader,
             source,
@@ -146,7 +150,8 @@ impl<'a> Comparison<'a> {
         while let Some(keys) = &mut self.prunable
             && let Some(key) = keys.next(&self.reader).await?
         {
-            if !self.source.contains(&self.reader, &key).await? {
+            let is_kept = self.keep_hidden && is_hidden(&key[self.scope.key.len()..]);
+            if !is_kept && !self.source.contains(&self.reader, &key).await? {
                 return Ok(Some(SourceKey::Unwanted(key)));
             }
         }

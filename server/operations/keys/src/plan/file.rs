@@ -3,6 +3,7 @@
 use std::collections::HashSet;
 
 use bytes::{Buf as _, Bytes, BytesMut};
+use kvorum_key_files::line::{FileLine, JsonLine, LINE_BYTES_MAX, ParsedLine, is_blank};
 use kvorum_member::MemoryReservation;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -14,10 +15,7 @@ use crate::bulk::BulkPermit;
 use crate::error::StoreError;
 use crate::store::blocking;
 use crate::text::quote;
-use crate::values::file_line::{FileLine, JsonLine, ParsedLine, is_blank};
 
-/// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
-const LINE_BYTES_MAX: usize = 4 << 20;
 /// Size limit of etcdctl's output, in bytes. It is one JSON object, which is kept in memory.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
 /// Number of leading bytes that tell etcdctl's output from an export.
@@ -124,8 +122,9 @@ impl<'a> KeyFile<'a> {
         };
         let invalid = |problem: String| Err(StoreError::Invalid(format!("{place}{problem}")));
 
-        let Some(ParsedLine { line, has_value }) =
-            parsed.filter(|parsed| !parsed.line.key.is_empty())
+        let Some(ParsedLine {
+            line, has_value, ..
+        }) = parsed.filter(|parsed| !parsed.line.key.is_empty())
         else {
             let expected =
                 r#" is not {"key": …, "value": …} with base64, or 'key': 'value' with quotes"#;

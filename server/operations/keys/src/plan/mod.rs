@@ -51,6 +51,8 @@ pub struct ImportRequest {
     pub expected_revision: Option<i64>,
     /// True to also delete the keys that the file lacks.
     pub prune: bool,
+    /// True to never delete the keys that [`kvorum_key_files::is_hidden`] selects below the prefix.
+    pub keep_hidden: bool,
     /// Keys and folders to leave out, as in [`PlanRequest::except`].
     pub except: Vec<Vec<u8>>,
     /// Keys that the user has deselected in the preview.
@@ -105,7 +107,7 @@ pub async fn apply(
     let selection = if *is_prefix { "prefix" } else { "key" };
     let detail = format!("{selection} {} from {origin}: started", quote(key));
 
-    let permit = BulkPermit::acquire(store, requester, kind, key, source_revision, 0)?;
+    let permit = BulkPermit::acquire(store, requester, kind, key, source_revision, 0).await?;
     let started = permit.status();
     let task = tokio::spawn(Admission::current().scope(async move {
         permit.record_start(detail).await;
@@ -152,16 +154,21 @@ async fn receive(
         key: prefix.clone(),
         is_prefix: true,
     };
-    let revision = comparison_revision(store, request.expected_revision).await?;
+    comparison_revision(store, request.expected_revision).await?;
     store.check_any_access(&reader.auth_info, access, &scope.interval())?;
 
     let size = upload.size.unwrap_or(0);
-    let permit = BulkPermit::acquire(store, requester, kind, &prefix, revision, size)?;
+    let permit = BulkPermit::acquire(store, requester, kind, &prefix, 0, size).await?;
+    // Read after the wait, so that a preview includes the operations before it.
+    let revision = comparison_revision(store, request.expected_revision).await?;
+    permit.update(|change| change.revision = revision);
+
     let memory = store.member.memory().client().reserve();
     let file = Box::new(KeyFile::new(upload, &permit, prefix, prune, memory));
     let options = Options {
         overwrite: true,
         prune,
+        keep_hidden: request.keep_hidden,
         except: request.except,
     };
     let mut comparison = Comparison::new(reader, Source::File(file), scope, revision, options)?;
@@ -265,6 +272,7 @@ async fn open(
     let options = Options {
         overwrite: request.overwrite,
         prune: request.prune,
+        keep_hidden: false,
         except: decode_all("except", &request.except)?,
     };
     Comparison::new(reader, source, scope, revision, options)

@@ -27,7 +27,7 @@ pub(super) async fn describe(
         limit: comparison.reader.store.txn_limit(),
         ..KeyPlan::default()
     };
-    let mut obstacles = 0;
+    let (mut obstacles, mut has_permitted) = (0, false);
     let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
     while let Some(compared) = comparison.next().await?
@@ -51,16 +51,18 @@ pub(super) async fn describe(
 
         let mut obstacle = None;
         if difference.action != PlanAction::Keep {
+            capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
             if difference.is_permitted(&comparison.reader) {
-                capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
-            } else if obstacles < OBSTACLES_MAX {
-                obstacle = Some(Obstacle::PermissionDenied);
+                has_permitted = true;
             } else {
-                // A client can leave out only the keys that are listed.
+                obstacles += 1;
+                obstacle = (obstacles <= OBSTACLES_MAX).then_some(Obstacle::PermissionDenied);
+            }
+            // A client can leave out only the keys that are listed. One that may write none of them is only looking.
+            if has_permitted && obstacles > OBSTACLES_MAX {
                 return Err(StoreError::Forbidden);
             }
         }
-        obstacles += usize::from(obstacle.is_some());
 
         if count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() {
             let is_detailed = plan.keys.len() < DETAILED_KEYS;

@@ -1,15 +1,34 @@
 //! The slot for a member's bulk operation, and the status of that operation.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
+use std::time::Duration;
 
 use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState};
 use parking_lot::Mutex;
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::StoreError;
 
-/// Slot for the latest bulk operation of this member.
+/// Longest wait for the operations ahead. It is shorter than a client's timeout for any request.
+const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
+const WAIT_INTERVAL: Duration = Duration::from_millis(10);
+/// Time for which an administrator waits before displacing another user's upload.
+const DISPLACE_AFTER: Duration = Duration::from_secs(2);
+/// The same for one that has begun to write, and would be left incomplete.
+const DISPLACE_WRITER_AFTER: Duration = Duration::from_secs(30);
+/// Number of operations whose results are kept, because the next may start before a client has polled for its own.
+const RECENT_MAX: usize = 32;
+
+/// The bulk operations of this member, which run one at a time.
 #[derive(Debug, Default)]
-pub(crate) struct BulkChanges(Mutex<Option<Arc<Mutex<Operation>>>>);
+pub(crate) struct BulkChanges {
+    /// Newest first. Only that one may be writing.
+    recent: Mutex<VecDeque<Arc<Mutex<Operation>>>>,
+    /// Fair locks, held by the next in line. Administrators have their own, so that no user can make them wait long.
+    user_line: tokio::sync::Mutex<()>,
+    root_line: tokio::sync::Mutex<()>,
+}
 
 #[derive(Debug)]
 pub(crate) struct Operation {
@@ -26,38 +45,70 @@ pub(crate) struct Operation {
 
 impl Operation {
     /// A client sets the pace of its upload, so it could otherwise keep an administrator from rolling back.
-    fn yields_to(&self, other: &Self) -> bool {
+    fn yields_to(&self, other: &Self, waited: Duration) -> bool {
         let is_upload = matches!(
             self.change.kind,
             BulkChangeKind::Compare | BulkChangeKind::Import
         );
-        other.is_by_root && !self.is_by_root && is_upload && !self.has_written
+        let grace = if self.has_written {
+            DISPLACE_WRITER_AFTER
+        } else {
+            DISPLACE_AFTER
+        };
+        other.is_by_root && !self.is_by_root && is_upload && waited >= grace
     }
 }
 
 impl BulkChanges {
-    pub(crate) fn latest(&self) -> Option<Arc<Mutex<Operation>>> {
-        self.0.lock().clone()
+    /// Returns the recent operation with this number, or the latest.
+    pub(crate) fn get(&self, number: Option<i64>) -> Option<Arc<Mutex<Operation>>> {
+        let recent = self.recent.lock();
+        recent
+            .iter()
+            .find(|operation| number.is_none_or(|number| operation.lock().change.number == number))
+            .cloned()
     }
 
-    /// Numbers an operation, and makes it the latest. Fails if another one is running and does not yield to it.
-    pub(crate) fn start(
+    /// Waits for an operation's turn, numbers it, and makes it the latest.
+    pub(crate) async fn start(
         &self,
-        mut operation: Operation,
+        operation: Operation,
     ) -> Result<Arc<Mutex<Operation>>, StoreError> {
-        let mut slot = self.0.lock();
+        let line = if operation.is_by_root {
+            &self.root_line
+        } else {
+            &self.user_line
+        };
+        let operation = Arc::new(Mutex::new(operation));
+        let turn = async {
+            let _first = line.lock().await;
+            let since = Instant::now();
+            while !self.try_start(&operation, since.elapsed()) {
+                sleep(WAIT_INTERVAL).await;
+            }
+        };
 
-        if let Some(mut previous) = slot.as_deref().map(Mutex::lock) {
-            if previous.change.state == BulkChangeState::Running && !previous.yields_to(&operation)
-            {
-                let message =
-                    "another bulk operation is in progress; wait for it to finish, or stop it";
-                return Err(StoreError::NotReady(message.to_owned()));
+        let message = "another bulk operation is in progress; wait for it to finish, or stop it";
+        timeout(WAIT_TIMEOUT, turn)
+            .await
+            .map_err(|_| StoreError::NotReady(message.to_owned()))?;
+        Ok(operation)
+    }
+
+    fn try_start(&self, operation: &Arc<Mutex<Operation>>, waited: Duration) -> bool {
+        let mut recent = self.recent.lock();
+        if let Some(previous) = recent.front() {
+            let (mut previous, mut next) = (previous.lock(), operation.lock());
+            let is_displaced = previous.yields_to(&next, waited);
+            if previous.change.state == BulkChangeState::Running && !is_displaced {
+                return false;
             }
             previous.is_stopping = true;
-            operation.change.number = previous.change.number + 1;
+            next.change.number = previous.change.number + 1;
         }
 
-        Ok(Arc::clone(slot.insert(Arc::new(Mutex::new(operation)))))
+        recent.push_front(Arc::clone(operation));
+        recent.truncate(RECENT_MAX);
+        true
     }
 }

@@ -3,7 +3,6 @@
 //! Start reading at [`views`].
 
 pub mod difference;
-pub mod file_line;
 pub mod masking;
 mod structured;
 pub mod views;

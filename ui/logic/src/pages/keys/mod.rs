@@ -9,6 +9,7 @@ pub mod plan;
 pub mod prefix_panel;
 pub mod rows;
 pub mod search;
+pub mod watchers;
 
 use kvorum_admin_api::KeyListing;
 

@@ -1,6 +1,7 @@
 //! Value previews and search matches in the table of keys.
 
 use kvorum_admin_api::KeySummary;
+use kvorum_admin_api::display::fold_case;
 
 use crate::text::bytes;
 
@@ -27,9 +28,9 @@ pub fn preview(row: &KeySummary) -> String {
     }
 }
 
-/// Splits a text so that every second part is a match. Like the server's search, it ignores the case of ASCII letters.
+/// Splits a text so that every second part is a match. Like the server's search, it ignores case.
 pub fn split_at_matches<'a>(text: &'a str, found: &str) -> Vec<&'a str> {
-    let (lowercase, found) = (text.to_ascii_lowercase(), found.to_ascii_lowercase());
+    let (lowercase, found) = (fold_case(text), fold_case(found));
     let matches = lowercase
         .match_indices(&found)
         .take_while(|_| !found.is_empty());

@@ -43,8 +43,8 @@ pub struct Row {
 
 /// Groups the watches that match `filter`. Rows with a problem come first, then the largest.
 pub fn rows(cluster: &ClusterWatches, grouping: Grouping, filter: &str) -> Vec<Row> {
-    let filter = filter.trim().to_ascii_lowercase();
-    let is_match = |text: &str| text.to_ascii_lowercase().contains(&filter);
+    let filter = filter.trim().to_lowercase();
+    let is_match = |text: &str| text.to_lowercase().contains(&filter);
 
     let mut groups: BTreeMap<String, Vec<&WatchLine>> = BTreeMap::new();
     for line in cluster

@@ -4,6 +4,7 @@ use kvorum_admin_api::changes::ChangeEntry;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, KeySource, PlanAction, PlanRequest};
 use kvorum_admin_api::queries::ImportQuery;
 use kvorum_admin_api::{BulkChange, ByteString, base64, endpoints, format};
+use kvorum_key_files::Import;
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::pages::keys::changes::parent;
 use kvorum_ui_logic::text::bytes;
@@ -70,7 +71,8 @@ pub(super) enum Job {
 #[derive(Clone, Debug)]
 pub(super) enum Prepared {
     Keys(PlanRequest),
-    File(ImportQuery),
+    /// With the warnings about the file.
+    File(ImportQuery, Vec<String>),
 }
 
 impl Job {
@@ -220,7 +222,9 @@ impl Job {
                     prune: option,
                     ..ImportQuery::default()
                 };
-                let compared = upload(&query, file).await?;
+                let import = read(file).await?;
+                let warnings = import.warnings();
+                let compared = upload(&query, import).await?;
                 let plan = match compared.plan {
                     Some(plan) => plan,
                     None if compared.error.is_empty() => {
@@ -228,7 +232,7 @@ impl Job {
                     }
                     None => return Err(ApiError::unprocessable(compared.error)),
                 };
-                return Ok((plan, Prepared::File(query)));
+                return Ok((plan, Prepared::File(query, warnings)));
             }
         };
         Ok((
@@ -247,7 +251,13 @@ impl Prepared {
         file: Option<File>,
     ) -> Result<BulkChange, ApiError> {
         match self {
-            Self::File(query) => upload(&query.applying(expected_revision, &exclude), file).await,
+            Self::File(query, _) => {
+                upload(
+                    &query.applying(expected_revision, &exclude),
+                    read(file).await?,
+                )
+                .await
+            }
             Self::Keys(plan) => {
                 let request = ApplyPlanRequest {
                     plan,
@@ -262,11 +272,20 @@ impl Prepared {
     }
 }
 
-async fn upload(query: &ImportQuery, file: Option<File>) -> Result<BulkChange, ApiError> {
+async fn read(file: Option<File>) -> Result<Import, ApiError> {
     let file = file.ok_or_else(|| ApiError::unprocessable("select the file again"))?;
-    api::upload(endpoints::ImportKeys, query, file)
-        .await?
-        .ok_or_else(lost)
+    Import::read(&api::read_file(&file).await?)
+        .map_err(|error| ApiError::unprocessable(error.to_string()))
+}
+
+async fn upload(query: &ImportQuery, import: Import) -> Result<BulkChange, ApiError> {
+    api::upload(
+        endpoints::ImportKeys,
+        query,
+        js_sys::Uint8Array::from(&import.upload[..]),
+    )
+    .await?
+    .ok_or_else(lost)
 }
 
 /// Returns the error for an operation that the member no longer reports.

@@ -134,7 +134,7 @@ impl PlanDialog {
         let (excluded, file) = (self.excluded.get_untracked(), self.file.get_value());
         self.progress.set(None);
 
-        let is_import = matches!(prepared, Prepared::File(_));
+        let is_import = matches!(prepared, Prepared::File(..));
         self.run(Phase::Writing(plan.select(&excluded).keys), async move {
             let started = prepared.apply(plan.expected_revision, excluded, file).await;
             let ended = async { self.follow(started?).await }.await;
@@ -152,10 +152,8 @@ impl PlanDialog {
             && self.progress.try_set(Some(change.clone())).is_none()
         {
             api::backups::next_poll().await;
-            let latest = requests::bulk_change().await?;
-            change = latest
-                .filter(|latest| latest.number == change.number)
-                .ok_or_else(job::lost)?;
+            let latest = requests::bulk_change(Some(change.number)).await?;
+            change = latest.ok_or_else(job::lost)?;
         }
         Ok(change)
     }
@@ -167,7 +165,7 @@ impl PlanDialog {
             .try_with_untracked(|phase| matches!(phase, Phase::Writing(_)))
             == Some(true)
         {
-            let latest = requests::bulk_change().await.ok().flatten();
+            let latest = requests::bulk_change(None).await.ok().flatten();
             let _ = self
                 .progress
                 .try_set(latest.filter(|latest| latest.state == BulkChangeState::Running));
@@ -206,8 +204,14 @@ impl PlanDialog {
             .as_ref()
             .map(|past| past.describe(time_zone::moment));
         let summary = describe(&plan, source.as_deref().unwrap_or(job.source_name()));
+        let file_warnings = self.phase.with_untracked(|phase| match phase {
+            Phase::Preview(_, Prepared::File(_, warnings)) => warnings.clone(),
+            _ => Vec::new(),
+        });
         let warnings = job
             .warnings(&plan)
+            .map(str::to_owned)
+            .chain(file_warnings)
             .map(|text| view! { <p class="callout">{text}</p> })
             .collect_view();
         let table = table::table(job, &plan, self.excluded);

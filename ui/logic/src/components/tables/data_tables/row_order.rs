@@ -28,10 +28,10 @@ impl Sort {
 
 /// Returns the IDs of the rows that contain every word of `filter`, in display order.
 pub fn visible_ids(rows: &[TableRow], filter: &str, sort: Option<Sort>) -> Vec<String> {
-    let filter = filter.to_ascii_lowercase();
+    let filter = filter.to_lowercase();
     let matches = |row: &&TableRow| {
         let cells: Vec<String> = row.cells.iter().map(searchable_text).collect();
-        let text = cells.join(" ").to_ascii_lowercase();
+        let text = cells.join(" ").to_lowercase();
         filter.split_whitespace().all(|word| text.contains(word))
     };
     let key = |row: &TableRow| sort_key(row.cells.get(sort?.column)?);
@@ -59,7 +59,7 @@ fn compare(a: &SortKey, b: &SortKey) -> Ordering {
 }
 
 fn sort_key(cell: &Cell) -> Option<SortKey> {
-    let text = text_and_note(cell).0.to_ascii_lowercase();
+    let text = text_and_note(cell).0.to_lowercase();
     match cell {
         Cell::Time(unix_ms) => Some((*unix_ms as f64, text)),
         Cell::Quantity(number, _) => Some((*number, text)),

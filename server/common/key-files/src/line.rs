@@ -1,14 +1,16 @@
-//! Lines of an export. Both formats have one key per line, so that files of any size can be streamed and diffed.
+//! The formats that a member reads. Both have one key per line, so that files of any size can be streamed.
 //!
-//! JSON Lines has keys and values in base64. The readable format is a subset of YAML: a mapping of quoted strings, with
-//! `!!binary` for anything that is not text.
+//! JSON Lines has keys and values in base64. The other format is the subset of YAML that 0.2.0 exports and uploads: a
+//! mapping of quoted strings, with `!!binary` for anything that is not text.
 
 use kvorum_admin_api::base64;
-use kvorum_admin_api::queries::FileFormat;
 use serde::Deserialize;
 
+/// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
+pub const LINE_BYTES_MAX: usize = 4 << 20;
+
 /// Key with its value.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileLine {
     pub key: Vec<u8>,
     pub value: Vec<u8>,
@@ -24,6 +26,11 @@ pub struct JsonLine {
     value: Option<String>,
     #[serde(default)]
     lease: i64,
+    /// Confirms that the key is not text.
+    #[serde(default)]
+    binary: bool,
+    /// Set by etcdctl.
+    mod_revision: Option<i64>,
 }
 
 impl JsonLine {
@@ -34,8 +41,16 @@ impl JsonLine {
             value: base64::decode(self.value.as_deref().unwrap_or_default())?,
             lease: self.lease,
         };
+        let is_padded = self.key.ends_with('=')
+            || self
+                .value
+                .as_ref()
+                .is_some_and(|value| value.ends_with('='));
+        let is_encoded =
+            is_text(&line.key) || is_padded || self.binary || self.mod_revision.is_some();
         Some(ParsedLine {
             line,
+            may_be_unencoded: !is_encoded,
             has_value: self.value.is_some(),
         })
     }
@@ -47,25 +62,25 @@ pub struct ParsedLine {
     pub line: FileLine,
     /// False if the value is empty only because the line has none.
     pub has_value: bool,
+    /// True if nothing shows that the line is base64 on purpose. A name such as `/app/log` is valid base64 too.
+    pub may_be_unencoded: bool,
 }
 
 impl FileLine {
-    /// Returns the line, without a line break.
-    pub fn write(&self, format: FileFormat) -> String {
-        let [key, value] = [&self.key, &self.value].map(|bytes| match format {
-            FileFormat::Jsonl => base64::encode(bytes),
-            FileFormat::Yaml => write_scalar(bytes),
-        });
-
-        match (format, self.lease) {
-            (FileFormat::Jsonl, 0) => format!(r#"{{"key":"{key}","value":"{value}"}}"#),
-            (FileFormat::Jsonl, lease) => {
-                format!(r#"{{"key":"{key}","value":"{value}","lease":{lease}}}"#)
-            }
-            (FileFormat::Yaml, 0) => format!("{key}: {value}"),
-            // An import skips keys with a lease.
-            (FileFormat::Yaml, _) => format!("# leased: {key}: {value}"),
-        }
+    /// Returns the key in JSON Lines, with its line break.
+    #[must_use]
+    pub fn to_json(&self) -> String {
+        let [key, value] = [&self.key, &self.value].map(|bytes| base64::encode(bytes));
+        let lease = match self.lease {
+            0 => String::new(),
+            lease => format!(r#","lease":{lease}"#),
+        };
+        let binary = if is_text(&self.key) {
+            ""
+        } else {
+            r#","binary":true"#
+        };
+        format!(r#"{{"key":"{key}","value":"{value}"{lease}{binary}}}"#) + "\n"
     }
 
     /// Parses a line in either format.
@@ -84,6 +99,7 @@ impl FileLine {
                 lease: 0,
             },
             has_value: true,
+            may_be_unencoded: false,
         })
     }
 }
@@ -93,14 +109,8 @@ pub fn is_blank(line: &[u8]) -> bool {
     matches!(line.trim_ascii(), [] | [b'#', ..])
 }
 
-fn write_scalar(bytes: &[u8]) -> String {
-    let is_binary = |character: char| character.is_control() && !"\n\r\t".contains(character);
-    match std::str::from_utf8(bytes) {
-        // Single quotes keep JSON values free of backslashes.
-        Ok(text) if !text.contains(char::is_control) => format!("'{}'", text.replace('\'', "''")),
-        Ok(text) if !text.contains(is_binary) => serde_json::Value::from(text).to_string(),
-        _ => format!("!!binary '{}'", base64::encode(bytes)),
-    }
+fn is_text(key: &[u8]) -> bool {
+    str::from_utf8(key).is_ok_and(|text| !text.contains(char::is_control))
 }
 
 /// Returns the scalar at the start of `text`, and the rest.
@@ -128,44 +138,5 @@ fn parse_quoted(text: &str) -> Option<(String, &str)> {
         };
         string.push('\'');
         rest = after_escape;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn any_bytes_survive_both_formats() {
-        let samples: [&[u8]; 8] = [
-            b"",
-            b"'",
-            b"a'': 'b' # c",
-            b"{\"a\": 1}",
-            b" a\r\n\"b\\",
-            b"\0",
-            b"\xff",
-            b"!!binary 'YQ=='",
-        ];
-        for format in [FileFormat::Jsonl, FileFormat::Yaml] {
-            for sample in samples {
-                let line = FileLine {
-                    key: sample.into(),
-                    value: sample.into(),
-                    lease: 0,
-                };
-                let text = line.write(format);
-                assert!(!text.contains('\n'), "{text}");
-                let parsed = FileLine::parse(text.as_bytes());
-                assert_eq!(parsed.map(|parsed| parsed.line), Some(line), "{text}");
-            }
-        }
-    }
-
-    #[test]
-    fn other_yaml_is_rejected_rather_than_guessed() {
-        for line in ["a: b", "'a': 1", "'a': |", "'a': 'b", "'a': 'b' c", "'a':"] {
-            assert_eq!(FileLine::parse(line.as_bytes()), None, "{line}");
-        }
     }
 }

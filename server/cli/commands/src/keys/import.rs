@@ -1,4 +1,4 @@
-//! `kvorum keys export` and `kvorum keys import`.
+//! `kvorum keys import`.
 
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Read as _};
@@ -9,71 +9,24 @@ use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
 use kvorum_admin_api::display::escaped;
-use kvorum_admin_api::queries::{ExportQuery, FileFormat, ImportQuery};
+use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
+use kvorum_key_files::Import;
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
-use super::plan::{PlanArgs, check_ended, check_skipped, show_progress};
+use super::plan::{PlanArgs, check_ended, check_skipped, explain_version, show_progress};
+use super::{directory, unified_diff};
 use crate::backup::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
+use crate::output::escape::escape_for_terminal;
 use crate::output::progress::Progress;
-
-/// End of an export that has failed. It is no valid line, so an import rejects the file.
-const INCOMPLETE_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
-
-#[derive(Debug, Args)]
-pub(crate) struct ExportArgs {
-    /// Prefix of the keys [default: all keys]
-    prefix: Option<String>,
-    /// Revision to read [default: the latest]
-    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
-    revision: Option<i64>,
-    /// Print JSON Lines with base64, instead of YAML
-    #[arg(long)]
-    json: bool,
-    #[command(flatten)]
-    cluster: EndpointArgs,
-}
-
-impl ExportArgs {
-    pub(crate) fn run(self) -> Result<String> {
-        let query = ExportQuery {
-            prefix: self.prefix,
-            prefix64: None,
-            revision: self.revision,
-            format: Some(if self.json {
-                FileFormat::Jsonl
-            } else {
-                FileFormat::Yaml
-            }),
-        };
-        let client = self.cluster.client()?;
-
-        // On a terminal, the keys themselves show the progress.
-        if io::stdout().is_terminal() {
-            client.download(endpoints::ExportKeys, &query, &mut io::stdout())?;
-            return Ok(String::new());
-        }
-
-        let mut progress = Progress::new();
-        let mut output = progress.writer("exporting keys", None, io::stdout());
-        let result = client.download(endpoints::ExportKeys, &query, &mut output);
-        if result.is_err() && progress.done() > 0 {
-            // A file that ends after a line looks complete, and an import with --prune would delete the keys that it lacks.
-            crate::print(INCOMPLETE_EXPORT);
-        }
-
-        result?;
-        Ok(String::new())
-    }
-}
 
 #[derive(Debug, Args)]
 pub(crate) struct ImportArgs {
-    /// File from `kvorum keys export` or `etcdctl get -w json`; - for standard input
+    /// Directory with one file per key, a flat map in YAML or JSON, or the output of `etcdctl get -w json`; - for standard input
     file: PathBuf,
-    /// Prefix that all keys of the file must have
+    /// Folder of keys that a directory stands for, or prefix that all keys of a file must have
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
     /// Allow the import to change the values of existing keys
@@ -90,9 +43,10 @@ pub(crate) struct ImportArgs {
 
 impl ImportArgs {
     pub(crate) fn run(self) -> Result<String> {
-        let file = self
+        let mut import = self
             .read()
-            .with_context(|| format!("failed to read {}", self.file.display()))?;
+            .with_context(|| format!("nothing was imported from {}", self.file.display()))?;
+        let file = Bytes::from(std::mem::take(&mut import.upload));
         let client = self.cluster.client()?;
         let query = ImportQuery {
             prefix64: self
@@ -100,6 +54,7 @@ impl ImportArgs {
                 .as_ref()
                 .map(|prefix| base64::encode_url(prefix.as_bytes())),
             prune: self.prune,
+            keep_hidden: self.prune && self.is_directory(),
             except64: ImportQuery::list(&self.plan.excluded()),
             ..ImportQuery::default()
         };
@@ -111,7 +66,13 @@ impl ImportArgs {
 
         let is_previewed = self.prune || !self.plan.is_plain_script();
         if let Some(plan) = compared.plan.as_ref().filter(|_| is_previewed) {
+            if self.plan.dry_run && !self.plan.json.is_set {
+                unified_diff::print(&client, plan, &import.entries)?;
+            }
             self.plan.preview(plan)?;
+        }
+        for warning in import.warnings() {
+            eprintln!("warning: {}", escape_for_terminal(&warning));
         }
         let (total, overwritten) = (compared.written(), compared.replaced);
         if self.plan.dry_run {
@@ -144,14 +105,32 @@ impl ImportArgs {
         })
     }
 
-    fn read(&self) -> Result<Bytes> {
+    fn is_directory(&self) -> bool {
+        self.file.as_os_str() != "-" && self.file.is_dir()
+    }
+
+    fn read(&self) -> Result<Import> {
+        if self.is_directory() {
+            let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
+            ensure!(
+                prefix.ends_with(b"/"),
+                "a directory needs a folder with its final slash, such as --prefix /shop/"
+            );
+            let files = directory::read(&self.file, prefix)?;
+            ensure!(
+                !self.prune || !files.is_empty(),
+                "it has no files, so --prune would delete all keys of the folder"
+            );
+            return Ok(Import::new(files));
+        }
+
         let mut input = Vec::new();
         if self.file.as_os_str() == "-" {
             io::stdin().read_to_end(&mut input)?;
         } else {
             safe_path::open(&self.file, OFlags::RDONLY)?.read_to_end(&mut input)?;
         }
-        Ok(input.into())
+        Ok(Import::read(&input)?)
     }
 }
 
@@ -187,7 +166,10 @@ fn send_with_progress(
         let mut progress = Progress::new();
         while io::stderr().is_terminal() && !upload.is_finished() {
             // If the member cannot be reached, the upload reports that.
-            let latest = client.get(endpoints::GetBulkChange).ok().flatten();
+            let latest = client
+                .call(endpoints::GetBulkChange, &BulkChangeQuery::default())
+                .ok()
+                .flatten();
             if let Some(change) = latest.filter(|change| change.state == BulkChangeState::Running) {
                 show_progress(&mut progress, &change, total);
             }
@@ -198,7 +180,9 @@ fn send_with_progress(
 }
 
 fn send(client: &AdminClient, query: &ImportQuery, file: &Bytes) -> Result<BulkChange> {
-    let change = client.upload(endpoints::ImportKeys, query, file)?;
+    let change = client.upload(endpoints::ImportKeys, query, file);
+    let has_new_option = query.keep_hidden || query.except64.is_some();
+    let change = change.map_err(|error| explain_version(error, has_new_option))?;
     let change = change.context("the member reports no import")?;
     check_ended(&change)?;
     Ok(change)

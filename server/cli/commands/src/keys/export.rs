@@ -1,0 +1,125 @@
+//! `kvorum keys export`. The member sends JSON Lines, which this converts while it arrives.
+
+use std::io::{self, IsTerminal as _, Write};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, Result, ensure};
+use clap::Args;
+use kvorum_admin_api::queries::ExportQuery;
+use kvorum_admin_api::{endpoints, format};
+use kvorum_key_files::line::FileLine;
+use kvorum_key_files::{FAILED_EXPORT, yaml};
+
+use super::directory::NewDirectory;
+use crate::client::EndpointArgs;
+use crate::output::progress::Progress;
+
+#[derive(Debug, Args)]
+pub(crate) struct ExportArgs {
+    /// Prefix of the keys [default: all keys]
+    prefix: Option<String>,
+    /// Revision to read [default: the latest]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(0..))]
+    revision: Option<i64>,
+    /// Print JSON Lines with base64, instead of YAML
+    #[arg(long)]
+    json: bool,
+    /// Create this directory, with one file for each key of the folder PREFIX
+    #[arg(long, value_name = "DIR", conflicts_with = "json")]
+    out_dir: Option<PathBuf>,
+    #[command(flatten)]
+    cluster: EndpointArgs,
+}
+
+impl ExportArgs {
+    pub(crate) fn run(self) -> Result<String> {
+        match &self.out_dir {
+            Some(dir) => self.write_directory(dir).context("nothing was exported"),
+            None => self.print().map(|()| String::new()),
+        }
+    }
+
+    fn write_directory(&self, dir: &Path) -> Result<String> {
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        ensure!(
+            prefix.ends_with('/'),
+            "a directory needs a folder with its final slash, such as /shop/"
+        );
+
+        let mut directory = NewDirectory::create(dir, prefix.as_bytes())?;
+        self.download(|line| directory.add(&line))?;
+        let files = format::plural(directory.finish()?, "key", "keys");
+        Ok(format!("Exported {files} to {}\n", dir.display()))
+    }
+
+    fn print(&self) -> Result<()> {
+        let (start, end) = if self.json {
+            ("", "")
+        } else {
+            (yaml::START, yaml::END)
+        };
+        let mut start = Some(start);
+
+        let result = self.download(|line| {
+            let entry = if self.json {
+                line.to_json()
+            } else {
+                yaml::entry(&line, true)
+            };
+            write!(io::stdout(), "{}{entry}", start.take().unwrap_or_default())
+        });
+
+        if start.is_none() {
+            // A file that ends after a key looks complete, and an import with --prune would delete the keys that it lacks.
+            let end = if result.is_ok() { end } else { FAILED_EXPORT };
+            return result.and(io::stdout().write_all(end.as_bytes()).map_err(Into::into));
+        }
+        result
+    }
+
+    fn download(&self, accept: impl FnMut(FileLine) -> io::Result<()> + Send) -> Result<()> {
+        let query = ExportQuery {
+            prefix: self.prefix.clone(),
+            revision: self.revision,
+            ..ExportQuery::default()
+        };
+        let client = self.cluster.client()?;
+        let mut lines = Lines {
+            partial: Vec::new(),
+            accept,
+        };
+
+        // On a terminal, the keys themselves show the progress.
+        if self.out_dir.is_none() && io::stdout().is_terminal() {
+            return Ok(client.download(endpoints::ExportKeys, &query, &mut lines)?);
+        }
+        let mut progress = Progress::new();
+        let mut output = progress.writer("exporting keys", None, lines);
+        Ok(client.download(endpoints::ExportKeys, &query, &mut output)?)
+    }
+}
+
+/// Passes each line that is written to `accept`.
+struct Lines<F> {
+    partial: Vec<u8>,
+    accept: F,
+}
+
+impl<F: FnMut(FileLine) -> io::Result<()>> Write for Lines<F> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        for part in bytes.split_inclusive(|byte| *byte == b'\n') {
+            self.partial.extend_from_slice(part);
+            if part.ends_with(b"\n") {
+                let parsed = FileLine::parse(&std::mem::take(&mut self.partial));
+                let parsed = parsed
+                    .ok_or_else(|| io::Error::other("the member has sent an invalid line"))?;
+                (self.accept)(parsed.line)?;
+            }
+        }
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}

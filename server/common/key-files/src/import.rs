@@ -1,0 +1,164 @@
+//! Prepares a file for its upload.
+
+use std::collections::BTreeMap;
+
+use kvorum_admin_api::display::escaped;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
+
+use crate::line::{FileLine, JsonLine, ParsedLine, is_blank};
+use crate::syntax::Syntax;
+use crate::{FileError, map, yaml};
+
+/// What a command appends to an export that has failed. It is valid YAML, so it also survives other tools.
+pub const FAILED_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
+
+const INCOMPLETE: &str = "the export failed or was cut off; export the keys again";
+const UNENCODED: &str = r#""key" and "value" must be base64. Write text as a map, such as {"/app/log": "info"}; for a binary key, add "binary": true"#;
+
+/// The keys of an import.
+#[derive(Debug)]
+pub struct Import {
+    /// The keys in the order of the source.
+    pub entries: Vec<FileLine>,
+    /// The same in a format that a member reads.
+    pub upload: Vec<u8>,
+    doubt: Option<FileError>,
+}
+
+/// Output of `etcdctl get -w json`.
+#[derive(Deserialize)]
+struct RangeResponse {
+    header: Option<BTreeMap<String, IgnoredAny>>,
+    kvs: Option<Vec<JsonLine>>,
+}
+
+impl Import {
+    /// Creates the import of these keys.
+    #[must_use]
+    pub fn new(entries: Vec<FileLine>) -> Self {
+        Self {
+            upload: String::from_iter(entries.iter().map(FileLine::to_json)).into_bytes(),
+            entries,
+            doubt: None,
+        }
+    }
+
+    /// Reads a flat map in YAML or JSON, JSON Lines, or the output of `etcdctl get -w json`.
+    ///
+    /// # Errors
+    /// Returns the first problem. The member checks more, such as the prefix and the size of each key.
+    pub fn read(file: &[u8]) -> Result<Self, FileError> {
+        let text = crate::text(file)?;
+        check_complete(text)?;
+
+        if let Ok(RangeResponse { header, kvs }) = serde_json::from_str(text)
+            && (header.is_some() || kvs.is_some())
+        {
+            let pairs = kvs.into_iter().flatten().filter_map(JsonLine::decode);
+            return Ok(Self::unconverted(text, pairs));
+        }
+
+        let lines = (1..)
+            .zip(text.lines())
+            .filter(|(_, line)| !is_blank(line.as_bytes()));
+        let is_json_lines = lines.clone().next().is_some_and(|(_, first)| {
+            first.trim_start().starts_with('{') && serde_json::from_str::<JsonLine>(first).is_ok()
+        });
+        let parsed = lines
+            .map(|(number, line)| Ok((number, FileLine::parse(line.as_bytes()).ok_or(number)?)));
+        match parsed.collect() {
+            Ok(lines) => Self::from_lines(text, lines),
+            Err(number) if is_json_lines => Err(FileError::new(number, UNENCODED)),
+            Err(_) => Self::from_map(text),
+        }
+    }
+
+    /// Returns what the user should see before the import: lines that may be misread, and files that do not parse.
+    #[must_use]
+    pub fn warnings(&self) -> Vec<String> {
+        let invalid = self.entries.iter().filter_map(|entry| {
+            let syntax = Syntax::of_name(&entry.key)?;
+            let error = syntax.check(&entry.value).err()?;
+            Some(format!(
+                "{} is not valid {}: {error}",
+                escaped(&entry.key),
+                syntax.name()
+            ))
+        });
+        self.doubt
+            .iter()
+            .map(FileError::to_string)
+            .chain(invalid)
+            .collect()
+    }
+
+    fn unconverted(text: &str, lines: impl Iterator<Item = ParsedLine>) -> Self {
+        Self {
+            entries: lines.map(|parsed| parsed.line).collect(),
+            upload: text.into(),
+            doubt: None,
+        }
+    }
+
+    fn from_lines(text: &str, lines: Vec<(usize, ParsedLine)>) -> Result<Self, FileError> {
+        let doubtful = lines.iter().find(|(_, line)| line.may_be_unencoded);
+        match doubtful.map(|(number, _)| FileError::new(*number, UNENCODED)) {
+            // 0.2.0 does not mark binary keys, so other lines in base64 make it only a warning.
+            Some(error) if lines.iter().all(|(_, line)| line.may_be_unencoded) => Err(error),
+            doubt => Ok(Self {
+                doubt,
+                ..Self::unconverted(text, lines.into_iter().map(|(_, line)| line))
+            }),
+        }
+    }
+
+    fn from_map(text: &str) -> Result<Self, FileError> {
+        let mut import = Self::new(Vec::new());
+        let mut first_lines = BTreeMap::new();
+        let mut next_line = 1;
+
+        let mut scalars = map::read(text)?.into_iter();
+        while let Some(((line, key), (_, value))) = scalars.next().zip(scalars.next()) {
+            if key.is_empty() {
+                return Err(FileError::new(line, "a key is empty"));
+            }
+            if [&key[..], b": ", &value].concat() == FAILED_EXPORT.trim().as_bytes() {
+                return Err(FileError::new(line, INCOMPLETE));
+            }
+            if let Some(first) = first_lines.insert(key.clone(), line) {
+                let problem = format!(
+                    "{} is repeated from line {first}; remove one",
+                    escaped(&key)
+                );
+                return Err(FileError::new(line, problem));
+            }
+
+            // With these blank lines, the member's errors name the lines of the user's file.
+            import.upload.extend((next_line..line).map(|_| b'\n'));
+            next_line = next_line.max(line) + 1;
+            let entry = FileLine {
+                key,
+                value,
+                lease: 0,
+            };
+            import.upload.extend(entry.to_json().bytes());
+            import.entries.push(entry);
+        }
+        Ok(import)
+    }
+}
+
+fn check_complete(text: &str) -> Result<(), FileError> {
+    let position = |marker: &str| text.lines().position(|line| line == marker.trim());
+    if let Some(index) = position(FAILED_EXPORT) {
+        return Err(FileError::new(index + 1, INCOMPLETE));
+    }
+
+    if position(yaml::START) == Some(0) && position(yaml::END).is_none() {
+        let problem =
+            format!("{INCOMPLETE}. If you removed its end on purpose, remove its first line too");
+        return Err(FileError::new(text.lines().count(), problem));
+    }
+    Ok(())
+}

@@ -1,0 +1,62 @@
+//! Keys as files, for the server, the commands and the console. Nothing here does I/O.
+//!
+//! A member reads an import as a stream of [lines](line), so that its memory does not depend on the file. YAML cannot be
+//! read that way, so a client converts it first, with [`Import`]. [`yaml`] writes it, and [`syntax`] checks values that are
+//! files themselves.
+
+mod import;
+pub mod line;
+mod map;
+pub mod syntax;
+#[cfg(test)]
+mod tests;
+pub mod yaml;
+
+pub use import::{FAILED_EXPORT, Import};
+
+/// What is wrong with a file, and where.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}: {problem}")]
+pub struct FileError {
+    /// Number of the line, starting at 1.
+    pub line: usize,
+    /// What is wrong there.
+    pub problem: String,
+}
+
+impl FileError {
+    fn new(line: usize, problem: impl Into<String>) -> Self {
+        Self {
+            line,
+            problem: problem.into(),
+        }
+    }
+}
+
+impl From<saphyr_parser::ScanError> for FileError {
+    fn from(error: saphyr_parser::ScanError) -> Self {
+        Self::new(error.marker().line(), error.info())
+    }
+}
+
+/// Returns `true` if a part of this relative path starts with a dot. Such entries, like `.git`, belong to the directory
+/// and not to the folder of keys, in both directions.
+#[must_use]
+pub fn is_hidden(path: &[u8]) -> bool {
+    path.split(|byte| *byte == b'/')
+        .any(|name| name.starts_with(b"."))
+}
+
+/// Returns a file as text, without a byte order mark.
+fn text(file: &[u8]) -> Result<&str, FileError> {
+    let valid = file.utf8_chunks().next().map_or("", |chunk| chunk.valid());
+    // The YAML parser would take a zero byte for the end.
+    let valid = valid.split('\0').next().unwrap_or_default();
+    if valid.len() < file.len() {
+        return Err(FileError::new(
+            valid.split('\n').count(),
+            "this is not text in UTF-8",
+        ));
+    }
+    Ok(valid.strip_prefix('\u{feff}').unwrap_or(valid))
+}

@@ -1,0 +1,72 @@
+//! Checks values that are JSON or YAML files.
+
+use saphyr_parser::{Event, Parser};
+use serde::de::IgnoredAny;
+
+use crate::FileError;
+
+/// The language that a value is expected to be in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Syntax {
+    /// One JSON value.
+    Json,
+    /// Any number of YAML documents.
+    Yaml,
+}
+
+impl Syntax {
+    /// Returns the syntax that the extension of a key stands for.
+    #[must_use]
+    pub fn of_name(key: &[u8]) -> Option<Self> {
+        let dot = key.iter().rposition(|byte| *byte == b'.')?;
+        match &key[dot..].to_ascii_lowercase()[..] {
+            b".json" => Some(Self::Json),
+            b".yaml" | b".yml" => Some(Self::Yaml),
+            _ => None,
+        }
+    }
+
+    /// Returns the syntax in which a value is a map or a list. Almost any text is a valid YAML scalar.
+    #[must_use]
+    pub fn of_value(value: &[u8]) -> Option<Self> {
+        let text = crate::text(value).ok()?;
+        if text.trim_start().starts_with(['{', '[']) && Self::Json.check(value).is_ok() {
+            return Some(Self::Json);
+        }
+        (has_yaml_collection(text) == Ok(true)).then_some(Self::Yaml)
+    }
+
+    /// Returns the name that is displayed.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Json => "JSON",
+            Self::Yaml => "YAML",
+        }
+    }
+
+    /// Parses a value, without expanding aliases.
+    ///
+    /// # Errors
+    /// Returns the place at which the parser gave up, which may be after the mistake.
+    pub fn check(self, value: &[u8]) -> Result<(), FileError> {
+        let text = crate::text(value)?;
+        match self {
+            Self::Yaml => has_yaml_collection(text).map(drop),
+            Self::Json => serde_json::from_str::<IgnoredAny>(text)
+                .map(drop)
+                .map_err(|error| {
+                    let position = format!(" at line {} column {}", error.line(), error.column());
+                    FileError::new(error.line(), error.to_string().trim_end_matches(&position))
+                }),
+        }
+    }
+}
+
+fn has_yaml_collection(text: &str) -> Result<bool, FileError> {
+    let mut has_collection = false;
+    for event in Parser::new_from_str(text) {
+        has_collection |= matches!(event?.0, Event::MappingStart(..) | Event::SequenceStart(..));
+    }
+    Ok(has_collection)
+}

@@ -1,0 +1,247 @@
+//! Directories and YAML files as the source of keys, and pipelines that deploy them.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs;
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::symlink;
+use std::path::Path;
+use std::process::Command;
+
+use kvorum_test_support::{hostile_text, scaled, seeded_rng};
+use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::skip::{NOT_INSTALLED, skip};
+use kvorum_tests::tls::Files;
+
+use super::doubts::{names, run};
+
+fn write(dir: &TestDir, name: impl AsRef<Path>, value: impl AsRef<[u8]>) {
+    let path = dir.path().join(name);
+    fs::create_dir_all(path.parent().expect("a parent")).expect("creates");
+    fs::write(path, value).expect("writes");
+}
+
+/// Imports a directory of hostile names and values as `/f/`, and returns its files.
+fn import_hostile_files(member: &Member) -> BTreeMap<Vec<u8>, Vec<u8>> {
+    let mut random = seeded_rng();
+    let mut files = BTreeMap::new();
+    for number in 0..scaled(400) {
+        let mut name = hostile_text(&mut random);
+        name.retain(|byte| *byte != 0);
+        name.truncate(200);
+        files.insert(
+            [format!("{}/f", number % 7).as_bytes(), &name].concat(),
+            hostile_text(&mut random),
+        );
+    }
+
+    for (name, value) in &files {
+        write(
+            member.dir(),
+            Path::new("in").join(OsStr::from_bytes(name)),
+            value,
+        );
+    }
+    run(member, "keys import in --prefix /f/").expect("imports");
+    files
+}
+
+#[track_caller]
+fn assert_unchanged_by(member: &Member, source: &str) {
+    let result = run(
+        member,
+        &format!("keys import {source} --prefix /f/ --prune --dry-run"),
+    )
+    .expect(source);
+    assert!(result.starts_with("0 keys to write"), "{source}: {result}");
+}
+
+#[test]
+fn hostile_files_survive_each_kind_of_export() {
+    let dir = TestDir::new("keys-round-trip");
+    let member = Member::plain(&dir).started();
+    let files = import_hostile_files(&member);
+
+    run(&member, "keys export /f/ --out-dir out").expect("exports");
+    write(&dir, "yaml", member.run_ok(&["keys", "export"]));
+    write(&dir, "lines", member.run_ok(&["keys", "export", "--json"]));
+    write(
+        &dir,
+        "etcdctl",
+        member.run_ok(&["get", "--prefix", "/", "-w", "json"]),
+    );
+
+    for (name, value) in files {
+        let path = dir.path().join("out").join(OsStr::from_bytes(&name));
+        assert_eq!(fs::read(path).expect("exported"), value);
+    }
+    for source in ["out", "yaml", "lines", "etcdctl"] {
+        assert_unchanged_by(&member, source);
+    }
+}
+
+const REWRITE_WITH_PYYAML: &str = r#"
+import os, yaml
+keys = yaml.safe_load(open("yaml", "rb"))
+raw = lambda text: text if isinstance(text, bytes) else text.encode()
+for key, value in keys.items():
+    assert raw(value) == open(b"in/" + raw(key)[3:], "rb").read(), key
+for name, style in [("plain", None), ("quoted", '"'), ("literal", "|")]:
+    yaml.safe_dump(keys, open(name, "w"), default_style=style, sort_keys=False, width=20)
+"#;
+
+#[test]
+fn pyyaml_reads_our_export_and_we_read_its_files() {
+    // Debian's module is not visible to another Python in `PATH`.
+    let has_yaml = |python: &&str| {
+        Command::new(python)
+            .args(["-c", "import yaml"])
+            .output()
+            .is_ok_and(|probe| probe.status.success())
+    };
+    let Some(python) = ["python3", "/usr/bin/python3"].into_iter().find(has_yaml) else {
+        return skip("PyYAML", NOT_INSTALLED);
+    };
+    let dir = TestDir::new("keys-pyyaml");
+    let member = Member::plain(&dir).started();
+    import_hostile_files(&member);
+    write(&dir, "yaml", member.run_ok(&["keys", "export"]));
+
+    let rewritten = output(
+        Command::new(python)
+            .args(["-c", REWRITE_WITH_PYYAML])
+            .current_dir(dir.path()),
+    );
+
+    succeeded(&rewritten).expect("PyYAML reads the same values");
+    for source in ["plain", "quoted", "literal"] {
+        assert_unchanged_by(&member, source);
+    }
+}
+
+#[test]
+fn directory_leaves_hidden_keys_alone_and_rejects_what_is_not_a_file() {
+    let dir = TestDir::new("keys-directory");
+    let member = Member::plain(&dir).started();
+    let rejection = |line: &str| run(&member, line).expect_err(line);
+    for key in ["/f/old", "/f/.lock", "/f/../escape"] {
+        member.run_ok(&["put", key, "1"]);
+    }
+    let deploy = "keys import in --prefix /f/ --prune --yes";
+
+    write(&dir, "in/.git/HEAD", "main");
+    assert!(rejection(deploy).contains("no files"));
+    write(&dir, "in/new", "1");
+    assert!(rejection("keys import in --prefix /f").contains("final slash"));
+    run(&member, deploy).expect("imports");
+    assert_eq!(names(&member), "/f/../escape /f/.lock /f/new");
+    symlink("new", dir.path().join("in/link")).expect("links");
+    assert!(rejection(deploy).contains("is a link"));
+
+    run(&member, "keys export /f/ --out-dir out").expect("exports");
+    assert!(!dir.path().join("escape").exists());
+    assert!(rejection("keys export /f/ --out-dir out").contains("already exists"));
+    let entries = || fs::read_dir(dir.path()).expect("lists").count();
+    let before = entries();
+    for key in ["/f/new/below", "/f//absolute", "/f/folder/"] {
+        member.run_ok(&["put", key, "1"]);
+        assert!(rejection("keys export /f/ --out-dir failed").contains("cannot be a file"));
+        member.run_ok(&["del", key]);
+    }
+    assert_eq!(entries(), before);
+}
+
+#[test]
+fn pipeline_deploys_with_the_certificate_of_an_application() {
+    let dir = TestDir::new("keys-pipeline");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    let deploy = member.issue(
+        &dir.path().join("deploy"),
+        "deploy",
+        &["--prefix", "/shop/"],
+    );
+    let review = member.issue(
+        &dir.path().join("review"),
+        "review",
+        &["--read-only", "--prefix", "/shop/"],
+    );
+    let remote = |files: &Files, line: &str| {
+        let mut command = Command::new(kvorum_bin());
+        command
+            .args(line.split(' '))
+            .args(["--endpoints", &member.url()])
+            .current_dir(dir.path());
+        let result = output(command.args(files.flags()));
+        (result.status.success(), text(&result))
+    };
+    member.run_ok(&["put", "/shop/app.yaml", "a: 1\nb: 2\n"]);
+    member.run_ok(&["put", "/bank/pin", "1234"]);
+    write(&dir, "config/app.yaml", "a: 1\nb: [2\n");
+    let import = "keys import config --prefix /shop/ --prune";
+
+    let (is_ok, preview) = remote(&review, &format!("{import} --dry-run"));
+    for part in [
+        "@@ -1,2 +1,2 @@\n a: 1\n-b: 2\n+b: [2\n",
+        "may not write",
+        "is not valid YAML",
+    ] {
+        assert!(is_ok && preview.contains(part), "{preview}");
+    }
+    assert!(!remote(&review, &format!("{import} --yes")).0);
+
+    for line in [
+        &format!("{import} --yes"),
+        "keys list /shop/",
+        "keys changes /shop/",
+        "keys history /shop/app.yaml",
+        "keys restore --prefix /shop/ --revision 2 --prune --yes",
+    ] {
+        let (is_ok, result) = remote(&deploy, line);
+        assert!(is_ok, "{line}: {result}");
+    }
+    for line in [
+        "keys export /",
+        "keys list /bank/",
+        "keys import config --prefix /bank/",
+        "keys copy /bank/pin /shop/pin --yes",
+        "status",
+    ] {
+        let (is_ok, result) = remote(&deploy, line);
+        assert!(
+            !is_ok && result.contains("permission denied"),
+            "{line}: {result}"
+        );
+    }
+}
+
+#[test]
+fn concurrent_imports_each_get_their_result() {
+    let dir = TestDir::new("keys-concurrent");
+    let member = Member::plain(&dir).started();
+    let imports = Vec::from_iter((1..=12).map(|keys| {
+        (0..keys).for_each(|key| write(&dir, format!("{keys}/{key}"), "v"));
+        let mut import = member.cli(&[
+            "keys",
+            "import",
+            &keys.to_string(),
+            "--prefix",
+            &format!("/{keys}/"),
+        ]);
+        import.current_dir(dir.path());
+        (
+            keys,
+            std::thread::spawn(move || succeeded(&output(&mut import))),
+        )
+    }));
+
+    for (keys, import) in imports {
+        let result = import.join().expect("runs").expect("imports");
+        assert!(
+            result.starts_with(&format!("Imported: {keys} new")),
+            "{result}"
+        );
+    }
+}
