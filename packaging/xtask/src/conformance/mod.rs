@@ -21,8 +21,8 @@ use crate::workspace::{Workspace, create_empty_dir, execute, join, read, stdout}
 use crate::{build, chaos};
 
 const EXPECTED_FAILURES: &str = "tests/conformance/expected-failures.txt";
-/// Some tests allow 100 ms for two writes, so their files are in memory.
-const NAMESPACE_SETUP: &str = r#"ip link set lo up && mount -t tmpfs none /run && "$@""#;
+/// Some tests allow 100 ms for two writes, so their files are in memory. Others write beside their sources, so they get a copy.
+const NAMESPACE_SETUP: &str = r#"ip link set lo up && mount -t tmpfs none /run && cp -r .. /run/source && cd "/run/source/${PWD##*/}" && "$@""#;
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
@@ -287,6 +287,12 @@ impl Runner<'_> {
         let Test { package, name, .. } = test;
         let log_path = dir.join(format!("{package}.{name}.log"));
         let log = File::create(&log_path)?;
+        // Several of these wait forever for a line in the log.
+        let minutes = if self.expected.lists(package, name) {
+            1
+        } else {
+            minutes
+        };
 
         let status = Command::new("unshare")
             .args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"])

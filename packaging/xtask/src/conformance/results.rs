@@ -44,6 +44,11 @@ impl ExpectedFailures {
         Self(names.map(str::to_owned).collect())
     }
 
+    /// Returns `true` if a top-level test may fail as a whole.
+    pub(super) fn lists(&self, package: &str, test: &str) -> bool {
+        self.0.contains(&format!("{package}/{test}"))
+    }
+
     /// Counts one top-level test by its verbose output, and prints all but a plain success.
     pub(super) fn judge(
         &self,
