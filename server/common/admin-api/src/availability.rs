@@ -54,9 +54,10 @@ pub enum OutageCause {
         /// True if the members were shut down, and false if they crashed or lost power.
         was_shutdown: bool,
     },
-    /// Too few voters could reach each other.
+    /// Too few voters could reach each other, or store writes.
     NoQuorum {
-        /// Names of the voters that the reporting member could not reach, or whose disks had stalled.
+        /// Names of the voters that the reporting member could not reach, or whose disks had stalled; empty if none was
+        /// measured as down.
         unreachable: Vec<String>,
     },
     /// A majority was connected, but had no leader.
@@ -205,7 +206,8 @@ impl OutageCause {
             Self::AllStopped { was_shutdown: true } => "all members were shut down".to_owned(),
             Self::AllStopped { .. } => "all members stopped at once, without a shutdown".to_owned(),
             Self::NoQuorum { unreachable } => match unreachable.split_last() {
-                None => "no quorum".to_owned(),
+                None if is_ongoing => "no majority commits writes".to_owned(),
+                None => "no majority committed writes".to_owned(),
                 Some((only, [])) => format!("no quorum, because {only} {was} unavailable"),
                 Some((last, rest)) => format!(
                     "no quorum, because {} and {last} {were} unavailable",

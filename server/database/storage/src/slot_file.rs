@@ -1,4 +1,4 @@
-//! Fixed-size file of equal slots, for data that may be lost: writes are not synced, and a corrupt slot reads as empty.
+//! Fixed-size file of equal slots, for data that may be lost: writes are rarely synced, and a corrupt slot reads as empty.
 //!
 //! | bytes | content |
 //! |---|---|
@@ -74,6 +74,11 @@ impl SlotFile {
             corrupt: 0,
             is_reset: exists,
         })
+    }
+
+    /// Makes the written slots durable.
+    pub fn sync(&self) -> std::io::Result<()> {
+        self.file.sync()
     }
 
     /// Writes consecutive slots, starting at number `first`.

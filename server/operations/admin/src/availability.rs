@@ -1,13 +1,70 @@
 //! Outages of the cluster and downtime of its hosts, from the records of the reachable members. Needs no quorum.
 
+use std::time::Duration;
+
 use kvorum_admin_api::availability::Availability;
+use kvorum_admin_api::availability::OutageCause;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::{MemberId, MemberReport, MemberResponse};
+use kvorum_telemetry::Condition;
 use kvorum_telemetry::history::availability::{
-    AvailabilityRecord, Pause, merge_availability, merge_pauses,
+    AvailabilityRecord, Pause, lasting_pauses, merge_availability, merge_pauses,
 };
 
 use crate::context::Admin;
 use crate::queries::MemberQuery;
+
+const WRITES_FAILING: Condition = Condition::new(
+    CheckName::NoLeader,
+    CheckSeverity::Critical,
+    "Writes failing",
+)
+.with_link("View latency", "/metrics/latency");
+const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of exchanges after a change. The members notice the end of an outage at different moments.
+const EXCHANGES: u32 = 8;
+
+/// Copies the outages that other members have recorded, and reports one in which the cluster looks healthy. Never
+/// completes. It sends queries only after `peer_versions`, or this member's own version, has changed.
+pub(crate) async fn exchange(admin: &Admin, peer_versions: impl Fn() -> Vec<u64>) {
+    let member = &admin.member;
+    let history = member.telemetry().history();
+    let (mut seen, mut remaining) = (None, 0);
+
+    loop {
+        tokio::time::sleep(EXCHANGE_INTERVAL).await;
+        let versions = Some((history.availability_version(), peer_versions()));
+        if versions != seen || member.local_checks().is_set(WRITES_FAILING) {
+            (seen, remaining) = (versions, EXCHANGES);
+        }
+        if remaining == 0 {
+            continue;
+        }
+        remaining -= 1;
+
+        let (records, has_majority) = records(admin).await;
+        if has_majority {
+            let is_leader = member.leader() == member.identity().member_id.0;
+            history.adopt_pauses(lasting_pauses(&records, is_leader));
+        }
+
+        // Other checks report a known cause.
+        let is_unexplained = |pause: &Pause| {
+            pause.outage.is_ongoing
+                && pause.outage.cause
+                    == OutageCause::NoQuorum {
+                        unreachable: Vec::new(),
+                    }
+        };
+        let is_failing = merge_pauses(&records).last().is_some_and(is_unexplained)
+            && !member.space_status().is_disk_full;
+        let detail = "No write has been committed for at least 5 s, although clients are trying. Check the members' disks, \
+                      and the links between them for lost packets or a wrong MTU.";
+        member
+            .local_checks()
+            .set(WRITES_FAILING, is_failing.then(|| detail.to_owned()));
+    }
+}
 
 /// Returns the last 14 days; `None` if no reachable member has seen the cluster work yet.
 pub async fn report(admin: &Admin) -> Option<Availability> {

@@ -399,7 +399,9 @@ impl MemberHandle {
             _ => alarm::lease_cost(),
         };
         if let Ok(bytes @ 1..) = usize::try_from(cost) {
-            self.admit_to_disk(bytes).await?;
+            // Unlike the quota, full disks are an outage if no write gets through.
+            let count_attempt = |_: &Error| drop(self.shared.writes.start());
+            self.admit_to_disk(bytes).await.inspect_err(count_attempt)?;
         }
 
         let memory = &self.shared.memory;
@@ -491,6 +493,7 @@ impl MemberHandle {
             Some(Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_))
         );
         let start = Instant::now();
+        let _attempt = is_write.then(|| self.shared.writes.start());
         let pending = self.channel.pending();
         let result = self
             .call_replica(|id| {

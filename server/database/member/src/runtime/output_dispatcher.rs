@@ -68,6 +68,10 @@ impl ApplyObserver for ApplyMetricsObserver {
         metrics.apply.record(op, applied.result.is_ok(), elapsed);
         metrics.ops.add(&applied.ops);
 
+        if matches!(op, Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_)) {
+            self.shared.writes.applied.fetch_add(1, Ordering::Relaxed);
+        }
+
         let leases = &metrics.leases;
         match (op, &applied.result) {
             (Op::Put(_) | Op::DeleteRange(_) | Op::Txn(_), Ok(_)) => self.writes += 1,

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kvorum_core::MemberId;
 use kvorum_storage::DataDir;
-use kvorum_telemetry::history::availability::{ClusterView, HostView};
+use kvorum_telemetry::history::availability::{ClusterView, HostView, WriteCounts};
 use kvorum_telemetry::history::{Gauges, PeerTraffic, Sampler, resident_bytes};
 use kvorum_types::Timestamp;
 
@@ -59,6 +59,13 @@ fn cluster_view(shared: &MemberState) -> ClusterView {
         is_leader: leader == own,
         election_timeout: Duration::from_millis(timeout_ms),
         hosts: hosts.collect(),
+        writes: WriteCounts {
+            started: shared.writes.started.load(Ordering::Relaxed),
+            ended: shared.writes.ended.load(Ordering::Relaxed),
+            applied: shared.writes.applied.load(Ordering::Relaxed),
+            last_index: published.last_index.load(Ordering::Relaxed),
+            committed_index: published.committed.load(Ordering::Relaxed),
+        },
     }
 }
 

@@ -19,6 +19,7 @@ mod run_state;
 pub(crate) mod settings;
 pub(crate) mod store;
 pub(crate) mod watch_service;
+mod write_attempts;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -75,6 +76,7 @@ pub(crate) struct MemberState {
     pub(crate) memory: MemberMemory,
 
     pub(crate) published: PublishedStatus,
+    pub(crate) writes: write_attempts::WriteAttempts,
     pub(crate) replicated: ReplicatedState,
     pub(crate) settings: SettingsState,
     /// Users and roles.
@@ -119,6 +121,7 @@ impl MemberState {
             log: SharedLog::new(recovered.log),
             disk: DiskGate::default(),
             peer_disks: PeerDisks::default(),
+            writes: write_attempts::WriteAttempts::default(),
             published: PublishedStatus::default(),
             replicated: ReplicatedState::default(),
             settings: SettingsState::new(&options),

@@ -120,6 +120,17 @@ impl History {
         self.availability.lock().last_resumption()
     }
 
+    /// Keeps outages that other members have recorded.
+    pub fn adopt_pauses(&self, pauses: Vec<availability::Pause>) {
+        self.track(|tracker| tracker.adopt(pauses));
+    }
+
+    /// Returns a number that changes whenever this member has seen something that may be an outage.
+    #[must_use]
+    pub fn availability_version(&self) -> u64 {
+        self.availability.lock().version()
+    }
+
     /// Updates the tracker, and stores its journal if that has changed.
     fn track<T>(&self, update: impl FnOnce(&mut Tracker) -> T) -> T {
         let mut tracker = self.availability.lock();

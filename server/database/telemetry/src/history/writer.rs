@@ -19,6 +19,7 @@ const BUSY_INTERVAL: Duration = Duration::from_secs(8);
 pub struct HistoryWriter {
     file: Option<SlotFile>,
     written: Instant,
+    synced: Instant,
     /// Number of applied writes when the file was last written.
     puts: u64,
     has_failed: bool,
@@ -29,6 +30,7 @@ impl HistoryWriter {
         Self {
             file,
             written: Instant::now(),
+            synced: Instant::now(),
             puts: 0,
             has_failed: false,
         }
@@ -53,10 +55,17 @@ impl HistoryWriter {
         let series = recorder.take_unwritten();
         drop(recorder);
         self.written = Instant::now();
+        // Some hosts delay writeback by minutes. After a power cut, the outage would then seem to start that much earlier,
+        // or continue one that had ended. An idle member is spared the wear.
+        let should_sync = is_due || puts != self.puts && self.synced.elapsed() >= IDLE_INTERVAL;
         self.puts = puts;
-        let result = series
+        let mut result = series
             .iter()
             .try_for_each(|(first, slots)| file.write(*first, slots));
+        if should_sync {
+            self.synced = self.written;
+            result = result.and_then(|()| file.sync());
+        }
         if let Err(error) = &result
             && !self.has_failed
         {

@@ -184,6 +184,7 @@ impl MemberChecks {
             listed_hosts: declared_hosts::listed_hosts(&self.handle, &self.absences.borrow()),
             transfers: declared_hosts::transfers(&self.handle),
             memory: Some(self.handle.memory().usage().into()),
+            outages: self.handle.telemetry().history().availability_version(),
             put_bytes: Some(self.handle.put_space_bytes()),
             failovers: count_failovers(&inspector.leader_changes(), now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),

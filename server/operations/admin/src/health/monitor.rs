@@ -41,7 +41,17 @@ pub async fn monitor(admin: Admin) {
     let (sender, receiver) = watch::channel(Reports::default());
     let (absences_sender, absences) = watch::channel(Absences::new());
     let (failed_for_sender, backups_failed_for) = watch::channel(Duration::ZERO);
+    let reports = receiver.clone();
+    let outage_versions = move || {
+        reports
+            .borrow()
+            .members
+            .iter()
+            .filter_map(|member| Some(member.report()?.outages))
+            .collect()
+    };
     tokio::join!(
+        crate::availability::exchange(&admin, outage_versions),
         admin.member.withdraw_while_full(),
         declared_hosts::explain_absences(&admin.member, absences_sender),
         collect_reports(&admin, absences, backups_failed_for, sender),

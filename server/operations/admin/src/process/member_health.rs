@@ -67,6 +67,9 @@ pub(crate) struct MemberHealth {
     /// Disk space that is left for puts, in bytes; `None` from a member of 0.2.0.
     #[serde(default)]
     pub(crate) put_bytes: Option<u64>,
+    /// Changes whenever this member has seen something that may be an outage.
+    #[serde(default)]
+    pub(crate) outages: u64,
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle

@@ -71,6 +71,21 @@ impl Journal {
         self.pauses.push(pause);
     }
 
+    /// Adds a pause of another member in its place, unless it is known, or older than all of a full list.
+    pub(super) fn adopt_pause(&mut self, pause: Pause) {
+        if self.pauses.iter().any(|known| known.id() == pause.id()) {
+            return;
+        }
+
+        let position = self
+            .pauses
+            .partition_point(|known| known.end_unix_ms <= pause.end_unix_ms);
+        self.pauses.insert(position, pause);
+        if self.pauses.len() > PAUSES_MAX {
+            self.pauses.remove(0);
+        }
+    }
+
     /// Returns the pause that the election of this term ended.
     pub(super) fn pause_mut(&mut self, term: u64) -> Option<&mut Pause> {
         let mut pauses = self.pauses.iter_mut();

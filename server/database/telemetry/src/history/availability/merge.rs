@@ -8,8 +8,9 @@ use kvorum_admin_api::availability::{
 };
 use kvorum_types::Timestamp;
 
-use super::record::{AvailabilityRecord, Pause};
-use super::tracker::{UNSAVED_MAX, UNSEEN};
+use super::record::{AvailabilityRecord, Pause, UNSEEN};
+use super::stalls;
+use super::tracker::UNSAVED_MAX;
 
 /// Period that is reported.
 const PERIOD: Duration = Duration::from_hours(14 * 24);
@@ -19,6 +20,76 @@ const TOLERANCE: Duration = Duration::from_secs(4);
 /// Returns the pauses of the cluster, oldest first. The last one may be ongoing.
 #[must_use]
 pub fn merge_pauses(records: &[AvailabilityRecord]) -> Vec<Pause> {
+    let mut pauses = recorded_pauses(records);
+    pauses.extend(unrecorded_stalls(records, &pauses));
+    join_overlapping(pauses)
+}
+
+/// Returns the outages that every member should keep, so that they outlast any host. With `is_leader`, they include the
+/// stalls that no member has recorded yet.
+#[must_use]
+pub fn lasting_pauses(records: &[AvailabilityRecord], is_leader: bool) -> Vec<Pause> {
+    let mut pauses = recorded_pauses(records);
+    if is_leader {
+        pauses.extend(unrecorded_stalls(records, &pauses));
+    }
+    // A majority has measured a pause across restarts, and each of them may still correct its clock.
+    pauses.retain(|pause| !pause.is_brief && !pause.outage.is_ongoing && !pause.was_stopped);
+    pauses
+}
+
+fn unrecorded_stalls(records: &[AvailabilityRecord], recorded: &[Pause]) -> Vec<Pause> {
+    let covers = |pause: &Pause, stall: &Pause| {
+        let before_ms = pause
+            .outage
+            .start_unix_ms
+            .saturating_sub(stall.outage.start_unix_ms);
+        let after_ms = stall.end_unix_ms.saturating_sub(pause.end_unix_ms);
+        !pause.is_brief && Duration::from_millis(before_ms + after_ms) <= TOLERANCE
+    };
+
+    let writes = Vec::from_iter(records.iter().filter_map(|record| record.writes.as_ref()));
+    let mut stalls = stalls::find(&writes);
+    stalls.retain(|stall| !recorded.iter().any(|pause| covers(pause, stall)));
+    stalls
+}
+
+/// Joins each outage that no election has ended with those that it overlaps, as a stall can span many elections.
+fn join_overlapping(mut pauses: Vec<Pause>) -> Vec<Pause> {
+    let overlaps = |first: &Pause, second: &Pause| {
+        [first, second]
+            .iter()
+            .all(|pause| !pause.is_brief && pause.outage.duration_ms.is_some())
+            && first.term.and(second.term).is_none()
+            && first.outage.start_unix_ms.max(second.outage.start_unix_ms)
+                < first.end_unix_ms.min(second.end_unix_ms)
+    };
+
+    pauses.sort_by_key(|pause| pause.term.is_none());
+    let mut joined: Vec<Pause> = Vec::new();
+    for mut pause in pauses {
+        for part in Vec::from_iter(joined.extract_if(.., |other| overlaps(other, &pause))) {
+            let outage = &mut pause.outage;
+            pause.term = pause.term.max(part.term);
+            pause.end_unix_ms = pause.end_unix_ms.max(part.end_unix_ms);
+            outage.start_unix_ms = outage.start_unix_ms.min(part.outage.start_unix_ms);
+            outage.duration_ms = Some(pause.end_unix_ms - outage.start_unix_ms);
+            outage.is_ongoing |= part.outage.is_ongoing;
+            outage.is_upper_bound |= part.outage.is_upper_bound;
+            // The cause of a short part would blame its members for all of it.
+            if part.outage.duration_ms.map(|ms| 2 * ms) > outage.duration_ms {
+                outage.cause = part.outage.cause;
+            }
+        }
+        joined.push(pause);
+    }
+
+    joined.sort_by_key(|pause| (pause.outage.is_ongoing, pause.end_unix_ms));
+    joined
+}
+
+/// Combines the pauses in the members' journals, and the one that they are in.
+fn recorded_pauses(records: &[AvailabilityRecord]) -> Vec<Pause> {
     let all = records.iter().flat_map(|record| &record.pauses);
     let (ongoing, ended): (Vec<&Pause>, Vec<&Pause>) =
         all.partition(|pause| pause.outage.is_ongoing);

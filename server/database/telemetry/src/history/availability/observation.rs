@@ -38,6 +38,23 @@ pub struct ClusterView {
     pub election_timeout: Duration,
     /// All members, including this one.
     pub hosts: Vec<HostView>,
+    /// Progress of the writes.
+    pub writes: WriteCounts,
+}
+
+/// Numbers of puts, deletions and transactions since the start of a member, and the position of its log.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct WriteCounts {
+    /// Writes that its own clients have attempted.
+    pub started: u64,
+    /// Those of them that no longer wait, whatever their result.
+    pub ended: u64,
+    /// Writes of all members that it has applied, even if they were rejected then.
+    pub applied: u64,
+    /// Index of its last entry.
+    pub last_index: u64,
+    /// Index of the last entry that it knows to be committed.
+    pub committed_index: u64,
 }
 
 /// One member of a [`ClusterView`].

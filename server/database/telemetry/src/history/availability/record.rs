@@ -4,6 +4,11 @@ use kvorum_admin_api::availability::{HostAvailability, Outage, OutageCause};
 use kvorum_admin_api::{LeaderChange, LeaderChangeCause};
 use serde::{Deserialize, Serialize};
 
+/// Cause of a pause in which no member was measured as down.
+pub(super) const UNSEEN: OutageCause = OutageCause::NoQuorum {
+    unreachable: Vec::new(),
+};
+
 /// What one member has seen of the cluster and its hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AvailabilityRecord {
@@ -15,6 +20,9 @@ pub struct AvailabilityRecord {
     pub(super) pauses: Vec<Pause>,
     /// The hosts that it has known, including earlier ones.
     pub(super) hosts: Vec<HostAvailability>,
+    /// `None` from a learner, and from a member of 0.2.0.
+    #[serde(default)]
+    pub(super) writes: Option<WriteRecord>,
 }
 
 /// A period in which a member did not see the cluster work.
@@ -36,7 +44,7 @@ impl Pause {
     /// Returns a number that is the same on all members, and differs between the ended pauses of a cluster.
     #[must_use]
     pub fn id(&self) -> u64 {
-        // Only the leader records a pause without an election, so it has only one start.
+        // Only the leader records a pause without an election, and the others copy it, so it has only one start.
         self.term.unwrap_or(self.outage.start_unix_ms)
     }
 
@@ -58,4 +66,25 @@ impl Pause {
             };
         }
     }
+}
+
+/// Start and end, in Unix milliseconds of the cluster time.
+pub(super) type Period = (u64, u64);
+
+/// What a voter reports about writes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WriteRecord {
+    pub(super) voters: usize,
+    /// From the start of the member until this report.
+    pub(super) running: Period,
+    /// Periods in which it applied no write, oldest first. The last one has no end.
+    pub(super) quiet: Vec<Period>,
+    pub(super) waits: Vec<WaitRecord>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct WaitRecord {
+    pub(super) period: Period,
+    /// True if a failure of only this member cannot explain it.
+    pub(super) is_shared: bool,
 }

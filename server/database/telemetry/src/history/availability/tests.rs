@@ -8,8 +8,8 @@ use kvorum_storage::SlotData;
 use kvorum_types::Timestamp;
 
 use super::{
-    AvailabilityRecord, ClusterView, Election, HostView, Moment, PreviousRun, Tracker,
-    merge_availability, merge_pauses,
+    AvailabilityRecord, ClusterView, Election, HostView, Moment, PreviousRun, Tracker, WriteCounts,
+    lasting_pauses, merge_availability, merge_pauses,
 };
 
 const START_S: u64 = 1_800_000_000;
@@ -28,6 +28,7 @@ struct Host {
     last_log_write: Option<Timestamp>,
     /// Seconds by which its own clock is ahead of the cluster time.
     ahead_s: u32,
+    writes: WriteCounts,
 }
 
 #[derive(Default)]
@@ -152,6 +153,7 @@ impl Site {
             is_leader: self.leader == Some(own),
             election_timeout: Duration::from_secs(1),
             hosts: ALL.map(host).into(),
+            writes: self.hosts[own].writes,
         }
     }
 
@@ -162,6 +164,26 @@ impl Site {
                 let view = self.view(index);
                 self.update(index, |tracker, now| tracker.observe(&view, now));
             }
+        }
+    }
+
+    /// Runs while clients write through the members `through`, and the members `applying` apply writes.
+    fn write(&mut self, seconds: u64, through: &[usize], applying: &[usize]) {
+        for _ in 0..seconds {
+            for (index, host) in self.hosts.iter_mut().enumerate() {
+                host.writes.started += u64::from(through.contains(&index));
+                host.writes.ended = host.writes.started;
+                host.writes.applied += u64::from(applying.contains(&index));
+            }
+            self.run(1);
+        }
+    }
+
+    /// Lets each member copy the outages of the others, starting with the first.
+    fn exchange(&mut self) {
+        for index in ALL {
+            let pauses = lasting_pauses(&self.records(), self.leader == Some(index));
+            self.update(index, |tracker, _| tracker.adopt(pauses));
         }
     }
 
@@ -426,4 +448,44 @@ fn clock_that_is_ahead_does_not_shorten_a_blackout() {
     site.run(10);
 
     assert_eq!(site.availability().outages[0].duration_ms, Some(53_000));
+}
+
+#[test]
+fn elections_do_not_end_a_time_without_commits_and_every_member_keeps_it() {
+    let mut site = Site::new();
+    site.write(5, &ALL, &ALL);
+    for leader in [1, 2, 0] {
+        site.write(10, &ALL, &[]);
+        site.elect(leader, Some(1));
+    }
+    assert!(site.availability().outages[0].is_ongoing);
+    site.write(5, &ALL, &ALL);
+    let expected = ["Down for 30 s: no majority committed writes"];
+    assert_eq!(site.outages(), expected);
+
+    site.exchange();
+    site.exchange();
+    assert_eq!(site.outages(), expected);
+    site.kill(&ALL, 0);
+    site.start(&[2]);
+
+    assert_eq!(site.outages(), expected);
+}
+
+#[test]
+fn writes_that_fail_on_one_member_or_briefly_are_no_outage() {
+    let mut site = Site::new();
+    let saved = site.writes;
+
+    site.write(30, &ALL, &[0, 1]);
+    site.write(30, &[2], &[]);
+    site.write(1, &ALL, &ALL);
+    for _ in 0..5 {
+        site.write(3, &ALL, &[]);
+        site.run(60);
+    }
+    site.exchange();
+
+    assert_eq!(site.outages(), [""; 0]);
+    assert_eq!(site.writes, saved);
 }

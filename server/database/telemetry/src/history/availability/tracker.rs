@@ -8,7 +8,8 @@ use kvorum_types::Timestamp;
 
 use super::journal::{Journal, Status};
 use super::observation::{ClusterView, Election, Moment};
-use super::record::{AvailabilityRecord, Pause};
+use super::record::{AvailabilityRecord, Pause, UNSEEN};
+use super::stalls::WriteObserver;
 
 /// A pause counts as an outage from this duration, or from this number of election timeouts if that is longer.
 const OUTAGE_MIN: Duration = Duration::from_secs(5);
@@ -29,10 +30,6 @@ const CLOCK_SYNC_WINDOW: Duration = Duration::from_secs(600);
 
 const CRASH: OutageCause = OutageCause::AllStopped {
     was_shutdown: false,
-};
-/// Cause for a member that knows only that the others were waiting.
-pub(super) const UNSEEN: OutageCause = OutageCause::NoQuorum {
-    unreachable: Vec::new(),
 };
 
 /// Traces that the previous run has left outside the journal. Their times are by this host's clock.
@@ -111,6 +108,7 @@ pub(crate) struct Tracker {
     provisional: Option<Provisional>,
     /// End of the previous run, if no other member may have recorded it because there was no quorum.
     unseen_stop: Option<Timestamp>,
+    writes: WriteObserver,
 }
 
 impl Tracker {
@@ -155,12 +153,14 @@ impl Tracker {
             election_timeout: Duration::ZERO,
             started: None,
             provisional: None,
+            writes: WriteObserver::default(),
             unseen_stop,
         }
     }
 
     /// Records what this member sees. Call it every second.
     pub(crate) fn observe(&mut self, view: &ClusterView, now: Moment) {
+        self.writes.observe(view, now.uptime);
         self.election_timeout = view.election_timeout;
         let has_stepped = self.follow_clock(now);
         if let Some(name) = view.own_name()
@@ -392,6 +392,7 @@ impl Tracker {
             },
             pauses,
             hosts: self.journal.hosts(),
+            writes: self.writes.record(now),
         }
     }
 
@@ -410,6 +411,22 @@ impl Tracker {
         // The others may have continued after this member had stopped.
         pause.outage.is_upper_bound = pause.was_stopped;
         Some(pause)
+    }
+
+    /// Adds the pauses that this member has not recorded itself.
+    pub(crate) fn adopt(&mut self, pauses: Vec<Pause>) {
+        pauses
+            .into_iter()
+            .for_each(|pause| self.journal.adopt_pause(pause));
+    }
+
+    /// Returns a number that changes whenever this member has seen something that may be an outage.
+    pub(crate) fn version(&self) -> u64 {
+        let resumed = match self.phase {
+            Phase::Working { since, .. } => since,
+            _ => Duration::ZERO,
+        };
+        millis(resumed + self.writes.last_wait()) + self.journal.pauses().len() as u64
     }
 
     /// Returns the end of the last pause.
