@@ -91,8 +91,9 @@ impl Ledger {
         alerts.find(|alert| alert.check == check && alert.subject == subject)
     }
 
-    /// Returns `true` if an alert of this check had begun by that time, and was not resolved yet.
-    pub(super) fn was_active(&self, check: &str, unix_ms: u64) -> bool {
+    /// Returns `true` if an alert of this check began within a period, in Unix milliseconds, and lasted until its end. One
+    /// that is held open from before has not reported it.
+    pub(super) fn has_reported(&self, check: &str, (start, end): (u64, u64)) -> bool {
         let latest = self.alert(check, "");
         let latest =
             latest.map(|alert| alert.since_unix_ms..=alert.resolved_unix_ms.unwrap_or(u64::MAX));
@@ -104,7 +105,9 @@ impl Ledger {
                 .find(|change| change.check == check && change.event == AlertEvent::Resolved)?;
             Some(resolution.since_unix_ms..=notification.unix_ms)
         });
-        earlier.chain(latest).any(|span| span.contains(&unix_ms))
+        earlier
+            .chain(latest)
+            .any(|span| *span.start() >= start && span.contains(&end))
     }
 
     pub(super) fn next_generation(&self) -> u64 {

@@ -14,6 +14,8 @@ use super::observation::shorten;
 const AGE_MAX: Duration = Duration::from_hours(1);
 /// Only this many of the latest outages are reported, for the same reason.
 const OUTAGES_MAX: usize = 5;
+/// Time by which an alert may seem to precede its outage, because different members have timed them.
+const START_TOLERANCE_MS: u64 = 5000;
 const CAUSE_BYTES_MAX: usize = 400;
 
 /// An outage that has ended.
@@ -33,10 +35,17 @@ pub struct EndedOutage {
 pub(super) fn next_due<'a>(outages: &'a [EndedOutage], ledger: &Ledger) -> Option<&'a EndedOutage> {
     let latest = &outages[outages.len().saturating_sub(OUTAGES_MAX)..];
     latest.iter().find(|ended| {
+        let start_ms = ended
+            .outage
+            .start_unix_ms
+            .saturating_sub(START_TOLERANCE_MS);
         ended.age < AGE_MAX
             && !ended.outage.is_routine()
             && ledger.entry(&ended.id).is_none()
-            && !ledger.was_active(CheckName::Quorum.as_str(), ended.end.unsigned_ms())
+            && !ledger.has_reported(
+                CheckName::Quorum.as_str(),
+                (start_ms, ended.end.unsigned_ms()),
+            )
     })
 }
 

@@ -29,6 +29,8 @@ struct Cluster {
     checks: Vec<HealthCheck>,
     outages: Vec<EndedOutage>,
     now_ms: u64,
+    /// Last time at which there was a quorum.
+    quorum_ms: u64,
     received: Vec<Notification>,
 }
 
@@ -67,8 +69,13 @@ impl Cluster {
 
     fn step(&mut self, index: usize, role: Role) {
         let mut checks = self.checks.clone();
-        if !self.has_quorum() {
-            checks.push(check(CheckName::Quorum, Critical));
+        if self.has_quorum() {
+            self.quorum_ms = self.now_ms;
+        } else {
+            checks.push(HealthCheck {
+                since_unix_ms: self.quorum_ms,
+                ..check(CheckName::Quorum, Critical)
+            });
         }
 
         let now_ms = self.now_ms;
@@ -280,6 +287,21 @@ fn outage_is_not_reported_again_after_its_alert() {
     cluster.end_outage(OutageCause::NoLeader);
     cluster.run(1);
     assert_eq!(cluster.received.len(), 5);
+}
+
+#[test]
+fn outage_is_reported_while_a_flapping_alert_is_held_open() {
+    let mut cluster = Cluster::default();
+    for round in 0..6 {
+        let received = cluster.received.len();
+        cluster.is_down = [true, true, false];
+        cluster.run(53);
+        cluster.is_down = [false; 3];
+        cluster.end_outage(OutageCause::NoLeader);
+        cluster.run(60);
+        assert!(cluster.received.len() > received, "outage {round}");
+    }
+    assert_eq!(cluster.events(CheckName::Quorum).last(), Some(&Firing));
 }
 
 #[test]
