@@ -99,7 +99,7 @@ pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCh
 
 /// Reports the members that cannot reach others which this member can. Its own view alone would count them as online.
 ///
-/// Only members for which `is_settled` holds count as reachable, because a report may be from before their restart.
+/// Only members for which `is_settled` holds count, at both ends, because a report may be from before their return.
 pub(super) fn links_down(
     input: &ClusterInput<'_>,
     is_settled: impl Fn(&MemberStatus) -> bool,
@@ -121,7 +121,11 @@ pub(super) fn links_down(
             check.about(&subject).with_remedy(link("View members", "/members"))
         })
     };
-    input.reporting().filter_map(check).collect()
+    input
+        .reporting()
+        .filter(|(member, _)| is_settled(member))
+        .filter_map(check)
+        .collect()
 }
 
 /// Reports the connected voters that send no report, which could hide any of their problems. One that was cut off before
