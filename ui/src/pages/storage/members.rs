@@ -1,16 +1,24 @@
-//! Per-member disk cards: usage forecast, database size relative to the quota, and file system usage.
+//! One row for each member's disk: what uses its space, how fast it is, and how much is written to it.
 
-use kvorum_admin_api::{DiskReport, MemberReport, endpoints, explain, format};
+use kvorum_admin_api::Latency;
+use kvorum_admin_api::health::Severity;
+use kvorum_admin_api::{DiskReport, MemberReport, endpoints, format};
 use kvorum_ui_logic::charts::history::missing;
+use kvorum_ui_logic::charts::lines::Members;
 use kvorum_ui_logic::charts::lines::member_name;
 use leptos::prelude::*;
 
 use crate::api;
+use crate::charts::history::HistoryContext;
+use crate::components::PressureNotice;
 use crate::components::{MissingMembers, PolledView, UsageBar};
 use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::polling::poll_while_mounted;
 
 const REFRESH_MS: u32 = 10_000;
+const DAY_S: f64 = 86_400.0;
+/// Shortest range from which a day is extrapolated. In a shorter one, a single flush would dominate.
+const DAILY_SPAN_MIN_MS: u64 = 600_000;
 
 /// The members' reports about their disks.
 #[derive(Clone, Copy)]
@@ -50,65 +58,110 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
     view! {
         <PolledView status refresh lines=5>
             <MissingMembers missing=missing_members/>
-            <section class="disks" aria-label="Disk usage by member">{disks}</section>
+            {move || response.get().map(|members| members.iter().filter_map(shortage).collect_view())}
+            <PressureNotice/>
+            <section class="card listing disks" aria-label="Disk usage by member">
+                <table>
+                    <thead>
+                        <tr>
+                            <th scope="col">"Member"</th>
+                            <th scope="col" class="wide-only">"Usage"</th>
+                            <th scope="col" class="number">"kvorum"</th>
+                            <th scope="col" class="number">"Other files"</th>
+                            <th scope="col" class="number">"Free"</th>
+                            <th scope="col" class="number wide-only">"Size"</th>
+                            <th scope="col" class="number wide-only">"Fsync p99"</th>
+                            <th scope="col" class="number wide-only" title="At the mean rate of this range, if it has 10 minutes">"Written per day"</th>
+                        </tr>
+                    </thead>
+                    <tbody>{disks}</tbody>
+                </table>
+            </section>
         </PolledView>
     }
     .into_any()
 }
 
+fn severity(disk: &DiskReport) -> Option<Severity> {
+    if disk.is_full {
+        Some(Severity::Critical)
+    } else {
+        disk.is_low.then_some(Severity::Warning)
+    }
+}
+
+/// Returns the space that kvorum and other files use, in bytes.
+fn usage(disk: &DiskReport) -> [u64; 2] {
+    let own = disk
+        .data_dir_bytes
+        .unwrap_or(disk.log_bytes + disk.state_bytes);
+    let used = disk
+        .disk_used_bytes
+        .unwrap_or(disk.disk_size_bytes.saturating_sub(disk.disk_free_bytes));
+    [own, used.saturating_sub(own)]
+}
+
+fn shortage(member: &MemberReport<DiskReport>) -> Option<AnyView> {
+    let disk = member.report().filter(|disk| severity(disk).is_some())?;
+    let [own, others] = usage(disk).map(format::bytes);
+    let headline = format!(
+        "{} has {} left.",
+        member_name(member),
+        format::bytes(disk.disk_free_bytes)
+    );
+    let cause = format!(" Other files use {others} of its disk, and kvorum {own}.");
+    Some(view! { <p class="callout"><b>{headline}</b>{cause}</p> }.into_any())
+}
+
 fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
-    let disk = member.report()?;
-    let (severity, prediction) = explain::predict_full_disk(disk);
-
-    // Blocks reserved for the root user count as used, because the server cannot use them.
-    let used_bytes = disk.disk_size_bytes.saturating_sub(disk.disk_free_bytes);
-    let database = match disk.quota_bytes {
-        0 => format!("{}, no quota", format::bytes(disk.db_size)),
-        quota => format!(
-            "{} of {}",
-            format::bytes(disk.db_size),
-            format::bytes(quota)
-        ),
+    let (disk, name) = (member.report()?, member_name(member));
+    let [own, others] = usage(disk);
+    // As in `df`, the blocks that are reserved for root are neither used nor free.
+    let usable = own + others + disk.disk_free_bytes;
+    let known = |bytes| {
+        if disk.disk_size_bytes == 0 {
+            "–".to_owned()
+        } else {
+            format::bytes(bytes)
+        }
     };
+    let files = format!(
+        "{}: Raft log {}, state store {}",
+        disk.data_dir,
+        format::bytes(disk.log_bytes),
+        format::bytes(disk.state_bytes)
+    );
 
-    let free = match disk.disk_size_bytes {
-        0 => "size unknown".to_owned(),
-        size => format!(
-            "{} of {} used",
-            format::bytes(used_bytes),
-            format::bytes(size)
-        ),
-    };
+    let latest = expect_context::<HistoryContext>().latest.get();
+    let recorded = latest
+        .as_ref()
+        .map(|latest| Members::new(&latest.response, Some(&name)));
+    let fsync = recorded
+        .and_then(|own| own.slowest(Latency::Fsync))
+        .map(|(_, p99_ms)| format::millis(p99_ms));
+    let is_long = latest
+        .as_ref()
+        .is_some_and(|latest| latest.time().span_ms >= DAILY_SPAN_MIN_MS);
+    let written = recorded.filter(|_| is_long).and_then(|own| {
+        own.max("", "", &|point| Some(point.written_bytes_per_s))
+            .mean()
+    });
+    let daily = written.map(|per_s| format::bytes((per_s * DAY_S) as u64));
+    let cell = |text: Option<String>| view! { <td class="number wide-only">{text.unwrap_or_else(|| "–".to_owned())}</td> };
 
-    let fact =
-        |name: &'static str, value: String| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };
-    let self_badge = member
-        .is_self
-        .then(|| view! { <span class="badge">"this member"</span> });
-    let view = view! {
-        <section class="card">
-            <h2>{member_name(member)}" "{self_badge}</h2>
-            <p class="prediction" data-level=severity.word()>{prediction}</p>
-            <dl class="facts">{fact("Database", database)}</dl>
-            <UsageBar
-                label="Quota usage"
-                used=ratio(disk.db_size_in_use, disk.quota_bytes)
-                allocated=ratio(disk.db_size, disk.quota_bytes)
-            />
-            <dl class="facts">{fact("File system", free)}</dl>
-            <UsageBar
-                label="File system usage"
-                used=ratio(disk.log_bytes + disk.state_bytes, disk.disk_size_bytes)
-                allocated=ratio(used_bytes, disk.disk_size_bytes)
-            />
-            <dl class="facts">
-                {fact("Raft log", format::bytes(disk.log_bytes))}
-                {fact("State store", format::bytes(disk.state_bytes))}
-                {fact("Data directory", disk.data_dir.clone())}
-            </dl>
-        </section>
+    let row = view! {
+        <tr data-space=severity(disk).map(Severity::word)>
+            <th scope="row">{name.clone()}</th>
+            <td class="wide-only"><UsageBar label="File system usage" used=ratio(own, usable) allocated=ratio(own + others, usable)/></td>
+            <td class="number" title=files>{format::bytes(own)}</td>
+            <td class="number">{known(others)}</td>
+            <td class="number free">{known(disk.disk_free_bytes)}</td>
+            {cell(Some(known(disk.disk_size_bytes)))}
+            {cell(fsync)}
+            {cell(daily)}
+        </tr>
     };
-    Some(view.into_any())
+    Some(row.into_any())
 }
 
 pub(super) fn ratio(bytes: u64, total: u64) -> f64 {

@@ -1,6 +1,5 @@
 //! Storage pages: what uses the space and how to free it, and each member's disk.
 
-mod disk_tiles;
 mod members;
 mod prefixes;
 mod tables;
@@ -18,7 +17,6 @@ use crate::components::{
     SpanTabs, UsageBar,
 };
 use crate::live_context::use_live;
-use disk_tiles::DiskTiles;
 use members::{Disks, MemberDisks, ratio};
 use prefixes::Prefixes;
 
@@ -121,10 +119,9 @@ pub(crate) fn DiskPage() -> impl IntoView {
             <PageHeader help="Space, latency and throughput of each member's disk."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Disk metrics">
-                <div class="full"><DiskTiles disks/></div>
+                <div class="full"><MemberDisks disks/></div>
                 {charts(history, "third", &DISK_CHARTS)}
             </HistoryCharts>
-            <MemberDisks disks/>
         </div>
     }
     .into_any()

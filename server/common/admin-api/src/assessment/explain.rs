@@ -4,11 +4,6 @@ use crate::assessment::health::Severity;
 use crate::availability::describe_duration;
 use crate::{DiskReport, LeaderChange, LeaderChangeCause, format};
 
-/// A disk that will be full within this many seconds fails the `disk-space` check.
-pub const FULL_SOON_S: u64 = 6 * 3600;
-/// Forecasts beyond a year are meaningless.
-const PREDICTABLE_S: u64 = 365 * 86_400;
-
 /// Describes a leader change, its cause, and how long the cluster had no leader.
 #[must_use]
 pub fn explain_leader_change(change: &LeaderChange) -> String {
@@ -103,58 +98,6 @@ pub fn describe_cause(change: &LeaderChange) -> String {
     }
 }
 
-/// Forecasts when a member's quota or disk will be full at the current growth rate, whichever comes first.
-#[must_use]
-pub fn predict_full_disk(disk: &DiskReport) -> (Severity, String) {
-    if disk.is_full {
-        let text = "The file system is almost full: writes are rejected until space is freed.";
-        return (Severity::Critical, text.to_owned());
-    }
-    if disk.quota_bytes > 0 && disk.db_size >= disk.quota_bytes {
-        let text = "The database has reached its quota: writes are rejected.";
-        return (Severity::Critical, text.to_owned());
-    }
-    if disk.has_alarm {
-        let text = "The NOSPACE alarm is active: writes are rejected until it is cleared.";
-        return (Severity::Critical, text.to_owned());
-    }
-
-    let database = (disk.quota_full_in_s, "the database will reach its quota");
-    let file_system = (disk.disk_full_in_s, "the file system will be full");
-    let first = [database, file_system]
-        .into_iter()
-        .filter_map(|(left_s, event)| Some((left_s?, event)))
-        .min();
-    let Some((left_s, event)) = first else {
-        let text = match disk.forecast_horizon_s {
-            Some(horizon_s) => format!(
-                "Not full within {} at the current rate. The history allows no longer forecast.",
-                format::approximate_duration(horizon_s)
-            ),
-            None if disk.is_growth_unknown => {
-                "No forecast yet: it requires ten minutes of history.".to_owned()
-            }
-            None => "No significant growth.".to_owned(),
-        };
-        return (Severity::Good, text);
-    };
-
-    if left_s > PREDICTABLE_S {
-        let text = "Not full within a year at the current rate.";
-        return (Severity::Good, text.to_owned());
-    }
-
-    // As in the health checks, the quota is judged by its usage and not by a forecast.
-    let severity = match disk.disk_full_in_s {
-        Some(..FULL_SOON_S) => Severity::Warning,
-        _ => Severity::Good,
-    };
-    let left = format::approximate_duration(left_s);
-    let text =
-        format!("At the current rate, {event} in about {left}. Writes will then be rejected.");
-    (severity, text)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,90 +144,6 @@ mod tests {
             ),
         ] {
             assert_eq!(text, expected);
-        }
-    }
-
-    #[test]
-    fn forecasts_earliest_limit() {
-        let disk = DiskReport {
-            db_size: 10,
-            quota_bytes: 100,
-            quota_full_in_s: Some(3 * 86_400),
-            disk_full_in_s: Some(9 * 86_400),
-            ..DiskReport::default()
-        };
-
-        let soon = DiskReport {
-            disk_full_in_s: Some(3600),
-            ..disk.clone()
-        };
-        let slow = DiskReport {
-            quota_full_in_s: None,
-            disk_full_in_s: Some(u64::MAX),
-            ..disk.clone()
-        };
-
-        let idle = DiskReport {
-            disk_full_in_s: None,
-            ..slow.clone()
-        };
-        let young = DiskReport {
-            forecast_horizon_s: Some(2400),
-            ..idle.clone()
-        };
-        let full = DiskReport {
-            db_size: 100,
-            ..disk.clone()
-        };
-
-        let new = DiskReport {
-            is_growth_unknown: true,
-            ..idle.clone()
-        };
-        let alarmed = DiskReport {
-            has_alarm: true,
-            ..new.clone()
-        };
-
-        for (disk, severity, text) in [
-            (
-                disk,
-                Severity::Good,
-                "At the current rate, the database will reach its quota in about 3 days. Writes will then be rejected.",
-            ),
-            (
-                soon,
-                Severity::Warning,
-                "At the current rate, the file system will be full in about 60 minutes. Writes will then be rejected.",
-            ),
-            (
-                slow,
-                Severity::Good,
-                "Not full within a year at the current rate.",
-            ),
-            (idle, Severity::Good, "No significant growth."),
-            (
-                young,
-                Severity::Good,
-                "Not full within 40 minutes at the current rate. The history allows no longer forecast.",
-            ),
-            (
-                full,
-                Severity::Critical,
-                "The database has reached its quota: writes are rejected.",
-            ),
-            (
-                new,
-                Severity::Good,
-                "No forecast yet: it requires ten minutes of history.",
-            ),
-            (
-                alarmed,
-                Severity::Critical,
-                "The NOSPACE alarm is active: writes are rejected until it is cleared.",
-            ),
-        ] {
-            assert_eq!(predict_full_disk(&disk), (severity, text.to_owned()));
         }
     }
 }

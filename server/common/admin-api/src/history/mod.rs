@@ -472,21 +472,23 @@ pub struct DiskReport {
     pub db_size_in_use: u64,
     /// Size above which writes are rejected, in bytes; 0 for no limit.
     pub quota_bytes: u64,
-    /// Seconds until the quota is reached at the current growth rate; `None` if that is beyond what the history can tell.
-    pub quota_full_in_s: Option<u64>,
-    /// Seconds until the file system is full, estimated likewise.
-    pub disk_full_in_s: Option<u64>,
-    /// How far both forecasts reach, in seconds; `None` without enough history.
-    #[serde(default)]
-    pub forecast_horizon_s: Option<u64>,
     /// True if the member rejects writes because the file system is full.
     pub is_full: bool,
     /// True while a compaction is removing old versions.
     pub is_compacting: bool,
     /// True if the `NOSPACE` alarm is active, so all members reject writes.
     pub has_alarm: bool,
-    /// True if there are less than ten minutes of history since startup or the last large deletion.
+    /// Always true, because there is no forecast. Members of 0.2.0 require the field.
     pub is_growth_unknown: bool,
+    /// True if little space is left before the disk is full.
+    #[serde(default)]
+    pub is_low: bool,
+    /// Used space of the file system as `df` shows it, in bytes; `None` from a member of 0.2.0.
+    #[serde(default)]
+    pub disk_used_bytes: Option<u64>,
+    /// Space of all files in the data directory, in bytes; `None` from a member of 0.2.0.
+    #[serde(default)]
+    pub data_dir_bytes: Option<u64>,
 }
 
 /// Storage used under a prefix, as it counts toward the quota.

@@ -7,12 +7,10 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::backend::stored_bytes_max;
 use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::STATE;
 use kvorum_storage::{DataDir, FullDiskWait};
-use kvorum_telemetry::Condition;
 
 use crate::cluster::earlier_files;
 use crate::handle::MemberHandle;
@@ -29,6 +27,9 @@ const TOMBSTONE_BYTES: usize = 96;
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
 /// On small disks, the reserve is the file system size divided by this value.
 const RESERVE_SHARE: u64 = 16;
+/// Space for puts below which a disk is low. On a small disk, it is the size divided by `LOW_SHARE`.
+const LOW_BYTES_MAX: u64 = 2 << 30;
+const LOW_SHARE: u64 = 10;
 /// Delay before a flush retries on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
@@ -165,11 +166,32 @@ impl QuotaWarning {
     }
 }
 
+/// Returns `true` if a file system is close to rejecting puts. Arguments are in bytes.
+fn is_low(total: u64, free: u64, for_puts: u64, was_low: bool) -> bool {
+    let margin = LOW_BYTES_MAX.min(total / LOW_SHARE);
+    let margin = if was_low { margin + margin / 4 } else { margin };
+    // Most of a tiny volume is reserved from the start, and there is nothing to delete.
+    for_puts < margin && free < total / 4 * 3
+}
+
+/// Publishes whether the disk is low.
+pub(crate) fn check_low_disk(shared: &MemberState) {
+    let total = DataDir::file_system_bytes(&shared.options.data_dir).unwrap_or(0);
+    let space = DiskSpace::measure(shared);
+    let was_low = shared.disk.is_low.load(Ordering::Relaxed);
+    shared.disk.is_low.store(
+        is_low(total, space.free, space.for_puts(), was_low),
+        Ordering::Relaxed,
+    );
+}
+
 /// What a member does about its disk space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpaceStatus {
     /// Puts are rejected, because the file system is nearly full.
     pub is_disk_full: bool,
+    /// Little space is left before that.
+    pub is_disk_low: bool,
     /// A compaction is scheduled or running.
     pub is_compacting: bool,
     /// The `NOSPACE` alarm is raised.
@@ -182,6 +204,7 @@ impl MemberHandle {
     pub fn space_status(&self) -> SpaceStatus {
         SpaceStatus {
             is_disk_full: self.shared.disk.is_full(),
+            is_disk_low: self.shared.disk.is_low.load(Ordering::Relaxed),
             is_compacting: self.shared.store.compactions().is_pending(),
             has_alarm: self.shared.published.nospace.load(Ordering::SeqCst),
         }
@@ -284,5 +307,16 @@ mod tests {
         let expected: Vec<bool> = (0..10).map(|n| expected[0][n] || expected[1][n]).collect();
         assert_eq!(warned, expected);
         assert!(!QuotaWarning::default().crossed(i64::MAX / 2, i64::MAX));
+    }
+
+    #[test]
+    fn disk_is_low_at_a_fixed_margin() {
+        let is_low = |total: u64, free: u64, for_puts: u64| {
+            is_low(total << 20, free << 20, for_puts << 20, false)
+        };
+
+        assert!(is_low(1000, 150, 60) && is_low(30_000, 730, 630));
+        assert!(!is_low(1000, 300, 210) && !is_low(1_000_000, 20_000, 19_900));
+        assert!(!is_low(40, 34, 3));
     }
 }

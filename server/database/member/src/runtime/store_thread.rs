@@ -145,6 +145,7 @@ impl StoreThread {
             if checked.elapsed() >= QUOTA_INTERVAL {
                 checked = Instant::now();
                 self.quota_warning.check(&self.shared);
+                free_space::check_low_disk(&self.shared);
                 self.shared.report_memory();
             }
 

@@ -15,6 +15,8 @@ use tokio::time::{Instant, timeout_at};
 #[derive(Debug, Default)]
 pub(crate) struct DiskGate {
     is_full: AtomicBool,
+    /// Whether the health check warns. It has no effect on admission.
+    pub(crate) is_low: AtomicBool,
     /// Space for puts at the last measurement, and the bytes admitted since then.
     put_bytes_max: AtomicU64,
     admitted_bytes: AtomicU64,

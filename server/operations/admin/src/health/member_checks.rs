@@ -43,11 +43,6 @@ const SYNC_SECONDS_MIN: usize = 3;
 /// Time after an outage during which requests still fail because of it.
 const OUTAGE_TAIL: Duration = Duration::from_secs(10);
 
-/// Time until the disk is full below which the check fails, and below which it keeps failing, in seconds.
-const FORECAST_FAIL_S: u64 = kvorum_admin_api::explain::FULL_SOON_S;
-const FORECAST_CLEAR_S: u64 = 12 * 3600;
-const FORECAST_INTERVAL: Duration = Duration::from_secs(60);
-
 /// Compactions that may resolve the `quota` check, those that keep the most history first.
 const RETENTIONS: [HistoryRetention; 3] = [
     HistoryRetention::LastHour,
@@ -75,14 +70,6 @@ impl<T: Send + 'static> BlockingJob<T> {
     }
 }
 
-/// Latest disk forecast.
-#[derive(Clone, Copy)]
-struct Forecast {
-    at: Instant,
-    disk_free_bytes: u64,
-    full_in_s: Option<u64>,
-}
-
 /// Compaction plans, and the state of the store for which they were made.
 #[derive(Default)]
 struct Plans {
@@ -100,8 +87,6 @@ pub(super) struct MemberChecks {
     watchers: StuckWatchers,
     /// When the member last had no leader.
     last_leaderless: Timestamp,
-    forecast: Option<Forecast>,
-    forecast_job: BlockingJob<Option<u64>>,
     plans: Option<Plans>,
     plans_job: BlockingJob<Plans>,
     binary_job: BlockingJob<bool>,
@@ -120,8 +105,6 @@ impl MemberChecks {
             tracker: Tracker::default(),
             watchers: StuckWatchers::default(),
             last_leaderless: Timestamp::EPOCH,
-            forecast: None,
-            forecast_job: BlockingJob::default(),
             plans: None,
             plans_job: BlockingJob::default(),
             binary_job: BlockingJob::default(),
@@ -143,9 +126,6 @@ impl MemberChecks {
         let is_measured = latest.disk_free_bytes > 0 || self.handle.space_status().is_disk_full;
         let disk_free_bytes = is_measured.then_some(latest.disk_free_bytes);
 
-        if let Some(disk_free_bytes) = disk_free_bytes {
-            self.update_forecast(disk_free_bytes).await;
-        }
         let compact_revision = self
             .plan_compaction(db_size, quota, status.compact_revision)
             .await;
@@ -156,7 +136,7 @@ impl MemberChecks {
         // The others are about the whole cluster, and are not part of the report.
         results.retain(|check| MEMBER_CHECKS.contains(&check.name));
         results.extend(super::formation::formation(&self.handle));
-        results.extend(self.disk_space());
+        results.extend(self.disk_space(latest.disk_free_bytes));
         results.extend(slow_disk(
             &self.handle.identity().name,
             &points,
@@ -230,53 +210,19 @@ impl MemberChecks {
             .or_else(|| is_window_short.then(|| HealthCheck::unknown(CheckName::ErrorRate)))
     }
 
-    /// Updates the disk forecast once a minute. It reads hours of history, so it is skipped while the disk fills too
-    /// slowly to matter.
-    async fn update_forecast(&mut self, disk_free_bytes: u64) {
-        let at = Instant::now();
-        let is_needed = match self.forecast {
-            Some(last) if at - last.at < FORECAST_INTERVAL => return,
-            Some(last) => {
-                let used = last.disk_free_bytes.saturating_sub(disk_free_bytes);
-                let intervals = FORECAST_CLEAR_S / FORECAST_INTERVAL.as_secs();
-                used.saturating_mul(intervals) >= disk_free_bytes
-                    || last.full_in_s.is_some_and(|s| s < FORECAST_CLEAR_S)
-            }
-            None => true,
-        };
-
-        let full_in_s = if is_needed {
-            let inspector = Inspector::new(&self.handle);
-            let work = move || inspector.disk_report().ok()?.disk_full_in_s;
-            self.forecast_job.run(work).await
-        } else {
-            Some(None)
-        };
-        if let Some(full_in_s) = full_in_s {
-            self.forecast = Some(Forecast {
-                at,
-                disk_free_bytes,
-                full_in_s,
-            });
-        }
-    }
-
-    fn disk_space(&self) -> Option<HealthCheck> {
+    fn disk_space(&self, free_bytes: u64) -> Option<HealthCheck> {
         let name = CheckName::DiskSpace;
         let member = &self.handle.identity().name;
         let mut check = if !self.handle.space_status().is_disk_full {
-            let Some(forecast) = self.forecast else {
-                return Some(HealthCheck::unknown(name));
-            };
-            let limit_s = self
-                .tracker
-                .threshold(name, "", FORECAST_FAIL_S, FORECAST_CLEAR_S);
-            let full_in_s = forecast.full_in_s.filter(|seconds| *seconds < limit_s)?;
+            if !self.handle.space_status().is_disk_low {
+                return None;
+            }
             let detail = format!(
-                "At the current rate, the disk of {member} is full in about {}. Free some space, or enlarge it.",
-                format::approximate_duration(full_in_s)
+                "The disk of {member} has {} left, and is full after {} more. Free some space, or enlarge it.",
+                format::bytes(free_bytes),
+                format::bytes(self.handle.put_space_bytes())
             );
-            HealthCheck::new(name, Warning, "Disk filling up", detail)
+            HealthCheck::new(name, Warning, "Low disk space", detail)
         } else if self.handle.is_self_arbiter() == Some(true) {
             let detail = format!(
                 "The disk of the arbiter {member} is almost full: writes continue, but free some space to keep \
