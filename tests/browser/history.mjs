@@ -80,13 +80,13 @@ export async function checkHistory(browser, base, out) {
     }
   });
 
-  await check("shows slow requests and the disk forecast", async () => {
+  await check("shows slow requests and a row for each disk", async () => {
     await page.goto(`${base}/metrics/latency`);
     const row = page.getByRole("row").filter({ hasText: "Put app/config/web" });
     await row.getByText("WAL fsync 410 ms, replication 80.0 ms").waitFor();
     await row.getByText("root, 10.0.0.7:51234").waitFor();
     await page.goto(`${base}/storage/disks`);
-    await page.getByText(/^At the current rate, the database will reach its quota in about 3 days/).waitFor();
+    await page.getByRole("region", { name: "Disk usage by member" }).getByRole("meter").first().waitFor();
   });
 
   await check("shares the cursor across charts", async () => {
@@ -324,8 +324,6 @@ function diskReport(db_mib) {
     db_size: db_mib * MIB,
     db_size_in_use: (db_mib - 200) * MIB,
     quota_bytes: 2048 * MIB,
-    quota_full_in_s: db_mib > 1000 ? 3 * 86_400 : null,
-    disk_full_in_s: null,
     is_full: false,
     is_compacting: false,
     has_alarm: false,

@@ -330,7 +330,7 @@ await browser.expectingErrors(async () => {
 
     await open("Overview", "/");
     await banner.getByText("1 of its former 3 voters").waitFor();
-    await page.locator(".feed").getByText(/^c .*: forced recovery/).waitFor();
+    await page.locator(".feed").getByText(/Down for/).first().waitFor();
   });
 
   await step("grows back to three members", "regrown", async () => {

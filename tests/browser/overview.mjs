@@ -25,6 +25,20 @@ export async function openAttention(page) {
   return page.getByRole("dialog", { name: "Needs attention" });
 }
 
+/** Fails if the text of a tile is cut off on a small or a usual laptop. */
+async function expectWholeTiles(page) {
+  const original = page.viewportSize();
+  await page.locator(".tile-note").filter({ hasText: /\S/ }).first().waitFor();
+  for (const width of [1024, 1360]) {
+    await page.setViewportSize({ width, height: original.height });
+    const cut = await page
+      .locator(".tile, .tile > :not(.tile-trend)")
+      .evaluateAll((parts) => parts.filter((part) => part.scrollWidth > part.clientWidth).map((part) => part.innerText));
+    expect(cut.length === 0, `cut off at ${width} px: ${cut}`);
+  }
+  await page.setViewportSize(original);
+}
+
 /** Fails unless the verdict, the alert banner, the five tiles and these members are visible without scrolling. */
 export async function expectFirstScreen(page, members) {
   const parts = { verdict: pageHeading(page, "Overview"), "alert banner": alertBanner(page) };
@@ -35,6 +49,7 @@ export async function expectFirstScreen(page, members) {
   }
   for (const name of members) parts[`member ${name}`] = memberRow(page, name);
 
+  await expectWholeTiles(page);
   await page.evaluate(() => window.scrollTo(0, 0));
   const screen = page.viewportSize();
   let bottom = 0;

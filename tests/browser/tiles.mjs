@@ -129,8 +129,6 @@ function expectBetween(what, value, low, high) {
 /** Compares each tile with a load, in the range of that load. */
 async function checkTiles(title, load, leader, changes) {
   const seconds = load.to - load.from;
-  const parts = [seconds >= 60 && `${Math.floor(seconds / 60)} min`, seconds % 60 && `${seconds % 60} s`];
-  const period = `in ${parts.filter(Boolean).join(" ")}`;
   const expectRate = (note, noun, count) => {
     const rate = count / seconds;
     expectBetween(`the rate of ${noun}`, perSecond(note, noun), rate * (1 - RATE_ERROR), rate * (1 + RATE_ERROR));
@@ -139,14 +137,14 @@ async function checkTiles(title, load, leader, changes) {
   const comparisons = {
     Keys: ({ value, note }) => {
       expect(value === String(load.keys), `${value} keys instead of ${load.keys}`);
-      expect(note.startsWith(`+${load.writes} in `), note);
+      expect(note.startsWith(`+${load.writes} · `), note);
       expectRate(note, "writes", load.writes);
     },
     Watches: ({ value, note }) => {
       expect(value === String(load.watchers), `${value} watchers instead of ${load.watchers}`);
       expectRate(note, "events", load.writes * load.watchers);
     },
-    Leader: ({ value, note }) => expect(value === leader && note.includes(` ${changes} in `), `${value}, ${note}`),
+    Leader: ({ value, note }) => expect(value === leader && note.endsWith(` ${changes}`), `${value}, ${note}`),
     "Commit latency": ({ value }) => expectBetween("the p99", millis(value), load.delayMs, load.slowestMs * BUCKET),
     // The client waits only for a majority, so the third member's disk can be slower than what it has observed.
     Disk: ({ value }) => expectBetween("the p99", millis(value), load.delayMs, load.slowestMs * 4),
@@ -157,7 +155,6 @@ async function checkTiles(title, load, leader, changes) {
     await check(`${title}: ${name}`, async () => {
       const shown = await read(name);
       compare(shown);
-      expect(shown.note.includes(period), `"${shown.note}" does not say "${period}"`);
       return `${shown.value}, ${shown.note}`;
     });
   }
@@ -169,7 +166,7 @@ await check("an empty site has no latency", async () => {
   await open();
   await screenshot("empty");
   const { value, note } = await read("Commit latency");
-  expect(value === "–" && note.startsWith("no writes in "), `${value}, ${note}`);
+  expect(value === "–" && note === "no writes", `${value}, ${note}`);
 });
 
 const quiet = await runLoad(QUIET);

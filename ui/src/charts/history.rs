@@ -46,6 +46,15 @@ pub(crate) struct HistoryContext {
 }
 
 impl HistoryContext {
+    /// Returns " since" and the start of the record, for an empty list; nothing while that is not known.
+    pub(crate) fn recorded_since(self) -> String {
+        let since = self
+            .availability
+            .get()
+            .map(|record| crate::time_zone::short(record.since_unix_ms));
+        since.map_or_else(String::new, |since| format!(" since {since}"))
+    }
+
     /// Provides the context and polls these `series` while the current component is mounted.
     pub(crate) fn provide(series: &'static [Series]) -> Self {
         let query = use_query();

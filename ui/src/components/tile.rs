@@ -22,8 +22,8 @@ pub(crate) fn Tile(
 
     let content = view! {
         <span class="tile-name">{name}</span>
-        <span class="stat">{text(|stat| &stat.value)}" "<small>{text(|stat| &stat.unit)}</small></span>
-        <span class="tile-note" data-level=level title=text(|stat| &stat.note)>{text(|stat| &stat.note)}</span>
+        <span class="stat" data-level=move || stat.with(|stat| stat.value_severity.map(Severity::word))>{text(|stat| &stat.value)}" "<small>{text(|stat| &stat.unit)}</small></span>
+        <span class="tile-note" data-level=level>{text(|stat| &stat.note)}</span>
         {children.map(|children| view! { <span class="tile-trend">{children()}</span> })}
     };
     match href {

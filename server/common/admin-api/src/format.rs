@@ -139,24 +139,6 @@ pub fn short_duration(ms: u64) -> String {
     }
 }
 
-/// Formats an estimate in the largest unit that rounds to at least two.
-#[must_use]
-pub fn approximate_duration(seconds: u64) -> String {
-    const UNITS: [(u64, &str); 5] = [
-        (30 * 86_400, "months"),
-        (7 * 86_400, "weeks"),
-        (86_400, "days"),
-        (3600, "hours"),
-        (60, "minutes"),
-    ];
-
-    let fits = |(unit_s, _): &(u64, &str)| seconds >= unit_s + unit_s / 2;
-    match UNITS.into_iter().find(fits) {
-        Some((unit_s, unit)) => format!("{} {unit}", (seconds + unit_s / 2) / unit_s),
-        None => "a minute".to_owned(),
-    }
-}
-
 /// Displays a time of a JSON or protobuf message as a [`Timestamp`].
 #[must_use]
 pub fn moment(unix_ms: i64) -> String {
@@ -233,23 +215,6 @@ mod tests {
         assert_eq!(
             [0, 340, 1000, 1249, 9999, 12_000].map(short_duration),
             ["0 ms", "340 ms", "1 s", "1.2 s", "10 s", "12 s"]
-        );
-    }
-
-    #[test]
-    fn formats_estimates() {
-        let days = |days: u64| days * 86_400;
-        assert_eq!(
-            [0, 150, 5300, days(1), days(3), days(11), days(90)].map(approximate_duration),
-            [
-                "a minute",
-                "3 minutes",
-                "88 minutes",
-                "24 hours",
-                "3 days",
-                "2 weeks",
-                "3 months"
-            ]
         );
     }
 

@@ -30,6 +30,18 @@ pub fn position((from_ms, to_ms): Period, time: TimeRange) -> Option<(f64, f64)>
     is_visible.then(|| (percent(from_ms), percent(to_ms) - percent(from_ms)))
 }
 
+/// Returns `true` if a change was caused by the previous leader. After an outage, that may be the only member that had
+/// not failed.
+pub const fn concerns_previous(cause: &LeaderChangeCause) -> bool {
+    !matches!(
+        cause,
+        LeaderChangeCause::Unknown
+            | LeaderChangeCause::Started
+            | LeaderChangeCause::Recovered
+            | LeaderChangeCause::Resumed { .. }
+    )
+}
+
 /// Names the kind of a leader change in one or two words.
 pub const fn kind(cause: &LeaderChangeCause) -> &'static str {
     match cause {

@@ -10,7 +10,7 @@ pub const SLOW_MS: f64 = 100.0;
 /// The intervals of a range in which writes were slow.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Slowdown {
-    /// Name and mean pressure of the host that waited most in those intervals; `None` if no pressure was recorded.
+    /// Name and mean pressure of the slow host that waited most in those intervals; `None` if there is none.
     pub busiest: Option<(String, Pressure)>,
 }
 
@@ -31,9 +31,14 @@ impl Slowdown {
         let slow = members.reports().flatten().filter(is_slow);
         let times: Vec<u64> = slow.map(|point| point.unix_s).collect();
 
-        // A write waits for a majority, so the cause can be on any host.
+        // Writes are slow on all members together, so only its own fsyncs show that a host has a part in it.
         let hosts = history.members.iter().filter_map(|member| {
             let points = member.report()?.iter();
+            let fsync = Latency::Fsync.over(points.clone(), history.step_s.into());
+            if history.members.len() > 1 && fsync.is_none_or(|fsync| fsync.p99_ms <= SLOW_MS) {
+                return None;
+            }
+
             let pressure = Pressure::mean(points.filter(|point| times.contains(&point.unix_s)))?;
             Some((member_name(member), pressure))
         });
@@ -49,21 +54,19 @@ impl Slowdown {
         pressure.is_cpu_starved().then_some(name.as_str())
     }
 
-    /// Returns one or two sentences about the pressure.
-    pub fn describe(&self) -> String {
-        let Some((name, pressure)) = &self.busiest else {
-            return "Writes were slow in this range. No CPU or I/O pressure was recorded for that time.".to_owned();
-        };
+    /// Returns one or two sentences about the pressure; `None` if it was not measured.
+    pub fn describe(&self) -> Option<String> {
+        let (name, pressure) = self.busiest.as_ref()?;
 
         let cause = if pressure.is_cpu_starved() {
             " A starved CPU lengthens every stage of a write, including the fsync."
         } else {
             ""
         };
-        format!(
+        Some(format!(
             "While writes were slow, {} on {name}.{cause}",
             pressure.describe()
-        )
+        ))
     }
 }
 
@@ -95,7 +98,7 @@ mod tests {
     fn reports_the_pressure_of_the_slow_intervals() {
         assert_eq!(slowdown(80.0, 2.0).starved_host(), Some("a"));
         assert_eq!(
-            slowdown(30.0, 90.0).describe(),
+            slowdown(30.0, 90.0).describe().expect("was measured"),
             "While writes were slow, CPU pressure was 30 % and I/O pressure 90 % on a."
         );
     }

@@ -14,6 +14,8 @@ pub struct Stat {
     pub note: String,
     /// State that colors the note; `None` if there is nothing to point out.
     pub severity: Option<Severity>,
+    /// State that colors the value.
+    pub value_severity: Option<Severity>,
 }
 
 impl Stat {

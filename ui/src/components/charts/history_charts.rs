@@ -110,7 +110,11 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
     let list = last_response::response(use_polled_value(query, history.refresh, fetch));
     let marks = Memo::new(move |_| {
         let list = list.get();
-        let events = list.iter().flat_map(|list| &list.events).filter_map(mark);
+        let events = list
+            .iter()
+            .flat_map(|list| &list.events)
+            .filter(|event| !event.is_part_of_outage)
+            .filter_map(mark);
         plot::marks(events, time.get())
     });
 

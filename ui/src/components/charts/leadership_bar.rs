@@ -163,7 +163,8 @@ fn segment(
 
 /// Marks the end of a term. Shape and color show whether the `change` was planned, a host was lost, or the leader crashed.
 fn marker(change: &LeaderChange, term: Period, time: TimeRange) -> Option<AnyView> {
-    let (left, width) = leadership::position(term, time)?;
+    let (left, width) = leadership::position(term, time)
+        .filter(|_| leadership::concerns_previous(&change.cause))?;
     let level = explain::leader_change_severity(&change.cause).word();
     let title = explain::explain_leader_change(change);
     let pause = change

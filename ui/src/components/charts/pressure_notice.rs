@@ -9,7 +9,7 @@ use crate::charts::history::HistoryContext;
 pub(crate) fn PressureNotice() -> impl IntoView {
     let slowdown = expect_context::<HistoryContext>().slowdown;
     let notice = move || {
-        let text = slowdown.get()?.describe();
+        let text = slowdown.get()?.describe()?;
         Some(view! { <p class="inline-notice"><span>{text}</span></p> })
     };
     notice.into_any()

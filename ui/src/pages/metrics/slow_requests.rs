@@ -50,7 +50,7 @@ pub(super) fn SlowRequests() -> impl IntoView {
 fn table(slow: &SlowRequestList) -> AnyView {
     if slow.is_empty() {
         return view! {
-            <p class="muted">"No slow requests recorded."</p>
+            <p class="muted">"No slow requests since the members were last started."</p>
         }
         .into_any();
     }

@@ -21,7 +21,7 @@ use crate::pages::keys::{Watched, fetch_changes, follow_changes};
 const CHANGES_SHOWN: usize = 5;
 const CHANGES_INTERVAL_MS: u64 = 4500;
 const EVENTS_SHOWN: usize = 5;
-const EVENTS_FETCHED: u16 = 20;
+const EVENTS_FETCHED: u16 = 100;
 
 /// The events are refreshed with the charts. The changes require read access to all keys.
 #[component]
@@ -101,7 +101,7 @@ pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {
         let notable = list
             .events
             .iter()
-            .filter(|event| event.kind != EventKind::Setting);
+            .filter(|event| event.kind != EventKind::Setting && !event.is_part_of_outage);
         notable.take(EVENTS_SHOWN).cloned().collect::<Vec<_>>()
     });
 
@@ -111,6 +111,11 @@ pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {
             EventKind::Outage | EventKind::Membership | EventKind::Deletion => {
                 sentence(&format!("{}: {}", event.title, event.detail))
             }
+            EventKind::Recovery if !event.user.is_empty() => format!(
+                "{} by {}",
+                sentence(&event.title).trim_end_matches('.'),
+                event.user
+            ),
             _ => sentence(&event.title),
         };
         view! {
@@ -124,11 +129,12 @@ pub(super) fn events(refresh: RwSignal<u32>) -> AnyView {
 
     // The response waits for slow members, so an empty list must not be the only sign that it is pending.
     let status = last_response::status(state);
+    let history: HistoryContext = expect_context();
     let placeholder = move || {
         let text = match (response.with(Option::is_some), status.get().failure) {
             (false, None) => return view! { <Skeleton lines=3/> }.into_any(),
             (false, Some(failure)) => sentence(&failure.message),
-            (true, _) => "No recent events.".to_owned(),
+            (true, _) => format!("No events{}.", history.recorded_since()),
         };
         view! { <p class="empty-text muted">{text}</p> }.into_any()
     };

@@ -1,8 +1,10 @@
 //! Table of the members: their role, when each led or was down, and their disks.
 
+use kvorum_admin_api::health::CheckName;
+use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::{HistoryPoint, Latency, MemberId, format};
-use kvorum_ui_logic::charts::chart_span;
 use kvorum_ui_logic::keys_url::escape;
+use kvorum_ui_logic::pages::overview::tiles::alert;
 use kvorum_ui_logic::text::member_summary::{MemberState, summarize};
 use leptos::prelude::*;
 
@@ -20,7 +22,6 @@ pub(super) fn MemberTable() -> impl IntoView {
             .map(|member| member.id)
             .collect::<Vec<_>>()
     });
-    let time = expect_context::<HistoryContext>().time;
 
     view! {
         <section class="card listing members" aria-label="Members">
@@ -29,7 +30,7 @@ pub(super) fn MemberTable() -> impl IntoView {
                     <tr>
                         <th scope="col">"Member"</th>
                         <th scope="col">"Role"</th>
-                        <th scope="col" class="leadership">"Leadership over "{move || chart_span::label(time.get().span_ms)}</th>
+                        <th scope="col" class="leadership">"Leadership"</th>
                         <th scope="col" class="number wide-only" title="Committed log entries that it has yet to apply">"Behind"</th>
                         <th scope="col" class="number wide-only" title="Of all fsyncs in the selected time range">"Fsync p99"</th>
                         <th scope="col" class="number wide-only">"Disk free"</th>
@@ -85,8 +86,8 @@ fn Member(id: MemberId) -> impl IntoView {
             MemberState::Leader | MemberState::Follower | MemberState::Learner
         )
     };
-    let cell = move |text: Memo<Option<String>>| {
-        view! { <td class="number wide-only">{move || text.get().filter(|_| is_online()).unwrap_or_else(|| "–".to_owned())}</td> }
+    let cell = move |text: Memo<Option<String>>, is_space: bool| {
+        view! { <td class="number wide-only" class:free=is_space>{move || text.get().filter(|_| is_online()).unwrap_or_else(|| "–".to_owned())}</td> }
     };
     let behind = context.select(move |overview| {
         let mut members = overview.members.iter();
@@ -110,17 +111,20 @@ fn Member(id: MemberId) -> impl IntoView {
         let bytes = points.last()?.disk_free_bytes;
         (bytes > 0).then(|| format::bytes(bytes))
     });
+    let space = context.select(move |overview| {
+        alert(overview, CheckName::DiskSpace, Some(&name.get())).map(Severity::word)
+    });
     let watchers = recorded(|points, _| Some(format::count(points.last()?.watchers.into())));
 
     view! {
-        <tr data-state=move || state.get().as_str()>
+        <tr data-state=move || state.get().as_str() data-space=space>
             <th scope="row"><span class="member-name"><i class="member-mark"></i><strong>{name}</strong></span></th>
             <td><span class="badge member-status" data-level=level>{role}</span></td>
             <td class="leadership"><LeadershipBar member_id=id/></td>
-            {cell(behind)}
-            {cell(fsync)}
-            {cell(free)}
-            {cell(watchers)}
+            {cell(behind, false)}
+            {cell(fsync, false)}
+            {cell(free, true)}
+            {cell(watchers, false)}
             <td class="row-actions wide-only">
                 <Menu label=Signal::derive(move || format!("More actions: {}", name.get()))>
                     <a href="/members">{move || if is_root.get() { "Manage" } else { "Show details" }}</a>

@@ -65,7 +65,9 @@ pub(super) fn Tiles() -> impl IntoView {
             <Tile name="Watches" stat=watches_stat href=link(watches_page)>{trend(watchers)}</Tile>
             <Tile name="Leader" stat=leader_stat href=link("/events?kind=leader")><LeaderTerms/></Tile>
             <Tile name="Commit latency" stat=commit_stat href=link("/metrics/latency")>{trend(commit)}</Tile>
-            <Tile name="Disk" stat=disk_stat href=link("/storage/disks")>{trend(fsync)}</Tile>
+            <Tile name="Disk" stat=disk_stat href=link("/storage/disks")>
+                <Show when=move || !stats.with(|stats| stats.is_space_low)>{trend(fsync)}</Show>
+            </Tile>
         </nav>
     }
 }

@@ -102,7 +102,8 @@ fn usage(disk: &DiskReport) -> [u64; 2] {
 }
 
 fn shortage(member: &MemberReport<DiskReport>) -> Option<AnyView> {
-    let disk = member.report().filter(|disk| severity(disk).is_some())?;
+    let disk = member.report()?;
+    let level = severity(disk)?.word();
     let [own, others] = usage(disk).map(format::bytes);
     let headline = format!(
         "{} has {} left.",
@@ -110,7 +111,7 @@ fn shortage(member: &MemberReport<DiskReport>) -> Option<AnyView> {
         format::bytes(disk.disk_free_bytes)
     );
     let cause = format!(" Other files use {others} of its disk, and kvorum {own}.");
-    Some(view! { <p class="callout"><b>{headline}</b>{cause}</p> }.into_any())
+    Some(view! { <p class="callout" data-level=level><b>{headline}</b>{cause}</p> }.into_any())
 }
 
 fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {

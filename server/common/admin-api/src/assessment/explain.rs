@@ -1,8 +1,8 @@
-//! Descriptions of leader changes and disk forecasts, shared by the console and the command line.
+//! Descriptions of leader changes, shared by the console and the command line.
 
 use crate::assessment::health::Severity;
 use crate::availability::describe_duration;
-use crate::{DiskReport, LeaderChange, LeaderChangeCause, format};
+use crate::{LeaderChange, LeaderChangeCause, format};
 
 /// Describes a leader change, its cause, and how long the cluster had no leader.
 #[must_use]

@@ -86,6 +86,9 @@ pub struct ClusterEvent {
     pub error: Option<String>,
     /// The deleted keys, unless they have been restored.
     pub deletion: Option<PrefixDeletion>,
+    /// True for an election or an alert that belongs to an outage, which has its own event.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_part_of_outage: bool,
 }
 
 /// Response of `ListEvents`.

@@ -7,13 +7,15 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use kvorum_admin_api::events::{ClusterEvent, EventKind};
-use kvorum_admin_api::health::{CheckSeverity, Severity};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, Severity};
 use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use kvorum_admin_api::{
     AuditEvent, ByteString, LeaderChange, LeaderChangeCause, MemberReport, PrefixDeletion, explain,
 };
 use kvorum_core::console::ConsoleStore;
+use kvorum_keys::text::quote;
 use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb;
 use kvorum_telemetry::history::availability::Pause;
 
 use crate::audit::api_event;
@@ -22,24 +24,38 @@ use crate::context::Admin;
 use crate::queries::MemberQuery;
 use names::Names;
 
+/// Checks whose alerts an outage explains.
+const OUTAGE_CHECKS: [&str; 5] = [
+    CheckName::Quorum.as_str(),
+    CheckName::NoLeader.as_str(),
+    CheckName::MemberDown.as_str(),
+    CheckName::ErrorRate.as_str(),
+    "outage",
+];
+/// Members notice the same event within this time of each other.
+const OUTAGE_MARGIN_MS: u64 = 4000;
+
 /// Returns all events, newest first. Needs no quorum.
 pub async fn timeline(admin: &Admin) -> Vec<ClusterEvent> {
     let (changes, pauses) = changes_and_pauses(admin).await;
-    let mut events: Vec<_> = changes.iter().map(leader_event).collect();
+    let election = |change: &LeaderChange| ClusterEvent {
+        is_part_of_outage: is_in_outage(change.unix_ms, &pauses),
+        ..leader_event(change)
+    };
+    let mut events: Vec<_> = changes.iter().map(election).collect();
     let outages = pauses.iter().filter(|pause| !pause.is_brief);
     events.extend(outages.map(outage_event));
 
     let console = admin.member.console();
     let names = Names::new(&admin.member);
     let mut deletions = deletions(&console);
-    events.extend(
-        console
-            .events(u64::MAX)
-            .map(|event| audit_event(api_event(event), &names, deletions.remove(&event.number))),
-    );
+    events.extend(console.events(u64::MAX).map(|event| {
+        let converted = audit_event(api_event(event), &names, deletions.remove(&event.number));
+        name_rollback(converted, event)
+    }));
 
     let notifier = admin.process.notifications.notifier();
-    let alerts = |notification| alert_events(notification, &names);
+    let alerts = |notification| alert_events(notification, &names, &pauses);
     events.extend(notifier.view().notifications().rev().flat_map(alerts));
     drop(notifier);
 
@@ -144,6 +160,29 @@ pub fn leader_event(change: &LeaderChange) -> ClusterEvent {
     }
 }
 
+fn is_in_outage(unix_ms: u64, pauses: &[Pause]) -> bool {
+    pauses.iter().any(|pause| {
+        !pause.is_brief
+            && unix_ms + OUTAGE_MARGIN_MS >= pause.outage.start_unix_ms
+            && unix_ms <= pause.end_unix_ms + OUTAGE_MARGIN_MS
+    })
+}
+
+/// Gives the event of a completed rollback its folder, and leaves that of its start to the audit log.
+fn name_rollback(mut event: ClusterEvent, recorded: &kvorumpb::AuditEvent) -> ClusterEvent {
+    let operation = AuditOperation::from_name(&recorded.operation);
+    let is_rollback = matches!(
+        operation,
+        Some(AuditOperation::PrefixRestored | AuditOperation::KeysRestoredFromBackup)
+    );
+    match &recorded.prefix_change {
+        _ if !is_rollback || event.error.is_some() => {}
+        Some(change) => event.title = format!("rolled back {}", quote(&change.prefix)),
+        None => event.kind = EventKind::Audit,
+    }
+    event
+}
+
 fn outage_event(pause: &Pause) -> ClusterEvent {
     let outage = &pause.outage;
     let scope = if outage.is_unconfirmed {
@@ -195,6 +234,7 @@ fn audit_event(event: AuditEvent, names: &Names, deletion: Option<PrefixDeletion
         source: event.source,
         error: has_failed.then_some(event.result),
         deletion,
+        is_part_of_outage: false,
     }
 }
 
@@ -227,7 +267,7 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
 }
 
 /// Returns one event for each check of a notification, with the results of its deliveries.
-fn alert_events(notification: &Notification, names: &Names) -> Vec<ClusterEvent> {
+fn alert_events(notification: &Notification, names: &Names, pauses: &[Pause]) -> Vec<ClusterEvent> {
     let mut states = String::new();
     let mut errors = Vec::new();
     for delivery in &notification.deliveries {
@@ -245,6 +285,8 @@ fn alert_events(notification: &Notification, names: &Names) -> Vec<ClusterEvent>
         id: format!("alert-{}-{index}", notification.id),
         unix_ms: notification.unix_ms,
         kind: EventKind::Alert,
+        is_part_of_outage: OUTAGE_CHECKS.contains(&&*change.check)
+            && is_in_outage(change.since_unix_ms, pauses),
         severity: match (change.event, change.severity) {
             (AlertEvent::Resolved, _) => Some(Severity::Good),
             (_, CheckSeverity::Critical) => Some(Severity::Critical),

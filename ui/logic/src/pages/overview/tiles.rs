@@ -1,16 +1,21 @@
 //! Content of the five tiles. They cover the selected time range; counts and the leader are those at its end.
 
+use std::cmp::Reverse;
+
+use kvorum_admin_api::LeaderChangeCause;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::health::{CheckRemedy, Severity};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{
-    HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, StoreStatus, explain, format,
+    HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, explain, format,
 };
 
 use crate::charts::history::SpanHistory;
+use crate::charts::leadership;
+use crate::charts::lines::member_name;
 use crate::charts::lines::{Line, Members};
 use crate::charts::plot::{self, TimeRange, Unit};
 use crate::charts::pressure::SLOW_MS;
-use crate::charts::{chart_span, leadership};
 use crate::components::tile::Stat;
 
 /// Time for which the cause of an unplanned leader change is pointed out.
@@ -53,6 +58,8 @@ pub struct RangeSummary {
     commit: Option<LatencyQuantiles>,
     /// Name and p99 of the member with the slowest fsyncs.
     slowest_fsync: Option<(String, f64)>,
+    /// Name and last free disk space of each member.
+    free_bytes: Vec<(String, u64)>,
 }
 
 impl RangeSummary {
@@ -75,18 +82,24 @@ impl RangeSummary {
             events_per_s: events.mean(),
             commit: members.quantiles(Latency::Commit),
             slowest_fsync: members.slowest(Latency::Fsync),
+            free_bytes: history
+                .response
+                .members
+                .iter()
+                .filter_map(|member| {
+                    Some((
+                        member_name(member),
+                        member.report()?.last()?.disk_free_bytes,
+                    ))
+                })
+                .collect(),
         }
-    }
-
-    /// Returns a phrase such as "in 24 h".
-    fn period(&self) -> String {
-        format!("in {}", chart_span::label(self.time.span_ms))
     }
 
     /// Says that no `events` occurred, or that this is unknown.
     fn describe_absence(&self, events: &str) -> String {
         match self.first_keys {
-            Some(_) => format!("no {events} {}", self.period()),
+            Some(_) => format!("no {events}"),
             None => NO_DATA.to_owned(),
         }
     }
@@ -100,6 +113,8 @@ pub struct TileStats {
     pub leader: Stat,
     pub commit: Stat,
     pub disk: Stat,
+    /// True if `disk` shows free space instead of the fsync latency.
+    pub is_space_low: bool,
 }
 
 impl TileStats {
@@ -127,14 +142,14 @@ impl TileStats {
         }
 
         let now = &overview.now;
-        let mut disk = disk(range);
-        disk.note = format!("{} · {}", disk.note, describe_space(now.store));
+        let (disk, is_space_low) = live_disk(overview, range);
         Self {
             keys: keys((!now.is_starting).then_some(now.store.keys as f64), range),
             watches: live_watches(overview, range),
             leader,
             commit: commit(range),
             disk,
+            is_space_low,
         }
     }
 
@@ -146,6 +161,7 @@ impl TileStats {
             leader: Stat::new(range.last_leader.as_deref().unwrap_or("–"), note),
             commit: commit(range),
             disk: disk(range),
+            is_space_low: false,
         }
     }
 
@@ -157,6 +173,7 @@ impl TileStats {
             leader: stat.clone(),
             commit: stat.clone(),
             disk: stat,
+            is_space_low: false,
         }
     }
 }
@@ -168,14 +185,13 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
     let writes = range
         .writes_per_s
         .map(|per_s| format::frequency(per_s, "writes"));
-    let period = range.period();
 
     let note = match (growth, writes) {
         (_, None) => NO_DATA.to_owned(),
-        (None | Some(0), Some(writes)) => format!("{writes} {period}"),
+        (None | Some(0), Some(writes)) => writes,
         (Some(growth), Some(writes)) => {
             let sign = if growth > 0 { "+" } else { "" };
-            format!("{sign}{} {period} · {writes}", format::signed(growth))
+            format!("{sign}{} · {writes}", format::signed(growth))
         }
     };
     Stat::measured(count, Unit::Count, "", note)
@@ -183,7 +199,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
 
 fn watches(count: Option<f64>, range: &RangeSummary) -> Stat {
     let note = match range.events_per_s {
-        Some(per_s) => format!("{} {}", format::frequency(per_s, "events"), range.period()),
+        Some(per_s) => format::frequency(per_s, "events"),
         None => NO_DATA.to_owned(),
     };
     Stat::measured(count, Unit::Count, "", note)
@@ -205,30 +221,87 @@ fn live_watches(overview: &Overview, range: &RangeSummary) -> Stat {
 
 fn commit(range: &RangeSummary) -> Stat {
     let note = match range.commit {
-        Some(commit) => format!(
-            "{} · median {}",
-            range.period(),
-            format::millis(commit.p50_ms)
-        ),
+        Some(commit) => format!("median {}", format::millis(commit.p50_ms)),
         None => range.describe_absence("writes"),
     };
     let p99_ms = range.commit.map(|commit| commit.p99_ms);
-    Stat::measured(p99_ms, Unit::Millis, "p99", note).warn_if(p99_ms > Some(SLOW_MS))
+    latency(p99_ms, "p99", note)
 }
 
 fn disk(range: &RangeSummary) -> Stat {
     let (p99_ms, note) = match &range.slowest_fsync {
-        Some((name, p99_ms)) => (Some(*p99_ms), format!("{name} {}", range.period())),
+        Some((name, p99_ms)) => (Some(*p99_ms), format!("on {name}")),
         None => (None, range.describe_absence("fsyncs")),
     };
-    Stat::measured(p99_ms, Unit::Millis, "fsync p99", note).warn_if(p99_ms > Some(SLOW_MS))
+    latency(p99_ms, "fsync p99", note)
 }
 
-fn describe_space(store: StoreStatus) -> String {
-    let size = format::bytes(store.db_size);
-    match store.quota_bytes.cast_signed() {
-        0 | i64::MAX => format!("{size} stored"),
-        _ => format!("{size} of {}", format::bytes(store.quota_bytes)),
+fn latency(p99_ms: Option<f64>, suffix: &str, note: String) -> Stat {
+    Stat {
+        value_severity: (p99_ms > Some(SLOW_MS)).then_some(Severity::Warning),
+        ..Stat::measured(p99_ms, Unit::Millis, suffix, note)
+    }
+}
+
+/// Returns the severity of a failing check about a member.
+pub fn alert(overview: &Overview, name: CheckName, member: Option<&str>) -> Option<Severity> {
+    let checks = overview
+        .checks
+        .iter()
+        .filter(|check| check.name == name && member.is_none_or(|member| check.subject == member));
+    checks
+        .filter_map(|check| match check.severity {
+            CheckSeverity::Critical => Some(Severity::Critical),
+            CheckSeverity::Warning => Some(Severity::Warning),
+            CheckSeverity::Advice | CheckSeverity::Unknown => None,
+        })
+        .max()
+}
+
+/// Shows what is closest to its limit: the space on one disk, the quota, or else the fsync latency. Also returns
+/// whether that is space.
+fn live_disk(overview: &Overview, range: &RangeSummary) -> (Stat, bool) {
+    let store = overview.now.store;
+    let quota = (!matches!(store.quota_bytes.cast_signed(), 0 | i64::MAX)).then(|| {
+        (
+            alert(overview, CheckName::Quota, None),
+            store.quota_bytes.saturating_sub(store.db_size),
+            "in the quota".to_owned(),
+        )
+    });
+    let disks = range.free_bytes.iter().map(|(name, bytes)| {
+        (
+            alert(overview, CheckName::DiskSpace, Some(name)),
+            *bytes,
+            format!("on {name}"),
+        )
+    });
+    // The history has 0 for a disk that was not measured.
+    let scarcest = disks
+        .filter(|(severity, bytes, _)| severity.is_some() || *bytes > 0)
+        .chain(quota)
+        .max_by_key(|(severity, bytes, _)| (*severity, Reverse(*bytes)));
+
+    let fsync = disk(range);
+    match scarcest {
+        Some((value_severity @ Some(_), bytes, place)) => {
+            let free = Stat::measured(Some(bytes as f64), Unit::Bytes, "free", place);
+            (
+                Stat {
+                    value_severity,
+                    ..free
+                },
+                true,
+            )
+        }
+        // Until the history has loaded, a disk may have less space than the quota.
+        Some((None, bytes, place))
+            if fsync.value_severity.is_none() && !range.free_bytes.is_empty() =>
+        {
+            let note = format!("{} free {place}", format::bytes(bytes));
+            (Stat { note, ..fsync }, false)
+        }
+        _ => (fsync, false),
     }
 }
 
@@ -238,17 +311,13 @@ fn round_duration(ms: u64) -> String {
     text.split(' ').take(2).collect::<Vec<_>>().join(" ")
 }
 
-/// Returns a phrase such as "2 changes in 24 h". The first election of a cluster replaces no leader.
+/// Returns a phrase such as "2 changes". The first election of a cluster replaces no leader.
 fn count_changes(changes: &[LeaderChange], time: TimeRange) -> String {
     let is_counted = |change: &&LeaderChange| {
         (time.start_ms()..=time.end_ms).contains(&change.unix_ms) && !change.previous.is_empty()
     };
     let count = changes.iter().filter(is_counted).count() as u64;
-    format!(
-        "{} in {}",
-        format::plural(count, "change", "changes"),
-        chart_span::label(time.span_ms)
-    )
+    format::plural(count, "change", "changes")
 }
 
 /// Names the leader, with its time in office and either a recent failure or the number of changes.
@@ -268,7 +337,12 @@ fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Sta
     let is_failure = explain::leader_change_severity(&latest.cause) != Severity::Good
         && in_office_ms < RECENT_CHANGE_MS;
 
-    let history = if is_failure && !latest.previous.is_empty() {
+    let history = if is_failure && matches!(latest.cause, LeaderChangeCause::Resumed { .. }) {
+        "after an outage".to_owned()
+    } else if is_failure
+        && leadership::concerns_previous(&latest.cause)
+        && !latest.previous.is_empty()
+    {
         format!(
             "{}: {}",
             latest.previous,
@@ -329,15 +403,16 @@ mod tests {
         let overview = overview(Some(MemberId(1)));
         let stats = TileStats::new(Some(&overview), &quiet(ChartSpan::default()), &[]);
 
-        assert_eq!(stats.commit.severity, Some(Severity::Warning));
+        assert_eq!(stats.commit.value_severity, Some(Severity::Warning));
+        assert_eq!(stats.commit.severity, None);
         assert_eq!(
             texts(stats),
             [
-                "144|+144 in 1 h · 2.4 writes/min",
-                "2|4.8 events/min in 1 h",
+                "144|+144 · 2.4 writes/min",
+                "2|4.8 events/min",
                 "a|",
-                "800ms p99|in 1 h · median 3.00 ms",
-                "800ms fsync p99|a in 1 h · 0 B stored",
+                "800ms p99|median 3.00 ms",
+                "800ms fsync p99|on a",
             ]
         );
     }
@@ -373,8 +448,8 @@ mod tests {
         let range = quiet(ChartSpan::between(0, 3600));
         let [keys, _, leader, ..] = texts(TileStats::new(Some(&Overview::default()), &range, &[]));
 
-        assert_eq!(keys, "144|+144 in 1 h · 2.4 writes/min");
-        assert_eq!(leader, "a|at the end · 0 changes in 1 h");
+        assert_eq!(keys, "144|+144 · 2.4 writes/min");
+        assert_eq!(leader, "a|at the end · 0 changes");
     }
 
     #[test]
@@ -399,11 +474,11 @@ mod tests {
         );
         assert_eq!(
             note(6_950_000, LeaderChangeCause::Stopped),
-            ("for 4 min · 1 change in 1 h".into(), false)
+            ("for 4 min · 1 change".into(), false)
         );
         assert_eq!(
             note(0, LeaderChangeCause::Crashed),
-            ("for 2 h · 0 changes in 1 h".into(), false)
+            ("for 2 h · 0 changes".into(), false)
         );
     }
 }
