@@ -57,6 +57,7 @@ pub(crate) const ACTIONS: &[Action] = &[
     action("fill-disk", 3, always, fill_disk),
     action("use-tolerance", 2, is_calm_with_peers, use_tolerance),
     // Links.
+    action("outage", 12, Model::is_calm, outage),
     action("isolate", 3, has_peers, isolate),
     action("cut-outbound", 2, has_peers, cut_outbound),
     action("cut-inbound", 2, has_peers, cut_inbound),
@@ -201,6 +202,41 @@ fn kill(site: &mut Site, host: HostId) -> Outcome {
 fn stop(site: &mut Site, host: HostId) -> Outcome {
     site.model.voter_mut(host).fault = Some(Fault::Down);
     site.stop(host)
+}
+
+/// Keeps a majority or all of the voters from committing, for long enough to be an outage.
+fn outage(site: &mut Site, _: HostId) -> Outcome {
+    const DROP_LARGE_PACKETS: &str = "nft 'table ip mtu { chain input { type filter hook input priority 0; \
+                                      tcp dport 2380 meta length > 300 drop; }; }'";
+    let mut hosts = site.model.intact();
+    site.random.shuffle(&mut hosts);
+    hosts.truncate(site.pick(&[hosts.len() / 2 + 1, hosts.len()]));
+    let fault = site.pick(&[
+        Some(Fault::Down),
+        Some(Fault::Frozen),
+        Some(Fault::Stalled),
+        None,
+    ]);
+    site.note(&format!("  {fault:?} on {hosts:?}"));
+
+    for host in hosts.iter().copied() {
+        match fault {
+            Some(Fault::Down) => site.kill(host),
+            Some(Fault::Frozen) => site.signal(host, Signal::STOP),
+            Some(_) => site.stall_log(host),
+            None => drop(site.shell(host, DROP_LARGE_PACKETS).expect("nft runs")),
+        }
+        site.model.voter_mut(host).fault = fault;
+    }
+    let duration = Duration::from_secs(site.random.u64(8..18));
+    site.pause(duration)?;
+
+    for host in hosts.into_iter().filter(|_| fault.is_none()) {
+        site.shell(host, "nft delete table ip mtu")
+            .expect("nft runs");
+    }
+    operator::end_faults(site);
+    operator::settle(site)
 }
 
 fn freeze(site: &mut Site, host: HostId) -> Outcome {

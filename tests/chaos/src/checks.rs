@@ -224,3 +224,15 @@ fn read_log(site: &Site, host: HostId) -> Result<Log, String> {
         history_check::read_log(&rpc).await
     })
 }
+
+/// Checks the outages of the round so far against the acknowledged writes.
+pub(crate) fn check_outages(site: &mut Site) -> Outcome {
+    let Some(host) = site.model.intact().pop() else {
+        return Ok(());
+    };
+    let count = site.wait(Invariant::TruthfulStatus, |site| {
+        site.witnesses.judge(&site.status(host)?)
+    })?;
+    site.note(&format!("{count} outages agree with the writes"));
+    Ok(())
+}

@@ -23,6 +23,7 @@ mod invariant;
 pub mod load;
 mod model;
 mod operator;
+mod outages;
 pub mod run;
 mod site;
 pub mod statements;

@@ -262,6 +262,7 @@ fn episode(site: &mut Site, actions: &[Action]) -> Outcome {
         && let Some(stats) = checks::check_history(site)?
     {
         site.note(&stats.to_string());
+        checks::check_outages(site)?;
     }
     Ok(())
 }

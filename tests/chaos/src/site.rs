@@ -24,6 +24,7 @@ use crate::files;
 use crate::invariant::{Invariant, Outcome};
 use crate::load::{Endpoints, History, Load, LoadOptions};
 use crate::model::{Fault, HOSTS, HostId, Model};
+use crate::outages::Witnesses;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 const CALL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -62,6 +63,7 @@ pub(crate) struct Site {
     stalls: BTreeMap<HostId, Child>,
     network: Network,
     load: Option<Load>,
+    pub(crate) witnesses: Witnesses,
     endpoints: Endpoints,
     started: Instant,
 }
@@ -85,6 +87,7 @@ impl Site {
             stalls: BTreeMap::new(),
             network,
             load: None,
+            witnesses: Witnesses::default(),
             endpoints: Endpoints {
                 urls: Vec::new(),
                 tls: None,
@@ -430,6 +433,7 @@ impl Site {
         if let Some(load) = &self.load {
             load.set_endpoints(self.endpoints.clone());
         }
+        self.witnesses.follow(&self.endpoints);
     }
 
     pub(crate) fn start_load(&mut self) {

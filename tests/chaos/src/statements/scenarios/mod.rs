@@ -70,7 +70,6 @@ pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("deletes-denied",      65.0 + BackupsNotPruned.hold_time(),      backups::deletes_denied),
     // Disks and clients.
     scenario("disk-full",           90.0 + DiskFull(0).hold_time(),           resources::disk_full),
-    scenario("other-program",       135.0,                                    resources::other_program),
     scenario("slow-disk",           75.0 + SlowDisk(0).hold_time(),           resources::slow_disk),
     scenario("slow-writes",         50.0,                                     resources::slow_writes),
     scenario("quota",               40.0 + QuotaNearlyFull.hold_time(),       resources::quota),

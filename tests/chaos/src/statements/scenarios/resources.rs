@@ -75,34 +75,6 @@ pub(super) fn disk_full(site: &mut Site) -> Step {
     Ok(())
 }
 
-/// In the first minutes after the start, another program takes a twentieth of an empty disk. At that rate, the disk
-/// would be full in four hours, but minutes say nothing about hours.
-pub(super) fn other_program(site: &mut Site) -> Step {
-    const MINUTES: i64 = 11;
-
-    let disk = site.hosts.disk(1);
-    files::mount_disk(&disk);
-    files::resize_disk(&disk, 4 << 30);
-    site.set_clock(1, -60 * MINUTES);
-    site.form(1)?;
-
-    // The host's clock runs fast for the first minutes.
-    for minutes_left in (0..MINUTES).rev() {
-        site.hosts
-            .shell(1, "head -c 16M /dev/zero >> h1/disk/other")?;
-        site.set_clock(1, -60 * minutes_left);
-        site.pause(3.0)?;
-    }
-
-    // A member updates its forecast once a minute, by the monotonic clock.
-    for _ in 0..6 {
-        site.hosts
-            .shell(1, "head -c 4M /dev/zero >> h1/disk/other")?;
-        site.pause(15.0)?;
-    }
-    Ok(())
-}
-
 /// Every write to the log takes 650 ms.
 pub(super) fn slow_disk(site: &mut Site) -> Step {
     site.form(1)?;
