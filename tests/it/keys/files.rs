@@ -137,6 +137,16 @@ fn directory_leaves_hidden_keys_alone_and_rejects_what_is_not_a_file() {
     assert!(rejection("keys import in --prefix /f").contains("final slash"));
     run(&member, deploy).expect("imports");
     assert_eq!(names(&member), "/f/../escape /f/.lock /f/new");
+    symlink(".", dir.path().join("planted")).expect("links");
+    for source in ["planted/", "planted/in"] {
+        assert!(rejection(&format!("keys import {source} --prefix /f/")).contains("real path"));
+    }
+    write(
+        &dir,
+        "leased",
+        r#"{"key":"L2YvYQ==","value":"MQ==","lease":5}"#,
+    );
+    assert!(rejection("keys import leased --prefix /f/ --prune --yes").contains("no keys"));
     symlink("new", dir.path().join("in/link")).expect("links");
     assert!(rejection(deploy).contains("is a link"));
 
@@ -244,4 +254,30 @@ fn concurrent_imports_each_get_their_result() {
             "{result}"
         );
     }
+}
+
+#[test]
+fn concurrent_deployments_leave_one_of_them() {
+    let dir = TestDir::new("keys-deployments");
+    let member = Member::plain(&dir).started();
+    let imports = Vec::from_iter((1..=8).map(|commit| {
+        write(&dir, format!("{commit}/{commit}"), "v");
+        write(&dir, format!("{commit}/commit"), commit.to_string());
+        let mut import = member.cli(&[
+            "keys",
+            "import",
+            &commit.to_string(),
+            "--prefix=/f/",
+            "--prune",
+            "--yes",
+        ]);
+        import.current_dir(dir.path());
+        std::thread::spawn(move || succeeded(&output(&mut import)))
+    }));
+
+    for import in imports {
+        import.join().expect("runs").expect("imports");
+    }
+    let last = member.run_ok(&["get", "/f/commit", "--print-value-only"]);
+    assert_eq!(names(&member), format!("/f/{} /f/commit", last.trim()));
 }

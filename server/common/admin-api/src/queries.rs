@@ -421,6 +421,10 @@ pub struct ImportQuery {
     /// Do not prune keys in which a name below the prefix starts with a dot, as the import of a directory skips those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_hidden: bool,
+    /// Compare with the keys as they are when the import gets its turn, instead of those at `expected_revision`. Imports into
+    /// one folder then replace each other instead of conflicting. Members of 0.2.0 reject this parameter.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub unattended: bool,
 }
 
 impl ImportQuery {

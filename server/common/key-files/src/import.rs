@@ -150,12 +150,12 @@ impl Import {
 }
 
 fn check_complete(text: &str) -> Result<(), FileError> {
-    let position = |marker: &str| text.lines().position(|line| line == marker.trim());
-    if let Some(index) = position(FAILED_EXPORT) {
+    if let Some(index) = text.lines().position(|line| line == FAILED_EXPORT.trim()) {
         return Err(FileError::new(index + 1, INCOMPLETE));
     }
 
-    if position(yaml::START) == Some(0) && position(yaml::END).is_none() {
+    let count = |marker: &str| text.lines().filter(|line| *line == marker.trim()).count();
+    if count(yaml::START) > count(yaml::END) {
         let problem =
             format!("{INCOMPLETE}. If you removed its end on purpose, remove its first line too");
         return Err(FileError::new(text.lines().count(), problem));

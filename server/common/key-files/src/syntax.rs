@@ -1,5 +1,7 @@
 //! Checks values that are JSON or YAML files.
 
+use std::collections::HashSet;
+
 use saphyr_parser::{Event, Parser};
 use serde::de::IgnoredAny;
 
@@ -63,10 +65,48 @@ impl Syntax {
     }
 }
 
+/// A YAML map whose end has not been read yet.
+#[derive(Default)]
+struct OpenMap {
+    keys: HashSet<String>,
+    /// True if the last node was a key.
+    is_at_key: bool,
+}
+
+impl OpenMap {
+    /// Takes the first event of the next key or value. The parser itself accepts a repeated key.
+    fn add(&mut self, event: &Event<'_>, line: usize) -> Result<(), FileError> {
+        self.is_at_key = !self.is_at_key;
+        match event {
+            // Common parsers accept several merge keys.
+            Event::Scalar(key, ..)
+                if self.is_at_key && key != "<<" && !self.keys.insert(key.to_string()) =>
+            {
+                Err(FileError::new(line, "this key is repeated in its map"))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
 fn has_yaml_collection(text: &str) -> Result<bool, FileError> {
+    // The enclosing collections, with `None` for a list.
+    let mut open: Vec<Option<OpenMap>> = Vec::new();
     let mut has_collection = false;
+
     for event in Parser::new_from_str(text) {
-        has_collection |= matches!(event?.0, Event::MappingStart(..) | Event::SequenceStart(..));
+        let (event, span) = event?;
+        if let Some(Some(map)) = open.last_mut() {
+            map.add(&event, span.start.line())?;
+        }
+
+        match event {
+            Event::MappingStart(..) => open.push(Some(OpenMap::default())),
+            Event::SequenceStart(..) => open.push(None),
+            Event::MappingEnd | Event::SequenceEnd => drop(open.pop()),
+            _ => {}
+        }
+        has_collection |= !open.is_empty();
     }
     Ok(has_collection)
 }

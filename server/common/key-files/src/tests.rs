@@ -81,6 +81,7 @@ fn rejects_doubtful_files_with_their_line() {
         ("a: 1\nb: 2\n'a': 3\n", 3, "repeated from line 1"),
         ("{\"a\": 1,\n\"a\": 2}", 2, "repeated"),
         ("a: 1\n---\nb: 2\n", 3, "one map"),
+        ("---\n# kvorum export\na: 1\n", 3, "cut off"),
         ("- a\n", 1, "one map"),
         ("a: !vault x\n", 1, "tag"),
         ("a: 1\n\0b: 2\n", 2, "not text"),
@@ -112,5 +113,6 @@ fn syntax_follows_the_name_or_a_structured_value() {
         |syntax: Syntax, text: &str| syntax.check(text.as_bytes()).map_err(|error| error.line);
     assert_eq!(line(Syntax::Json, "{\n\"a\": }"), Err(2));
     assert_eq!(line(Syntax::Yaml, "a:\n  b: 1\n c: 2\n"), Err(3));
+    assert_eq!(line(Syntax::Yaml, "a: {a: a}\nb: [a, a]\na: 2\n"), Err(3));
     assert_eq!(line(Syntax::Yaml, "a: 1\n---\nb: !Ref c\n"), Ok(()));
 }

@@ -197,6 +197,7 @@ impl Validate for ImportQuery {
             expected_revision: self.expected_revision,
             prune: self.prune,
             keep_hidden: self.keep_hidden,
+            is_unattended: self.unattended,
             except: keys("except64", self.except64)?,
             deselected: keys("exclude64", self.exclude64)?,
         })

@@ -17,6 +17,25 @@ use rustix::fs::OFlags;
 /// Size of the largest file that fits into a line of an upload in base64, together with its path.
 const FILE_BYTES_MAX: usize = LINE_BYTES_MAX / 4 * 3 - 8192;
 
+/// Fails if `dir` is a link, or is reached through one below the working directory, where a pull request could plant it.
+pub(super) fn reject_links(dir: &Path) -> Result<()> {
+    let working_dir = std::env::current_dir()?;
+    // This drops a final slash or dot, with which the system would follow the link.
+    let dir: PathBuf = working_dir.join(dir).components().collect();
+
+    for path in dir
+        .ancestors()
+        .filter(|path| *path == dir || path.starts_with(&working_dir))
+    {
+        ensure!(
+            !path.is_symlink(),
+            "{} is a link; name the directory by its real path",
+            path.display()
+        );
+    }
+    Ok(())
+}
+
 /// Returns the files below `dir` as the keys of the folder `prefix`, without hidden entries.
 pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<Vec<FileLine>> {
     let failed = |path: &Path| format!("failed to read {}", path.display());

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
-use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ErrorCode, base64, endpoints, format};
 use kvorum_key_files::Import;
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
@@ -18,7 +18,7 @@ use rustix::fs::OFlags;
 use super::plan::{PlanArgs, check_ended, check_skipped, explain_version, show_progress};
 use super::{directory, unified_diff};
 use crate::backup::POLL_INTERVAL;
-use crate::client::{AdminClient, EndpointArgs};
+use crate::client::{AdminClient, ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::Progress;
 
@@ -91,7 +91,14 @@ impl ImportArgs {
             self.plan.confirm("Import these changes?", "imported")?;
         }
 
-        let query = query.applying(compared.revision, &[]);
+        let query = ImportQuery {
+            unattended: if self.prune {
+                self.plan.yes
+            } else {
+                self.overwrite
+            },
+            ..query.applying(compared.revision, &[])
+        };
         let change = send_with_progress(&client, &query, &file, total);
         let change = change.context("the import is not complete; it can be repeated")?;
         check_skipped(&change, compared.skipped)?;
@@ -116,6 +123,7 @@ impl ImportArgs {
                 prefix.ends_with(b"/"),
                 "a directory needs a folder with its final slash, such as --prefix /shop/"
             );
+            directory::reject_links(&self.file)?;
             let files = directory::read(&self.file, prefix)?;
             ensure!(
                 !self.prune || !files.is_empty(),
@@ -181,6 +189,23 @@ fn send_with_progress(
 
 fn send(client: &AdminClient, query: &ImportQuery, file: &Bytes) -> Result<BulkChange> {
     let change = client.upload(endpoints::ImportKeys, query, file);
+    // A member of 0.2.0 rejects this option. Without it, the import is only stricter.
+    if query.unattended
+        && matches!(
+            change,
+            Err(ClientError::Rejected {
+                code: ErrorCode::InvalidArgument,
+                ..
+            })
+        )
+    {
+        let query = ImportQuery {
+            unattended: false,
+            ..query.clone()
+        };
+        return send(client, &query, file);
+    }
+
     let has_new_option = query.keep_hidden || query.except64.is_some();
     let change = change.map_err(|error| explain_version(error, has_new_option))?;
     let change = change.context("the member reports no import")?;

@@ -28,7 +28,7 @@ pub(super) struct PlanArgs {
     pub(super) dry_run: bool,
     /// Do not ask for confirmation
     #[arg(long)]
-    yes: bool,
+    pub(super) yes: bool,
     #[command(flatten)]
     pub(super) json: JsonFlag,
 }

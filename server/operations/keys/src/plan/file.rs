@@ -62,6 +62,7 @@ pub(super) struct KeyFile<'a> {
     number: u64,
     keys: HashSet<[u8; 16]>,
     has_values: bool,
+    has_unleased_keys: bool,
 }
 
 impl<'a> KeyFile<'a> {
@@ -85,6 +86,7 @@ impl<'a> KeyFile<'a> {
             number: 0,
             keys: HashSet::new(),
             has_values: false,
+            has_unleased_keys: false,
         }
     }
 
@@ -150,12 +152,13 @@ impl<'a> KeyFile<'a> {
             return invalid(problem.to_owned());
         }
         self.has_values |= has_value;
+        self.has_unleased_keys |= line.lease == 0;
         Ok(line)
     }
 
     fn check_end(&self) -> Result<(), StoreError> {
-        let problem = if self.keys.is_empty() && self.must_be_complete {
-            "the file has no keys, so all keys under the prefix would be deleted; check the command that wrote it"
+        let problem = if !self.has_unleased_keys && self.must_be_complete {
+            "the file has no keys to import, so all keys under the prefix would be deleted; check the command that wrote it"
         } else if !self.keys.is_empty() && !self.has_values {
             "the file has keys, but no values; write it without --keys-only"
         } else {

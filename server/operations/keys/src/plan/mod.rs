@@ -53,6 +53,8 @@ pub struct ImportRequest {
     pub prune: bool,
     /// True to never delete the keys that [`kvorum_key_files::is_hidden`] selects below the prefix.
     pub keep_hidden: bool,
+    /// True if no one has confirmed the preview, so that changes since `expected_revision` are no conflicts.
+    pub is_unattended: bool,
     /// Keys and folders to leave out, as in [`PlanRequest::except`].
     pub except: Vec<Vec<u8>>,
     /// Keys that the user has deselected in the preview.
@@ -160,7 +162,8 @@ async fn receive(
     let size = upload.size.unwrap_or(0);
     let permit = BulkPermit::acquire(store, requester, kind, &prefix, 0, size).await?;
     // Read after the wait, so that a preview includes the operations before it.
-    let revision = comparison_revision(store, request.expected_revision).await?;
+    let confirmed = request.expected_revision.filter(|_| !request.is_unattended);
+    let revision = comparison_revision(store, confirmed).await?;
     permit.update(|change| change.revision = revision);
 
     let memory = store.member.memory().client().reserve();

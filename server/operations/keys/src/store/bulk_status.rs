@@ -1,6 +1,6 @@
 //! The slot for a member's bulk operation, and the status of that operation.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,8 @@ const WAIT_INTERVAL: Duration = Duration::from_millis(10);
 const DISPLACE_AFTER: Duration = Duration::from_secs(2);
 /// The same for one that has begun to write, and would be left incomplete.
 const DISPLACE_WRITER_AFTER: Duration = Duration::from_secs(30);
+/// Time for which a user waits before displacing an upload that has written nothing.
+const DISPLACE_AS_USER_AFTER: Duration = Duration::from_secs(20);
 /// Number of operations whose results are kept, because the next may start before a client has polled for its own.
 const RECENT_MAX: usize = 32;
 
@@ -28,6 +30,8 @@ pub(crate) struct BulkChanges {
     /// Fair locks, held by the next in line. Administrators have their own, so that no user can make them wait long.
     user_line: tokio::sync::Mutex<()>,
     root_line: tokio::sync::Mutex<()>,
+    /// One more lock for each waiting user, so that a user with many uploads holds only one place in those lines.
+    own_lines: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 #[derive(Debug)]
@@ -44,18 +48,20 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// A client sets the pace of its upload, so it could otherwise keep an administrator from rolling back.
+    /// A client sets the pace of its upload, so it could otherwise keep others from deploying or rolling back.
     fn yields_to(&self, other: &Self, waited: Duration) -> bool {
         let is_upload = matches!(
             self.change.kind,
             BulkChangeKind::Compare | BulkChangeKind::Import
         );
-        let grace = if self.has_written {
-            DISPLACE_WRITER_AFTER
-        } else {
-            DISPLACE_AFTER
+        let grace = match (other.is_by_root, self.has_written) {
+            (true, true) => DISPLACE_WRITER_AFTER,
+            (true, false) => DISPLACE_AFTER,
+            // Also for the same user, whose next upload could otherwise block the line.
+            (false, false) => DISPLACE_AS_USER_AFTER,
+            (false, true) => return false,
         };
-        other.is_by_root && !self.is_by_root && is_upload && waited >= grace
+        !self.is_by_root && is_upload && waited >= grace
     }
 }
 
@@ -79,8 +85,10 @@ impl BulkChanges {
         } else {
             &self.user_line
         };
+        let own_line = self.own_line(&operation.author);
         let operation = Arc::new(Mutex::new(operation));
         let turn = async {
+            let _own = own_line.lock().await;
             let _first = line.lock().await;
             let since = Instant::now();
             while !self.try_start(&operation, since.elapsed()) {
@@ -93,6 +101,12 @@ impl BulkChanges {
             .await
             .map_err(|_| StoreError::NotReady(message.to_owned()))?;
         Ok(operation)
+    }
+
+    fn own_line(&self, user: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut lines = self.own_lines.lock();
+        lines.retain(|_, line| Arc::strong_count(line) > 1);
+        Arc::clone(lines.entry(user.to_owned()).or_default())
     }
 
     fn try_start(&self, operation: &Arc<Mutex<Operation>>, waited: Duration) -> bool {
