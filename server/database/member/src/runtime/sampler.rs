@@ -53,18 +53,27 @@ fn cluster_view(shared: &MemberState) -> ClusterView {
     let published = &shared.published;
     let leader = published.leader.load(Ordering::SeqCst);
     let timeout_ms = published.election_timeout_ms.load(Ordering::Relaxed);
+    let hosts: Vec<HostView> = hosts.collect();
+
+    let voters = hosts.iter().filter(|host| host.is_voter).count();
+    let peer_space = shared.peer_disks.put_bytes.lock();
+    let are_disks_full = shared.disk.is_full()
+        && peer_space.len() >= voters / 2
+        && peer_space.values().all(|bytes| *bytes == 0);
+
     ClusterView {
         term: published.term.load(Ordering::SeqCst),
         has_leader: leader != 0,
         is_leader: leader == own,
         election_timeout: Duration::from_millis(timeout_ms),
-        hosts: hosts.collect(),
+        hosts,
         writes: WriteCounts {
             started: shared.writes.started.load(Ordering::Relaxed),
             ended: shared.writes.ended.load(Ordering::Relaxed),
             applied: shared.writes.applied.load(Ordering::Relaxed),
             last_index: published.last_index.load(Ordering::Relaxed),
             committed_index: published.committed.load(Ordering::Relaxed),
+            are_disks_full,
         },
     }
 }

@@ -20,6 +20,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) own_transfers: Vec<TransferReport>,
     /// What this member observes while it has no data, or while no member reaches it.
     pub(super) wait: Option<String>,
+    /// Set while the members look healthy, but commit no write.
+    pub(super) failing_writes: Option<HealthCheck>,
     /// Description of the wrong clocks, if there are any.
     pub(super) clock_notice: Option<String>,
     /// Description of the users whose last certificate is about to expire, if there are any.

@@ -156,7 +156,9 @@ impl MembershipChecks {
         let overview = input.overview;
         let mut checks = Vec::new();
 
-        if let Some(mut check) = availability::no_leader(overview) {
+        if let Some(check) = &input.failing_writes {
+            checks.push(check.clone());
+        } else if let Some(mut check) = availability::no_leader(overview) {
             if self.leaderless.0 < ELECTION_GRACE {
                 check.severity = Advice;
             }

@@ -125,7 +125,8 @@ async fn evaluate_cluster(
                 pending_promotions: handle.cluster().pending_promotions(),
                 own_transfers: declared_hosts::transfers(handle),
                 wait: handle.cluster().describe_wait(),
-                clock_notice: describe_wrong_clocks(handle),
+                failing_writes: local_check(handle, CheckName::NoLeader),
+                clock_notice: local_check(handle, CheckName::ClockOffset).map(|check| check.detail),
                 last_certificates: handle.ca().describe_last_certificates(),
                 events,
                 has_channels: has_channels(handle),
@@ -145,10 +146,9 @@ async fn evaluate_cluster(
     }
 }
 
-fn describe_wrong_clocks(handle: &MemberHandle) -> Option<String> {
+fn local_check(handle: &MemberHandle, name: CheckName) -> Option<HealthCheck> {
     let mut checks = handle.local_checks().failing().into_iter();
-    let check = checks.find(|check| check.name == CheckName::ClockOffset)?;
-    Some(check.detail)
+    checks.find(|check| check.name == name)
 }
 
 fn has_channels(handle: &MemberHandle) -> bool {

@@ -127,6 +127,7 @@ impl Cluster {
             pending_promotions: self.pending_promotions.clone(),
             own_transfers: self.own_transfers.clone(),
             wait: None,
+            failing_writes: None,
             clock_notice: None,
             last_certificates: Some("nightly".into()),
             events: Vec::new(),

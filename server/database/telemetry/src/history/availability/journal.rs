@@ -73,6 +73,18 @@ impl Journal {
 
     /// Adds a pause of another member in its place, unless it is known, or older than all of a full list.
     pub(super) fn adopt_pause(&mut self, pause: Pause) {
+        let is_same_stall = |known: &&mut Pause| {
+            known.is_stall()
+                && pause.is_stall()
+                && known.outage.start_unix_ms < pause.end_unix_ms
+                && pause.outage.start_unix_ms < known.end_unix_ms
+        };
+        if let Some(known) = self.pauses.iter_mut().rfind(is_same_stall) {
+            known.end_unix_ms = known.end_unix_ms.max(pause.end_unix_ms);
+            known.outage.duration_ms = Some(known.end_unix_ms - known.outage.start_unix_ms);
+            return;
+        }
+
         if self.pauses.iter().any(|known| known.id() == pause.id()) {
             return;
         }

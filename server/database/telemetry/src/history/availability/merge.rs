@@ -17,6 +17,9 @@ const PERIOD: Duration = Duration::from_hours(14 * 24);
 /// Members notice the same event within this time of each other.
 const TOLERANCE: Duration = Duration::from_secs(4);
 
+/// A restart of all members loses at most this fraction of a stall.
+const UNSAVED_STALL_DIVISOR: u64 = 16;
+
 /// Returns the pauses of the cluster, oldest first. The last one may be ongoing.
 #[must_use]
 pub fn merge_pauses(records: &[AvailabilityRecord]) -> Vec<Pause> {
@@ -31,8 +34,20 @@ pub fn merge_pauses(records: &[AvailabilityRecord]) -> Vec<Pause> {
 pub fn lasting_pauses(records: &[AvailabilityRecord], is_leader: bool) -> Vec<Pause> {
     let mut pauses = recorded_pauses(records);
     if is_leader {
-        pauses.extend(unrecorded_stalls(records, &pauses));
+        // A restart often ends a stall, and erases the waits. So one that continues is saved too, at growing intervals.
+        let saved_ms = pauses
+            .iter()
+            .map(|pause| pause.end_unix_ms)
+            .max()
+            .unwrap_or(0);
+        for mut stall in unrecorded_stalls(records, &pauses) {
+            let unsaved_ms = stall.end_unix_ms.saturating_sub(saved_ms);
+            let is_due = Some(unsaved_ms * UNSAVED_STALL_DIVISOR) >= stall.outage.duration_ms;
+            stall.outage.is_ongoing &= !is_due;
+            pauses.push(stall);
+        }
     }
+
     // A majority has measured a pause across restarts, and each of them may still correct its clock.
     pauses.retain(|pause| !pause.is_brief && !pause.outage.is_ongoing && !pause.was_stopped);
     pauses
@@ -45,7 +60,10 @@ fn unrecorded_stalls(records: &[AvailabilityRecord], recorded: &[Pause]) -> Vec<
             .start_unix_ms
             .saturating_sub(stall.outage.start_unix_ms);
         let after_ms = stall.end_unix_ms.saturating_sub(pause.end_unix_ms);
-        !pause.is_brief && Duration::from_millis(before_ms + after_ms) <= TOLERANCE
+        let is_saved_part = pause.is_stall() && stall.outage.is_ongoing;
+        !is_saved_part
+            && !pause.is_brief
+            && Duration::from_millis(before_ms + after_ms) <= TOLERANCE
     };
 
     let writes = Vec::from_iter(records.iter().filter_map(|record| record.writes.as_ref()));
@@ -110,6 +128,15 @@ fn recorded_pauses(records: &[AvailabilityRecord]) -> Vec<Pause> {
 /// Combines the members' views of one pause.
 fn combine(views: &[&Pause]) -> Option<Pause> {
     let duration_ms = |view: &Pause| view.outage.duration_ms.unwrap_or(u64::MAX);
+    // Some members may have missed the later part of a stall.
+    if views.iter().all(|view| view.is_stall()) {
+        return views
+            .iter()
+            .copied()
+            .max_by_key(|view| duration_ms(view))
+            .cloned();
+    }
+
     let is_all_stopped = |view: &Pause| matches!(view.outage.cause, OutageCause::AllStopped { .. });
     let shortest = *views.iter().min_by_key(|view| duration_ms(view))?;
 

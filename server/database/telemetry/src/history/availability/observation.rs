@@ -55,6 +55,8 @@ pub struct WriteCounts {
     pub last_index: u64,
     /// Index of the last entry that it knows to be committed.
     pub committed_index: u64,
+    /// True if no member is known to have disk space for a put, and a majority is known to have none.
+    pub are_disks_full: bool,
 }
 
 /// One member of a [`ClusterView`].

@@ -41,6 +41,11 @@ pub struct Pause {
 }
 
 impl Pause {
+    /// Returns `true` if neither an election nor a lost member has delimited it.
+    pub(super) fn is_stall(&self) -> bool {
+        self.term.is_none() && self.outage.cause == UNSEEN && !self.outage.is_ongoing
+    }
+
     /// Returns a number that is the same on all members, and differs between the ended pauses of a cluster.
     #[must_use]
     pub fn id(&self) -> u64 {

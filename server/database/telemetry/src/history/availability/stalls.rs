@@ -2,9 +2,9 @@
 //!
 //! Each member remembers when it applied no write, and when its clients were waiting for one. A *stall* is a time in which
 //! clients waited, and no member of a majority applied anything. These periods are kept in memory only, so an idle site
-//! writes nothing. Once a stall has ended, the leader adds it to its journal.
+//! writes nothing. The leader adds a stall to its journal, and extends it there while it lasts.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use kvorum_admin_api::availability::Outage;
@@ -18,8 +18,8 @@ const STALL_MIN_MS: u64 = 1000 * STALL_MIN.as_secs();
 /// An event happened between two observations, so half of their interval is the best estimate.
 const HALF_INTERVAL: Duration = Duration::from_millis(500);
 const PERIODS_MAX: usize = 32;
-/// A leader that has failed by itself is replaced within this many seconds, and by one election.
-const FAILOVER_S: u32 = 3;
+/// A leader that has failed by itself is replaced within this many election timeouts, and by one election.
+const FAILOVER_TIMEOUTS: u32 = 3;
 
 /// A period in which clients of one member waited, and it applied no write.
 #[derive(Clone, Copy, Debug)]
@@ -28,6 +28,7 @@ struct Wait {
     end: Duration,
     leading_s: u32,
     elections: u32,
+    is_shared: bool,
 }
 
 /// The writes of one member. Times are uptimes.
@@ -68,23 +69,34 @@ impl WriteObserver {
         let is_log_stuck = view.is_leader
             && counts.committed_index == before.committed_index
             && before.last_index > counts.committed_index;
-        if counts.started <= before.ended && !is_log_stuck {
+        // After one rejected write, full disks need no further attempts to show that they still reject them.
+        let is_waiting =
+            |wait: &Wait| wait.end > self.last_applied && wait.end + STALL_MIN >= uptime;
+        let is_still_full = counts.are_disks_full && self.waits.back().is_some_and(is_waiting);
+        if counts.started <= before.ended && !is_log_stuck && !is_still_full {
             return;
         }
 
-        let continues =
-            |wait: &mut Wait| wait.end > self.last_applied && wait.end + STALL_MIN >= uptime;
-        let mut wait = self.waits.pop_back_if(continues).unwrap_or(Wait {
-            // A write from before the last observation has waited for at least one more interval.
-            start: uptime
-                .saturating_sub(HALF_INTERVAL * if before.started > before.ended { 3 } else { 1 }),
-            end: uptime,
-            leading_s: 0,
-            elections: 0,
-        });
+        let mut wait = self
+            .waits
+            .pop_back_if(|wait| is_waiting(wait))
+            .unwrap_or(Wait {
+                // A write from before the last observation has waited for at least one more interval.
+                start: uptime.saturating_sub(
+                    HALF_INTERVAL * if before.started > before.ended { 3 } else { 1 },
+                ),
+                end: uptime,
+                leading_s: 0,
+                elections: 0,
+                is_shared: false,
+            });
         wait.end = uptime;
         wait.leading_s += u32::from(view.is_leader);
         wait.elections += u32::from(has_elected);
+        wait.is_shared |= counts.are_disks_full
+            || wait.elections > 1
+            || Duration::from_secs(wait.leading_s.into())
+                > view.election_timeout * FAILOVER_TIMEOUTS;
         push_bounded(&mut self.waits, wait);
     }
 
@@ -105,7 +117,7 @@ impl WriteObserver {
             .map(|(start, end)| (unix_ms(*start), unix_ms(*end)));
         let wait = |wait: &Wait| WaitRecord {
             period: (unix_ms(wait.start), unix_ms(wait.end + HALF_INTERVAL)),
-            is_shared: wait.leading_s > FAILOVER_S || wait.elections > 1,
+            is_shared: wait.is_shared,
         };
 
         Some(WriteRecord {
@@ -146,12 +158,12 @@ pub(super) fn find(records: &[&WriteRecord]) -> Vec<Pause> {
 
     let mut stalls = Vec::new();
     for quiet in quiet_everywhere(records, voters) {
-        for (wait, members) in joined_waits(records, quiet) {
-            let (start, end) = wait.period;
-            // Clients that wait only for failed members say nothing about the others.
-            if end - start < STALL_MIN_MS || members.len() <= tolerated && !wait.is_shared {
+        for waits in joined_waits(records, quiet) {
+            let period = waits.cluster_period(tolerated);
+            let Some((start, end)) = period.filter(|(start, end)| start + STALL_MIN_MS <= *end)
+            else {
                 continue;
-            }
+            };
 
             stalls.push(Pause {
                 end_unix_ms: end,
@@ -196,8 +208,38 @@ fn quiet_everywhere(records: &[&WriteRecord], voters: usize) -> Vec<Period> {
     periods
 }
 
-/// Joins the waits within a period that follow each other closely. Each comes with the positions of its members.
-fn joined_waits(records: &[&WriteRecord], within: Period) -> Vec<(WaitRecord, BTreeSet<usize>)> {
+/// Waits that follow each other closely.
+#[derive(Default)]
+struct JoinedWaits {
+    end: u64,
+    /// From the first to the last wait of each member.
+    members: BTreeMap<usize, Period>,
+    /// The waits that a failure of their member cannot explain.
+    shared: Vec<Period>,
+}
+
+impl JoinedWaits {
+    /// Returns the part that the failure of `tolerated` members cannot explain. Clients that wait only for failed members
+    /// say nothing about the others.
+    fn cluster_period(&self, tolerated: usize) -> Option<Period> {
+        let (mut starts, mut ends): (Vec<u64>, Vec<u64>) = self.members.values().copied().unzip();
+        starts.sort_unstable();
+        ends.sort_unstable();
+
+        let common = starts
+            .into_iter()
+            .zip(ends.into_iter().rev())
+            .nth(tolerated);
+        self.shared.iter().copied().chain(common).reduce(span)
+    }
+}
+
+fn span(first: Period, second: Period) -> Period {
+    (first.0.min(second.0), first.1.max(second.1))
+}
+
+/// Groups the waits within a period.
+fn joined_waits(records: &[&WriteRecord], within: Period) -> Vec<JoinedWaits> {
     let mut waits = Vec::new();
     for (member, record) in records.iter().enumerate() {
         waits.extend(
@@ -209,16 +251,16 @@ fn joined_waits(records: &[&WriteRecord], within: Period) -> Vec<(WaitRecord, BT
     }
     waits.sort_unstable();
 
-    let mut joined: Vec<(WaitRecord, BTreeSet<usize>)> = Vec::new();
+    let mut joined: Vec<JoinedWaits> = Vec::new();
     for (period, is_shared, member) in waits {
-        match joined.last_mut() {
-            Some((last, members)) if period.0 <= last.period.1 + STALL_MIN_MS => {
-                last.period.1 = last.period.1.max(period.1);
-                last.is_shared |= is_shared;
-                members.insert(member);
-            }
-            _ => joined.push((WaitRecord { period, is_shared }, BTreeSet::from([member]))),
-        }
+        let mut group = joined
+            .pop_if(|last| period.0 <= last.end + STALL_MIN_MS)
+            .unwrap_or_default();
+        group.end = group.end.max(period.1);
+        group.shared.extend(is_shared.then_some(period));
+        let own = group.members.entry(member).or_insert(period);
+        *own = span(*own, period);
+        joined.push(group);
     }
     joined
 }

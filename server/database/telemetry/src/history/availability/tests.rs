@@ -478,6 +478,7 @@ fn writes_that_fail_on_one_member_or_briefly_are_no_outage() {
     let saved = site.writes;
 
     site.write(30, &ALL, &[0, 1]);
+    site.write(1, &ALL, &[]);
     site.write(30, &[2], &[]);
     site.write(1, &ALL, &ALL);
     for _ in 0..5 {
@@ -488,4 +489,23 @@ fn writes_that_fail_on_one_member_or_briefly_are_no_outage() {
 
     assert_eq!(site.outages(), [""; 0]);
     assert_eq!(site.writes, saved);
+}
+
+#[test]
+fn full_disks_are_one_outage_that_a_restart_does_not_erase() {
+    let mut site = Site::new();
+    site.hosts[2].writes.are_disks_full = true;
+    for _ in 0..6 {
+        site.write(1, &[2], &[]);
+        site.run(9);
+        site.exchange();
+        assert!(matches!(&site.availability().outages[..], [outage] if outage.is_ongoing));
+    }
+
+    site.kill(&ALL, 0);
+    site.start(&[1]);
+
+    assert!(
+        matches!(&site.availability().outages[..], [outage] if outage.duration_ms == Some(59_500))
+    );
 }

@@ -203,7 +203,10 @@ impl Tracker {
         }
 
         let (start, cause) = if was_frozen {
-            let unreachable = Vec::from_iter(view.own_name().map(str::to_owned));
+            // If the others could do without it, it does not explain an outage.
+            let is_needed = view.hosts.iter().filter(|host| host.is_voter).count() < 3;
+            let unreachable =
+                Vec::from_iter(view.own_name().filter(|_| is_needed).map(str::to_owned));
             (until, OutageCause::NoQuorum { unreachable })
         } else {
             let lost_for = view.majority_lost_for().unwrap_or_default();
