@@ -101,8 +101,11 @@ impl MemberHandle {
             sleep(CHECK_INTERVAL).await;
 
             let was_withdrawn = self.is_withdrawn();
+            // Once it is behind, it could serve no read either, so it stays away for as long as another member leads.
+            let is_follower = ![0, self.identity().member_id.0].contains(&self.leader());
+            let has_substitute = self.has_majority_with_space() || was_withdrawn && is_follower;
             let should_withdraw = (was_withdrawn || self.shared.disk.is_full())
-                && self.has_majority_with_space()
+                && has_substitute
                 && !self.keeps_up().await;
             if should_withdraw == was_withdrawn {
                 continue;

@@ -99,6 +99,11 @@ pub(crate) fn set_route(message: &mut PeerMessage, from: MemberId, to: MemberId)
     }
 }
 
+/// Returns `true` for an append that is not empty. The entry in which a read carries its context has no index.
+pub(crate) fn has_log_entries(message: &PeerMessage) -> bool {
+    matches!(&message.body, Some(Body::Raft(raft)) if raft.entries.iter().any(|entry| entry.index > 0))
+}
+
 /// Sends the last flushed state to a peer. May block on the disk. `number` distinguishes the snapshots that this member
 /// sends.
 pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: SnapshotRequest) {

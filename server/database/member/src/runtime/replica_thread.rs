@@ -208,6 +208,9 @@ impl ReplicaThread {
 
     fn handle_peer_event(&mut self, event: PeerEvent, now_ms: u64) {
         match event {
+            // The entries would pile up in memory. The leader sends them again, as after any lost message.
+            PeerEvent::Message { message, .. }
+                if self.shared.log.is_out_of_space() && peer_bridge::has_log_entries(&message) => {}
             PeerEvent::Message { from, mut message } => {
                 peer_bridge::set_route(&mut message, from, self.replica.id());
                 self.timeline.received(&message);

@@ -30,6 +30,7 @@ pub(crate) struct SharedLog {
     write_since_ms: AtomicU64,
     /// The log has started a new segment since the last flush.
     has_rolled: AtomicBool,
+    is_out_of_space: AtomicBool,
 }
 
 impl SharedLog {
@@ -41,6 +42,7 @@ impl SharedLog {
             clock: MonotonicClock::start(),
             write_since_ms: AtomicU64::new(0),
             has_rolled: AtomicBool::new(false),
+            is_out_of_space: AtomicBool::new(false),
         }
     }
 
@@ -97,6 +99,9 @@ impl SharedLog {
             .store(self.clock.now_ms().max(1), Ordering::Relaxed);
         let stats = log.append(batches);
         self.write_since_ms.store(0, Ordering::Relaxed);
+        let is_out_of_space = stats.as_ref().is_err_and(StorageError::is_out_of_space);
+        self.is_out_of_space
+            .store(is_out_of_space, Ordering::Relaxed);
 
         let stats = stats?;
         metrics.wal_synced(start.elapsed(), &stats);
@@ -104,6 +109,11 @@ impl SharedLog {
             self.has_rolled.store(true, Ordering::Relaxed);
         }
         Ok(())
+    }
+
+    /// Returns `true` while a write waits for disk space.
+    pub(crate) fn is_out_of_space(&self) -> bool {
+        self.is_out_of_space.load(Ordering::Relaxed)
     }
 
     /// Returns the duration of the write in progress; zero if there is none.
