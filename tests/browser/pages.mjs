@@ -334,7 +334,9 @@ await check("offers a lock's release only to a user who may write its key, and m
 });
 
 await check("no browser errors", async () => {
-  const errors = [...browser.errors, ...(await browser.violations())];
+  // Only the member knows that a user may not list the top level, and the browser logs its refusal.
+  const refusal = /403 .*\/admin\/v1\/keys(\/changes)?\?prefix64=&/;
+  const errors = [...browser.errors.filter((error) => !refusal.test(error)), ...(await browser.violations())];
   expect(errors.length === 0, errors.join("\n"));
 });
 
