@@ -48,8 +48,7 @@ pub fn lasting_pauses(records: &[AvailabilityRecord], is_leader: bool) -> Vec<Pa
         }
     }
 
-    // A majority has measured a pause across restarts, and each of them may still correct its clock.
-    pauses.retain(|pause| !pause.is_brief && !pause.outage.is_ongoing && !pause.was_stopped);
+    pauses.retain(|pause| !pause.is_brief && !pause.outage.is_ongoing);
     pauses
 }
 

@@ -509,3 +509,22 @@ fn full_disks_are_one_outage_that_a_restart_does_not_erase() {
         matches!(&site.availability().outages[..], [outage] if outage.duration_ms == Some(59_500))
     );
 }
+
+#[test]
+fn swapped_host_copies_an_earlier_blackout() {
+    let mut site = Site::new();
+    site.black_out(53, 0);
+    site.elect(0, None);
+    site.run(10);
+    let expected = site.outages();
+    assert_eq!(expected.len(), 1);
+
+    site.hosts[2].slots.clear();
+    site.start(&[2]);
+    site.report(2, 0, None, false);
+    site.run(5);
+    site.exchange();
+    site.kill(&[0, 1], 0);
+
+    assert_eq!(site.outages(), expected);
+}
