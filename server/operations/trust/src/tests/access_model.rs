@@ -77,8 +77,9 @@ struct HostBox {
     managed: Option<(Managed, usize)>,
     /// Its member has checked the certificate at a level at which it can add itself to the record.
     has_claimed: bool,
-    /// Its member has not run since a purge, so it cannot tell whether that purge or a lockout has removed the record.
-    has_missed_purge: bool,
+    /// Its member has not run since a purge, or since the revocation of its key was undone. If a lockout then removes the
+    /// record, it must assume that the access was ended on purpose.
+    has_missed_change: bool,
 }
 
 struct History {
@@ -288,7 +289,7 @@ impl History {
             member: None,
             managed: None,
             has_claimed: false,
-            has_missed_purge: false,
+            has_missed_change: false,
         });
         self.boxes.len() - 1
     }
@@ -356,7 +357,7 @@ impl History {
             "the application on box {index} has no access with key {key}"
         );
         self.boxes[index].managed = Some((managed, key));
-        self.boxes[index].has_missed_purge = false;
+        self.boxes[index].has_missed_change = false;
         self.boxes[index].has_claimed = self.level >= FeatureLevel::V0_2;
     }
 
@@ -452,6 +453,12 @@ impl History {
 
         if !is_revocation {
             self.snapshot = self.ca.clone();
+            for host in &mut self.boxes {
+                host.has_missed_change |= host
+                    .managed
+                    .as_ref()
+                    .is_some_and(|(_, own)| self.keys[*own].series == self.keys[key].series);
+            }
         }
         Some(format!("make the series of key {key} {expected:?}"))
     }
@@ -612,7 +619,7 @@ impl History {
             if kept.is_none() || holder == Some(index) {
                 self.keys[key].expected = Expected::Rejected;
                 self.keys[key].is_ended |=
-                    holder.is_some_and(|holder| self.boxes[holder].has_missed_purge);
+                    holder.is_some_and(|holder| self.boxes[holder].has_missed_change);
             }
         }
 
@@ -648,7 +655,7 @@ impl History {
             self.apply(Op::RejectedKeysPurge(true));
             self.end_keys(|history, key| history.record(key).is_none());
             for host in &mut self.boxes {
-                host.has_missed_purge = true;
+                host.has_missed_change = true;
             }
             "purge"
         };
