@@ -139,7 +139,10 @@ fn edited_export_overwrites_only_on_request() {
     fs::write(&file, from_etcdctl).expect("the directory is writable");
     run("put app/extra 1");
     run(&format!("keys import {file} --overwrite"));
-    assert_eq!(run("keys export"), "'app/extra': '1'\n'app/limit': '10'\n");
+    assert_eq!(
+        run("keys export"),
+        "# kvorum export\n'app/extra': '1'\n'app/limit': '10'\n# end of the export\n"
+    );
 
     // A key that is left out needs no --overwrite, and a script's log gets no values.
     run("put app/limit 30");
@@ -150,7 +153,10 @@ fn edited_export_overwrites_only_on_request() {
          From revision 2: 0 to create, 1 to overwrite, 0 unchanged, 0 skipped (leased).\n\
          Restored: 0 created, 1 overwritten.\n"
     );
-    assert_eq!(run("keys export"), "'app/extra': '1'\n'app/limit': '10'\n");
+    assert_eq!(
+        run("keys export"),
+        "# kvorum export\n'app/extra': '1'\n'app/limit': '10'\n# end of the export\n"
+    );
 
     let prune = format!("keys import {file} --prefix app/ --prune");
     assert!(
@@ -160,7 +166,10 @@ fn edited_export_overwrites_only_on_request() {
             .success()
     );
     run(&format!("{prune} --yes"));
-    assert_eq!(run("keys export"), "'app/limit': '10'\n");
+    assert_eq!(
+        run("keys export"),
+        "# kvorum export\n'app/limit': '10'\n# end of the export\n"
+    );
 
     let too_early = member.run_cli(&[
         "keys", "restore", "app/", "--prefix", "--at", "1d", "--prune", "--yes",
