@@ -142,8 +142,9 @@ fn first_page(data_dir: &Path) -> Result<(Duration, u64)> {
 
     let entries = response.body["entries"].as_array().into_iter().flatten();
     let added: u64 = entries.filter_map(|entry| entry["added"].as_u64()).sum();
+    let folded = response.body["constant_count"].as_u64().unwrap_or(0);
     match response.body["revision"].as_u64() {
-        Some(revision) if added == FOLDER_KEYS => Ok((elapsed, revision)),
+        Some(revision) if added + folded == FOLDER_KEYS => Ok((elapsed, revision)),
         _ => anyhow::bail!("the page lacks keys: {}", response.text),
     }
 }
