@@ -166,8 +166,13 @@ pub(super) fn no_space_to_rejoin(site: &mut Site) -> Step {
     ensure(kept.join("state.redb").exists(), fault)?;
 
     site.end(Condition::NotVoting(HOST));
+    site.mark(Condition::DiskFull(HOST));
     files::remove(&kept);
-    site.wait_votes(HOST)
+    site.wait_votes(HOST)?;
+
+    site.mark(Condition::DiskFull(HOST));
+    files::free_disk(&site.hosts.disk(HOST));
+    Ok(())
 }
 
 /// Empties a file of a host, and boots it with 40 MiB of free space.
@@ -177,6 +182,8 @@ fn rejoin_on_small_disk(site: &mut Site, host: HostId, file: &str) {
     files::free_disk(&site.hosts.disk(host));
     files::fill_disk(&site.hosts.disk(host), 40 << 20);
 
+    // This explains the warning of low disk space.
+    site.mark(Condition::DiskFull(host));
     site.mark(Condition::Replaced(host));
     site.start(host);
 }
