@@ -57,8 +57,9 @@ fn lacks_the_test_feature_level() {
 
         let mut describe = Command::new(binary);
         let output = describe.args(["upgrade", "--describe-binary"]).output();
-        let build = String::from_utf8(output.expect("starts").stdout).expect("UTF-8");
-        assert!(build.contains(r#""feature_level_max":2}"#), "{build}");
+        let build: serde_json::Value =
+            serde_json::from_slice(&output.expect("starts").stdout).expect("JSON");
+        assert_eq!(build["feature_level_max"], 2, "{build}");
     }
 }
 
