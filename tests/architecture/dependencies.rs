@@ -31,7 +31,7 @@ const SERVER: &[&str] = &[
     "kvorum-key-files",
     "kvorum-keys",
     "kvorum-member",
-    "kvorum-memcmp",
+    "kvorum-musl-overrides",
     "kvorum-net",
     "kvorum-notify",
     "kvorum-peer",
@@ -103,7 +103,7 @@ const RULES: &[Rule] = &[
         deny_transitive: &[],
     },
     Rule {
-        krate: "kvorum-memcmp",
+        krate: "kvorum-musl-overrides",
         workspace: &[],
         only: Some(&[]),
         deny_direct: &[],

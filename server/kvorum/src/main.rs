@@ -5,8 +5,8 @@
 use std::process::ExitCode;
 
 use kvorum_commands::Outcome;
-// Linked only for its `memcmp` symbol.
-use kvorum_memcmp as _;
+// Linked only for the symbols that it replaces.
+use kvorum_musl_overrides as _;
 
 fn main() -> ExitCode {
     match kvorum_commands::run() {

@@ -1,11 +1,7 @@
 //! Replaces musl's `memcmp`, which compares one byte at a time, with one that compares eight.
 //!
 //! Every lookup in the key index compares keys with long common prefixes, so musl's version adds about 15% to the CPU
-//! time of a put. With another C library, this crate exports nothing.
-
-#![no_std]
-// Keeps the compiler from turning the loops into calls to `memcmp`.
-#![no_builtins]
+//! time of a put.
 
 /// Compares two slices of equal length in lexicographic order. The sign of the result is that of `left - right`.
 #[cfg(any(test, target_env = "musl"))]
