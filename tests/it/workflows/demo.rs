@@ -1,7 +1,7 @@
 //! `kvorum demo`: the printed example works, and nothing is left running.
 
 use std::fs;
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
@@ -14,14 +14,14 @@ use kvorum_tests::until::until;
 use rustix::process::Signal;
 
 /// Starts the demo with a variable that would break a member. Returns it with the members' data directories.
-fn start(dir: &TestDir, input: &Path) -> (Process, [PathBuf; 3]) {
+fn start(dir: &TestDir, input: &Path, flags: &str) -> (Process, [PathBuf; 3]) {
     let mut command = Command::new("sh");
     command.env("TMPDIR", dir.path());
     command.args([
         "-c",
-        r#"exec env KVORUM_CONFIG=/nonexistent "$0" demo <>"$1""#,
+        r#"exec env KVORUM_CONFIG=/nonexistent "$0" demo $2 <>"$1""#,
     ]);
-    command.arg(kvorum_bin()).arg(input);
+    command.arg(kvorum_bin()).arg(input).arg(flags);
     let demo = Process::spawn(command, "kvorum demo");
 
     // The start takes long on a busy host, so the cluster and its sample data each get a timeout of their own.
@@ -47,8 +47,8 @@ fn stop(demo: &mut Process, signal: Signal) -> ExitStatus {
     demo.wait_exit()
 }
 
-/// Signs in to the console with what the demo has printed.
-fn sign_in(demo: &Process) {
+/// Signs in to the console with what the demo has printed, and returns its address.
+fn sign_in(demo: &Process) -> SocketAddr {
     let printed = |label: &str| {
         let line = demo.wait_log(|line| line.contains(label));
         let (_, value) = line.split_once(label).expect("the line has the label");
@@ -79,6 +79,12 @@ fn sign_in(demo: &Process) {
         response.expect("the console responds").body["signed_in"]["is_root"],
         true
     );
+    address.parse().expect("an address")
+}
+
+/// Returns `true` if the console's port is also open on another address.
+fn is_published(console: SocketAddr) -> bool {
+    TcpStream::connect(("127.255.255.254", console.port())).is_ok()
 }
 
 #[test]
@@ -87,8 +93,8 @@ fn serves_sample_data_and_cleans_up() {
     let [dir, input_dir] = ["demo", "demo-input"].map(TestDir::new);
     let keyboard = input_dir.path().join("keyboard");
     succeeded(&output(Command::new("mkfifo").arg(&keyboard))).expect("the pipe is created");
-    let (mut demo, members) = start(&dir, &keyboard);
-    sign_in(&demo);
+    let (mut demo, members) = start(&dir, &keyboard, "");
+    assert!(!is_published(sign_in(&demo)));
 
     let example = demo.wait_log(|line| line.contains(" get "));
     let output = Command::new("sh").args(["-c", &example]).output();
@@ -117,9 +123,11 @@ fn serves_sample_data_and_cleans_up() {
 
 #[test]
 #[ignore = "slow tier: long"]
-fn members_exit_when_demo_is_killed() {
+fn publishes_console_and_members_exit_when_demo_is_killed() {
     let dir = TestDir::new("demo-killed");
-    let (mut demo, members) = start(&dir, Path::new("/dev/null"));
+    let (mut demo, members) = start(&dir, Path::new("/dev/null"), "--publish-console=0");
+    assert!(is_published(sign_in(&demo)));
+
     let running = || {
         let sockets = members
             .iter()

@@ -53,13 +53,15 @@ impl Cluster {
         })
     }
 
-    /// Starts the members and waits until all are voters. Returns their data directories.
-    pub(super) async fn start(&mut self) -> Result<[PathBuf; 3]> {
+    /// Starts the members and waits until all are voters. The first takes over the port of `console`. Returns their data
+    /// directories.
+    pub(super) async fn start(&mut self, console: TcpListener) -> Result<[PathBuf; 3]> {
         let data_dirs = NAMES.map(|name| self.dir.join(name));
         let first = &data_dirs[0];
+        let mut console = Some(console);
 
         for (voters, (name, data_dir)) in (1..).zip(NAMES.into_iter().zip(&data_dirs)) {
-            let flags = member_flags(name, data_dir, voters == 1)?;
+            let flags = member_flags(name, data_dir, console.take())?;
             if voters > 1 {
                 let token = self.retry(async || create_token(first).await).await?;
                 self.retry(async || join(&token, &flags).await).await?;
@@ -180,16 +182,24 @@ fn kvorum() -> Result<Command> {
     Ok(command)
 }
 
+/// Reserves a free port on loopback until the result is dropped.
+pub(super) fn free_port() -> Result<TcpListener> {
+    TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port")
+}
+
 /// Returns the settings of a member, with ports that are free now.
-fn member_flags(name: &str, data_dir: &Path, has_console: bool) -> Result<Vec<OsString>> {
-    let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).context("failed to find a free port");
-    let (client, peer, console) = (bind()?, bind()?, bind()?);
+fn member_flags(
+    name: &str,
+    data_dir: &Path,
+    console: Option<TcpListener>,
+) -> Result<Vec<OsString>> {
+    let client = free_port()?;
+    let peer = free_port()?;
 
     // Plain HTTP avoids the browser's certificate warning.
-    let console_url = if has_console {
-        format!("http://{}", console.local_addr()?)
-    } else {
-        "none".to_owned()
+    let console_url = match console {
+        Some(console) => format!("http://{}", console.local_addr()?),
+        None => "none".to_owned(),
     };
     let flags = [
         format!("--name={name}"),

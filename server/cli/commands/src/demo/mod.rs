@@ -5,6 +5,7 @@
 
 mod cluster;
 mod keyboard;
+mod published_console;
 mod sample_data;
 mod site;
 mod traffic;
@@ -38,6 +39,9 @@ or /tmp. /etc/kvorum and KVORUM_ variables are ignored. Ctrl-C stops the members
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct DemoArgs {
+    /// In a container: also serve the console on this port of all interfaces, without TLS
+    #[arg(long, value_name = "PORT")]
+    publish_console: Option<u16>,
     /// Internal: run as a member that exits with the demo process of this ID
     #[arg(long, hide = true, value_name = "PID")]
     member_of: Option<u32>,
@@ -52,12 +56,12 @@ impl DemoArgs {
             match cluster::exec_member(parent, &self.member_flags)? {}
         }
 
-        block_on(run_until_signal())?;
+        block_on(run_until_signal(self.publish_console))?;
         Ok("\nStopped the demo cluster and deleted its data.\n".to_owned())
     }
 }
 
-async fn run_until_signal() -> Result<()> {
+async fn run_until_signal(published_port: Option<u16>) -> Result<()> {
     // Register the handlers before there is anything to clean up.
     let listen = |kind| signal(kind).context("failed to register a signal handler");
     let mut interrupt = listen(SignalKind::interrupt())?;
@@ -70,7 +74,7 @@ async fn run_until_signal() -> Result<()> {
         _ = interrupt.recv() => Ok(()),
         _ = terminate.recv() => Ok(()),
         _ = hangup.recv() => Ok(()),
-        result = serve(&mut cluster) => result,
+        result = serve(&mut cluster, published_port) => result,
     };
 
     let removed = cluster.remove();
@@ -78,9 +82,18 @@ async fn run_until_signal() -> Result<()> {
 }
 
 /// Starts the cluster and generates traffic. Returns only on an error.
-async fn serve(cluster: &mut Cluster) -> Result<()> {
+async fn serve(cluster: &mut Cluster, published_port: Option<u16>) -> Result<()> {
+    let console = cluster::free_port()?;
+    let (address, terminal) = match published_port {
+        Some(port) => (
+            published_console::start(port, console.local_addr()?).await?,
+            "a shell in this container (docker exec -it CONTAINER sh)",
+        ),
+        None => (console.local_addr()?, "another terminal"),
+    };
+
     print("Starting three members on 127.0.0.1...\n");
-    let data_dirs = cluster.start().await?;
+    let data_dirs = cluster.start(console).await?;
     let [first, ..] = &data_dirs;
 
     let mut applications = Vec::new();
@@ -96,18 +109,17 @@ async fn serve(cluster: &mut Cluster) -> Result<()> {
         .context("failed to set up backups")?;
     dismiss_advice(first)?;
 
-    let url = console_url(first)?;
     let password = create_administrator(first).context("failed to create the user root")?;
     let program = welcome::program();
     let data_dir = shell_quote(&first.to_string_lossy());
     print(&format!(
         "
 Open the console and sign in:
-  {url}
+  http://{address}
   User:     {ROOT_USER}
   Password: {password}
 
-Read the sample data from another terminal:
+Read the sample data from {terminal}:
   {program} get --prefix /config/ --data-dir {data_dir}
 
 Check the cluster status:
@@ -127,9 +139,9 @@ The demo is running. Press Enter to crash a member. Press Ctrl-C to stop the dem
     };
 
     tokio::select! {
-            _ = traffic => unreachable!("a simulation never ends"),
-            result = transfer => result,
-            result = crash_on_enter(cluster) => result,
+        _ = traffic => unreachable!("a simulation never ends"),
+        result = transfer => result,
+        result = crash_on_enter(cluster) => result,
     }
 }
 
@@ -144,13 +156,6 @@ async fn crash_on_enter(cluster: &mut Cluster) -> Result<()> {
             error = cluster.all_exited() => return Err(error),
         }
     }
-}
-
-fn console_url(data_dir: &Path) -> Result<String> {
-    let processes = AdminClient::local(data_dir).get(endpoints::ListProcesses)?;
-    let own = processes.iter().find(|process| process.is_self);
-    let url = own.and_then(|process| process.report()?.console_url.clone());
-    url.context("the first member has no console")
 }
 
 /// Creates the user root, and returns its password. Other users of this host can reach the console, so it is random.
