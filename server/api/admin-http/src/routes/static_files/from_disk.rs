@@ -5,7 +5,7 @@
 //! the server while it still builds the console.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 use std::time::SystemTime;
 
@@ -15,7 +15,11 @@ use sha2::{Digest as _, Sha256};
 
 use super::{Asset, PAGE, manual};
 
-const REPOSITORY: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../..");
+/// Returns a path in the repository. It has no `..`, because the development image lacks this crate's directory.
+fn repository(path: &str) -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(3);
+    root.expect("this crate is in server/api").join(path)
+}
 
 /// Stands in for the console, and reloads itself until that is built.
 static PENDING: LazyLock<[Asset; 2]> = LazyLock::new(|| {
@@ -30,7 +34,7 @@ static PENDING: LazyLock<[Asset; 2]> = LazyLock::new(|| {
 /// Returns the bundle that `cargo xtask` has built, or a page that waits for it.
 pub(super) fn console_files() -> &'static [Asset] {
     static BUNDLE: Bundle = Bundle::new();
-    BUNDLE.files(&Path::new(REPOSITORY).join("target/bundles/console"))
+    BUNDLE.files(&repository("target/bundles/console"))
 }
 
 /// The files that were last read, with the modification time of their page.
@@ -71,7 +75,7 @@ impl Bundle {
 }
 
 pub(super) static MANUAL: LazyLock<Vec<Asset>> = LazyLock::new(|| {
-    let files = manual::files(&Path::new(REPOSITORY).join("assets"));
+    let files = manual::files(&repository("assets"));
     let files = files.unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to read the manual from the repository");
         Vec::new()
