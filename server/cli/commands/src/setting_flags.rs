@@ -67,6 +67,7 @@ fn to_arg(option: &SettingDefinition) -> Arg {
         .value_name(option.value_name)
         .help(help)
         .help_heading(option.topic.title())
+        .hide(option.is_hidden)
         .hide_short_help(!option.is_common)
         .hide_long_help(!option.is_common);
 

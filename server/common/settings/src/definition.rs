@@ -32,6 +32,8 @@ pub struct SettingDefinition {
     pub see: Option<&'static str>,
     /// Shown by `--help`, not only by `--help-all`.
     pub is_common: bool,
+    /// Accepted, but left out of all lists, because it has no effect or an error message names it when it is needed.
+    pub is_hidden: bool,
     /// Expected to differ between members, so the console does not flag differences.
     pub is_per_member: bool,
     /// Stored sealed, and never returned by the API.
@@ -172,6 +174,7 @@ impl SettingDefinition {
             example: None,
             see: None,
             is_common: false,
+            is_hidden: false,
             is_per_member: false,
             is_secret: false,
             reload: Reload::Never,
@@ -218,6 +221,13 @@ impl SettingDefinition {
     pub(crate) const fn common(self) -> Self {
         Self {
             is_common: true,
+            ..self
+        }
+    }
+
+    pub(crate) const fn hidden(self) -> Self {
+        Self {
+            is_hidden: true,
             ..self
         }
     }

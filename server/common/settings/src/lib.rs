@@ -20,6 +20,11 @@ pub fn host_settings() -> impl Iterator<Item = &'static SettingDefinition> {
     SETTINGS.iter().filter(|row| row.scope != Scope::Cluster)
 }
 
+/// Returns the [`host_settings`] that the documentation lists.
+pub fn listed_host_settings() -> impl Iterator<Item = &'static SettingDefinition> {
+    host_settings().filter(|row| !row.is_hidden)
+}
+
 /// Returns the settings that the cluster can store, in display order.
 pub fn cluster_settings() -> impl Iterator<Item = &'static SettingDefinition> {
     SETTINGS.iter().filter(|row| row.scope != Scope::Host)

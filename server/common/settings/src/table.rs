@@ -103,7 +103,7 @@ settings! {
             .defaults_to("no limit").example("1").see("[Upgrade](install.md#upgrade)");
         TAKEOVER_SKIP_CHECKS "takeover-skip-checks" text("CHECKS")
             "Checks to skip before etcd's data directory is converted: `v2-keys`, `certificates`"
-            .example("v2-keys").see("[Checks](replace-etcd.md#checks-before-the-conversion)").per_member();
+            .example("v2-keys").see("[Checks](replace-etcd.md#checks-before-the-conversion)").per_member().hidden();
         HEARTBEAT_INTERVAL "heartbeat-interval" duration(millis(1), seconds(10)) "Interval between leader heartbeats"
             .default("100ms");
         ELECTION_TIMEOUT "election-timeout" duration(millis(10), seconds(50))
@@ -158,7 +158,7 @@ settings! {
             .example("/etc/kvorum/peers.crl").reload(Reload::File);
         PEER_CLIENT_CERT_AUTH "peer-client-cert-auth" boolean()
             "Require peer certificates. Accepted for compatibility with etcd; cannot be disabled"
-            .default("true");
+            .default("true").hidden();
         PEER_CERT_ALLOWED_CN "peer-cert-allowed-cn" text("NAMES") "Allowed common names in peer certificates"
             .defaults_to("any").example("kvorum-member");
         PEER_CERT_ALLOWED_HOSTNAME "peer-cert-allowed-hostname" text("NAMES")
@@ -282,7 +282,7 @@ settings! {
             .defaults_to("the limit of the cgroup, or the memory of the host").example("256MiB").per_member();
         LARGE_REQUEST_MEMORY "large-request-memory" bytes(MIB, PIB)
             "Deprecated and without effect: large requests use what `memory-limit` leaves free"
-            .defaults_to("none").example("64MiB");
+            .defaults_to("none").example("64MiB").hidden();
         IO_THREADS "io-threads" integer(1, IO_THREADS_MAX) "Number of threads that serve clients"
             .defaults_to("based on the CPU count and the memory limit").example("2");
     }

@@ -14,10 +14,21 @@ use super::url::ClientAddress;
 use crate::logging::LogFormat;
 
 impl HostSettings {
-    /// Returns the effective value of every setting. No secrets are included: keys are configured as files, and only
-    /// the paths are returned.
+    /// Returns the effective value of every setting that is listed or set. No secrets are included: keys are configured
+    /// as files, and only the paths are returned.
     pub fn effective(&self) -> Vec<SettingReport> {
-        host_settings().map(|option| self.report(option)).collect()
+        let is_set = |name| {
+            let given = self.given.get(name);
+            given.is_some_and(|given| {
+                !matches!(
+                    given.source,
+                    ConfigSource::Default | ConfigSource::EtcdDefault
+                )
+            })
+        };
+
+        let shown = host_settings().filter(|option| !option.is_hidden || is_set(option.name));
+        shown.map(|option| self.report(option)).collect()
     }
 
     /// Returns the cluster settings that a flag, a variable or the configuration file overrides on this member.

@@ -61,6 +61,7 @@ pub(crate) enum AppCommand {
         cluster: EndpointArgs,
     },
     /// Give the certificate directories of declared applications to their groups; the service does this itself
+    #[command(hide = true)]
     SetGroups,
 }
 

@@ -1,7 +1,7 @@
 //! Tests of the effective settings shown in the console.
 
 use kvorum_admin_api::SettingReport;
-use kvorum_settings::host_settings;
+use kvorum_settings::listed_host_settings;
 use kvorum_test_support::TempDir;
 
 use super::parse;
@@ -24,7 +24,7 @@ fn reports_value_and_source() {
     let config = parse(&flags, &[("KVORUM_HEARTBEAT_INTERVAL", "50ms")]).expect("valid settings");
 
     let settings = config.effective();
-    assert_eq!(settings.len(), host_settings().count());
+    assert_eq!(settings.len(), listed_host_settings().count());
     let find = |name: &str| -> &SettingReport {
         let found = settings.iter().find(|setting| setting.name == name);
         found.expect("it is in the table")

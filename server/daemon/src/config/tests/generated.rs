@@ -3,7 +3,7 @@
 
 use std::fs;
 
-use kvorum_settings::{Scope, SettingDefinition, cluster_settings, host_settings};
+use kvorum_settings::{Scope, SettingDefinition, cluster_settings, listed_host_settings};
 use kvorum_tests::golden::assert_up_to_date;
 use kvorum_tests::process::repo_path;
 
@@ -31,7 +31,7 @@ fn manual_is_up_to_date() {
 
 /// Returns the headings of the host settings, each with its rows.
 fn sections() -> Vec<(&'static str, Vec<&'static SettingDefinition>)> {
-    let all: Vec<_> = host_settings().collect();
+    let all: Vec<_> = listed_host_settings().collect();
     all.chunk_by(|a, b| a.topic == b.topic)
         .map(|options| (options[0].topic.title(), options.to_vec()))
         .collect()

@@ -15,7 +15,9 @@ fn packaged_config_lists_all_defaults() {
         .map(|(name, _)| name)
         .collect();
 
-    let known: Vec<&str> = host_settings().map(|key| key.name).collect();
+    let known: Vec<&str> = kvorum_settings::listed_host_settings()
+        .map(|key| key.name)
+        .collect();
     assert_eq!(keys, known);
 
     // Settings without a fixed default show an example. The others here conflict with, or change, other settings.
