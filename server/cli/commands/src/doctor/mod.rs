@@ -39,6 +39,7 @@ and prints one line per check. Nothing is modified. As root, it checks the insta
 otherwise, pass the member's settings (flags, environment variables or --config).
 
 A check that does not apply or cannot run is marked SKIP, and advice is marked NOTE.
+Of the CIS benchmark, only failures are listed, unless you pass --cis, --json or --bundle.
 
 A support bundle contains the version, host facts, these findings, cluster status, health checks,
 settings, metrics and recent log messages. It includes member names, addresses and file paths, but no
@@ -110,8 +111,12 @@ impl DoctorArgs {
             }
         }
         if all && has_member || self.cis {
+            let lists_passed = self.cis || self.json.is_set || self.bundle.is_some();
             for result in cis::check(&input) {
-                files.push((result.to_string(), Outcome::of(&result.verdict)));
+                let outcome = Outcome::of(&result.verdict);
+                if lists_passed || !matches!(outcome, Outcome::Pass | Outcome::Skip) {
+                    files.push((result.to_string(), outcome));
+                }
             }
         }
 
