@@ -83,7 +83,8 @@ impl TopArgs {
             return Ok(ProcessExit::Success);
         }
 
-        let clear = if is_screen { screen::CLEAR } else { "" };
+        let is_redrawn = is_screen && self.count != Some(1);
+        let clear = if is_redrawn { screen::CLEAR } else { "" };
         for iteration in 0..self.count.unwrap_or(u64::MAX) {
             if iteration > 0 {
                 std::thread::sleep(INTERVAL);
