@@ -27,8 +27,8 @@ pub(crate) use recent_lines::read as read_recent;
 use writer::LogWriter;
 pub(crate) use writer::flush;
 
-/// Handle for changing the log level at runtime.
-static FILTER: OnceLock<reload::Handle<Targets, Registry>> = OnceLock::new();
+/// Handle for changing the log level at runtime, and the configuration at startup.
+static FILTER: OnceLock<(reload::Handle<Targets, Registry>, LogConfig)> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct LogConfig {
@@ -47,9 +47,12 @@ pub(crate) enum LogFormat {
     Text,
 }
 
-/// Returns the filter for a level. Libraries log only warnings and errors, and no level hides audit events.
-fn filter(level: Level) -> Targets {
+/// Returns the filter for a level. Libraries log only warnings and errors.
+fn filter(level: Level, welcome: bool) -> Targets {
     let libraries = level.min(Level::WARN);
+    // No level hides audit events from a log collector. With the instructions, the reader is a person at a terminal.
+    let audit = if welcome { level } else { Level::INFO };
+
     Targets::new()
         .with_default(libraries)
         // h2 warns about the responses to our own pings.
@@ -57,12 +60,12 @@ fn filter(level: Level) -> Targets {
         // rustls warns about each unusual handshake. The listeners log those that fail, at a limited rate.
         .with_target("rustls", libraries.min(Level::ERROR))
         .with_target("kvorum", level)
-        .with_target(AUDIT_LOG_TARGET, Level::INFO)
+        .with_target(AUDIT_LOG_TARGET, audit)
 }
 
 pub(crate) fn set_level(level: Level) {
-    if let Some(handle) = FILTER.get()
-        && let Err(error) = handle.reload(filter(level))
+    if let Some((handle, logging)) = FILTER.get()
+        && let Err(error) = handle.reload(filter(level, logging.welcome))
     {
         tracing::warn!(%error, "failed to change the log level");
     }
@@ -70,7 +73,7 @@ pub(crate) fn set_level(level: Level) {
 
 /// Installs the global subscriber.
 pub(crate) fn start(logging: LogConfig) {
-    let (targets, handle) = reload::Layer::new(filter(logging.level));
+    let (targets, handle) = reload::Layer::new(filter(logging.level, logging.welcome));
     let dropped: fn(u64) -> Vec<u8> = match logging.format {
         LogFormat::Json => |count| dropped_line(count, LogFormat::Json),
         LogFormat::Text => |count| dropped_line(count, LogFormat::Text),
@@ -86,7 +89,7 @@ pub(crate) fn start(logging: LogConfig) {
 
     // Fails only if a subscriber is already installed, which then stays in use.
     if subscriber.try_init().is_ok() {
-        let _ = FILTER.set(handle);
+        let _ = FILTER.set((handle, logging));
     }
 }
 
@@ -367,6 +370,14 @@ mod tests {
 
     #[test]
     fn handshakes_cannot_flood_the_log() {
-        assert!(!filter(Level::INFO).would_enable("rustls::msgs::handshake", &Level::WARN));
+        assert!(!filter(Level::INFO, false).would_enable("rustls::msgs::handshake", &Level::WARN));
+    }
+
+    #[test]
+    fn only_the_instructions_hide_audit_events() {
+        let shows =
+            |level, welcome| filter(level, welcome).would_enable(AUDIT_LOG_TARGET, &Level::INFO);
+        assert!(shows(Level::ERROR, false) && shows(Level::INFO, true));
+        assert!(!shows(Level::WARN, true));
     }
 }
