@@ -84,6 +84,9 @@ impl EtcdDir {
 
         let members = etcd.members().len();
         tracing::info!(data_dir = %root, members, "took over etcd's data; the original files are in member/etcd.old");
+        tracing::warn!(
+            "member/snap/db is now a placeholder, so a job that copies it saves nothing; back up with `etcdctl snapshot save`"
+        );
         if members > 1 {
             tracing::warn!(
                 "kvorum and etcd members cannot form one cluster; switch all members to kvorum"
