@@ -17,6 +17,7 @@ pub mod icons;
 pub mod keys_url;
 pub mod last_response;
 pub mod live;
+pub mod loopback;
 pub mod page_list;
 pub mod pages;
 pub mod query;

@@ -1,6 +1,7 @@
 //! Banner that links to the other members' consoles when this one stops responding.
 
 use kvorum_admin_api::{MemberProcess, MemberReport, endpoints};
+use kvorum_ui_logic::loopback::is_loopback;
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
@@ -64,11 +65,6 @@ pub(crate) fn OtherConsoles() -> impl IntoView {
 
 /// Returns name and console URL of the other members. A loopback URL is useful only if this page's `host` is one, too.
 fn other_consoles(members: &[MemberReport<MemberProcess>], host: &str) -> Vec<(String, String)> {
-    let is_loopback = |authority: &str| {
-        ["127.", "[::1]", "localhost:"]
-            .iter()
-            .any(|start| authority.starts_with(start))
-    };
     let console = |member: &MemberReport<MemberProcess>| {
         let url = member
             .report()?

@@ -3,6 +3,7 @@
 use js_sys::{Function, Reflect, Uint8Array};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::FormOutcome;
+use kvorum_ui_logic::loopback::is_loopback;
 use kvorum_ui_logic::pages::users::passwords::{PasswordSeed, Passwords};
 use leptos::prelude::*;
 use wasm_bindgen::{JsCast as _, JsValue};
@@ -31,7 +32,9 @@ fn fill_random(bytes: &mut [u8]) -> Result<(), JsValue> {
 
 fn show(name: String, password: String) -> FormOutcome {
     let title = format!("Password of {name}");
-    let url = window().location().origin().unwrap_or_default();
+    let location = window().location();
+    let url = location.origin().unwrap_or_default();
+    let is_local = is_loopback(&location.host().unwrap_or_default());
 
     let fact = |label: &'static str, subject: &'static str, text: &String| {
         view! { <div><dt>{label}</dt><dd><code>{text.clone()}</code><CopyButton text=text.clone() subject/></dd></div> }
@@ -40,10 +43,15 @@ fn show(name: String, password: String) -> FormOutcome {
         view! {
             <p>"Pass this on now: the password is not shown again. Its user can change it under Account."</p>
             <dl class="facts">
-                {fact("Console", "URL", &url)}
+                {(!is_local).then(|| fact("Console", "URL", &url))}
                 {fact("User", "username", &name)}
                 {fact("Password", "password", &password)}
             </dl>
+            {is_local.then(|| view! {
+                <p>"This page's address works only on your host. To sign in from another, "
+                    <a href="/manual/security/console#open-the-console-from-the-lan" target="_blank" rel="external">"open the console to the LAN"</a>"."
+                </p>
+            })}
         }
         .into_any()
     };
