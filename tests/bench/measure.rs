@@ -56,6 +56,13 @@ pub(crate) struct Measurement {
     pub(crate) error_messages: Vec<String>,
 }
 
+impl Measurement {
+    /// Returns the CPU time of all members per operation. Fails if their processes are unknown.
+    pub(crate) fn server_cpu_us(&self) -> Result<f64> {
+        Ok(self.server.context("no CPU measurement")?.cpu_us)
+    }
+}
+
 /// Cost per operation on the server.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct ServerCost {

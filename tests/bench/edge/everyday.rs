@@ -19,8 +19,7 @@ use crate::{
     client::Client,
     keyspace::{KeyNumber, Values},
     load::Load,
-    measure::{self, Measurement},
-    request,
+    measure, request,
     server::Server,
     unary::{self, RunOptions},
     workload::Workload,
@@ -109,7 +108,7 @@ pub(super) fn restart(trial: &Trial) -> Result<Vec<f64>> {
 
     Ok(vec![
         ranges.per_second,
-        cpu_us(&ranges)?,
+        ranges.server_cpu_us()?,
         mix.operations as f64 / trial.args.seconds,
         mix.latency_us(0.99) / 1e3,
     ])
@@ -152,7 +151,7 @@ pub(super) fn overwrites(trial: &Trial) -> Result<Vec<f64>> {
 
     let options = trial.args.options(Workload::Range(100));
     let ranges = measure_clients(trial, &server, options, CONNECTIONS)?;
-    Ok(vec![ranges.per_second, cpu_us(&ranges)?])
+    Ok(vec![ranges.per_second, ranges.server_cpu_us()?])
 }
 
 pub(super) fn listings(trial: &Trial) -> Result<Vec<f64>> {
@@ -223,8 +222,4 @@ pub(super) fn run(trial: &Trial, mut load: Load) -> Result<CallStats> {
     let stats = load.stats()?;
     ensure!(stats.errors == 0, "{}", stats.error_messages.join("; "));
     Ok(stats)
-}
-
-pub(super) fn cpu_us(cell: &Measurement) -> Result<f64> {
-    Ok(cell.server.context("no CPU measurement")?.cpu_us)
 }

@@ -5,7 +5,6 @@ use anyhow::Result;
 
 use super::{
     Trial,
-    everyday::cpu_us,
     heavy::{CLIENTS, measure_via},
     results::{Goal, Metric},
 };
@@ -32,7 +31,7 @@ pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
     Ok(vec![
         put.per_second,
         get.per_second,
-        cpu_us(&get)?,
+        get.server_cpu_us()?,
         get.client_cpu_us,
         renewal.per_second,
     ])

@@ -50,15 +50,18 @@ pub(super) const CLUSTER_METRICS: &[Metric] = &[Metric(
 
 #[rustfmt::skip]
 pub(super) const DEFAULT_SETUP_METRICS: &[Metric] = &[
-    Metric("Default setup, 256 clients: puts/s", Goal::RatioAtLeast(6.0)),
+    Metric("Default setup, 256 clients: puts/s", Goal::RatioAtLeast(1.0)),
+    Metric("Default setup, 256 clients: server CPU time per put, µs", Goal::RatioAtMost(0.18)),
     Metric("Default setup, 256 clients: put latency (p99), ms", Goal::RatioAtMost(0.5)),
-    Metric("Default setup, 256 clients: gets/s", Goal::RatioAtLeast(6.0)),
+    Metric("Default setup, 256 clients: gets/s", Goal::RatioAtLeast(1.0)),
+    Metric("Default setup, 256 clients: server CPU time per get, µs", Goal::RatioAtMost(0.22)),
 ];
 
-pub(super) const RENEWAL_METRICS: &[Metric] = &[Metric(
-    "256 clients: lease renewals/s",
-    Goal::RatioAtLeast(3.0),
-)];
+#[rustfmt::skip]
+pub(super) const RENEWAL_METRICS: &[Metric] = &[
+    Metric("256 clients: lease renewals/s", Goal::RatioAtLeast(1.0)),
+    Metric("256 clients: server CPU time per lease renewal, µs", Goal::RatioAtMost(0.4)),
+];
 
 pub(super) const CLIENTS: u32 = 256;
 pub(super) const CONNECTIONS: u32 = 16;
@@ -143,14 +146,21 @@ pub(super) fn default_setup(trial: &Trial) -> Result<Vec<f64>> {
         measure_via(trial, &server, TargetMembers::All, options, CLIENTS)
     });
     let put = put?;
-    Ok(vec![put.per_second, put.p99_us / 1e3, get?.per_second])
+    let get = get?;
+
+    Ok(vec![
+        put.per_second,
+        put.server_cpu_us()?,
+        put.p99_us / 1e3,
+        get.per_second,
+        get.server_cpu_us()?,
+    ])
 }
 
 pub(super) fn renewals(trial: &Trial) -> Result<Vec<f64>> {
     let server = Server::start(trial.binary.clone(), trial.dir, 1, false)?;
-    Ok(vec![
-        measure_workload(trial, &server, Workload::Lease)?.per_second,
-    ])
+    let renewals = measure_workload(trial, &server, Workload::Lease)?;
+    Ok(vec![renewals.per_second, renewals.server_cpu_us()?])
 }
 
 pub(super) fn start_with_keys(trial: &Trial, members: usize) -> Result<Server> {

@@ -26,7 +26,7 @@ pub(super) const METRICS: &[Metric] = &[
     Metric("Paging: keys", Goal::None),
     Metric("Paging: server CPU time per page of 500, ms", Goal::AtMost(3.0)),
     Metric("Paging: server CPU time to count all keys, ms", Goal::AtMost(1.0)),
-    Metric("Paging: server CPU time per 500 keys through RangeStream, ms", Goal::None),
+    Metric("Paging: server CPU time per 500 keys through RangeStream, ms", Goal::RatioAtMost(0.25)),
 ];
 
 const PAGE_KEYS: u64 = 500;

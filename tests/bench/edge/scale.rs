@@ -14,7 +14,7 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 
 use super::{
     Trial,
-    everyday::{cpu_us, list},
+    everyday::list,
     heavy::{CLIENTS, measure_clients},
     results::{Goal, Metric},
 };
@@ -94,7 +94,7 @@ fn grow_and_read(trial: &Trial, server: &Server, added: Range<u64>) -> Result<[f
         ..trial.args.options(Workload::Get)
     };
     let gets = measure_clients(trial, server, options, CLIENTS)?;
-    Ok([keys as f64, gets.per_second, cpu_us(&gets)?])
+    Ok([keys as f64, gets.per_second, gets.server_cpu_us()?])
 }
 
 pub(super) fn scale(trial: &Trial) -> Result<Vec<f64>> {
