@@ -2,6 +2,7 @@
 
 mod conventions;
 mod frozen;
+mod reference;
 
 use super::*;
 
