@@ -1,5 +1,7 @@
 //! Deduplication of proposals. The applied sequence numbers are replicated, so that all members skip the same
 //! duplicates. (Raft thesis, 6.3)
+//!
+//! `server/decisions/write-deduplication.md` has the design.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,6 +8,8 @@
 //! A sole voter needs no read to judge a notice of its removal: in its own history, no one else can have committed that.
 //!
 //! From the pass that finds a fork, the replica serves nothing. Stopping the process takes too long to ensure that.
+//!
+//! `server/decisions/fork-check.md` has the design.
 
 use kvorum_proto::kvorumpb::RaftMessage;
 

@@ -3,6 +3,8 @@
 //!
 //! Once a member has durable data, it publishes a random number, its incarnation. Peers that have applied the number
 //! drop its Raft messages if its log is empty again, or if its state has another number.
+//!
+//! `server/decisions/incarnations.md` has the design.
 
 use kvorum_proto::kvorumpb::{IncarnationMismatch, RaftMessage, peer_message::Body};
 
