@@ -25,7 +25,7 @@ use crate::context::IoContext;
 use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
-use crate::grpc::response_writer::{self, EncodedResponse};
+use crate::grpc::response_writer::EncodedResponse;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
@@ -306,16 +306,10 @@ async fn call(
 
     let response = match rpc {
         Unary::Range => {
-            return Box::pin(response_writer::range(
-                handle,
-                auth_info,
-                reservation,
-                message,
-            ))
-            .await;
+            return Box::pin(kv::range(handle, auth_info, reservation, message)).await;
         }
         Unary::DeleteRange => {
-            return Box::pin(response_writer::delete_range(
+            return Box::pin(kv::delete_range(
                 handle,
                 auth_info,
                 reservation,
@@ -325,7 +319,7 @@ async fn call(
             .await;
         }
         Unary::Txn => {
-            return Box::pin(response_writer::txn(
+            return Box::pin(kv::txn(
                 handle,
                 auth_info,
                 reservation,
