@@ -181,6 +181,7 @@ impl From<SnapshotError> for Status {
             SnapshotError::Rejected(error) => return error.into(),
             SnapshotError::TooMany | SnapshotError::DiskFull { .. } => Code::ResourceExhausted,
             SnapshotError::FlushTimeout => Code::Unavailable,
+            SnapshotError::Canceled => Code::Cancelled,
             SnapshotError::Storage(_) => Code::Internal,
         };
         Self::new(code, format!("kvorum: {error}"))

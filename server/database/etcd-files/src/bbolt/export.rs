@@ -65,15 +65,15 @@ impl EtcdSnapshotWriter {
     }
 
     /// Writes the records that `write_records` supplies.
-    pub fn records(
+    pub fn records<E: From<StorageError>>(
         &mut self,
-        write_records: impl FnOnce(&mut RecordWriter<'_>) -> Result<(), StorageError>,
-    ) -> Result<(), StorageError> {
+        write_records: impl FnOnce(&mut RecordWriter<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let mut records = RecordWriter {
             bucket: self.file.bucket(KEY),
         };
         write_records(&mut records)?;
-        records.bucket.finish()
+        records.bucket.finish().map_err(E::from)
     }
 
     /// Writes the stamps that `write_stamps` supplies.

@@ -69,6 +69,9 @@ pub enum SnapshotError {
     /// Acknowledged data was not flushed to the state store in time.
     #[error("timed out flushing the latest writes: the disk is full or too slow; try again")]
     FlushTimeout,
+    /// The client has dropped the stream.
+    #[error("the snapshot was canceled")]
+    Canceled,
     /// The file cannot be created.
     #[error("{0}")]
     Storage(String),
@@ -184,16 +187,12 @@ fn run(shared: Arc<MemberState>, sender: &Sender, permit: OwnedSemaphorePermit) 
 
     // Release the member state, so that a slow client does not keep it alive.
     drop(shared);
-    let sent = written.and_then(|spooled| match spooled {
-        Some(spooled) => send(&spooled, sender),
-        None => Ok(None),
-    });
-    match sent {
-        Ok(Some(bytes)) => {
+    match written.and_then(|spooled| send(&spooled, sender)) {
+        Ok(bytes) => {
             seconds.observe(start.elapsed().as_secs_f64());
             log_sent(bytes, start.elapsed());
         }
-        Ok(None) => tracing::info!("client canceled the snapshot"),
+        Err(SnapshotError::Canceled) => tracing::info!("client canceled the snapshot"),
         Err(error) => {
             tracing::warn!(%error, "failed to send snapshot");
             // Fails if the client has disconnected.
@@ -219,22 +218,14 @@ struct Spooled {
     revision: i64,
 }
 
-/// Writes the whole file. Returns `None` if the client has disconnected.
-fn write_temp_file(
-    shared: &MemberState,
-    sender: &Sender,
-) -> Result<Option<Spooled>, SnapshotError> {
+/// Writes the whole file.
+fn write_temp_file(shared: &MemberState, sender: &Sender) -> Result<Spooled, SnapshotError> {
     let disk = RealDisk::new(&shared.options.data_dir);
     let (file, path) = temp_file::create_unlinked(&disk)?;
     let view = shared.store.file().view()?;
     let mut writer = EtcdSnapshotWriter::new(file.clone(), path);
-    let mut aborted = None;
-    let records = write_records(shared, sender, &view, &mut writer, &mut aborted);
-    if let Some(end) = aborted {
-        return end;
-    }
+    let latest = write_records(shared, sender, &view, &mut writer)?;
 
-    let latest = records?;
     // A second pass, because buckets are written one after the other, and the stamps may not fit into memory.
     writer.stamps(|out| view.records(|record| out.stamp(record.revision.main, record.stamp)))?;
 
@@ -249,50 +240,44 @@ fn write_temp_file(
         "sending database snapshot to client"
     );
 
-    Ok(Some(Spooled {
+    Ok(Spooled {
         file,
         bytes,
         revision: latest.max(compacted),
-    }))
+    })
 }
 
-/// Writes the records, and returns the revision of the last one. On an error, shutdown or disconnect the reason is
-/// stored in `aborted`.
+/// Writes the records, and returns the revision of the last one.
 fn write_records(
     shared: &MemberState,
     sender: &Sender,
     view: &StateView<'_>,
     writer: &mut EtcdSnapshotWriter,
-    aborted: &mut Option<Result<Option<Spooled>, SnapshotError>>,
-) -> Result<i64, StorageError> {
+) -> Result<i64, SnapshotError> {
     let mut count = 0u64;
     let mut next_check = SPACE_CHECK_BYTES;
 
     // An empty store is at revision 1.
     let mut latest = 1;
     writer.records(|out| {
-        view.records(|record| {
+        view.try_records::<SnapshotError>(|record| {
+            if out.bytes() >= next_check {
+                next_check = out.bytes() + SPACE_CHECK_BYTES;
+                check_space(&shared.options.data_dir, 0)?;
+            }
+
             count += 1;
             if count.is_multiple_of(CANCEL_CHECK_RECORDS) {
                 if sender.is_closed() {
-                    *aborted = Some(Ok(None));
-                } else if shared.is_stopping() {
-                    *aborted = Some(Err(Error::Stopped.into()));
+                    return Err(SnapshotError::Canceled);
+                }
+                if shared.is_stopping() {
+                    return Err(Error::Stopped.into());
                 }
             }
 
-            if out.bytes() >= next_check {
-                next_check = out.bytes() + SPACE_CHECK_BYTES;
-                if let Err(full) = check_space(&shared.options.data_dir, 0) {
-                    *aborted = Some(Err(full));
-                }
-            }
-
-            if aborted.is_some() {
-                return Err(StorageError::OutOfOrder("canceled a snapshot".into()));
-            }
             latest = record.revision.main;
-            out.record(record.revision, record.tombstone, record.kv)
+            Ok(out.record(record.revision, record.tombstone, record.kv)?)
         })
     })?;
     Ok(latest)
@@ -346,8 +331,8 @@ fn full_version(version: &str) -> String {
     }
 }
 
-/// Sends the file to the client, followed by its digest. Returns `None` if the client has disconnected.
-fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError> {
+/// Sends the file to the client, followed by its digest.
+fn send(spooled: &Spooled, sender: &Sender) -> Result<u64, SnapshotError> {
     let Spooled {
         file,
         bytes,
@@ -373,7 +358,7 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
             revision,
         };
         if sender.blocking_send(Ok(chunk)).is_err() {
-            return Ok(None);
+            return Err(SnapshotError::Canceled);
         }
     }
 
@@ -384,5 +369,5 @@ fn send(spooled: &Spooled, sender: &Sender) -> Result<Option<u64>, SnapshotError
         revision,
     };
     let result = sender.blocking_send(Ok(last));
-    Ok(result.is_ok().then_some(bytes))
+    result.map(|()| bytes).map_err(|_| SnapshotError::Canceled)
 }

@@ -56,8 +56,16 @@ impl StateView<'_> {
     /// Corruption inside redb's tree can hide intact records, so their order and number are checked too.
     pub fn records(
         &self,
-        mut f: impl FnMut(super::RecordRef<'_>) -> Result<(), StorageError>,
+        f: impl FnMut(super::RecordRef<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
+        self.try_records(f)
+    }
+
+    /// Like [`records`](Self::records), for a caller with its own error type.
+    pub fn try_records<E: From<StorageError>>(
+        &self,
+        mut f: impl FnMut(super::RecordRef<'_>) -> Result<(), E>,
+    ) -> Result<(), E> {
         let _guard = RedbCallGuard::enter();
         let store = self.store;
         let table = self
@@ -76,7 +84,7 @@ impl StateView<'_> {
             let value = value.value();
             let record = store.decode_record(revision, value)?;
             if last >= Some(revision) {
-                return Err(store.out_of_order());
+                return Err(store.out_of_order().into());
             }
 
             last = Some(revision);
@@ -84,7 +92,7 @@ impl StateView<'_> {
             f(record)?;
         }
 
-        store.check_count("records", seen, &table)
+        store.check_count("records", seen, &table).map_err(E::from)
     }
 }
 

@@ -196,7 +196,7 @@ fn users_and_roles_round_trip() {
 
     let file = file();
     let mut writer = EtcdSnapshotWriter::new(file.clone(), PathBuf::from("f"));
-    writer.records(|_| Ok(())).expect("written");
+    writer.records::<StorageError>(|_| Ok(())).expect("written");
     writer.leases(&[]).expect("written");
     writer.finish(&with_users).expect("written");
 
@@ -222,7 +222,7 @@ fn cluster_ca_uses_extra_bucket() {
 
     let file = file();
     let mut writer = EtcdSnapshotWriter::new(file.clone(), PathBuf::from("f"));
-    writer.records(|_| Ok(())).expect("written");
+    writer.records::<StorageError>(|_| Ok(())).expect("written");
     writer.leases(&[]).expect("written");
     writer.finish(&with_ca).expect("written");
 
