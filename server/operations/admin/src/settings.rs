@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::settings::{ClusterConfig, SettingChanges};
 use kvorum_admin_api::{ErrorCode, MemberResponse};
-use kvorum_member::console_changes::ConsoleRequestError;
+use kvorum_member::console_tables::ConsoleRequestError;
 use kvorum_member::settings::{ChangeAuthor, PreparedUpdate, SettingsError};
 use kvorum_proto::AuditOperation;
 use kvorum_settings as catalog;

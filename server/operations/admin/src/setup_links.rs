@@ -3,7 +3,7 @@
 use kvorum_admin_api::{CreateSetupLinkRequest, ErrorCode, Secret, SetupLink};
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::MemberHandle;
-use kvorum_member::console_changes::ConsoleRequestError;
+use kvorum_member::console_tables::ConsoleRequestError;
 
 use crate::audit::Actor;
 use crate::context::Admin;

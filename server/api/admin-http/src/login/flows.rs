@@ -10,7 +10,7 @@ use kvorum_admin_api::{
     ChangePasswordRequest, ErrorCode, Secret, SetupLinkCheckResponse, SetupRequest,
 };
 use kvorum_core::console::{ConsoleError, SESSION_KEY_BYTES};
-use kvorum_member::console_changes::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
+use kvorum_member::console_tables::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
 use kvorum_member::{AuthenticateError, ConnectionInfo, Error, PasswordError};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{

@@ -12,7 +12,7 @@ use kvorum_admin_api::{LogLine, LogPage, LogRequest, SettingReport};
 use kvorum_core::MemberId;
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::auth_tokens::AuthOptions;
-use kvorum_member::console_changes::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
+use kvorum_member::console_tables::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
 use kvorum_member::{AuthInfo, InitialMember, Member, MemberHandle, MemberOptions};
 use kvorum_peer::{PeerListener, PeerOptions, Peers};
 use kvorum_proto::authpb::Permission;

@@ -3,7 +3,7 @@
 use kvorum_core::Error;
 use kvorum_core::console::{ConsoleError, RECORD_BYTES_MAX};
 
-use crate::console::changes::ConsoleRequestError;
+use crate::console::tables::ConsoleRequestError;
 
 /// Error of a change to cluster settings or task records. Never contains a secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

@@ -10,7 +10,7 @@ use kvorum_proto::kvorumpb::{ClusterSetting, SettingsUpdate};
 use kvorum_settings::{self as catalog, SettingDefinition, SettingTopic};
 use prost::Message as _;
 
-use crate::console::changes::ConsoleRequestError;
+use crate::console::tables::ConsoleRequestError;
 use crate::settings::error::SettingsError;
 use crate::state::settings::values;
 use crate::state::settings::view::{SettingsView, seal_purpose};

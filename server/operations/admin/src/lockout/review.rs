@@ -9,7 +9,7 @@ use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was_on_host};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
-use kvorum_member::console_changes::digest;
+use kvorum_member::console_tables::digest;
 use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
