@@ -7,7 +7,7 @@
 const EMPTY_BYTES: i64 = 20_480;
 const PAGE_BYTES: i64 = 4096;
 /// Overhead per record: a revision key of 17 bytes and a leaf header of 16 bytes.
-const RECORD_BYTES: i64 = 33;
+pub const RECORD_BYTES: u64 = 33;
 
 /// Logical size of the store, compared with the quota.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -23,13 +23,13 @@ fn signed(size: usize) -> i64 {
 impl LogicalSize {
     /// Adds a record with an encoded pair of `kv_bytes`.
     pub fn add(&mut self, kv_bytes: usize) {
-        self.records += RECORD_BYTES + signed(kv_bytes);
+        self.records += RECORD_BYTES.cast_signed() + signed(kv_bytes);
         self.count += 1;
     }
 
     /// Sets the size after loading: number of records and total bytes of their encoded pairs.
     pub fn set(&mut self, records: usize, kv_bytes: usize) {
-        self.records = RECORD_BYTES * signed(records) + signed(kv_bytes);
+        self.records = RECORD_BYTES.cast_signed() * signed(records) + signed(kv_bytes);
         self.count = records;
     }
 
@@ -38,7 +38,7 @@ impl LogicalSize {
     /// # Panics
     /// Panics if more is subtracted than was added: the index and the state store disagree.
     pub fn subtract(&mut self, kv_bytes: usize) {
-        self.records -= RECORD_BYTES + signed(kv_bytes);
+        self.records -= RECORD_BYTES.cast_signed() + signed(kv_bytes);
         assert!(self.records >= 0, "only counted records are removed");
         self.count -= 1;
     }
@@ -51,7 +51,7 @@ impl LogicalSize {
 
     /// Returns the mean size of the encoded pairs, in bytes.
     pub(super) fn mean_kv_bytes(&self) -> usize {
-        let mean = self.records / signed(self.count.max(1)) - RECORD_BYTES;
+        let mean = self.records / signed(self.count.max(1)) - RECORD_BYTES.cast_signed();
         usize::try_from(mean).unwrap_or(0)
     }
 

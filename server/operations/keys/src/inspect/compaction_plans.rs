@@ -5,11 +5,11 @@ use std::time::Duration;
 use kvorum_admin_api::{CompactionPlan, HistoryRetention};
 use kvorum_core::Error;
 use kvorum_core::mvcc::compaction_preview::CompactionPreview;
+use kvorum_core::mvcc::logical_size::RECORD_BYTES;
 use kvorum_core::mvcc::stamp;
 use kvorum_types::Timestamp;
 
 use super::Inspector;
-use super::prefix_usage::RECORD_BYTES;
 
 const HOUR: Duration = Duration::from_hours(1);
 

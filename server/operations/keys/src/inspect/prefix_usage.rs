@@ -1,14 +1,13 @@
 //! Exact storage usage by prefix, and the largest keys.
 
 use kvorum_admin_api::{ByteString, PrefixUsage, StorageUsage};
+use kvorum_core::mvcc::logical_size::RECORD_BYTES;
 use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_core::{Error, Revision};
 use kvorum_proto::common_folder;
 
 use super::Inspector;
 
-/// Overhead of a record in the logical size, in bytes. (core: mvcc/logical_size.rs)
-pub(crate) const RECORD_BYTES: u64 = 33;
 /// Maximum number of folders, and of keys, in the response.
 const FOLDERS_MAX: usize = 100;
 const KEYS_MAX: usize = 10;
