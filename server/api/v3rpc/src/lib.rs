@@ -28,11 +28,11 @@ mod route;
 mod server;
 mod services;
 mod shutdown;
-mod version;
+
+pub use kvorum_core::etcd_version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VERSION};
 
 pub use crate::{
     error::{Code, Status},
     options::{Access, AdminApi, Listener, ListenerScope, ListenerTls, ServerOptions},
     server::{ClientServer, serve_router},
-    version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VERSION},
 };

@@ -22,6 +22,7 @@ pub mod compactor;
 pub mod console;
 mod console_error;
 pub mod error;
+pub mod etcd_version;
 pub mod feature_level;
 mod fingerprint;
 pub mod formation;

@@ -29,7 +29,6 @@ pub mod settings;
 mod snapshot;
 mod start_error;
 mod state;
-mod version;
 
 pub use crate::cluster::{arbiter, data_loss, earlier_files, fence};
 pub use auth::admission::Admission;

@@ -6,12 +6,12 @@ mod vars;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use kvorum_core::etcd_version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VERSION};
 
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::limits::client::DetachedPermit;
 use crate::options::ListenerScope;
-use crate::version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VERSION};
 
 const PLAIN_TEXT: HeaderValue = HeaderValue::from_static("text/plain; charset=utf-8");
 const JSON: HeaderValue = HeaderValue::from_static("application/json");

@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use kvorum_core::etcd_version::SERVER_VERSION;
 use kvorum_member::STATUS_CODE_NAMES;
 use kvorum_proto::Method;
 use kvorum_telemetry::history::{RequestCounters, RequestType};
@@ -24,7 +25,6 @@ use prometheus::{
 
 use crate::error::Code;
 use crate::metrics::process::ProcessCollector;
-use crate::version::SERVER_VERSION;
 
 /// Prometheus' default buckets, which etcd uses for this histogram.
 const DEFAULT_BUCKETS: [f64; 11] = [

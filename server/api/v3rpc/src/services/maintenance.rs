@@ -1,5 +1,8 @@
 //! Maintenance service: status, alarms, hashes, leadership.
 
+use kvorum_core::etcd_version::{
+    CLUSTER_VERSION, DOWNGRADE_VERSION, SERVER_VERSION, STORAGE_VERSION,
+};
 use kvorum_core::{Error, MemberId};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -13,7 +16,6 @@ use crate::error::{Code, Status};
 use crate::generated::etcdserverpb::maintenance_server::Maintenance;
 use crate::services::caller::{Reply, to_reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
-use crate::version::{CLUSTER_VERSION, DOWNGRADE_VERSION, SERVER_VERSION, STORAGE_VERSION};
 
 #[tonic::async_trait]
 impl Maintenance for ServiceContext {

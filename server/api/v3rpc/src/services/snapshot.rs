@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use kvorum_core::etcd_version::STORAGE_VERSION;
 use kvorum_member::MemberHandle;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::{SnapshotRequest, SnapshotResponse};
@@ -15,7 +16,6 @@ use crate::grpc::response_stream::ResponseStream;
 use crate::grpc::response_writer::LargeCall;
 use crate::limits::client::ClientLimiter;
 use crate::services::audit;
-use crate::version::STORAGE_VERSION;
 
 /// Sends the snapshot as fast as the client reads. Stops creating it when the client cancels the call.
 pub(crate) async fn snapshot(

@@ -9,6 +9,7 @@ use std::thread::JoinHandle;
 
 use files::OpenedStorage;
 use kvorum_core::MemberId;
+use kvorum_core::etcd_version::CLUSTER_VERSION;
 use kvorum_core::raft_node::RaftNodeOptions;
 use kvorum_core::replica::{MembershipOptions, Replica, ReplicaOptions, UpgradeOptions};
 use kvorum_peer::{Peers, supported_levels};
@@ -30,7 +31,6 @@ use crate::state::inputs::{ReplicaInput, StoreInput};
 use crate::state::replica_channel::run_id_of;
 use crate::state::store::{SharedStore, recovery};
 use crate::state::{MemberState, Recovered};
-use crate::version::CLUSTER_VERSION;
 
 /// A running member.
 #[derive(Debug)]

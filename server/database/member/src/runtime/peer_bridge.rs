@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use kvorum_core::MemberId;
+use kvorum_core::etcd_version::CLUSTER_VERSION;
 use kvorum_core::replica::SnapshotRequest;
 use kvorum_peer::{IncomingRequest, LocalMember, LogProgress, PeerEvent, PeerIdentity, Peers};
 use kvorum_proto::etcdserverpb::Member;
@@ -20,7 +21,6 @@ use crate::identity::{known_member, member_of};
 use crate::runtime::snapshot_staging;
 use crate::state::MemberState;
 use crate::state::inputs::{ReplicaInput, StoreInput};
-use crate::version::CLUSTER_VERSION;
 
 /// Starts accepting connections from peers.
 pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
+use kvorum_core::etcd_version::STORAGE_VERSION;
 use kvorum_core::raft_node::decode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
 use kvorum_core::{Error, StateMachine};
@@ -37,8 +38,6 @@ const RESERVE_BYTES: u64 = 32 << 20;
 pub(crate) const SPACE_CHECK_BYTES: u64 = 4 << 20;
 /// Records written between two checks for a disconnected client.
 const CANCEL_CHECK_RECORDS: u64 = 256;
-/// Version of etcd's storage layout.
-const STORAGE_VERSION: &str = "3.6.0";
 
 /// Error from creating a snapshot.
 #[derive(Clone, Debug, thiserror::Error)]

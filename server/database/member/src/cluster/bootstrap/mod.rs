@@ -11,6 +11,7 @@ mod tests;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use kvorum_core::etcd_version::CLUSTER_VERSION;
 use kvorum_core::membership::peer_urls;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_peer::Peers;
@@ -23,7 +24,6 @@ use kvorum_storage::{MemberOrigin, StoredIdentity, StoredMember};
 use crate::identity::{cluster_id, known_member, member_id};
 use crate::options::{ClusterState, InitialMember, MemberOptions};
 use crate::start_error::BootstrapError;
-use crate::version::CLUSTER_VERSION;
 
 /// How long the members of a new cluster wait for each other's responses. (etcd: bootstrap timeout)
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(1);
