@@ -11,14 +11,16 @@ pub(super) struct Backoff {
     delay: Duration,
 }
 
-impl Backoff {
-    pub(super) fn new() -> Self {
+impl Default for Backoff {
+    fn default() -> Self {
         Self {
             until: Instant::now(),
             delay: MIN_DELAY,
         }
     }
+}
 
+impl Backoff {
     pub(super) fn has_elapsed(&self) -> bool {
         self.remaining().is_zero()
     }

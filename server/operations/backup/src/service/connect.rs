@@ -237,17 +237,17 @@ impl BackupTask {
     /// Looks for the folder that another member writes, until this host has seen it. This member may be the one that is
     /// elected after a power failure, while the share is not mounted yet.
     pub(super) async fn look_for_folder(&mut self) {
-        if let Some(lookup) = self.lookup.take_if(|lookup| lookup.is_finished()) {
-            self.has_seen_folder = matches!(lookup.await, Ok(Ok(true)));
-            self.lookup_backoff.failed();
+        if let Some(lookup) = self.lookup.job.take_if(|lookup| lookup.is_finished()) {
+            self.lookup.is_found = matches!(lookup.await, Ok(Ok(true)));
+            self.lookup.backoff.failed();
         }
-        if self.has_seen_folder || self.lookup.is_some() || !self.lookup_backoff.has_elapsed() {
+        if self.lookup.is_found || self.lookup.job.is_some() || !self.lookup.backoff.has_elapsed() {
             return;
         }
 
         // In the background, so that a dead share delays neither a takeover of the backups nor a shutdown.
         if let Some(folder) = self.site_folder() {
-            self.lookup = Some(tokio::task::spawn_blocking(move || folder.check()));
+            self.lookup.job = Some(tokio::task::spawn_blocking(move || folder.check()));
         }
     }
 

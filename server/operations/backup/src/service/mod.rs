@@ -76,6 +76,24 @@ struct OpenTimeline {
     snapshot_times: Vec<Timestamp>,
 }
 
+/// Progress of the next snapshot.
+#[derive(Default)]
+struct SnapshotUpload {
+    job: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
+    /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
+    uploaded: Option<UploadedSnapshot>,
+    /// Separate from the target's backoff, as snapshots can fail while the target works.
+    backoff: Backoff,
+}
+
+/// Search for the site's folder, while another member is responsible.
+#[derive(Default)]
+struct FolderLookup {
+    job: Option<JoinHandle<Result<bool, TargetError>>>,
+    is_found: bool,
+    backoff: Backoff,
+}
+
 /// State of the backup service on one member.
 struct BackupTask {
     service: BackupService,
@@ -94,18 +112,10 @@ struct BackupTask {
     /// Whether the cluster key has been replaced for this task's recovery key.
     has_own_generation: bool,
     target_backoff: Backoff,
-    /// Separate from `target_backoff`, as snapshots can fail while the target works.
-    snapshot_backoff: Backoff,
-    snapshot: Option<JoinHandle<Result<UploadedSnapshot, BackupError>>>,
-    /// Snapshot that waits for its entry. It is kept, because its upload may have taken hours.
-    uploaded: Option<UploadedSnapshot>,
+    snapshot: SnapshotUpload,
     /// Whether the last pruning has stopped at its time limit.
     is_pruning: bool,
-    /// Pending check for the site's folder, while another member is responsible.
-    lookup: Option<JoinHandle<Result<bool, TargetError>>>,
-    lookup_backoff: Backoff,
-    /// Whether such a check has found the folder.
-    has_seen_folder: bool,
+    lookup: FolderLookup,
     /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
     /// Start of the pause and time of the next listing, while backups are paused.
@@ -143,14 +153,10 @@ impl BackupTask {
             outline: None,
             earlier_folder: None,
             has_own_generation: false,
-            target_backoff: Backoff::new(),
-            snapshot_backoff: Backoff::new(),
-            snapshot: None,
-            uploaded: None,
+            target_backoff: Backoff::default(),
+            snapshot: SnapshotUpload::default(),
             is_pruning: false,
-            lookup: None,
-            lookup_backoff: Backoff::new(),
-            has_seen_folder: false,
+            lookup: FolderLookup::default(),
             was_responsible: false,
             paused_listing: None,
             next_changes: Instant::now(),
@@ -159,8 +165,8 @@ impl BackupTask {
     }
 
     fn cancel_snapshot(&mut self) {
-        self.uploaded = None;
-        if let Some(job) = self.snapshot.take() {
+        self.snapshot.uploaded = None;
+        if let Some(job) = self.snapshot.job.take() {
             job.abort();
         }
     }
@@ -180,7 +186,7 @@ impl BackupTask {
             // Another member may write to the target while this one is not responsible, so the timeline must be
             // reopened.
             self.timeline = None;
-            self.target_backoff = Backoff::new();
+            self.target_backoff = Backoff::default();
             self.archive.set_responsible(is_responsible);
             self.cancel_snapshot();
             if is_responsible {
@@ -200,7 +206,7 @@ impl BackupTask {
             self.back_up().await;
             self.status
                 .update(self.archive.spool_status(), self.config.interval);
-            self.status.set_saving(self.snapshot.is_some());
+            self.status.set_saving(self.snapshot.job.is_some());
         } else if self.paused_listing.is_none() {
             self.check_name().await;
             self.archive.discard_spool();
@@ -211,9 +217,9 @@ impl BackupTask {
 
     async fn back_up(&mut self) {
         // An administrator who requests a snapshot expects a prompt result, so skip the backoff from earlier failures.
-        let is_requested = self.snapshot.is_none() && self.status.take_snapshot_request();
+        let is_requested = self.snapshot.job.is_none() && self.status.take_snapshot_request();
         if is_requested {
-            self.target_backoff = Backoff::new();
+            self.target_backoff = Backoff::default();
         }
 
         if is_requested || self.next_changes <= Instant::now() {
@@ -339,7 +345,7 @@ impl BackupTask {
         // Only a write proves that the target works, as a full disk can still be listed.
         if let Some(head) = writer.head.filter(|head| Some(*head) != before) {
             self.own_head = Some(head);
-            self.target_backoff = Backoff::new();
+            self.target_backoff = Backoff::default();
             self.status.succeeded(BackupStep::Write);
             self.status.extend(head);
         }
@@ -348,14 +354,14 @@ impl BackupTask {
 
     /// Takes the result of a finished upload.
     async fn collect_snapshot(&mut self) {
-        let Some(job) = self.snapshot.take_if(|job| job.is_finished()) else {
+        let Some(job) = self.snapshot.job.take_if(|job| job.is_finished()) else {
             return;
         };
 
         match job.await.unwrap_or_else(|error| Err(error.into())) {
-            Ok(uploaded) => self.uploaded = Some(uploaded),
+            Ok(uploaded) => self.snapshot.uploaded = Some(uploaded),
             Err(error) => {
-                self.snapshot_backoff.failed();
+                self.snapshot.backoff.failed();
                 self.status.failed(BackupStep::Snapshot, error.to_string());
                 warn!(%error, "failed to save backup snapshot; retrying");
             }
@@ -369,7 +375,7 @@ impl BackupTask {
             return Ok(());
         }
 
-        let (Some(timeline), Some(snapshot)) = (&mut self.timeline, self.uploaded) else {
+        let (Some(timeline), Some(snapshot)) = (&mut self.timeline, self.snapshot.uploaded) else {
             return Ok(());
         };
         let (writer, archive) = (&mut timeline.writer, &*self.archive);
@@ -385,8 +391,8 @@ impl BackupTask {
         archive.set_archived(writer.revision());
         timeline.saved_state = Some(rows);
         self.own_head = writer.head;
-        self.uploaded = None;
-        self.snapshot_backoff = Backoff::new();
+        self.snapshot.uploaded = None;
+        self.snapshot.backoff = Backoff::default();
         self.status.succeeded(BackupStep::Snapshot);
         let file = writer
             .site
@@ -407,21 +413,25 @@ impl BackupTask {
     /// Starts an upload if one is requested, if the last one has failed, or if no snapshot of the timeline is dated
     /// within the interval. Snapshots further in the future do not count, as the clock was set back.
     fn start_snapshot(&mut self, is_requested: bool) {
-        let Some(timeline) = self.timeline.as_ref().filter(|_| self.snapshot.is_none()) else {
+        let Some(timeline) = self
+            .timeline
+            .as_ref()
+            .filter(|_| self.snapshot.job.is_none())
+        else {
             return;
         };
         let now = self.handle.time().now;
         let is_recent = |time: &Timestamp| now.distance(*time) < self.config.interval;
         let is_needed = self.status.is_failing(BackupStep::Snapshot)
             || !timeline.snapshot_times.iter().any(is_recent);
-        let is_due = is_needed && self.snapshot_backoff.has_elapsed();
+        let is_due = is_needed && self.snapshot.backoff.has_elapsed();
 
         if is_requested || is_due {
             let folder = timeline.writer.site.folder.clone();
             let temp_dir = self.service.host().data_dir().to_owned();
             let job =
                 saved_snapshot::save(self.handle.clone(), self.archive.clone(), folder, temp_dir);
-            self.snapshot = Some(tokio::spawn(job));
+            self.snapshot.job = Some(tokio::spawn(job));
         }
     }
 }

@@ -87,7 +87,7 @@ impl BackupTask {
 
     /// A snapshot that has no entry yet would look abandoned if its upload has outlasted the retention.
     fn can_prune(&self) -> bool {
-        self.snapshot.is_none() && self.uploaded.is_none()
+        self.snapshot.job.is_none() && self.snapshot.uploaded.is_none()
     }
 }
 

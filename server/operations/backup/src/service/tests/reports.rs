@@ -216,8 +216,8 @@ async fn new_timeline_gets_a_snapshot_of_its_own() {
 
     // The disk is swapped for an empty one after an upload, but before its entry is written.
     task.start_snapshot(true);
-    let upload = task.snapshot.take().expect("has started").await;
-    task.uploaded = Some(upload.expect("runs").expect("saves and verifies"));
+    let upload = task.snapshot.job.take().expect("has started").await;
+    task.snapshot.uploaded = Some(upload.expect("runs").expect("saves and verifies"));
     fs::remove_dir_all(folder.to_string()).expect("exists");
     fs::create_dir(folder.to_string()).expect("writes");
 
