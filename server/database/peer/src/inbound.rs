@@ -296,7 +296,7 @@ impl PeerService {
         let sender = MemberId(hello.from);
         let may_be_replaced = checked == Err(Reason::WrongMember)
             && certified.is_none_or(|certified| certified == sender)
-            && !self.state.peers.read().contains_key(&sender);
+            && self.state.peer(sender).is_none();
         if (checked.is_ok() || may_be_replaced)
             && matches!(kind, CallKind::Control | CallKind::Append)
         {

@@ -305,8 +305,7 @@ impl Peers {
 
     /// Records whether the fleet host of the peer `id` has another bootstrap secret. A connection clears that.
     pub fn record_other_secret(&self, id: MemberId, has_other_secret: bool) {
-        let peer = self.state.peers.read().get(&id).cloned();
-        if let Some(peer) = peer {
+        if let Some(peer) = self.state.peer(id) {
             let mut status = peer.status.lock();
             status.has_other_secret = has_other_secret && !status.is_connected;
         }
@@ -339,7 +338,7 @@ impl Peers {
 
     /// Sends a message, or drops it and reports the peer as unreachable. Never blocks.
     pub fn send(&self, to: MemberId, channel: PeerChannel, message: PeerMessage) {
-        let peer = self.state.peers.read().get(&to).cloned();
+        let peer = self.state.peer(to);
         let queue = peer.as_ref().map(|peer| peer.queue(channel));
         if !queue.is_some_and(|queue| queue.push(message)) {
             let failures = &self.state.metrics.sent_failures;
@@ -399,8 +398,7 @@ impl Peers {
 
     /// Returns `true` if a peer is connected at an address of the member list.
     pub fn is_at_listed_url(&self, id: MemberId) -> bool {
-        let peer = self.state.peers.read().get(&id).cloned();
-        peer.is_some_and(|peer| {
+        self.state.peer(id).is_some_and(|peer| {
             !peer.addresses.lock().has_hint() && peer.status.lock().is_connected
         })
     }

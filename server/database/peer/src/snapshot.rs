@@ -87,7 +87,7 @@ pub(crate) async fn send(
 
     let mut last_progress = Instant::now();
     let result: Result<(), String> = loop {
-        let Some(peer) = state.peers.read().get(&to).cloned() else {
+        let Some(peer) = state.peer(to) else {
             break Err("the peer is no longer a member".into());
         };
 

@@ -276,6 +276,10 @@ impl TransportState {
         self.local.read().as_ref().map(|local| local.identity)
     }
 
+    pub(crate) fn peer(&self, id: MemberId) -> Option<Arc<RemotePeer>> {
+        self.peers.read().get(&id).cloned()
+    }
+
     /// Reports an event to the local member, if there is one.
     pub(crate) fn notify(&self, event: PeerEvent) {
         if let Some(local) = self.local() {
@@ -289,8 +293,7 @@ impl TransportState {
         id: MemberId,
         update: impl FnOnce(&mut SnapshotTransfers),
     ) {
-        let peer = self.peers.read().get(&id).cloned();
-        if let Some(peer) = peer {
+        if let Some(peer) = self.peer(id) {
             update(&mut peer.status.lock().snapshots);
         }
     }
@@ -331,8 +334,10 @@ impl TransportState {
 
     /// Records that a peer is at these URLs.
     pub(crate) fn set_hint(&self, id: MemberId, urls: &[String]) {
-        let peer = self.peers.read().get(&id).cloned();
-        if let Some(peer) = peer.filter(|peer| peer.addresses.lock().set_hint(urls)) {
+        if let Some(peer) = self
+            .peer(id)
+            .filter(|peer| peer.addresses.lock().set_hint(urls))
+        {
             tracing::info!(
                 peer = %id,
                 ?urls,
@@ -345,8 +350,7 @@ impl TransportState {
     /// Records that member `found` responded at the URL of `expected`, for example after DHCP swapped their addresses.
     pub(crate) fn found_at(&self, found: MemberId, expected: MemberId, url: String) {
         let lost_peer = |id: MemberId, urls: &[String]| {
-            let peer = self.peers.read().get(&id).cloned();
-            peer.filter(|peer| {
+            self.peer(id).filter(|peer| {
                 !peer.status.lock().is_connected && urls != self.options.advertise_urls
             })
         };
