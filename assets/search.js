@@ -15,7 +15,7 @@
     "lost dead died failed broken",
     "login signin sign",
     "delete remove",
-    "undelete undo restore recover",
+    "undelete undo revert restore recover roll",
     "add join",
     "member node server host machine",
     "quorum majority",

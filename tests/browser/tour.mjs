@@ -234,7 +234,7 @@ await check("manual search understands everyday phrasings", async () => {
     ["How do I add a node?", "Add a member"],
     ["lost quorum", "Recover from a lost majority"],
     ["rotating the CA", "Rotate the root CA"],
-    ["accidentally deleted keys", "Restore deleted keys"],
+    ["accidentally deleted keys", "Bring back deleted keys"],
   ]) {
     await page.goto(`${base}/manual`);
     await page.getByRole("searchbox").fill(query);

@@ -24,18 +24,14 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 32] = [
-    "backup-and-recovery.md",
+const PAGES_WITHOUT_COMMANDS: [&str; 24] = [
     "backup/lost-majority.md",
-    "backup/replace-member.md",
     "console-tour.md",
     "contributing.md",
     "differences-from-etcd.md",
     "fleet-reference.md",
     "fleets.md",
     "guarantees.md",
-    "guides/arbiter.md",
-    "guides/cloud-init.md",
     "guides/containers.md",
     "guides/disk-encryption.md",
     "guides/kubernetes.md",
@@ -47,16 +43,12 @@ const PAGES_WITHOUT_COMMANDS: [&str; 32] = [
     "metrics.md",
     "performance.md",
     "project/compatibility.md",
-    "project/releasing.md",
-    "project/security-policy.md",
     "project/testing.md",
     "security.md",
-    "security/own-certificates.md",
-    "security/reverse-proxy.md",
     "security/stolen-host.md",
     "small-hardware.md",
-    "threat-model.md",
     "unattended-operation.md",
+    "upgrade.md",
 ];
 
 /// Programs that the pages or this test use.

@@ -20,8 +20,8 @@ const HOST: &str = "kvorum.example.com";
 
 fn start_nginx(nginx: &Path, dir: &TestDir, port: u16, console_port: u16) -> Process {
     Files::new(dir, "kvorum", &[HOST]);
-    let page = fs::read_to_string(repo_path("assets/manual/security/reverse-proxy.md"))
-        .expect("the manual");
+    let page =
+        fs::read_to_string(repo_path("assets/manual/security/console.md")).expect("the manual");
     let example = page
         .split("```")
         .find_map(|block| block.strip_prefix("nginx"));

@@ -2,7 +2,7 @@
 # failovers and swaps while the versions are mixed, the other hosts, a rollback, another upgrade, and its finalization. Finally
 # restores a backup that the previous release has written. The applications use etcd's own client ($ETCDCTL).
 
-finalize=$(block $manual/install.md Upgrade console 2)
+finalize=$(block $manual/upgrade.md 'Finalize the upgrade' console)
 version_of() { dpkg-deb --field "$1" Version | sed 's/-[^-]*$//'; }
 old=$(version_of "$PREVIOUS_PACKAGE") new=$(version_of "$package")
 test "$old" != "$new"

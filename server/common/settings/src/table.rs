@@ -67,7 +67,7 @@ settings! {
         ADVERTISE_CONSOLE_URL "advertise-console-url" text("URL")
             "URL at which browsers reach the console through a reverse proxy or a forwarded port"
             .defaults_to("the listen address").example("https://kvorum.example.com")
-            .see("[Reverse proxy](security/reverse-proxy.md)").per_member();
+            .see("[Reverse proxy](security/console.md#reverse-proxy)").per_member();
     }
     Cluster {
         MEMBERS "members" text("HOSTS")
@@ -100,7 +100,7 @@ settings! {
             .default("false");
         MAX_FEATURE_LEVEL "max-feature-level" integer(1, u32::MAX as u64)
             "Feature level above which the cluster is not raised, so that this host can be rolled back at any time"
-            .defaults_to("no limit").example("1").see("[Upgrade](install.md#upgrade)");
+            .defaults_to("no limit").example("1").see("[Upgrade](upgrade.md)");
         TAKEOVER_SKIP_CHECKS "takeover-skip-checks" text("CHECKS")
             "Checks to skip before etcd's data directory is converted: `v2-keys`, `certificates`"
             .example("v2-keys").see("[Checks](replace-etcd.md#checks-before-the-conversion)").per_member().hidden();

@@ -5,7 +5,7 @@ use Level::{Advice, Critical, Warning};
 use crate::model::HostId;
 
 impl Condition {
-    /// The times are those of the manual's pages `health-checks` and `notifications`. See [`Rule`] for the columns.
+    /// The manual's pages `health-checks` and `notifications` state the main ones of these times. See [`Rule`] for the columns.
     #[rustfmt::skip]
     pub(super) const fn rule(self) -> Rule {
         match self {

@@ -575,10 +575,6 @@ fn manual_has_a_section_for_each_check() {
     let sections = page.lines().filter_map(|line| line.strip_prefix("### "));
     let names = CheckName::ALL.map(CheckName::as_str);
     assert_eq!(sections.collect::<Vec<_>>(), names);
-    for name in names {
-        let row = format!("\n| `{name}` | ");
-        assert!(page.contains(&row), "no grace period for {name}");
-    }
     assert_eq!(serde_json::json!(CheckName::ALL), serde_json::json!(names));
 }
 
