@@ -94,7 +94,7 @@ await check("finds the deleted prefix", async () => {
   await capture("deleted");
   await follow("Show before deletion");
   await follow("billing");
-  await button("Compare and restore…").waitFor();
+  await button("Compare and roll back…").waitFor();
   await capture("browse");
 });
 

@@ -114,7 +114,7 @@ await check("sets a heartbeat aside, and undoes only the keys of an entry", asyn
     await capture("entry");
 
     await button("Roll back to before this…").click();
-    await dialog.getByRole("row", { name: /database Restore .* a later change by ada/ }).waitFor();
+    await dialog.getByRole("row", { name: /database Overwrite .* a later change by ada/ }).waitFor();
     await capture("roll-back");
     await button("Roll back 4 keys").click();
     await button("Close").click();

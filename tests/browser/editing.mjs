@@ -121,7 +121,7 @@ export async function checkEditing(browser, base, capture) {
     const auditResult = await capture("key-compare");
     await expandFirstVersion();
     await link("View").click();
-    await link("Restore…").click();
+    await link("Roll back…").click();
     await button("Save").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("10"), "the first version was not restored");
@@ -133,7 +133,7 @@ export async function checkEditing(browser, base, capture) {
     await panel.getByRole("button", { expanded: true }).getByText("root").waitFor();
     await panel.locator("del").getByText("30").waitFor();
     const auditResult = await capture("key-history");
-    await link("Revert this change").click();
+    await link("Roll back this change").click();
     await button("Save").click();
     await link("Edit").waitFor();
     expect(text(await read(KEY)).includes("30"), "the change was not reverted");

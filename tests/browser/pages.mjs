@@ -307,7 +307,7 @@ await check("offers modifications only to a user with write access", async () =>
   expect(toReader === "", `a reader is offered ${toReader}`);
   await anchor("History").click();
   await page.locator(".history ins").first().waitFor();
-  expect((await anchor("Revert this change").count()) === 0, "a reader is offered a revert");
+  expect((await anchor("Roll back this change").count()) === 0, "a reader is offered a rollback");
 });
 
 await check("offers a lock's release only to a user who may write its key, and members' actions to neither", async () => {

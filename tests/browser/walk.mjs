@@ -122,7 +122,7 @@ await step("restores an old value from the history", "4-restore", async () => {
   await anchor("Discard").click();
   await anchor("History").click();
   await page.getByRole("region", { name: "History" }).getByRole("button", { name: /created/ }).click();
-  await anchor("Restore this version").click();
+  await anchor("Roll back to this version").click();
   await button("Save").click();
   await page.locator(".strip div", { hasText: /^Version3$/ }).waitFor();
   await page.locator("article").getByText("open: true").first().waitFor();

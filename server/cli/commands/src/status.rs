@@ -301,7 +301,7 @@ fn describe_feature_level(overview: &Overview) -> String {
     let level = status.level;
     if let (Some(next), Some(remaining_ms)) = (status.next_level, status.remaining_ms) {
         return format!(
-            "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade finalize`. Rollback \
+            "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade finalize`. A downgrade \
              is possible until then.",
             format::duration(remaining_ms)
         );

@@ -99,7 +99,7 @@ settings! {
         AUTO_PROMOTE "auto-promote" boolean() "Promote this learner to a voter once it has caught up"
             .default("false");
         MAX_FEATURE_LEVEL "max-feature-level" integer(1, u32::MAX as u64)
-            "Feature level above which the cluster is not raised, so that this host can be rolled back at any time"
+            "Feature level above which the cluster is not raised, so that this host can be downgraded at any time"
             .defaults_to("no limit").example("1").see("[Upgrade](upgrade.md)");
         TAKEOVER_SKIP_CHECKS "takeover-skip-checks" text("CHECKS")
             "Checks to skip before etcd's data directory is converted: `v2-keys`, `certificates`"

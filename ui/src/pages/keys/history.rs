@@ -207,13 +207,14 @@ fn Details(
             links.extend(
                 replaced
                     .filter(|_| can_write)
-                    .map(|replaced| link("Revert this change", readable(replaced), None, true)),
+                    .map(|replaced| link("Roll back this change", readable(replaced), None, true)),
             );
         } else if is_put {
             links.push(link("View", readable(revision), None, false));
             links.push(link("Compare with latest", None, readable(revision), false));
             links.extend(
-                can_write.then(|| link("Restore this version", readable(revision), None, true)),
+                can_write
+                    .then(|| link("Roll back to this version", readable(revision), None, true)),
             );
         }
         links

@@ -266,7 +266,7 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
             .url
             .with(|url| url.key.as_deref().is_some_and(|key| auth.can_write(key)));
         (can_write && view.with(has_full_value))
-            .then(|| view! { <a href=href class="button">"Restore…"</a> })
+            .then(|| view! { <a href=href class="button">"Roll back…"</a> })
     };
 
     move || {

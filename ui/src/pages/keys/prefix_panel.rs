@@ -159,7 +159,7 @@ pub(super) fn describe_undo(live: &LiveState) -> &'static str {
         "Space is short, so the history may be compacted within seconds. Only a backup or an export can then bring the \
          data back."
     } else {
-        "Keys without a lease can be restored under Changes until the history is compacted, and later from a backup."
+        "Keys without a lease can be rolled back under Changes until the history is compacted, and later from a backup."
     }
 }
 

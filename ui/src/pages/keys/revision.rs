@@ -168,7 +168,7 @@ pub(super) fn BackupKeyPanel() -> impl IntoView {
             <header>
                 <h2 id="key-name" class="key">{move || bytes::escaped(&key())}</h2>
                 <span class="spacer"></span>
-                <button on:click=restore>"Compare and restore…"</button>
+                <button on:click=restore>"Compare and roll back…"</button>
                 <a href=close class="ghost square" aria-label="Close" title="Close (Esc)"><Icon shape=IconName::Close/></a>
             </header>
             <section class="value" aria-label="Start of the value"><pre>{value}</pre></section>

@@ -181,14 +181,14 @@ pub(super) fn AttentionDialog(state: Attention) -> impl IntoView {
 
     let restore_button = move |(name, subject): (CheckName, String)| {
         let title = untrack(|| state.find(name, &subject)).title;
-        let label = format!("Restore advice: {title}");
+        let label = format!("Show advice: {title}");
         view! { <button aria-label=label on:click=move |_| state.set_dismissed(name, false)>{title}</button> }
     };
     let dismissed_line = move || {
         let keys = dismissed.get();
         (state.is_root.get() && !keys.is_empty()).then(|| {
             let buttons = keys.into_iter().map(restore_button).collect_view();
-            view! { <p class="dismissed-advice small muted">"Restore dismissed advice:"{buttons}</p> }
+            view! { <p class="dismissed-advice small muted">"Show dismissed advice:"{buttons}</p> }
         })
     };
 

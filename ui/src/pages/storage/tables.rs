@@ -133,7 +133,7 @@ fn describe_retention(retention: HistoryRetention) -> String {
 fn confirm_compact(plan: &CompactionPlan, clear_alarm: bool) -> Confirmation {
     let revision = plan.revision;
     let mut text = format!(
-        "This removes {} (about {}). Revisions before {} become unreadable: earlier values cannot be restored, and \
+        "This removes {} (about {}). Revisions before {} become unreadable: keys cannot be rolled back to them, and \
          watches that start there will fail.",
         format::plural(plan.versions, "old version", "old versions"),
         format::bytes(plan.bytes),

@@ -32,7 +32,7 @@ const REFRESH_MS: u32 = 2000;
 const BACK_UP: &str = "back-up";
 
 const NEXT_STEPS: &str = "No further member was restarted. To resume, fix the cause and start the upgrade again. To \
-    roll back, reinstall the previous package on every host, run `sudo systemctl restart kvorum` where the member is \
+    downgrade, reinstall the previous package on every host, run `sudo systemctl restart kvorum` where the member is \
     down, and start the upgrade again.";
 
 /// State of the cluster that the page shows.
@@ -282,7 +282,7 @@ fn describe(phase: &Phase) -> (&'static str, String, String) {
     (level, title.to_owned(), text.to_owned())
 }
 
-/// Shows until when a rollback is possible, with a button that ends this period.
+/// Shows until when a downgrade is possible, with a button that ends this period.
 fn feature_level_card(progress: Progress, confirm: ConfirmContext) -> AnyView {
     let live = use_live().live;
     let user = use_auth().current_user();
@@ -298,7 +298,7 @@ fn feature_level_card(progress: Progress, confirm: ConfirmContext) -> AnyView {
         let status = status.get()?;
         Some(match status.next_level.zip(status.remaining_ms) {
             Some((next, remaining_ms)) => format!(
-                "The cluster is at level {}, and moves to level {next} in {}. You can roll back until then.",
+                "The cluster is at level {}, and moves to level {next} in {}. You can downgrade until then.",
                 status.level,
                 format::duration(remaining_ms)
             ),

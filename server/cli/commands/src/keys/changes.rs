@@ -120,10 +120,13 @@ fn describe(list: &ChangeList, prefix: &[u8], newest: Option<ChangeDetail>) -> R
 
     if let Some(newest) = newest {
         match newest.undo_obstacle() {
-            Some(reason) => writeln!(notes, "The newest entry cannot be undone here: {reason}.")?,
+            Some(reason) => writeln!(
+                notes,
+                "The newest entry cannot be rolled back here: {reason}."
+            )?,
             None => {
                 let (prefix, revisions) = (shell_key(prefix), revisions(&newest.entry));
-                writeln!(notes, "To undo the newest entry:")?;
+                writeln!(notes, "To roll back the newest entry:")?;
                 writeln!(
                     notes,
                     "  kvorum keys restore --prefix {prefix} --undo {revisions}"

@@ -32,7 +32,7 @@ pub(crate) enum KeysCommand {
     List(list::ListArgs),
     /// Rename a key or a prefix
     Rename(copy::CopyArgs),
-    /// Restore or roll back a key or a prefix, from the history or the backups
+    /// Roll back a key or a prefix, from the history or the backups
     Restore(restore::RestoreArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
     RevisionAt(revision_at::RevisionAtArgs),

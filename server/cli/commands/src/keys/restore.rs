@@ -20,7 +20,8 @@ use crate::output::escape::escape_for_terminal;
 
 const AFTER_HELP: &str = "\
 With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
-from the backups. Without either, undoes the latest deletion of 100 or more keys that included KEY.
+from the backups. Without either, rolls back the latest deletion of 100 or more keys that
+included KEY.
 
 Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless
 --yes is given. A key that changes after the preview is never overwritten, and keys with a lease
@@ -33,16 +34,16 @@ pub(crate) struct RestoreArgs {
     // The ID `key` belongs to the flag `--key`.
     #[arg(id = "name", value_name = "KEY")]
     key: OsString,
-    /// Restore all keys that start with KEY
+    /// Roll back all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// Also replace the values of existing keys; by default only missing keys are restored
+    /// Also replace the values of existing keys; by default only missing keys are recreated
     #[arg(long)]
     overwrite: bool,
     /// Roll back completely: also overwrite, and delete the keys that did not exist then
     #[arg(long)]
     prune: bool,
-    /// Undo one entry of `kvorum keys changes KEY`, such as 12-15, and touch only its keys
+    /// Roll back one entry of `kvorum keys changes KEY`, such as 12-15, and touch only its keys
     #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, requires = "prefix")]
     #[arg(conflicts_with_all = ["at", "revision", "timeline", "prune"])]
     undo: Option<(i64, i64)>,
@@ -125,7 +126,7 @@ impl RestoreArgs {
         if total(&plan) == 0 || self.plan.dry_run {
             let advice = match (total(&plan), plan.keep) {
                 (0, 0) => {
-                    "Nothing to restore. To go back to an earlier state, use --at or --revision.\n"
+                    "Nothing to roll back. To select an earlier state, use --at or --revision.\n"
                 }
                 (0, _) => "No key is missing. To replace the current values, add --overwrite.\n",
                 _ => "",
@@ -133,7 +134,7 @@ impl RestoreArgs {
             return self.plan.json.render(&report, |_| advice.to_owned());
         }
 
-        self.plan.confirm("Restore these keys?", "restored")?;
+        self.plan.confirm("Roll back these keys?", "rolled back")?;
         // A relative time would select another revision when the command is repeated.
         let again = match self.point.at {
             None => String::new(),
@@ -144,12 +145,12 @@ impl RestoreArgs {
         report.deleted = change.deleted;
 
         self.plan.json.render(&report, |_| {
-            let advice = if is_script {
-                String::new()
-            } else {
-                self.undo_advice(plan.expected_revision)
-            };
-            format!("Restored: {}.\n{advice}", counts(&change))
+            if is_script {
+                // Scripts may match this line, so it keeps its released wording.
+                return format!("Restored: {}.\n", counts(&change));
+            }
+            let advice = self.undo_advice(plan.expected_revision);
+            format!("Rolled back: {}.\n{advice}", counts(&change))
         })
     }
 
@@ -174,7 +175,7 @@ impl RestoreArgs {
         let later = Vec::from_iter(later.map(|key| key.diff.key.clone()));
         ensure!(
             self.overwrite || later.is_empty(),
-            "some keys have changed since\nTo undo that too, add --overwrite. To keep them, add{}",
+            "some keys have changed since\nTo roll those back too, add --overwrite. To keep them, add{}",
             exclude_flags(&later)
         );
         Ok(())
@@ -210,9 +211,9 @@ impl RestoreArgs {
         if let Some((_, last)) = self.undo {
             let detail = entry(client, self.key.as_bytes(), last)?;
             let author = escape_for_terminal(&detail.entry.author.to_string());
-            crate::print(&format!("Undoing the changes of {author}.\n"));
+            crate::print(&format!("Rolling back the changes of {author}.\n"));
             if let Some(outside) = detail.describe_outside() {
-                crate::print(&format!("Not undone: {outside}.\n"));
+                crate::print(&format!("Not rolled back: {outside}.\n"));
             }
         }
         crate::print(&format!("From {source}:\n"));
@@ -223,9 +224,9 @@ impl RestoreArgs {
     fn undo_advice(&self, before: i64) -> String {
         if self.prune && self.point.timeline.is_none() {
             let excluded = exclude_flags(&self.plan.excluded());
-            format!("To undo this, use --revision {before} --prune{excluded}\n")
+            format!("To roll this back, use --revision {before} --prune{excluded}\n")
         } else {
-            "To undo this, find it with `kvorum keys changes`.\n".to_owned()
+            "To roll this back, find it with `kvorum keys changes`.\n".to_owned()
         }
     }
 

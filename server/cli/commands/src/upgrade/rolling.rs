@@ -18,7 +18,7 @@ use crate::print;
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const NEXT_STEPS: &str = "No further member was restarted. Check `kvorum status` and the member's log \
-    (`journalctl -u kvorum`).\nTo resume, fix the cause and run `kvorum upgrade` again.\nTo roll back, reinstall the \
+    (`journalctl -u kvorum`).\nTo resume, fix the cause and run `kvorum upgrade` again.\nTo downgrade, reinstall the \
     previous package on every host, run `sudo systemctl restart kvorum` where the member is down, and run `kvorum \
     upgrade` again.";
 
@@ -99,7 +99,7 @@ fn summary(outcome: UpgradeOutcome, plan: &UpgradePlan) -> String {
             "Nothing to upgrade: install the new package on the hosts first."
         }
         UpgradeOutcome::Complete => {
-            "Upgrade complete. You can roll back until the feature level rises; see `kvorum status`."
+            "Upgrade complete. You can downgrade until the feature level rises; see `kvorum status`."
         }
         UpgradeOutcome::Paused => return "Upgrade paused.\n".to_owned(),
     };

@@ -240,7 +240,7 @@ impl ChangeDetail {
     pub fn undo_obstacle(&self) -> Option<String> {
         let entry = &self.entry;
         if entry.is_partial {
-            return Some("these changes are too many to undo as one entry; roll the folder back to a time or a revision".to_owned());
+            return Some("these changes are too many to roll back as one entry; roll the folder back to a time or a revision".to_owned());
         }
 
         // After a rename, the written keys are the only ones that have the values.
@@ -248,7 +248,7 @@ impl ChangeDetail {
             || entry.added + entry.changed > 0 && self.outside.as_ref()?.has_deletions;
         let outside = self.describe_outside().filter(|_| may_lose_values)?;
         Some(format!(
-            "{outside}, so undoing only this part could lose values; undo it in a folder that contains all of them"
+            "{outside}, so rolling back only this part could lose values; roll it back in a folder that contains all of them"
         ))
     }
 }

@@ -254,7 +254,8 @@ async fn open(
             entry_source(&reader, &scope, past + 1, last).await?
         }
         (_, Some(_)) => {
-            let message = "undoing an entry requires a prefix and a revision, and cannot prune";
+            let message =
+                "rolling back an entry requires a prefix and a revision, and cannot prune";
             return Err(StoreError::Invalid(message.to_owned()));
         }
         (KeySource::Backup(_), None) if !requester.is_root => return Err(StoreError::RootRequired),

@@ -30,8 +30,8 @@ pub fn describe(change: &BulkChange) -> String {
     let keys = describe_keys(&change.prefix.bytes());
     let operation = match change.kind {
         BulkChangeKind::Delete => format!("Deletion of {keys}"),
-        BulkChangeKind::Restore => format!("Restore of {keys}"),
-        BulkChangeKind::RestoreBackup => format!("Restore of {keys} from a backup"),
+        BulkChangeKind::Restore => format!("Rollback of {keys}"),
+        BulkChangeKind::RestoreBackup => format!("Rollback of {keys} from a backup"),
         BulkChangeKind::Copy => format!("Copy to {keys}"),
         BulkChangeKind::Rename => format!("Rename to {keys}"),
         BulkChangeKind::Compare => "Import preview".to_owned(),

@@ -120,7 +120,6 @@ impl Job {
     pub(super) const fn action_name(&self, action: PlanAction) -> &'static str {
         match (action, self) {
             (PlanAction::Create, Self::RollBack(_)) => "Recreate",
-            (PlanAction::Overwrite, Self::RollBack(_)) => "Restore",
             (PlanAction::Create, _) => "Create",
             (PlanAction::Overwrite, _) => "Overwrite",
             (PlanAction::Delete, _) => "Delete",

@@ -25,7 +25,7 @@ pub(super) fn table(job: &Job, plan: &KeyPlan, excluded: RwSignal<Vec<ByteString
         view! { <p class="muted">{keys}" not listed."</p> }
     });
     let last_column = if matches!(job, Job::RollBack(_)) {
-        "Undoes"
+        "Rolls back"
     } else {
         "Last change"
     };
