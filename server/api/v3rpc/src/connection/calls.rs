@@ -17,6 +17,9 @@ use hyper::rt::Executor;
 
 type BoxedFuture = Pin<Box<dyn Future<Output = ()>>>;
 
+/// Number of polls of open calls after which [`OpenCalls::poll_ended`] returns, even if more calls have been woken.
+const BATCH_POLLS_MAX: usize = 64;
+
 /// Executor for hyper.
 #[derive(Clone, Default)]
 pub(crate) struct CallExecutor(Rc<Shared>);
@@ -29,6 +32,8 @@ struct Shared {
     watchdogs: [Cell<Option<BoxedFuture>>; 2],
     /// True if there are [`OpenCalls`]. Without them, as over HTTP/1, watchdogs are never polled.
     has_calls: Cell<bool>,
+    /// Number of times that a call was polled in the current [`OpenCalls::poll_ended`].
+    polls: Cell<usize>,
 }
 
 /// Reason for which a watchdog ends a call.
@@ -91,6 +96,7 @@ impl Future for Call {
 
     fn poll(self: Pin<&mut Self>, task: &mut Context<'_>) -> Poll<()> {
         let this = self.get_mut();
+        this.shared.polls.update(|polls| polls + 1);
         let polled = this.future.as_mut().poll(task);
         for (watchdog, new) in this.watchdogs.iter_mut().zip(&this.shared.watchdogs) {
             if let Some(new) = new.take() {
@@ -162,9 +168,20 @@ impl OpenCalls {
 
     /// Polls the calls that have been woken. Ready once one of them has ended.
     pub(crate) fn poll_ended(&mut self, task: &mut Context<'_>) -> Poll<()> {
-        match self.calls.poll_next_unpin(task) {
-            Poll::Ready(Some(())) => Poll::Ready(()),
-            Poll::Ready(None) | Poll::Pending => Poll::Pending,
+        let polls = &self.executor.0.polls;
+        polls.set(0);
+
+        // h2 wakes a stream whenever it sends a message. `FuturesUnordered` takes that for a request to yield, and
+        // returns after two such streams. Without this loop, each pair of messages would get a write of its own.
+        loop {
+            let before = polls.get();
+            if let Poll::Ready(Some(())) = self.calls.poll_next_unpin(task) {
+                return Poll::Ready(());
+            }
+
+            if polls.get() == before || polls.get() >= self.len().min(BATCH_POLLS_MAX) {
+                return Poll::Pending;
+            }
         }
     }
 
@@ -215,5 +232,26 @@ mod tests {
         assert_eq!(started, 1);
         poll_fn(|task| calls.poll_ended(task)).await;
         assert_eq!(calls.len(), 0);
+    }
+
+    #[test]
+    fn polls_a_bounded_batch_of_calls_that_wake_themselves() {
+        let task = &mut Context::from_waker(std::task::Waker::noop());
+        for count in [16, 1000] {
+            let mut calls = OpenCalls::default();
+            let polls = Rc::new(Cell::new(0));
+            for _ in 0..count {
+                let polls = Rc::clone(&polls);
+                calls.executor().execute(poll_fn(move |task| {
+                    polls.set(polls.get() + 1);
+                    task.waker().wake_by_ref();
+                    Poll::Pending
+                }));
+            }
+
+            calls.take_started(0, task);
+            assert!(calls.poll_ended(task).is_pending());
+            assert_eq!(polls.get(), count.min(BATCH_POLLS_MAX));
+        }
     }
 }
