@@ -10,6 +10,7 @@ use std::time::Duration;
 use std::{io, thread};
 
 use axum::Router;
+use futures_util::future::LocalBoxFuture;
 use kvorum_member::MemberHandle;
 use kvorum_net::stream_socket;
 use tokio::net::{TcpStream, UnixListener, UnixStream};
@@ -185,13 +186,13 @@ impl IoThread {
 /// which the router protects the connections of authenticated clients from eviction.
 ///
 /// Runs on the current thread, whose runtime must be a [`LocalRuntime`].
-pub async fn serve_router(
+pub fn serve_router(
     listener: Listener,
     router: Router,
     handle: MemberHandle,
     options: ServerOptions,
     stop: watch::Receiver<bool>,
-) {
+) -> LocalBoxFuture<'static, ()> {
     let (sender, accepted) = mpsc::unbounded_channel();
     let dispatcher = ConnectionDispatcher::new(vec![sender], options.connections_max);
     let dispatcher = dispatcher.without_address_limit();
@@ -204,7 +205,10 @@ pub async fn serve_router(
 
     let listeners = vec![listener];
     let stop = ShutdownSignal(stop);
-    serve_connections(context, accepted, listeners, dispatcher, stop).await;
+    // A future is compiled in the crate that polls it. Without the box, the caller would get a second copy of the server.
+    Box::pin(serve_connections(
+        context, accepted, listeners, dispatcher, stop,
+    ))
 }
 
 /// Serves accepted connections until the listener stops, then until they have ended or the timeout has passed.
