@@ -214,8 +214,12 @@ impl StateStore {
         }
 
         let changed = Instant::now();
+        // Without a reader, redb frees the replaced pages in a second, buffered commit. Until the next flush, each cache
+        // miss then searches all 131 stripes of the write buffer. With a reader, the next flush frees those pages.
+        let reader = self.begin_read()?;
         txn.commit()
             .map_err(|e| self.redb_error("commit", e.into()))?;
+        drop(reader);
         stats.changing = changed - start;
         stats.committing = changed.elapsed();
         Ok(stats)

@@ -184,3 +184,20 @@ fn lookups_detect_wrong_branch_key() {
         "{total:?}, {detected} detected"
     );
 }
+
+/// While pages are buffered, every cache miss is slow. It shows because the first misses write those pages.
+#[test]
+fn flush_leaves_no_buffered_pages() {
+    let disk = MemDisk::new();
+    let (store, _) = open(&disk).expect("open");
+    for flush in 1..=3_u32 {
+        let records = (0..500).map(|sub| record(flush.into(), sub, 2000));
+        store
+            .flush(records, &metadata(flush.into()))
+            .expect("flush");
+    }
+
+    let writes = disk.ops();
+    assert_eq!(all(&store).len(), 1500);
+    assert_eq!(disk.ops(), writes);
+}
