@@ -40,7 +40,32 @@ impl StateStore {
         let table = txn
             .open_table(RECORDS)
             .map_err(|e| self.redb_error("open", e.into()))?;
+        let mut following = revisions.iter().skip(1);
+        let mut run = None;
+
         let look_up = |revision: Revision| {
+            // Keys that were written together have adjacent records. One descent through the tree then finds them all.
+            let continues = following
+                .next()
+                .is_some_and(|next| is_adjacent(revision, *next));
+            if continues && run.is_none() {
+                run = Some(
+                    table
+                        .range(revision..)
+                        .map_err(|e| self.storage_error("read", e))?,
+                );
+            }
+
+            if let Some(mut rows) = run.take()
+                && let Some(row) = rows.next()
+            {
+                let (key, value) = row.map_err(|e| self.storage_error("read", e))?;
+                if key.value() == revision {
+                    run = continues.then_some(rows);
+                    return self.copy_record(revision, value.value()).map(Some);
+                }
+            }
+
             let value = table
                 .get(revision)
                 .map_err(|e| self.storage_error("read", e))?;
@@ -144,5 +169,13 @@ impl StateStore {
 
     pub(super) fn out_of_order(&self) -> StorageError {
         StorageError::corrupt_file(&self.path, "records are out of order")
+    }
+}
+
+/// Returns `true` if `next` is the next change of the same transaction, or the first of the next transaction.
+fn is_adjacent(revision: Revision, next: Revision) -> bool {
+    match next.sub.checked_sub(1) {
+        Some(sub) => revision == Revision { sub, ..next },
+        None => next.main.checked_sub(1) == Some(revision.main),
     }
 }

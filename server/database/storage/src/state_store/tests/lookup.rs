@@ -201,3 +201,36 @@ fn flush_leaves_no_buffered_pages() {
     assert_eq!(all(&store).len(), 1500);
     assert_eq!(disk.ops(), writes);
 }
+
+#[test]
+fn list_agrees_with_single_lookups() {
+    let mut rng = seeded_rng();
+    let (store, _) = open(&MemDisk::new()).expect("open");
+    let candidates: Vec<_> = (2..400)
+        .flat_map(|main| (0..3).map(move |sub| record(main, sub, 100)))
+        .collect();
+    let stored = candidates.iter().filter(|_| rng.u8(..5) > 0).cloned();
+    store.flush(stored, &metadata(1)).expect("flush");
+
+    // Runs of adjacent revisions in any order, with gaps both in the store and in the list.
+    let mut revisions = Vec::new();
+    for _ in 0..300 {
+        let run = candidates
+            .iter()
+            .skip(rng.usize(..candidates.len()))
+            .take(rng.usize(1..50));
+        revisions.extend(
+            run.filter(|_| rng.u8(..5) > 0)
+                .map(|record| record.revision),
+        );
+    }
+
+    let expected: Vec<_> = revisions
+        .iter()
+        .map(|revision| store.record(*revision).expect("get"))
+        .collect();
+    assert_eq!(
+        store.record_list(&revisions, usize::MAX).expect("list"),
+        expected
+    );
+}
