@@ -199,14 +199,14 @@ impl SnapshotWriter {
         let mut count = 0;
 
         for row in RowIter(body) {
-            let CheckedRow { key, value, .. } = check_row(row)?;
+            let (key, value) = row.ok_or_else(|| inconsistent("truncated row"))?;
             if key.len() != codec::KEY_LEN || value.len() <= codec::RECORD_HEAD_LEN {
                 return Err(inconsistent("truncated record"));
             }
 
             let revision = codec::RevisionKey::from_bytes(key);
             if codec::decode_record(revision, value).is_none() {
-                return Err(inconsistent("truncated record"));
+                return Err(inconsistent("row checksum mismatch, or truncated record"));
             }
 
             self.summary.revision = self.summary.revision.max(revision.main);
