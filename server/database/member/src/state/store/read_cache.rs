@@ -3,10 +3,11 @@
 //! The record at a revision never changes, and the key index decides which revisions a read sees, so neither writes nor
 //! compactions invalidate anything.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use foldhash::HashMap;
 use kvorum_core::Revision;
 use kvorum_core::backend::{BackendError, Record, RecordReader, read_up_to};
 use kvorum_core::mvcc::encoding::ARENA_BYTES;
