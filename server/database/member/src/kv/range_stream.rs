@@ -19,10 +19,11 @@ use crate::state::memory::pool::MemoryReservation;
 
 /// Key-value pairs in the first chunk. Small, so that it arrives quickly. (etcd 3.7: initialStreamChunkLimit)
 const FIRST_PAIRS: i64 = 10;
-/// Key-value pairs per read.
-const PAIRS: i64 = 16;
+/// Limits of one read. It is loaded before its memory is reserved, and may exceed the size by one pair.
+const PAIRS: i64 = 128;
+const READ_BYTES: usize = 128 * 1024;
 /// Number of reads after which the task yields.
-const READS_PER_YIELD: u32 = 64;
+const READS_PER_YIELD: u32 = 8;
 const ELECTION_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Part of a range result.
@@ -151,7 +152,7 @@ impl RangeStream {
         for reads in 1_u32.. {
             let first = self.sent == 0;
             self.request.limit = if first { FIRST_PAIRS } else { PAIRS }.min(self.remaining);
-            let result = self.read(self.chunk_bytes - bytes).await?;
+            let result = self.read(READ_BYTES.min(self.chunk_bytes - bytes)).await?;
 
             let read_bytes: usize = result.kvs.iter().map(|kv| field_bytes(kv)).sum();
             let missing_bytes = (bytes + read_bytes).saturating_sub(reservation.bytes());
