@@ -32,9 +32,9 @@ const SIZE_BUDGET: usize = 1_000_000;
 /// What a bundle is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Purpose {
-    /// Compressed quickly, with gzip only
+    /// Compressed quickly, with gzip
     Development,
-    /// Compressed as far as possible, also with brotli, and checked against the size budget
+    /// Compressed as far as possible, with brotli, and checked against the size budget
     Package,
 }
 
@@ -106,24 +106,17 @@ fn hashed_name(name: &str, bytes: &[u8]) -> String {
     format!("{stem}-{hash:.16}.{extension}")
 }
 
-/// Writes a file and its compressed copies. Returns the size of the smallest copy.
+/// Writes a file and its compressed copy, and returns the size of that.
 fn store(path: &Path, bytes: &[u8], purpose: Purpose) -> Result<usize> {
-    let copies = match purpose {
-        Purpose::Development => vec![("gz", gzip(bytes, Compression::fast())?)],
-        Purpose::Package => vec![
-            ("gz", gzip(bytes, Compression::best())?),
-            ("br", brotli(bytes)?),
-        ],
+    // A package needs no gzip: the console is served over TLS or on loopback, and all browsers accept brotli over TLS.
+    let (extension, copy) = match purpose {
+        Purpose::Development => ("gz", gzip(bytes)?),
+        Purpose::Package => ("br", brotli(bytes)?),
     };
 
     write(path, bytes)?;
-    let mut smallest = bytes.len();
-    for (extension, copy) in copies {
-        smallest = smallest.min(copy.len());
-        write(&path.with_added_extension(extension), &copy)?;
-    }
-
-    Ok(smallest)
+    write(&path.with_added_extension(extension), &copy)?;
+    Ok(copy.len())
 }
 
 fn brotli(mut bytes: &[u8]) -> Result<Vec<u8>> {
@@ -138,8 +131,8 @@ fn brotli(mut bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(compressed)
 }
 
-fn gzip(bytes: &[u8], level: Compression) -> Result<Vec<u8>> {
-    let mut encoder = GzEncoder::new(Vec::new(), level);
+fn gzip(bytes: &[u8]) -> Result<Vec<u8>> {
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
     encoder.write_all(bytes).context("gzip failed")?;
     encoder.finish().context("gzip failed")
 }

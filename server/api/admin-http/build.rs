@@ -52,7 +52,9 @@ fn main() -> io::Result<()> {
         let path = manual.join(&name);
         fs::create_dir_all(path.parent().unwrap_or(&manual))?;
         fs::write(&path, &bytes)?;
-        compress(&bytes, &path)?;
+        if !name.ends_with(".png") && !name.ends_with(".woff2") {
+            compress(&bytes, &path)?;
+        }
         code.push_str(&asset(&name, &path)?);
     }
 
