@@ -194,7 +194,7 @@ fn rejected_request_changes_nothing() {
         ("legacy --prefix /", "its holder would gain access"),
         ("new --prefix=", "invalid prefix"),
         ("new --prefix / --ttl 4000d", "out of range"),
-        ("ada", "does not exist"),
+        ("ada", "needs access to keys"),
     ] {
         let output = app(&member, &files, &format!("add {args}"));
         assert!(!output.status.success(), "{args}");

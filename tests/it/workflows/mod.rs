@@ -11,3 +11,4 @@ mod rolling_upgrade;
 mod sudo;
 mod support_bundle;
 mod total_loss;
+mod wrong_commands;

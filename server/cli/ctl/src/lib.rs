@@ -16,6 +16,7 @@ mod flags;
 mod guard;
 mod output;
 mod session;
+mod tips;
 mod unary;
 
 /// Generated gRPC clients.
@@ -58,4 +59,5 @@ pub use failure::Failure;
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;
 pub use session::{Client, EndpointOptions, FindEndpoints};
+pub use tips::with_tip;
 pub use unary::{RpcResult, call};

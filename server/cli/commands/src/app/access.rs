@@ -110,7 +110,7 @@ impl Holder for AccessArgs {
         let Some(keys) = self.keys() else {
             ensure!(
                 self.certificate_only || find(client, name)?.is_some(),
-                "application {name:?} does not exist\nSpecify its access with --prefix PREFIX or --all-keys. For a user \
+                "a new application needs access to keys\nAdd --prefix /{name}/, another prefix, or --all-keys. For a user \
                  whose roles you manage yourself, use --certificate-only"
             );
             return warn_if_administrator(client, name);

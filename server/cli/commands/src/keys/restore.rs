@@ -109,9 +109,14 @@ impl RestoreArgs {
         self.check_undo(&client, &plan)?;
         ensure!(
             plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0,
-            "{} does not exist at revision {revision}\nIf it was deleted, choose an earlier time or revision, which \
+            "{} does not exist at revision {revision}\n{}If it was deleted, choose an earlier time or revision, which \
              `kvorum keys changes` or `kvorum backup browse` shows.",
-            escaped(self.key.as_bytes())
+            escaped(self.key.as_bytes()),
+            if self.prefix {
+                ""
+            } else {
+                "If it is a folder, add --prefix. "
+            }
         );
         let is_script = self.plan.is_plain_script() && !self.deletes() && self.include.is_empty();
         self.show_preview(&client, &plan, revision, is_script)?;
@@ -286,7 +291,7 @@ impl RestoreArgs {
         };
         ensure!(
             backups.setting(BACKUP_TARGET).is_some(),
-            "{reason}\nOnly the history can be used, because there are no backups."
+            "{reason}\nChoose a time or a revision that `kvorum keys changes` lists. Without backups, only the history is available."
         );
         Ok(Location::Backups(format!(
             "{reason}\nThe backups do not have it either: "

@@ -59,7 +59,7 @@ pub(crate) enum MembershipCommand {
         #[command(flatten)]
         cluster: EndpointArgs,
     },
-    /// Add a member and print the settings to start it with
+    /// Add a member by its peer URLs, as in etcd; with the cluster CA, use `kvorum token create`
     Add(AddArgs),
     /// Atomically replace a member that has lost its data
     #[command(after_help = REPLACE_HELP)]

@@ -25,6 +25,7 @@ use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
 use crate::guard;
 use crate::output::printer::print;
 use crate::session::{FindEndpoints, Session};
+use crate::tips::with_tip;
 
 /// The etcdctl version that these commands imitate.
 const VERSION: &str = "etcdctl version: 3.6.4\nAPI version: 3.6\n";
@@ -112,7 +113,10 @@ enum Verb<E: Extension, S: SnapshotExtension> {
     #[command(flatten)]
     Extension(E),
     /// Manage a cluster downgrade
-    #[command(subcommand)]
+    #[command(
+        subcommand,
+        after_help = "To downgrade kvorum itself, install the previous package on every host, and run `kvorum upgrade`."
+    )]
     Downgrade(Downgrade),
     /// Print the compatible etcdctl version
     Version,
@@ -153,13 +157,13 @@ fn execute<E: Extension, S: SnapshotExtension>(
     let name = args.first().map(|name| name.to_string_lossy().into_owned());
     let mut command = command::<E, S>().bin_name(name.unwrap_or_default());
     let args = subcommands_first(&command, args);
-    let parsed = command.try_get_matches_from_mut(args).and_then(|matches| {
+    let parsed = command.try_get_matches_from_mut(&args).and_then(|matches| {
         let ctl = Ctl::<E, S>::from_arg_matches(&matches)?;
         Ok((ctl, matches))
     });
     let (ctl, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return handle_parse_error(&error),
+        Err(error) => return handle_parse_error(&with_tip(error, &command, &args)),
     };
     check_variables(&command, &matches)?;
 
