@@ -104,9 +104,6 @@ impl Scenario {
         Self::Listings,
         Self::Paging,
         Self::Changes,
-        Self::DefaultSetup,
-        Self::Renewals,
-        Self::Floor,
         Self::Idle,
         Self::Large,
     ];

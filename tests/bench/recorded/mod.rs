@@ -50,19 +50,26 @@ pub(crate) enum Kind {
     Footprint,
     Edge,
     Everyday,
+    /// The scenarios for the CPU time per request, which run only by name.
+    Cost,
     Scale,
 }
 
 impl Kind {
-    /// Returns `true` if a name means the same measurement in both kinds. A scenario can be a part of either suite.
+    /// Returns `true` if a name means the same measurement in both kinds. A scenario can be a part of any suite.
     fn shares_values(self, other: Self) -> bool {
-        let suites = [Self::Edge, Self::Everyday];
+        let suites = [Self::Edge, Self::Everyday, Self::Cost];
         self == other || suites.contains(&self) && suites.contains(&other)
     }
 
     pub(crate) fn of(args: &Args) -> Result<Self> {
         Ok(match (args.members, args.tls) {
             _ if args.scenarios == [Scenario::Scale] => Self::Scale,
+            _ if args.scenarios
+                == [Scenario::DefaultSetup, Scenario::Renewals, Scenario::Floor] =>
+            {
+                Self::Cost
+            }
             _ if args.everyday => Self::Everyday,
             _ if args.edge => Self::Edge,
             (1, false) if args.footprint => Self::Footprint,

@@ -41,6 +41,7 @@ const ELECTIONS: Key = (Edge, "Disk stalls: elections (term changes)");
 #[rustfmt::skip]
 const README: Selection = &[
     ("Default setup: writes per second", (Everyday, "Default setup, 256 clients: puts/s")),
+    ("Default setup: server CPU time per write, µs", (Everyday, "Default setup, 256 clients: server CPU time per put, µs")),
     ("Default setup: write latency (p99), ms", (Everyday, "Default setup, 256 clients: put latency (p99), ms")),
     ("Failover after the leader's process crashes (longest of 5), s", (Everyday, FAILOVER.1)),
     ("Disk writes at 7 puts per second, GB per day", FLASH),
@@ -148,6 +149,7 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         "summary" => summary(runs),
         "workloads" => workloads(runs),
         "footprint" => all_values(Footprint),
+        "cost" => all_values(Kind::Cost),
         "edge" => all_values(Edge),
         "everyday" if runs.0.contains_key(&Everyday) => all_values(Everyday),
         "scale" if runs.0.contains_key(&Scale) => {
@@ -180,7 +182,7 @@ fn summary(runs: &Runs) -> Result<String> {
         comparison(&rows),
         compared.iter().filter(|value| value.is_lost()).count(),
         compared.len(),
-        provenance(runs.run(OneMember)?),
+        provenance(runs.run(Kind::Cost)?),
     ))
 }
 
