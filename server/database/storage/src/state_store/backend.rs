@@ -16,6 +16,8 @@ use crate::error::StorageError;
 pub(super) struct DiskBackend {
     file: Arc<dyn DiskFile>,
     access_blocked: Arc<AtomicBool>,
+    /// Once set, a page beyond the end of the file reads as zeros instead of failing.
+    pub(super) pads_reads: Arc<AtomicBool>,
 }
 
 impl DiskBackend {
@@ -24,6 +26,7 @@ impl DiskBackend {
         Self {
             file,
             access_blocked,
+            pads_reads: Arc::default(),
         }
     }
 
@@ -42,7 +45,16 @@ impl StorageBackend for DiskBackend {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file_if_accessible()?.read_at(offset, out)
+        match self.file_if_accessible()?.read_at(offset, out) {
+            Err(error)
+                if error.kind() == io::ErrorKind::UnexpectedEof
+                    && self.pads_reads.load(Ordering::SeqCst) =>
+            {
+                out.fill(0);
+                Ok(())
+            }
+            result => result,
+        }
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use redb::{Builder, Database, Durability, WriteTransaction};
+use redb::{Builder, Database, DatabaseError, Durability, WriteTransaction};
 
 use super::backend::{DiskBackend, convert_error, convert_open_error};
 use super::full_disk::DeferringFile;
@@ -21,6 +21,8 @@ use crate::file_names::is_incoming;
 pub(super) struct OpenDatabase {
     pub(super) db: GuardedDatabase,
     pub(super) file: Arc<DeferringFile>,
+    /// See [`DiskBackend::pads_reads`].
+    pub(super) pads_reads: Arc<AtomicBool>,
 }
 
 impl OpenDatabase {
@@ -41,13 +43,8 @@ impl OpenDatabase {
             return Err(StorageError::corrupt(&path, 0, reason));
         }
 
-        let file = Arc::new(DeferringFile::new(file));
-        let access_blocked = Arc::new(AtomicBool::new(false));
-        let db = builder(options, file_bytes)
-            .create_with_backend(DiskBackend::new(file.clone(), access_blocked.clone()))
-            .map_err(|e| convert_open_error(&path, e))?;
-        let db = GuardedDatabase::new(db, access_blocked);
-        Ok(Self { db, file })
+        Self::from_file(file, &builder(options, file_bytes))
+            .map_err(|e| convert_open_error(&path, e))
     }
 
     /// Creates a file that must not exist.
@@ -60,13 +57,21 @@ impl OpenDatabase {
         let file = disk
             .open(name, OpenMode::New)
             .map_err(|e| StorageError::io(&path, "create", e))?;
+        Self::from_file(file, &builder(options, 0)).map_err(|e| convert_open_error(&path, e))
+    }
+
+    fn from_file(file: Arc<dyn DiskFile>, builder: &Builder) -> Result<Self, DatabaseError> {
         let file = Arc::new(DeferringFile::new(file));
         let access_blocked = Arc::new(AtomicBool::new(false));
-        let db = builder(options, 0)
-            .create_with_backend(DiskBackend::new(file.clone(), access_blocked.clone()))
-            .map_err(|e| convert_open_error(&path, e))?;
-        let db = GuardedDatabase::new(db, access_blocked);
-        Ok(Self { db, file })
+        let backend = DiskBackend::new(file.clone(), access_blocked.clone());
+        let pads_reads = backend.pads_reads.clone();
+
+        let db = GuardedDatabase::new(builder.create_with_backend(backend)?, access_blocked);
+        Ok(Self {
+            db,
+            file,
+            pads_reads,
+        })
     }
 }
 
@@ -141,7 +146,7 @@ pub(super) fn create(disk: &dyn Disk, options: StateStoreOptions) -> Result<(), 
         disk.remove(NEW_FILE).map_err(|e| io_error("remove", e))?;
     }
 
-    let OpenDatabase { db, file } = OpenDatabase::create_new(disk, NEW_FILE, options)?;
+    let OpenDatabase { db, file, .. } = OpenDatabase::create_new(disk, NEW_FILE, options)?;
     let initialize = || -> Result<(), redb::Error> {
         let txn = begin_write(&db, Durability::Immediate)?;
         create_tables(&txn)?;

@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record};
@@ -48,6 +49,9 @@ pub fn salvage(from: Arc<dyn Disk>, to: Arc<dyn Disk>) -> Result<LostRecords, St
     })?;
     // Closing a store writes to it, and may panic on a corrupt one.
     std::mem::forget(source.clone());
+
+    // A corrupt page number can point beyond the file. After one failed read, redb would reject all further ones.
+    source.opened().pads_reads.store(true, Ordering::SeqCst);
 
     let mut reader = SalvageReader::new(source);
     let records = std::iter::from_fn(|| reader.next_page()).flatten();

@@ -161,7 +161,7 @@ impl StagingDatabase {
     /// Commits everything durably and closes the file.
     pub(crate) fn finish(&mut self) -> Result<StagedDatabase, StorageError> {
         self.commit(true)?;
-        if let Some(OpenDatabase { db, file }) = self.db.take() {
+        if let Some(OpenDatabase { db, file, .. }) = self.db.take() {
             drop(db);
             file.sync()
                 .map_err(|e| StorageError::io(&self.path, "sync", e))?;

@@ -1,12 +1,20 @@
 //! Salvage of a store with flipped bits and zeroed pages.
 
-use kvorum_test_support::seeded_rng;
-
 use super::*;
 use crate::state_store::salvage;
 
 #[test]
 fn keeps_only_real_records_and_counts_the_rest() {
+    salvage_with_each_page_damaged(seeded_rng());
+}
+
+#[test]
+fn continues_after_page_number_beyond_the_file() {
+    // This seed flips a high bit of a child's page number in a branch.
+    salvage_with_each_page_damaged(Rng::with_seed(1_903_769_295));
+}
+
+fn salvage_with_each_page_damaged(mut rng: Rng) {
     let written: Vec<Record> = (1..=600).map(|main| record(main, 0, 200)).collect();
     let disk = MemDisk::new();
     let (store, _) = open(&disk).expect("open");
@@ -19,7 +27,6 @@ fn keeps_only_real_records_and_counts_the_rest() {
     let is_used = |page: &usize| content[page * 4096..][..4096].iter().any(|byte| *byte != 0);
     let pages: Vec<usize> = (0..content.len() / 4096).filter(is_used).collect();
 
-    let mut rng = seeded_rng();
     let mut partial = 0;
     for (page, is_zeroed) in pages
         .iter()
