@@ -20,7 +20,7 @@ use std::{
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::until::WAIT_TIMEOUT;
+use crate::until::{WAIT_TIMEOUT, until};
 
 /// The readiness log line that etcd's test harnesses wait for.
 pub const READY: &str = "ready to serve client requests";
@@ -346,7 +346,7 @@ impl Process {
         self.wrapped().first().copied().unwrap_or(self.pid())
     }
 
-    /// Sends a signal to the server itself.
+    /// Sends a signal to the server itself. For `STOP`, waits until it has taken effect.
     ///
     /// # Panics
     /// If the server has exited.
@@ -356,6 +356,24 @@ impl Process {
         if let Err(error) = send_signal(self.server_pid(), signal) {
             panic!("failed to signal {}: {error}", self.name);
         }
+
+        // One thread receives the signal, and stops the others. Until it gets a CPU, they keep serving requests.
+        if signal == Signal::STOP {
+            until(|| {
+                self.has_stopped_thread()
+                    .then_some(())
+                    .ok_or("the server still runs")
+            });
+        }
+    }
+
+    fn has_stopped_thread(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.server_pid()));
+        threads.expect("the server exists").flatten().any(|thread| {
+            let status = fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+            // The state of a traced thread is in lowercase.
+            status.contains("State:\tT") || status.contains("State:\tt")
+        })
     }
 
     /// Returns `true` once the process has closed its log, which happens when it exits.
