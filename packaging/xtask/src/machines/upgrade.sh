@@ -139,10 +139,9 @@ serve_s3
 (cd "$files" && eval "$create_secret")
 dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 (cd "$files" && PATH=$dir/previous/usr/bin:$PATH && eval "$create_backup_keys")
-# 0.1.0 has no `group`.
 {
     block $manual/fleets.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups|s3://backups/site|' -e '/^backup/p'
-    block README.md 'A site from one file' toml | grep -v '^group'
+    block README.md 'A site from one file' toml
 } >"$files/kvorum.toml"
 
 provision_previous() { provision "$1" "$PREVIOUS_PACKAGE"; }
