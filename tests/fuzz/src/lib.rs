@@ -14,6 +14,7 @@ mod gateway;
 mod grpc_framing;
 mod grpc_request;
 mod input;
+mod key_files;
 mod keys;
 mod log_file;
 mod peer_listener;
@@ -104,6 +105,13 @@ pub const TARGETS: &[Target] = &[
         run: keys::run,
         seeds: keys::seeds,
         input_bytes_max: 512,
+    },
+    Target {
+        name: "key_files",
+        about: "imports in YAML, JSON and JSON Lines, and the export of any key",
+        run: key_files::run,
+        seeds: key_files::seeds,
+        input_bytes_max: 2 << 10,
     },
     Target {
         name: "pki",
