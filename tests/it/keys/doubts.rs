@@ -180,3 +180,21 @@ fn undo_does_not_silently_include_a_later_change() {
     run(&member, &format!("{undo} --overwrite --yes")).expect("as advised");
     assert_eq!(names(&member), "");
 }
+
+#[test]
+fn undo_finds_later_changes_beyond_the_first_page_of_keys() {
+    let member = Member::plain(&TestDir::new("keys-later-many")).started();
+    let file = String::from_iter((100..400).map(|number| format!("/shop/{number}: first\n")));
+    write_file(&member, &file);
+    run(&member, "keys import file --yes").expect("imports");
+    let undo = format!(
+        "keys restore --prefix /shop/ --undo 2-{}",
+        revision(&member)
+    );
+    member.run_ok(&["put", "/shop/399", "later"]);
+
+    assert_rejected(&member, &undo, "--exclude=/shop/399");
+
+    run(&member, &format!("{undo} --exclude=/shop/399 --yes")).expect("as advised");
+    assert_eq!(names(&member), "/shop/399");
+}

@@ -75,7 +75,7 @@ pub async fn preview(
 
     Ok(KeyPlan {
         source: past_state(&comparison, request).await?,
-        ..preview::describe(&mut comparison, || true).await?
+        ..preview::describe(&mut comparison, request.undo_until, || true).await?
     })
 }
 
@@ -177,7 +177,7 @@ async fn receive(
     let mut comparison = Comparison::new(reader, Source::File(file), scope, revision, options)?;
 
     if kind == BulkChangeKind::Compare {
-        let plan = preview::describe(&mut comparison, || !permit.is_stopping()).await;
+        let plan = preview::describe(&mut comparison, None, || !permit.is_stopping()).await;
         return Ok(finish_comparison(&permit, plan));
     }
 

@@ -13,13 +13,18 @@ use crate::values::difference::key_diff;
 /// Maximum number of listed keys for each action, and of those with an obstacle.
 const LISTED_KEYS: u64 = 200;
 const OBSTACLES_MAX: usize = 1000;
+/// Maximum number of keys that are listed because they changed after the entry to roll back.
+const LATER_CHANGES_MAX: usize = 1000;
 /// Number of keys that are listed with up to `DETAILED_BYTES` of each value. Later ones have a short excerpt.
 const DETAILED_KEYS: usize = 50;
 const DETAILED_BYTES: usize = 8 * 1024;
 
 /// Returns the plan, or what it has so far once `should_continue` returns `false`.
+///
+/// If the plan rolls back an entry, `undo_until` is the entry's last revision.
 pub(super) async fn describe(
     comparison: &mut Comparison<'_>,
+    undo_until: Option<i64>,
     should_continue: impl Fn() -> bool,
 ) -> Result<KeyPlan, StoreError> {
     let mut plan = KeyPlan {
@@ -28,6 +33,8 @@ pub(super) async fn describe(
         ..KeyPlan::default()
     };
     let (mut obstacles, mut has_permitted) = (0, false);
+    let is_later = |changed: Option<i64>| undo_until.is_some() && changed > undo_until;
+    let mut later_changes = 0;
     let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
     while let Some(compared) = comparison.next().await?
@@ -64,18 +71,26 @@ pub(super) async fn describe(
             }
         }
 
-        if count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() {
+        // A client warns of later changes, but it sees only those of the listed keys.
+        let changed = last_change(comparison, &difference.step.change.key);
+        let needs_warning = is_later(changed) && later_changes < LATER_CHANGES_MAX;
+        later_changes += usize::from(needs_warning);
+
+        if count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() || needs_warning {
             let is_detailed = plan.keys.len() < DETAILED_KEYS;
             plan.keys
-                .push(list(comparison, difference, obstacle, is_detailed).await?);
+                .push(list(comparison, difference, obstacle, changed, is_detailed).await?);
         } else if difference.action != PlanAction::Keep {
             plan.unlisted = plan.unlisted + difference.step.size();
         }
     }
 
-    // What is left out comes last.
-    plan.keys
-        .sort_by_key(|key| key.obstacle.is_some() || key.action == PlanAction::Keep);
+    // Later changes come first, and what is left out comes last.
+    plan.keys.sort_by_key(|key| {
+        let is_left_out = key.obstacle.is_some() || key.action == PlanAction::Keep;
+        let changed = key.last_change.as_ref().map(|change| change.revision);
+        (is_left_out, !is_later(changed))
+    });
     Ok(plan)
 }
 
@@ -94,10 +109,17 @@ fn count(plan: &mut KeyPlan, difference: &Difference) -> u64 {
     *count
 }
 
+/// Returns the revision of a key's last put or deletion before the comparison.
+fn last_change(comparison: &Comparison<'_>, key: &[u8]) -> Option<i64> {
+    let member = &comparison.reader.store.member;
+    member.store().index().last_change(key, comparison.revision)
+}
+
 async fn list(
     comparison: &Comparison<'_>,
     difference: Box<Difference>,
     obstacle: Option<Obstacle>,
+    changed: Option<i64>,
     is_detailed: bool,
 ) -> Result<PlannedKey, StoreError> {
     let key = &difference.step.change.key;
@@ -108,10 +130,7 @@ async fn list(
         PREVIEW_BYTES
     };
 
-    let member = &comparison.reader.store.member;
-    let changed = member.store().index().last_change(key, comparison.revision);
-    let inspector = Inspector::new(member);
-
+    let inspector = Inspector::new(&comparison.reader.store.member);
     blocking(move || {
         let stamp = inspector.stamps(changed.as_slice())?.pop().flatten();
         let change = &difference.step.change;
