@@ -146,7 +146,8 @@ pub struct KeyPlan {
     pub unchanged: u64,
     /// Number of keys that are left alone because they have a lease, now or in the source.
     pub leased: u64,
-    /// The first 200 keys of each action, and up to 1,000 that have an obstacle.
+    /// The first 200 keys of each action, up to 1,000 that have an obstacle, and up to 1,000 that changed after
+    /// `undo_until`.
     pub keys: Vec<PlannedKey>,
     /// Size of the writes that are not in `keys`.
     pub unlisted: TxnSize,
