@@ -467,6 +467,7 @@ const RULES: &[Rule] = &[
             "kvorum-admin-api",
             "kvorum-core",
             "kvorum-etcd-files",
+            "kvorum-key-files",
             "kvorum-oracle",
             "kvorum-peer",
             "kvorum-pki",

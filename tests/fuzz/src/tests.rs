@@ -96,5 +96,6 @@ targets! {
     gateway: 20_000,
     peer_listener: 500,
     keys: 20_000,
+    key_files: 5_000,
     pki: 2_000,
 }
