@@ -243,6 +243,13 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         put_piece(&mut length, &[0xff; 4]);
         seeds.push(length);
 
+        // The largest sequence number and the largest index in the first frame, which has no predecessor.
+        for offset in [8, 32] {
+            let mut largest = vec![log, 255, FORGE_FRAME, 0, 0, 0, offset];
+            put_piece(&mut largest, &[0xff; 8]);
+            seeds.push(largest);
+        }
+
         let mut header = vec![log, 255, FORGE_HEADER, 0, 0, 0, 16];
         put_piece(&mut header, &[0xff; 8]);
         seeds.push(header);

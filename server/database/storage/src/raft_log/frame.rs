@@ -62,6 +62,8 @@ pub(crate) enum FrameError {
         found: LastEntry,
         expected: LastEntry,
     },
+    #[error("the index or sequence number {0} is impossibly large")]
+    CounterTooLarge(u64),
     #[error("entry {index} follows entry {previous}")]
     IndexGap { index: u64, previous: u64 },
     #[error("entry {index} has term {term}, but the previous entry has term {previous}")]

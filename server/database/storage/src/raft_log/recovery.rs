@@ -419,6 +419,9 @@ impl LogReplay {
                 });
             }
         } else {
+            check_counter(header.sequence)?;
+            check_counter(header.tail.index)?;
+
             // Earlier segments may have been released, so the first frame defines where the log starts. `check_bounds`
             // detects a start that is too late for the state store.
             self.base = header.tail;
@@ -434,6 +437,7 @@ impl LogReplay {
             match next_record(&mut body)? {
                 LogRecord::HardState(state) => self.hard_state = state,
                 LogRecord::Reset(tail) => {
+                    check_counter(tail.index)?;
                     self.entries.clear();
                     self.base = tail;
                     self.tail = tail;
@@ -507,4 +511,13 @@ impl LogReplay {
             self.base = LastEntry { index, term };
         }
     }
+}
+
+/// Checks a number that has no predecessor to compare with. No real log gets near the limit, and below it, counting on
+/// cannot overflow.
+const fn check_counter(value: u64) -> Result<(), FrameError> {
+    if value > u64::MAX / 2 {
+        return Err(FrameError::CounterTooLarge(value));
+    }
+    Ok(())
 }
