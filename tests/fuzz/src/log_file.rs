@@ -243,10 +243,10 @@ pub(crate) fn seeds() -> Vec<Vec<u8>> {
         put_piece(&mut length, &[0xff; 4]);
         seeds.push(length);
 
-        // The largest sequence number and the largest index in the first frame, which has no predecessor.
-        for offset in [8, 32] {
+        // The first frame has the largest sequence number, or the largest index and then an invalid record.
+        for (offset, length) in [(8, 8), (32, 17)] {
             let mut largest = vec![log, 255, FORGE_FRAME, 0, 0, 0, offset];
-            put_piece(&mut largest, &[0xff; 8]);
+            put_piece(&mut largest, &vec![0xff; length]);
             seeds.push(largest);
         }
 
