@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 
-/// The commands after which a word was rejected, the words, and the tip. `.` is the program itself, and `*` is any word.
+/// The commands after which a word was rejected, the words, and the tip. `.` is kvorum itself, and `*` is any word.
 #[rustfmt::skip]
 const TIPS: &[(&str, &str, &str)] = &[
     (". keys", "set write put", "to write a key, run `kvorum put KEY VALUE`"),
@@ -41,7 +41,7 @@ const SYNONYMS: [&str; 3] = [
 ];
 const FORMAT_FLAGS: &str = "--json --format --output -o --write-out -w";
 
-/// Replaces the parser's suggestions if a better one is known. `root` has rejected `args`, which start with the program name.
+/// Replaces the parser's suggestions if a better one is known. `root` has rejected `args`, which start with the binary's name.
 #[must_use]
 pub fn with_tip(mut error: Error, root: &Command, args: &[OsString]) -> Error {
     let rejected = match error.kind() {
