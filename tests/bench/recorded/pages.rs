@@ -4,6 +4,7 @@
 //! The tables of the performance page show every recorded value. The selections are fixed here, and do not depend on
 //! which server wins.
 
+use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, bail};
@@ -191,10 +192,14 @@ fn provenance(run: &Run) -> String {
     format!("Measured on {} with {servers}, on {}", run.date, run.host)
 }
 
+/// Lists the commands under the conditions that they ran in, newest first.
 fn commands(runs: &Runs) -> String {
+    let mut runs: Vec<_> = runs.0.values().collect();
+    runs.sort_by_key(|run| Reverse(provenance(run)));
+
     let mut text = String::from("```console\n");
     let mut previous = String::new();
-    for run in runs.0.values() {
+    for run in runs {
         let current = provenance(run);
         if current != previous {
             text += &format!("# {current}\n");
