@@ -250,12 +250,15 @@ async fn rollback_restores_the_folder_and_nothing_else() {
     let console = console().await;
     let mut random = seeded_rng();
 
+    // Some seeds need more rounds to reach every kind of rollback.
     let mut kinds = BTreeSet::new();
-    for round in 0..scaled(40) {
+    let mut round = 0;
+    while round < scaled(40) || kinds.len() < 4 {
+        assert!(round < scaled(400), "only these occurred: {kinds:?}");
         let folder = format!("/app/{round:04}/");
         kinds.insert(roll_back_randomly(&console, &mut random, &folder).await);
+        round += 1;
     }
-    assert_eq!(kinds.len(), 4, "only these occurred: {kinds:?}");
 }
 
 #[tokio::test]
