@@ -447,9 +447,16 @@ async fn one_full_disk_passes_writes_on_then_withdraws_and_returns() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn disks_that_fill_together_can_be_emptied_through_any_member() {
-    let Some((cluster, _)) = start_cluster("three-full-disks") else {
+    let Some((cluster, disks)) = start_cluster("three-full-disks") else {
         return;
     };
+
+    // This leaves no space for large log segments. Their number depends on timing, so one disk could fill up well before
+    // the others. That member would lose its reserve, a limit that the manual describes under `disk-space`.
+    for disk in &disks {
+        fs::write(disk.join("filler"), vec![0; 168 << 20]).expect("there is free space");
+    }
+
     let value = "v".repeat(500_000);
     let (mut number, mut rejections) = (0, 0);
     while rejections < 9 {
