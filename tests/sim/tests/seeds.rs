@@ -51,6 +51,13 @@ fn known_stall_is_recognized() {
     );
 }
 
+/// The founder with the oldest build is down during the first election.
+#[test]
+fn initial_level_does_not_count_as_an_increase() {
+    let result = run(params(5_118_141_604, 1_000, Profile::Upgrades), false);
+    assert_eq!(result.violation, None);
+}
+
 #[test]
 fn no_violations_without_mutant() {
     for (_, profile) in Profile::ALL {

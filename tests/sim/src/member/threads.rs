@@ -344,8 +344,14 @@ impl Simulation {
         }
 
         running.checked_applied = applied;
-        let level = running.replica.state_machine().feature_level().level;
-        self.check_level(id, applied, level)?;
+
+        // Until a new cluster has a version, its leader chooses the initial level, without waiting for absent founders.
+        let state = running.replica.state_machine();
+        let level = state.feature_level().level;
+        if state.cluster_version().is_some() {
+            self.check_level(id, applied, level)?;
+        }
+
         self.trace.mix(&[id, applied, digest]);
         self.oracle.applied(id, applied, now_us)?;
         self.oracle.digest(id, applied, digest)
