@@ -73,7 +73,7 @@
   }
 
   /** Returns the relevance of a passage and the number of terms it lacks. Headings count more than text, and synonyms half. */
-  function rank({ title, heading, text }, { phrase, terms }) {
+  function rank({ url, title, heading, text }, { phrase, terms }) {
     const points = (word) =>
       (heading.match(word) ? 8 : 0) + (title.match(word) ? 4 : 0) + Math.min(text.match(word)?.length ?? 0, 3);
     const scores = terms.map(({ own, related }) => (points(own) + points(related)) / 2);
@@ -81,6 +81,10 @@
     let score = scores.reduce((sum, points) => sum + points);
     if (heading.toLowerCase() === phrase) score += 20;
     if (phrase.includes(" ") && `${heading} ${text}`.toLowerCase().includes(phrase)) score += 10;
+
+    // A command's entry repeats its name in its summary and usage, which would put it before the guide to the same task.
+    if (url.startsWith("/manual/commands#")) score -= 2 * terms.length;
+
     return { score, missing: scores.filter((points) => !points).length };
   }
 
