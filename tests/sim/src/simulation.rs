@@ -90,8 +90,8 @@ pub(crate) struct Simulation {
     pub(crate) calls: Calls,
     pub(crate) watchers: Vec<Watcher>,
     pub(crate) oracle: LogOracle,
-    /// Feature level after each entry at which a member has reported one.
-    pub(crate) levels: BTreeMap<u64, FeatureLevel>,
+    /// Feature level after each entry at which a member has reported one, and whether the cluster had a version by then.
+    pub(crate) levels: BTreeMap<u64, (FeatureLevel, bool)>,
     pub(crate) trace: Trace,
     pub(crate) stats: RunStats,
     pub(crate) transfers: BTreeMap<u64, Transfer>,

@@ -63,15 +63,25 @@ impl Simulation {
 
     /// Checks a member's feature level after entry `index`. It must be the same on all members, and may increase only
     /// if every remaining founding member has at some point run a build that supports it.
-    pub(crate) fn check_level(&mut self, id: u64, index: u64, level: FeatureLevel) -> Checked {
-        let highest = self.levels.values().next_back().copied();
-        let expected = *self.levels.entry(index).or_insert(level);
+    pub(crate) fn check_level(
+        &mut self,
+        id: u64,
+        index: u64,
+        level: FeatureLevel,
+        has_version: bool,
+    ) -> Checked {
+        let latest = self.levels.values().next_back().copied();
+        let (expected, _) = *self.levels.entry(index).or_insert((level, has_version));
         if level != expected {
             return fail(format!(
                 "member {id} has level {level} at entry {index}, but another member has {expected}"
             ));
         }
-        if highest.is_none_or(|highest| level <= highest) {
+
+        // Until a new cluster has a version, its leader chooses the initial level, without waiting for absent founders.
+        let is_increase =
+            latest.is_some_and(|(highest, had_version)| had_version && level > highest);
+        if !is_increase {
             return Ok(());
         }
 

@@ -345,12 +345,10 @@ impl Simulation {
 
         running.checked_applied = applied;
 
-        // Until a new cluster has a version, its leader chooses the initial level, without waiting for absent founders.
         let state = running.replica.state_machine();
         let level = state.feature_level().level;
-        if state.cluster_version().is_some() {
-            self.check_level(id, applied, level)?;
-        }
+        let has_version = state.cluster_version().is_some();
+        self.check_level(id, applied, level, has_version)?;
 
         self.trace.mix(&[id, applied, digest]);
         self.oracle.applied(id, applied, now_us)?;
