@@ -72,7 +72,7 @@ impl TestCertificates {
         chain: Vec<CertificateDer<'static>>,
         key: PrivateKeyDer<'static>,
     ) -> Result<Self> {
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut client = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()?
             .with_root_certificates(roots(dir)?)
@@ -98,7 +98,7 @@ impl TestCertificates {
 
 /// Returns the configuration of a server with the certificates in `dir`. It requires a client certificate.
 pub(crate) fn server_config(dir: &Path) -> Result<ServerConfig> {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let clients = WebPkiClientVerifier::builder_with_provider(roots(dir)?.into(), provider.clone());
     let chain = vec![CertificateDer::from_pem_file(dir.join(CHAIN))?];
     let key = PrivateKeyDer::from_pem_file(dir.join(KEY))?;

@@ -79,7 +79,7 @@ impl Files {
             roots.add(root).expect("a root");
         }
 
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let inner = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider.clone());
         let verifier = Arc::new(RecordingVerifier {
             inner: inner.build().expect("roots"),

@@ -2,11 +2,11 @@
 
 use std::{fs, path::Path, sync::Arc};
 
+use aws_lc_rs::hmac;
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use kvorum_proto::{Method, etcdserverpb as pb};
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::{Raw, Rpc};
-use ring::hmac;
 use rustls::{ClientConfig, pki_types::ServerName};
 use serde_json::{Value, json};
 use tokio::{

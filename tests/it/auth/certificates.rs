@@ -62,7 +62,7 @@ impl Authority {
         let mut roots = RootCertStore::empty();
         roots.add(server.0.der().clone()).expect("a root");
 
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
         let mut config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
+use aws_lc_rs::hmac;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use kvorum_core::StateMachine;
 use kvorum_core::ca::ISSUING_KEY_AAD;
@@ -25,7 +26,6 @@ use kvorum_tests::process::{TestDir, free_port, kvorum_bin, write_private};
 use kvorum_tests::tls::{Files, certificates};
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use kvorum_types::Timestamp;
-use ring::hmac;
 use rustls::{ClientConnection, StreamOwned};
 use serde_json::json;
 

@@ -133,7 +133,7 @@ fn file_names() {
 #[test]
 fn conffile_has_the_bytes_of_the_first_release() {
     let bytes = std::fs::read(repo_path("packaging/conffile.toml")).expect("is in the repository");
-    let digest = ring::digest::digest(&ring::digest::SHA256, &bytes);
+    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
     assert_eq!(
         data_encoding::HEXLOWER.encode(digest.as_ref()),
         "52540e5c0fa1b5b2c5f68cc81ecd95281115f3510a5162c7d97181aa21f546d3"

@@ -42,7 +42,7 @@ fn respond(request: &str) -> (&'static str, &'static str) {
 fn serve_with(certificate: &rcgen::Certificate, key: &KeyPair) -> u16 {
     let key = PrivateKeyDer::try_from(key.serialize_der()).expect("a key");
     let config =
-        ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+        ServerConfig::builder_with_provider(rustls::crypto::aws_lc_rs::default_provider().into())
             .with_safe_default_protocol_versions()
             .expect("versions")
             .with_no_client_auth()

@@ -37,7 +37,7 @@ pub fn tls_config(ca_pem: Option<&[u8]>) -> Result<Arc<ClientConfig>, RootsError
         _ => {}
     }
 
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
     let chains = chains.build().map_err(|_| RootsError)?;
     let config = ClientConfig::builder_with_provider(provider)

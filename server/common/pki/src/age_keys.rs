@@ -10,7 +10,7 @@ use std::str::FromStr;
 
 use age::secrecy::ExposeSecret as _;
 use age::x25519;
-use ring::hkdf;
+use aws_lc_rs::hkdf;
 use zeroize::Zeroizing;
 
 pub(crate) const PRIVATE_KEY_PREFIX: &str = "AGE-SECRET-KEY-";

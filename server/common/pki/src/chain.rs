@@ -1,7 +1,7 @@
 //! Certificate chains, alone and with the private key, and PEM encoding of certificates.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use ring::digest::{SHA256, digest};
 use rustls::sign::CertifiedKey;
 use rustls_pki_types::{CertificateDer, pem::PemObject};
 use zeroize::Zeroizing;

@@ -1,6 +1,6 @@
 //! Private keys, which are erased from memory on drop.
 //!
-//! ring and rustls keep working copies that are not erased. Therefore the process disables core dumps.
+//! rustls keeps working copies that are not erased. Therefore the process disables core dumps.
 
 use std::fmt;
 

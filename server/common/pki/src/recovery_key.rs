@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER;
-use ring::hmac;
 use zeroize::Zeroizing;
 
 use crate::age_keys::{

@@ -6,10 +6,10 @@
 
 use std::time::Duration;
 
+use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::{ErrorCode, base64};
 use kvorum_types::Timestamp;
-use ring::hmac;
 use serde::{Deserialize, Serialize};
 
 use crate::error::ApiError;

@@ -52,7 +52,7 @@ pub(crate) fn self_signed() -> (CertificateDer<'static>, Arc<ServerConfig>) {
     let generated = generated.expect("a certificate");
     let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der());
     let certificate = generated.cert.der().clone();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")

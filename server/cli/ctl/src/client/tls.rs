@@ -19,7 +19,9 @@ const RETRY_DELAY: Duration = Duration::from_millis(25);
 
 /// Builds the TLS configuration for an endpoint.
 pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, TlsConfigError> {
-    let config = ClientConfig::builder();
+    let config = ClientConfig::builder_with_provider(kvorum_pki::provider())
+        .with_safe_default_protocol_versions()
+        .expect("the provider supports the default versions");
     let config = match &endpoint.trusted_ca {
         _ if endpoint.skip_verification => config
             .dangerous()

@@ -7,8 +7,8 @@
 use std::fmt;
 use std::sync::Arc;
 
+use aws_lc_rs::hkdf::{HKDF_SHA256, Salt};
 use data_encoding::HEXLOWER_PERMISSIVE;
-use ring::hkdf::{HKDF_SHA256, Salt};
 use rustls::client::Resumption;
 use rustls::{AlertDescription, CertificateError, ClientConfig, Error, ServerConfig};
 use rustls_pki_types::{CertificateDer, PrivatePkcs8KeyDer};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use rustls::client::Resumption;
 use rustls::crypto::CryptoProvider;
-use rustls::crypto::ring::kx_group;
+use rustls::crypto::aws_lc_rs::kx_group;
 use rustls::server::{NoServerSessionStorage, ServerConfig};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, ConfigBuilder, WantsVerifier};
@@ -107,13 +107,13 @@ pub fn join_server_config(
     Ok(server)
 }
 
-/// Restricts key exchange to X25519, which all members offer. Otherwise unauthenticated clients could force the much
-/// more expensive P-384.
+/// Restricts key exchange to X25519, with ML-KEM if the peer offers it, which 0.3.0 does not. Otherwise unauthenticated
+/// clients could force the much more expensive P-384.
 pub(super) fn peer_server(
     policy: &TlsPolicy,
 ) -> Result<ConfigBuilder<ServerConfig, WantsVerifier>, rustls::Error> {
     let provider = CryptoProvider {
-        kx_groups: vec![kx_group::X25519],
+        kx_groups: vec![kx_group::X25519MLKEM768, kx_group::X25519],
         ..policy.provider()
     };
     ServerConfig::builder_with_provider(Arc::new(provider))

@@ -247,7 +247,7 @@ fn report_leaf(parser: &mut ConfigParser, key: &'static str, pem: &[u8], is_peer
     }
 }
 
-/// Returns a warning if a root has an RSA key size that Go accepts but ring does not.
+/// Returns a warning if a root has an RSA key size that Go accepts but rustls does not.
 pub(crate) fn unsupported_root(pem: &[u8]) -> Option<String> {
     let mut blocks = Pem::iter_from_buffer(pem).filter_map(Result::ok);
     blocks.find_map(|block| {

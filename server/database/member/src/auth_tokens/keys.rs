@@ -1,12 +1,13 @@
 //! Loads the JWT signing and verification keys from PEM files.
 
+use aws_lc_rs::signature::{self, EcdsaKeyPair, Ed25519KeyPair, KeyPair, RsaKeyPair};
 use jsonwebtoken::{Algorithm, AlgorithmFamily, DecodingKey, EncodingKey};
 use rustls_pki_types::PrivateKeyDer;
 use rustls_pki_types::pem::PemObject;
+use x509_parser::der_parser::parse_der;
 use x509_parser::pem::Pem;
 use x509_parser::prelude::{FromDer, SubjectPublicKeyInfo, X509Certificate};
-
-use super::ring_provider;
+use zeroize::Zeroizing;
 
 /// Invalid JWT key configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -52,10 +53,7 @@ pub(super) fn load(
         (None, None) => Err(KeyError::Missing),
         (None, Some(public)) => Ok((None, decoding_key(&public))),
         (Some((_, derived)), Some(public)) if derived != public => Err(KeyError::Mismatch),
-        (Some((private, derived)), _) => Ok((
-            Some(encoding_key(private.secret_der())),
-            decoding_key(&derived),
-        )),
+        (Some((private, derived)), _) => Ok((Some(encoding_key(&private)), decoding_key(&derived))),
     }
 }
 
@@ -65,14 +63,44 @@ fn load_secret(secret: Option<&[u8]>) -> Option<(Option<EncodingKey>, DecodingKe
     Some((Some(encoding_key), decoding_key))
 }
 
-/// Parses a PKCS #1, SEC 1 or PKCS #8 private key and derives its public key.
-fn parse_key_pair(algorithm: Algorithm, pem: &[u8]) -> Option<(PrivateKeyDer<'static>, Vec<u8>)> {
+/// Parses a PKCS #1, SEC 1 or PKCS #8 private key, and returns it with its raw public key.
+///
+/// The private key is converted to the only format that `jsonwebtoken` reads: PKCS #1 for RSA, and otherwise PKCS #8.
+fn parse_key_pair(algorithm: Algorithm, pem: &[u8]) -> Option<(Zeroizing<Vec<u8>>, Vec<u8>)> {
     let private = PrivateKeyDer::from_pem_slice(pem).ok()?;
-    let key = rustls::crypto::ring::sign::any_supported_type(&private).ok()?;
-    ring_provider::signer(algorithm, &*key)?;
+    let der = private.secret_der();
 
-    let public = subject_public_key(&key.public_key()?)?;
-    Some((private, public))
+    let pair = |private: &[u8], public: &[u8]| (Zeroizing::new(private.to_vec()), public.to_vec());
+    let ecdsa = |curve| {
+        let key = EcdsaKeyPair::from_private_key_der(curve, der).ok()?;
+        Some(pair(
+            key.to_pkcs8v1().ok()?.as_ref(),
+            key.public_key().as_ref(),
+        ))
+    };
+
+    match algorithm {
+        Algorithm::ES256 => ecdsa(&signature::ECDSA_P256_SHA256_FIXED_SIGNING),
+        Algorithm::ES384 => ecdsa(&signature::ECDSA_P384_SHA384_FIXED_SIGNING),
+        Algorithm::EdDSA => {
+            let key = Ed25519KeyPair::from_pkcs8(der).ok()?;
+            Some(pair(der, key.public_key().as_ref()))
+        }
+        _ => {
+            let pkcs1 = match private {
+                PrivateKeyDer::Pkcs8(_) => key_in_pkcs8(der)?,
+                _ => der,
+            };
+            let key = RsaKeyPair::from_der(pkcs1).ok()?;
+            Some(pair(pkcs1, key.public_key().as_ref()))
+        }
+    }
+}
+
+/// Returns the field `privateKey`, which follows the version and the algorithm (RFC 5208, section 5).
+fn key_in_pkcs8(der: &[u8]) -> Option<&[u8]> {
+    let (_, key_info) = parse_der(der).ok()?;
+    key_info.as_sequence().ok()?.get(2)?.as_slice().ok()
 }
 
 /// Extracts the raw key from a `PUBLIC KEY`, `CERTIFICATE` or `RSA PUBLIC KEY` block.
@@ -92,7 +120,7 @@ fn parse_public_key(algorithm: Algorithm, pem: &[u8]) -> Option<Vec<u8>> {
         Algorithm::ES256 => key.len() == 65,
         Algorithm::ES384 => key.len() == 97,
         Algorithm::EdDSA => key.len() == 32,
-        // RSA: a DER sequence. ring validates modulus and exponent when it verifies a signature.
+        // RSA: a DER sequence. Modulus and exponent are validated with each signature.
         _ => key.first() == Some(&0x30),
     };
     matches_algorithm.then_some(key)

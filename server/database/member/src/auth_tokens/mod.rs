@@ -6,7 +6,6 @@
 pub mod config;
 pub mod jwt;
 mod keys;
-mod ring_provider;
 
 use std::collections::HashMap;
 use std::fmt;

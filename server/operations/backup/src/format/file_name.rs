@@ -5,10 +5,10 @@ use std::fmt::{self, Display};
 use std::num::ParseIntError;
 use std::str::FromStr;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use kvorum_core::mvcc::HistoryPosition;
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
-use ring::digest::{Context, SHA256};
 
 use super::time::{format_timestamp, parse_timestamp};
 
@@ -92,7 +92,7 @@ impl Digest {
     }
 
     pub(crate) fn of(content: &[u8]) -> u128 {
-        truncate(ring::digest::digest(&SHA256, content).as_ref())
+        truncate(aws_lc_rs::digest::digest(&SHA256, content).as_ref())
     }
 
     pub(crate) fn update(&mut self, part: &[u8]) {

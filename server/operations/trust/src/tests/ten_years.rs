@@ -458,7 +458,7 @@ impl Simulation {
         let verifier = |certificates: Vec<CertificateDer<'static>>| {
             let mut roots = rustls::RootCertStore::empty();
             roots.add_parsable_certificates(certificates);
-            let provider = Arc::new(rustls::crypto::ring::default_provider());
+            let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
             WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build()
         };
         let current_roots = certificates_from_pem(&fs::read(self.dir.join("app/ca.crt"))?)?;

@@ -12,7 +12,6 @@ use kvorum_types::Timestamp;
 use serde_json::{Map, Value, json};
 
 use super::keys::{self, KeyError};
-use super::ring_provider;
 
 /// Valid values of `sign-method`.
 pub(super) const SIGN_METHODS: &str =
@@ -76,8 +75,6 @@ impl Jwt {
         private_pem: Option<&[u8]>,
         ttl: Duration,
     ) -> Result<Self, KeyError> {
-        // Fails only if the provider is already installed.
-        let _ = ring_provider::PROVIDER.install_default();
         let (encoding_key, decoding_key) = keys::load(algorithm, public_pem, private_pem)?;
 
         // As in etcd, `exp` is optional and `aud` is ignored.
