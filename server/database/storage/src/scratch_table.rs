@@ -4,6 +4,7 @@ use std::fs::File;
 use std::io;
 use std::ops::ControlFlow;
 
+use redb::backends::FileBackend;
 use redb::{Builder, Database, ReadableDatabase as _, ReadableTable as _, Table, TableDefinition};
 
 const TABLE: TableDefinition<'static, &[u8], &[u8]> = TableDefinition::new("rows");
@@ -26,8 +27,10 @@ impl ScratchTable {
         file: File,
         fill: impl FnOnce(&mut ScratchWriter<'_>) -> Result<T, E>,
     ) -> Result<(Self, T), E> {
-        let database = Builder::new().set_cache_size(CACHE_BYTES).create_file(file);
-        let database = database.map_err(io_error)?;
+        let database = Builder::new()
+            .set_cache_size(CACHE_BYTES)
+            .create_with_backend(FileBackend::new(file))
+            .map_err(io_error)?;
         let txn = database.begin_write().map_err(io_error)?;
 
         let mut writer = ScratchWriter(txn.open_table(TABLE).map_err(io_error)?);

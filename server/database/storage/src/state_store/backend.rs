@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use redb::{DatabaseError, StorageBackend};
+use redb::{BackendError, DatabaseError, StorageBackend};
 
 use crate::disk::DiskFile;
 use crate::error::StorageError;
@@ -40,11 +40,11 @@ impl DiskBackend {
 }
 
 impl StorageBackend for DiskBackend {
-    fn len(&self) -> io::Result<u64> {
-        self.file_if_accessible()?.len()
+    fn len(&self) -> Result<u64, BackendError> {
+        Ok(self.file_if_accessible()?.len()?)
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         match self.file_if_accessible()?.read_at(offset, out) {
             Err(error)
                 if error.kind() == io::ErrorKind::UnexpectedEof
@@ -53,20 +53,20 @@ impl StorageBackend for DiskBackend {
                 out.fill(0);
                 Ok(())
             }
-            result => result,
+            result => Ok(result?),
         }
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file_if_accessible()?.set_len(len)
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
+        Ok(self.file_if_accessible()?.set_len(len)?)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file_if_accessible()?.sync()
+    fn sync_data(&self) -> Result<(), BackendError> {
+        Ok(self.file_if_accessible()?.sync()?)
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        self.file_if_accessible()?.write_at(offset, data)
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        Ok(self.file_if_accessible()?.write_at(offset, data)?)
     }
 }
 

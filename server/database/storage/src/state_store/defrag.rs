@@ -122,7 +122,7 @@ impl Defragmenter {
             .map_err(|e| store.redb_error("open", e.into()))?;
         let start = self.copied.map_or(Bound::Unbounded, Bound::Excluded);
         let range = from
-            .range::<Revision>((start, Bound::Unbounded))
+            .range((start, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
         let path = self.staging.path();
         let to = self.staging.txn()?;

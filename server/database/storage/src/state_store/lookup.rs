@@ -158,7 +158,7 @@ impl StateStore {
     ) -> Result<(), StorageError> {
         let after = (Bound::Excluded(revision), Bound::Unbounded);
         let mut after = table
-            .range::<Revision>(after)
+            .range(after)
             .map_err(|e| self.storage_error("read", e))?;
         match after.next() {
             Some(Err(e)) => Err(self.storage_error("read", e)),

@@ -209,7 +209,7 @@ impl StateStore {
         let table = txn
             .open_table(RECORDS)
             .map_err(|e| self.redb_error("open", e.into()))?;
-        let range = table.range::<Revision>((from, Bound::Unbounded));
+        let range = table.range((from, Bound::Unbounded));
 
         let mut bytes = 0;
         for item in range.map_err(|e| self.storage_error("read", e))? {

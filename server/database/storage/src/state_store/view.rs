@@ -5,6 +5,7 @@ use std::ops::Bound;
 
 use kvorum_core::backend::RecoveredState;
 use kvorum_core::types::Revision;
+use redb::ReadableTable as _;
 
 use super::panic_context::RedbCallGuard;
 use super::read_guard::ReadTxnGuard;
@@ -73,7 +74,7 @@ impl StateView<'_> {
             .open_table(RECORDS)
             .map_err(|e| store.redb_error("open", e.into()))?;
         let range = table
-            .range::<Revision>(..)
+            .range(..)
             .map_err(|e| store.storage_error("read", e))?;
         let mut seen = 0;
         let mut last = None;
@@ -123,7 +124,7 @@ impl StateStore {
 
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = table
-            .range::<Revision>((from, Bound::Unbounded))
+            .range((from, Bound::Unbounded))
             .map_err(|e| self.storage_error("read", e))?;
         let mut seen = CheckedRecords::default();
         let mut last = after;

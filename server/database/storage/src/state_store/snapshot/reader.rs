@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::types::Revision;
-use redb::{Key, ReadableTableMetadata as _, TableDefinition, Value};
+use redb::{Key, ReadableTable as _, ReadableTableMetadata as _, TableDefinition, Value};
 
 use super::chunk::{ChunkKind, ChunkWriter, chain};
 use super::header::{RowCounts, SnapshotHeader};
@@ -185,7 +185,7 @@ impl SnapshotReader {
             .map_err(|e| store.redb_error("open", e.into()))?;
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let range = table
-            .range::<&K::SelfType<'_>>((from, Bound::Unbounded))
+            .range((from, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
         for row in range {
             let (key, value) = row.map_err(|e| store.storage_error("read", e))?;
