@@ -29,8 +29,7 @@ impl Traces {
                 uri.host().unwrap_or_default(),
                 uri.port_u16().unwrap_or(80)
             );
-            let socket = kvorum_net::connect(&server).await?;
-            socket.set_nodelay(true).map(|()| TokioIo::new(socket))
+            kvorum_net::connect(&server).await.map(TokioIo::new)
         });
         let channel = Endpoint::from_shared(config.url.clone())?
             .connect_timeout(EXPORT_TIMEOUT)

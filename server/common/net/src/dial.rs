@@ -10,6 +10,8 @@ use futures_util::stream::FuturesUnordered;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 
+use crate::stream_socket;
+
 /// Head start of an attempt before the next one runs beside it. (RFC 8305, section 5)
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
 
@@ -21,8 +23,14 @@ pub async fn connect(server: &str) -> io::Result<TcpStream> {
     let (host, port) =
         parsed.ok_or_else(|| io::Error::new(io::ErrorKind::InvalidInput, "expected HOST:PORT"))?;
 
-    let addresses = resolve(host, port).await?;
-    first_success(addresses.into_iter().map(TcpStream::connect).collect()).await
+    connect_to_any(resolve(host, port).await?).await
+}
+
+/// Connects to the first of these addresses that accepts. The caller sets the timeout.
+pub async fn connect_to_any(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+    let socket = first_success(addresses.into_iter().map(TcpStream::connect).collect()).await?;
+    stream_socket::configure(&socket);
+    Ok(socket)
 }
 
 /// Returns the addresses of a host. It is enough that the name server responds for one address family.
@@ -112,6 +120,23 @@ mod tests {
         ] {
             let result = first_success(outcomes.map(attempt).into()).await;
             assert_eq!(result.ok(), expected, "{outcomes:?}");
+        }
+    }
+
+    #[tokio::test]
+    async fn both_ends_probe_an_idle_connection() {
+        use rustix::net::sockopt::{socket_keepalive, tcp_keepidle, tcp_nodelay};
+
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let address = listener.local_addr().expect("is bound").to_string();
+        let acceptor = stream_socket::Acceptor::new(listener).expect("registers");
+        let opened = connect(&address).await.expect("connects");
+        let (accepted, _) = acceptor.accept().await.expect("accepts");
+
+        for socket in [opened.into_std().expect("deregisters"), accepted] {
+            assert_eq!(socket_keepalive(&socket), Ok(true));
+            assert_eq!(tcp_keepidle(&socket), Ok(Duration::from_secs(30)));
+            assert_eq!(tcp_nodelay(&socket), Ok(true));
         }
     }
 }

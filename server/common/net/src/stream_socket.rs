@@ -7,9 +7,15 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::os::fd::{AsFd, OwnedFd};
 use std::os::unix::net::UnixListener;
+use std::time::Duration;
 
 use rustix::net::{AddressFamily, sockopt};
 use tokio::net::TcpStream;
+
+/// Idle time after which the kernel probes a connection, as in etcd.
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
+/// Time between probes that get no response, as in Go. By default, the kernel closes the connection after nine.
+const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 const UNIX_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
@@ -30,11 +36,16 @@ pub fn is_unix(socket: impl AsFd) -> bool {
     sockopt::socket_domain(socket) == Ok(AddressFamily::UNIX)
 }
 
-/// Disables Nagle's algorithm. Does nothing on a Unix socket.
-pub fn set_nodelay(socket: &TcpStream) -> io::Result<()> {
-    socket
-        .set_nodelay(true)
-        .or_else(|error| ignore_if_unix(socket, error, ()))
+/// Sets the options of every TCP connection, accepted or opened.
+pub(crate) fn configure(socket: &TcpStream) {
+    // Errors are ignored, because some sandboxes lack these options, and a connection works without them.
+    // Writes are already combined, so Nagle's algorithm would only delay them.
+    let _ = socket.set_nodelay(true);
+
+    // Firewalls and NAT forget an idle connection, such as that of a watch. The probes also detect a host that has vanished.
+    let _ = sockopt::set_tcp_keepidle(socket, KEEPALIVE_IDLE);
+    let _ = sockopt::set_tcp_keepintvl(socket, KEEPALIVE_INTERVAL);
+    let _ = sockopt::set_socket_keepalive(socket, true);
 }
 
 /// Returns the remote and local addresses. IPv4-mapped addresses are converted to IPv4.
@@ -46,12 +57,9 @@ pub fn addresses(socket: &TcpStream) -> io::Result<(SocketAddr, SocketAddr)> {
         |address: SocketAddr| SocketAddr::new(address.ip().to_canonical(), address.port());
     match socket.peer_addr() {
         Ok(remote) => Ok((canonical(remote), canonical(socket.local_addr()?))),
-        Err(error) => ignore_if_unix(socket, error, (UNIX_ADDRESS, UNIX_ADDRESS)),
+        Err(_) if is_unix(socket) => Ok((UNIX_ADDRESS, UNIX_ADDRESS)),
+        Err(error) => Err(error),
     }
-}
-
-fn ignore_if_unix<T>(socket: &TcpStream, error: io::Error, fallback: T) -> io::Result<T> {
-    is_unix(socket).then_some(fallback).ok_or(error)
 }
 
 /// Listener that is registered with the current runtime.
@@ -79,6 +87,7 @@ impl Acceptor {
         match self {
             Self::Tcp(listener) => {
                 let (socket, from) = listener.accept().await?;
+                configure(&socket);
                 Ok((socket.into_std()?, from))
             }
             Self::Unix(listener) => {

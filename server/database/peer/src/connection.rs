@@ -285,7 +285,6 @@ async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, Transp
     }
 
     let socket = kvorum_net::connect(&format!("{}:{}", url.host, url.port)).await?;
-    socket.set_nodelay(true)?;
 
     // Lets the kernel detect a peer that stops acknowledging data. Some sandboxes lack the option; pings still work there.
     let timeout_ms = u32::try_from(state.idle_timeout().as_millis()).unwrap_or(u32::MAX);

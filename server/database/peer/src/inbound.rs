@@ -13,7 +13,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
-use kvorum_net::stream_socket::{Acceptor, set_nodelay};
+use kvorum_net::stream_socket::Acceptor;
 use kvorum_proto::kvorumpb::{
     FormationRequest, FormationResponse, HandshakeRejection as Reason, HandshakeRequest,
     JoinRequest, JoinResponse, PeerMessage, PeerPong, PeerRequest, PeerResponse, SnapshotPart,
@@ -206,10 +206,7 @@ impl PeerService {
     ) -> Result<BoxedPeerIo, TransportError> {
         let hello = match connection {
             NewConnection::Plain(socket) => return Self::accept_plain(socket).await,
-            NewConnection::Tls(socket) => {
-                set_nodelay(&socket)?;
-                PeerTls::read_hello(socket).await?
-            }
+            NewConnection::Tls(socket) => PeerTls::read_hello(socket).await?,
             NewConnection::Enrollment(hello) => *hello,
         };
 
@@ -231,7 +228,6 @@ impl PeerService {
     }
 
     async fn accept_plain(socket: TcpStream) -> Result<BoxedPeerIo, TransportError> {
-        set_nodelay(&socket)?;
         let mut first = [0];
         if socket.peek(&mut first).await? == 0 {
             return Err(TransportError::ClosedDuringHandshake);

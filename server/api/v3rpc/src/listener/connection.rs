@@ -136,8 +136,6 @@ async fn serve_socket(
     slot: &ConnectionSlot,
     mut stop: ShutdownSignal,
 ) -> io::Result<()> {
-    // Writes are already combined, so Nagle's algorithm would only delay them.
-    stream_socket::set_nodelay(&socket)?;
     let deadline = Instant::now() + cx.options.handshake_timeout;
     let mut first = [0];
     if setup_step(deadline, &mut stop, socket.peek(&mut first)).await? == 0 {

@@ -313,11 +313,7 @@ impl Endpoint {
         }
 
         let (_, authority) = self.authority();
-        let connect = async {
-            let stream = kvorum_net::connect(&authority).await?;
-            stream.set_nodelay(true)?;
-            io::Result::Ok(stream)
-        };
+        let connect = kvorum_net::connect(&authority);
         match tokio::time::timeout(self.dial_timeout, connect).await {
             Ok(Ok(stream)) => Ok(stream),
             Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionRefused => {
