@@ -2,7 +2,6 @@
 
 use std::net::IpAddr;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::Error;
@@ -13,15 +12,10 @@ use crate::auth_tokens::jwt::{Claims, JwtSignError};
 use crate::auth_tokens::{self, SimpleToken, TokenProvider, token_fingerprint};
 use crate::handle::AuthHandle;
 use crate::state::auth::authenticator::Authenticator;
-use crate::state::auth::login_rate_limit::{LoginAdmission, LoginAttempt};
 use crate::state::auth::password_hasher::{PasswordError, cost_of};
 
 /// Maximum attempts to verify a password and issue a token. The auth store may change between the two steps.
 const ATTEMPTS: usize = 8;
-/// How often a login polls the rate limiter while other logins from the same source are in progress.
-const ADMISSION_POLL_INTERVAL: Duration = Duration::from_millis(20);
-/// Number of polls after which the login is rejected.
-const ADMISSION_POLLS_MAX: usize = 250;
 
 /// Error from a login or from hashing a password.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -99,7 +93,13 @@ impl<'a> AuthHandle<'a> {
         password: &str,
         check: impl Future<Output = Result<T, AuthenticateError>>,
     ) -> Result<T, AuthenticateError> {
-        let attempt = self.admission(from, user, password).await?;
+        let now_ms = || self.handle.shared.clock.now_ms();
+        let attempt = self
+            .authentication()
+            .rate_limiter
+            .admit(from, user, password, now_ms)
+            .await
+            .ok_or(AuthenticateError::TooMany)?;
         if !attempt.delay.is_zero() {
             tokio::time::sleep(attempt.delay).await;
         }
@@ -108,32 +108,10 @@ impl<'a> AuthHandle<'a> {
         // `NoPasswordUser` reveals that the user exists, so it counts as a failed attempt too.
         if let Err(AuthenticateError::Rejected(Error::AuthFailed | Error::NoPasswordUser)) = result
         {
-            attempt.fail(self.handle.shared.clock.now_ms());
+            attempt.fail(now_ms());
         }
 
         result
-    }
-
-    /// Waits for the rate limiter to admit a login attempt.
-    async fn admission(
-        self,
-        from: Option<IpAddr>,
-        user: &str,
-        password: &str,
-    ) -> Result<LoginAttempt<'a>, AuthenticateError> {
-        for _ in 0..ADMISSION_POLLS_MAX {
-            let now_ms = self.handle.shared.clock.now_ms();
-            match self
-                .authentication()
-                .rate_limiter
-                .attempt(from, user, password, now_ms)
-            {
-                LoginAdmission::Allowed(attempt) => return Ok(attempt),
-                LoginAdmission::Wait => tokio::time::sleep(ADMISSION_POLL_INTERVAL).await,
-                LoginAdmission::Rejected => return Err(AuthenticateError::TooMany),
-            }
-        }
-        Err(AuthenticateError::TooMany)
     }
 
     async fn compare_and_issue(

@@ -20,6 +20,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kvorum_net::address_prefix;
+use tokio::sync::{Notify, Semaphore};
 
 /// The per-network and per-user limits are this multiple of the limit for one user at one address.
 const WIDE_LIMIT_FACTOR: u64 = 5;
@@ -28,6 +29,9 @@ const THROTTLE_DELAY: Duration = Duration::from_secs(1);
 const MINUTE_MS: u64 = 60_000;
 /// Maximum number of buckets per table. The bucket with the fewest recent failures is evicted first.
 const BUCKETS_MAX: usize = 4096;
+
+/// Maximum number of logins that wait for the results of earlier ones from their source.
+const WAITING_MAX: usize = 1024;
 
 /// Leaky buckets, each stored as the time at which it will be empty.
 #[derive(Debug)]
@@ -97,11 +101,13 @@ struct LimiterState {
 pub(crate) struct LoginRateLimiter {
     state: Mutex<LimiterState>,
     hasher: RandomState,
+    waiting: Semaphore,
+    attempt_ended: Notify,
 }
 
 /// Decision about a login attempt.
 #[derive(Debug)]
-pub(crate) enum LoginAdmission<'a> {
+enum LoginAdmission<'a> {
     Allowed(LoginAttempt<'a>),
     /// Depends on the results of logins in progress from the same source.
     Wait,
@@ -132,6 +138,8 @@ impl LoginRateLimiter {
                 pending: HashMap::new(),
             }),
             hasher: RandomState::new(),
+            waiting: Semaphore::new(WAITING_MAX),
+            attempt_ended: Notify::new(),
         }
     }
 
@@ -139,9 +147,33 @@ impl LoginRateLimiter {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Waits until a password may be verified, however long the earlier logins from its source take. Returns `None` if too
+    /// many passwords were wrong, or too many logins are waiting.
+    pub(crate) async fn admit(
+        &self,
+        from: Option<IpAddr>,
+        user: &str,
+        password: &str,
+        now_ms: impl Fn() -> u64,
+    ) -> Option<LoginAttempt<'_>> {
+        loop {
+            // Created first, so that it covers an attempt that ends right after the decision.
+            let attempt_ended = self.attempt_ended.notified();
+
+            match self.attempt(from, user, password, now_ms()) {
+                LoginAdmission::Allowed(attempt) => return Some(attempt),
+                LoginAdmission::Rejected => return None,
+                LoginAdmission::Wait => {
+                    let _place = self.waiting.try_acquire().ok()?;
+                    attempt_ended.await;
+                }
+            }
+        }
+    }
+
     /// Decides whether a password may be verified now. Concurrent attempts count the same as sequential ones. `from` is
     /// `None` for in-process calls.
-    pub(crate) fn attempt(
+    fn attempt(
         &self,
         from: Option<IpAddr>,
         user: &str,
@@ -220,6 +252,9 @@ impl Drop for LoginAttempt<'_> {
                 state.pending.insert(key, remaining);
             }
         }
+        drop(state);
+
+        self.limiter.attempt_ended.notify_waiters();
     }
 }
 
@@ -325,5 +360,25 @@ mod tests {
             Some(Duration::ZERO)
         );
         assert_eq!(limiter.state().clients.empty_ms.len(), BUCKETS_MAX);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn burst_admits_all_correct_passwords_but_few_wrong_ones() {
+        for (is_correct, expected) in [(true, 300), (false, 10)] {
+            let limiter = LoginRateLimiter::new(10);
+            let log_in = async |number: u32| {
+                let attempt = limiter
+                    .admit(None, "app", &number.to_string(), || 0)
+                    .await?;
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                if !is_correct {
+                    attempt.fail(0);
+                }
+                Some(())
+            };
+
+            let admitted = futures_util::future::join_all((0..300).map(log_in)).await;
+            assert_eq!(admitted.iter().flatten().count(), expected);
+        }
     }
 }

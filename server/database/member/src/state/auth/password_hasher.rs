@@ -2,15 +2,16 @@
 
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
-use std::time::Duration;
 
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-/// Maximum number of concurrent hashes. Each one occupies a core.
-const CONCURRENCY_MAX: usize = 2;
-/// How long a request waits for a free hasher.
-const ACQUIRE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Each hash occupies a core. Half of the cores may hash concurrently, but at least this many.
+const CONCURRENCY_MIN: usize = 2;
+
+/// Maximum number of requests that wait for a hasher. Each waits for as long as its caller does.
+const WAITING_MAX: usize = 1024;
+
 /// Maximum password length in bytes; bcrypt would ignore the rest.
 const PASSWORD_BYTES_MAX: usize = 72;
 /// Valid bcrypt costs. The cost is the base-2 logarithm of the number of rounds.
@@ -25,7 +26,7 @@ pub enum PasswordError {
     /// The password is too long. The text is Go's, as etcd returns it.
     #[error("bcrypt: password length exceeds 72 bytes")]
     TooLong,
-    /// All hashers are busy.
+    /// Too many requests are waiting for a hasher.
     #[error("too many concurrent password checks")]
     Busy,
     /// The random number generator or a worker thread failed.
@@ -38,15 +39,19 @@ pub enum PasswordError {
 pub(crate) struct PasswordHasher {
     cost: u32,
     permits: Arc<Semaphore>,
+    waiting: Semaphore,
 }
 
 impl PasswordHasher {
     /// Creates a hasher. As in etcd, a `cost` outside 4 to 31 becomes 10.
     pub(crate) fn new(cost: u32) -> Self {
         let cost = if COSTS.contains(&cost) { cost } else { 10 };
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+
         Self {
             cost,
-            permits: Arc::new(Semaphore::new(CONCURRENCY_MAX)),
+            permits: Arc::new(Semaphore::new(CONCURRENCY_MIN.max(cores / 2))),
+            waiting: Semaphore::new(WAITING_MAX),
         }
     }
 
@@ -93,11 +98,15 @@ impl PasswordHasher {
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, PasswordError> {
-        let permit = tokio::time::timeout(ACQUIRE_TIMEOUT, self.permits.clone().acquire_owned());
-        let permit = permit
+        let place = self
+            .waiting
+            .try_acquire()
+            .map_err(|_| PasswordError::Busy)?;
+        let permit = Arc::clone(&self.permits)
+            .acquire_owned()
             .await
-            .map_err(|_| PasswordError::Busy)?
             .map_err(|_| PasswordError::System)?;
+        drop(place);
 
         // The permit belongs to the computation, which continues if the client disconnects.
         let task = tokio::task::spawn_blocking(move || {
@@ -208,5 +217,20 @@ mod tests {
             let compared = cost.map_or(0, |cost| 1 << cost);
             assert_eq!(compared + rounds(padding(cost, 12)), 1 << 12, "{hash}");
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn queue_is_limited_in_length_but_not_in_time() {
+        let hasher = PasswordHasher::new(4);
+        let hashers = hasher.permits.forget_permits(usize::MAX);
+        let queued = futures_util::future::join_all((0..WAITING_MAX).map(|_| hasher.work(|| ())));
+        let overflow = async {
+            tokio::time::sleep(std::time::Duration::from_secs(3600)).await;
+            assert_eq!(hasher.work(|| ()).await, Err(PasswordError::Busy));
+            hasher.permits.add_permits(hashers);
+        };
+
+        let (results, ()) = tokio::join!(queued, overflow);
+        assert!(results.iter().all(Result::is_ok));
     }
 }
