@@ -52,6 +52,12 @@ const KEPT_FILES: Condition = Condition::new(
     "Earlier files kept",
 );
 
+const UNRESOLVED_NAMES: Condition = Condition::new(
+    CheckName::SettingNotApplied,
+    CheckSeverity::Warning,
+    "Name resolution failing",
+);
+
 /// Exit status after an error that has already been logged.
 type EarlyExit = ProcessExit;
 
@@ -222,6 +228,17 @@ fn open_local_socket(settings: &HostSettings) -> Option<std::os::unix::net::Unix
             |error| warn!(%error, "failed to open the Unix socket; local commands need TLS"),
         )
         .ok()
+}
+
+fn describe_unresolved_names(handle: &MemberHandle) -> Option<String> {
+    let errors = handle.transport().unresolved_names();
+    (!errors.is_empty()).then(|| {
+        format!(
+            "{} {}. Check the name server and /etc/hosts on its host.",
+            handle.identity().name,
+            errors.join("; ")
+        )
+    })
 }
 
 /// Saves the replicated role if this process was started with another one. Returns `true` if it must restart.
@@ -433,6 +450,8 @@ impl RunningServer<'_> {
                     handle.local_checks().set(DATA_LOSS, data_loss::report(&settings.data_dir));
                     handle.local_checks().set(REBUILT, replacement::notice(&settings.data_dir));
                     handle.local_checks().set(KEPT_FILES, data_loss::kept_files_notice(&settings.data_dir));
+                    handle.local_checks().set(UNRESOLVED_NAMES, describe_unresolved_names(&handle));
+
                     let has_moved = address.as_mut().is_some_and(AddressMonitor::has_moved);
                     if !has_moved && !save_changed_role(&handle, settings) {
                         continue;

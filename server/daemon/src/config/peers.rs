@@ -20,6 +20,8 @@ pub struct PeerSettings {
     pub(crate) tls: Option<PeerTls>,
     /// Certificate files, if configured.
     pub tls_files: Option<tls::TlsFilePaths>,
+    /// True if the certificates are self-signed, so that they do not identify a peer.
+    pub(crate) is_self_signed: bool,
     /// Permits `http://` URLs.
     pub allow_plaintext: bool,
 }
@@ -66,6 +68,7 @@ pub(crate) fn read(
         is_announced: announced.is_some(),
         tls,
         tls_files,
+        is_self_signed: parser.etcd.is_some_and(|rules| rules.peer_auto_tls),
         allow_plaintext,
     })
 }

@@ -65,6 +65,7 @@ pub(super) fn start(
         allow_plaintext: settings.peers.allow_plaintext,
         advertise_urls: advertised(settings, urls),
         announces_urls: settings.peers.is_announced,
+        address_cache_dir: (!settings.peers.is_self_signed).then(|| settings.data_dir.clone()),
         feature_level_limit: settings.feature_level_limit,
         election_timeout: settings.timing.election_timeout,
         ..PeerOptions::default()

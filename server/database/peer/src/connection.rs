@@ -19,7 +19,7 @@ use kvorum_proto::kvorumpb::{
 use prost::Message as _;
 use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -31,16 +31,27 @@ use tower::util::BoxService;
 use crate::codec::MESSAGE_BYTES_MAX;
 use crate::error::{TransportError, describe};
 use crate::generated::peer_transport_client::PeerTransportClient;
+use crate::host_names::look_up;
 use crate::tls::{PresentedCertificate, dial_error, formation_error};
 use crate::transport_state::{RemotePeer, TransportState};
 
 /// HTTP/2 ping interval on an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(2);
 
+/// Time that the name server has to respond before a peer's last address is tried too.
+const LOOKUP_HEAD_START: Duration = Duration::from_millis(250);
+
 /// TCP, or TLS over it.
 pub(crate) trait PeerIo: AsyncRead + AsyncWrite + Unpin + Send {}
 impl<S: AsyncRead + AsyncWrite + Unpin + Send> PeerIo for S {}
 pub(crate) type BoxedPeerIo = Box<dyn PeerIo>;
+
+/// Open connection, with the peer's certificate if it uses TLS, and its address unless it is a Unix socket.
+type Connection = (
+    BoxedPeerIo,
+    Option<PresentedCertificate>,
+    Option<SocketAddr>,
+);
 
 /// Client of one connection.
 pub(crate) type PeerClient =
@@ -127,7 +138,7 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
     message: Q,
     invoke: impl FnOnce(PeerClient, Request<Q>) -> F,
 ) -> Result<Call<R>, Status> {
-    let connecting = timeout(state.handshake_timeout(), connect(state, url)).await;
+    let connecting = timeout(state.handshake_timeout(), connect(state, url, to)).await;
     let (io, certificate, address) = connecting
         .unwrap_or(Err(TransportError::Timeout))
         .map_err(|reason| connect_failure(url, &reason))?;
@@ -149,6 +160,10 @@ pub(crate) async fn call<Q, R, F: Future<Output = Result<Response<R>, Status>>>(
 
     let (client, connection) = start_http(io).await?;
     let response = invoke(client, with_handshake(state, to, message)).await?;
+    if let (Some(to), Some(address)) = (to, address) {
+        state.host_names.remember(url, to, address);
+    }
+
     Ok(Call {
         response: response.into_inner(),
         certificate,
@@ -232,7 +247,7 @@ pub(crate) async fn send_formation_request(
 ) -> Result<FormationResponse, TransportError> {
     let options = state.tls.formation().ok_or(TransportError::NoSecret)?;
     let url = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
-    let socket = dial(state, &url).await?;
+    let socket = dial(state, look_up(&url, state.lookup_timeout()).await?).await?;
 
     // The secret identifies the peer, so no server name is sent.
     let connector = TlsConnector::from(options.secret.client.clone());
@@ -248,14 +263,8 @@ pub(crate) async fn send_formation_request(
 async fn connect(
     state: &TransportState,
     url: &PeerUrl,
-) -> Result<
-    (
-        BoxedPeerIo,
-        Option<PresentedCertificate>,
-        Option<SocketAddr>,
-    ),
-    TransportError,
-> {
+    to: Option<MemberId>,
+) -> Result<Connection, TransportError> {
     if !url.is_https && !url.is_unix && !state.options.allow_plaintext {
         return Err(TransportError::PlaintextDisabled);
     }
@@ -263,7 +272,57 @@ async fn connect(
         return Err(TransportError::TlsNotConfigured);
     }
 
-    let socket = dial(state, url).await?;
+    if url.is_unix {
+        let socket = kvorum_net::stream_socket::connect_unix(&url.host).await?;
+        return secure(state, url, socket).await;
+    }
+
+    let without_lookup = async {
+        sleep(LOOKUP_HEAD_START).await;
+        connect_to_last_address(state, url, to).await
+    };
+    let resolved = tokio::select! {
+        resolved = state.host_names.resolve(url, state.lookup_timeout()) => resolved,
+        Some(connection) = without_lookup => return Ok(connection),
+    };
+
+    match resolved {
+        Ok(addresses) => secure(state, url, dial(state, addresses).await?).await,
+        Err(error) => connect_to_last_address(state, url, to).await.ok_or(error),
+    }
+}
+
+/// Connects to the address at which a URL has last worked, if the same member is still there.
+///
+/// The address may belong to any host by now. A refusal or a rejected certificate therefore says nothing about the
+/// peer, and must not reach the caller, which would act on it.
+async fn connect_to_last_address(
+    state: &TransportState,
+    url: &PeerUrl,
+    to: Option<MemberId>,
+) -> Option<Connection> {
+    let last = state
+        .host_names
+        .last_address(url)
+        .filter(|_| url.is_https)?;
+    let socket = dial(state, vec![last.address]).await.ok()?;
+    let (io, certificate, address) = secure(state, url, socket).await.ok()?;
+
+    // A certificate of the operator's CA names no member, but TLS has verified its host name.
+    let expected = to.unwrap_or(last.member);
+    let is_expected = certificate
+        .as_ref()?
+        .member
+        .is_none_or(|member| member == expected);
+    is_expected.then_some((io, certificate, address))
+}
+
+/// Starts TLS on a socket if its URL requires it.
+async fn secure(
+    state: &TransportState,
+    url: &PeerUrl,
+    socket: TcpStream,
+) -> Result<Connection, TransportError> {
     let address = socket.peer_addr().ok().filter(|_| !url.is_unix);
     if !url.is_https {
         return Ok((Box::new(socket), None, address));
@@ -279,12 +338,11 @@ async fn connect(
     }
 }
 
-async fn dial(state: &TransportState, url: &PeerUrl) -> Result<TcpStream, TransportError> {
-    if url.is_unix {
-        return Ok(kvorum_net::stream_socket::connect_unix(&url.host).await?);
-    }
-
-    let socket = kvorum_net::connect(&format!("{}:{}", url.host, url.port)).await?;
+async fn dial(
+    state: &TransportState,
+    addresses: Vec<SocketAddr>,
+) -> Result<TcpStream, TransportError> {
+    let socket = kvorum_net::connect_to_any(addresses).await?;
 
     // Lets the kernel detect a peer that stops acknowledging data. Some sandboxes lack the option; pings still work there.
     let timeout_ms = u32::try_from(state.idle_timeout().as_millis()).unwrap_or(u32::MAX);

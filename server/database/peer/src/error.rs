@@ -30,6 +30,8 @@ pub enum TransportError {
         "it has a bootstrap secret, but this member has no members and bootstrap-secret-file settings"
     )]
     NoSecret,
+    #[error("failed to resolve {host}: {cause}")]
+    Unresolved { host: String, cause: io::Error },
     #[error("invalid peer URL")]
     InvalidUrl,
     #[error("timed out")]

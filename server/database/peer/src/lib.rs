@@ -23,6 +23,7 @@ mod error;
 mod feature_levels;
 mod handshake;
 mod history_feed;
+mod host_names;
 mod inbound;
 mod inbound_connections;
 mod metrics;
@@ -55,6 +56,7 @@ use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
+use std::path::PathBuf;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, mpsc as sync_mpsc};
 use std::time::{Duration, Instant};
@@ -113,6 +115,9 @@ pub struct PeerOptions {
     pub advertise_urls: Vec<String>,
     /// Whether `advertise_urls` override and replace this member's URLs in the member list.
     pub announces_urls: bool,
+    /// Directory in which the last address of each peer is kept, for times without a name server. Set it only if
+    /// certificates identify the peers.
+    pub address_cache_dir: Option<PathBuf>,
     /// Feature level above which this member does not let the cluster rise.
     pub feature_level_limit: Option<FeatureLevel>,
     /// Base value for dead connection detection and all other timeouts.
@@ -291,6 +296,19 @@ impl Peers {
     /// Returns the fleet's hosts and their secret.
     pub fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.state.tls.formation()
+    }
+
+    /// Returns an error message for each host name of a peer that does not resolve.
+    #[must_use]
+    pub fn unresolved_names(&self) -> Vec<String> {
+        let urls: Vec<_> = self
+            .state
+            .peers
+            .read()
+            .values()
+            .flat_map(|peer| peer.addresses.lock().candidates())
+            .collect();
+        self.state.host_names.failures_among(&urls)
     }
 
     /// Sends a request to the fleet host at `url`, from the current runtime. Only the handshake has a timeout.

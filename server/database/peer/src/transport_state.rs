@@ -17,6 +17,7 @@ use tokio_util::sync::CancellationToken;
 use crate::addresses::PeerAddresses;
 use crate::handshake::{PROTOCOL, PROTOCOL_MIN, PeerIdentity, SERVER_VERSION};
 use crate::history_feed::HistoryFeed;
+use crate::host_names::HostNames;
 use crate::inbound_connections::InboundConnections;
 use crate::metrics::{PeerMetrics, label};
 use crate::send_queue::SendQueue;
@@ -189,6 +190,7 @@ impl RemotePeer {
 pub(crate) struct TransportState {
     pub(crate) options: PeerOptions,
     pub(crate) tls: PeerTls,
+    pub(crate) host_names: Arc<HostNames>,
     pub(crate) metrics: PeerMetrics,
     pub(crate) history: HistoryFeed,
     pub(crate) runtime: Handle,
@@ -216,6 +218,7 @@ impl TransportState {
     pub(crate) fn new(options: PeerOptions, runtime: Handle) -> Self {
         Self {
             tls: options.tls.clone().unwrap_or_default(),
+            host_names: Arc::new(HostNames::load(options.address_cache_dir.clone())),
             metrics: PeerMetrics::new(&options.registry),
             announces_urls: AtomicBool::new(options.announces_urls),
             options,
@@ -261,6 +264,11 @@ impl TransportState {
     pub(crate) fn handshake_timeout(&self) -> Duration {
         let limit = self.options.election_timeout * 5;
         limit.clamp(Duration::from_secs(1), Duration::from_secs(5))
+    }
+
+    /// Returns the timeout of a name lookup. It ends before the handshake timeout, so that the error names the cause.
+    pub(crate) fn lookup_timeout(&self) -> Duration {
+        self.handshake_timeout() * 9 / 10
     }
 
     /// Returns how long a snapshot transfer may stall before it is aborted.

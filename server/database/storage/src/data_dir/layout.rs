@@ -21,6 +21,8 @@ pub const ACME: &str = "acme";
 pub const BACKUP_SPOOL: &str = "backup";
 /// Settled cluster time, and its temporary file.
 pub const CLOCK: [&str; 2] = ["clock", "clock.new"];
+/// Last address of each peer that has a host name, and its temporary file.
+pub const PEER_ADDRESSES: [&str; 2] = ["peer-addresses", "peer-addresses.new"];
 
 /// Entries that belong to the host rather than to its member, and so stay when the member is set aside.
 const HOST_ENTRIES: [&str; 5] = [ACME, "admin.sock", "client.sock", LOCK, REPLACED];
@@ -64,6 +66,7 @@ pub(super) fn may_precede_identity(name: &str) -> bool {
 fn is_early_entry(name: &str) -> bool {
     HOST_ENTRIES.contains(&name)
         || EARLY_ENTRIES.contains(&name)
+        || PEER_ADDRESSES.contains(&name)
         || Marker::ALL
             .iter()
             .any(|marker| marker.temporary_name() == name)
