@@ -66,7 +66,7 @@ impl<'a> LiveSettings<'a> {
             reports: watch::Sender::new(settings.effective().into()),
             files: certificate_files(settings),
             validity: required_certificate(settings),
-            problems: settings.channel_errors.clone(),
+            problems: settings.disabled.clone(),
         }
     }
 
@@ -207,7 +207,7 @@ impl<'a> LiveSettings<'a> {
         }
         self.applications.send_replace(new.applications.clone());
 
-        self.problems.clone_from(&new.channel_errors);
+        self.problems.clone_from(&new.disabled);
         self.current.apply_reloaded(&new);
         self.merge_cluster_settings(cluster);
 

@@ -130,10 +130,8 @@ fn check_group(
     }
 }
 
-/// Returns the valid channels, with the credentials from their files, and the errors of files that cannot be read.
-///
-/// Such a file disables only its channel. All hosts have the same files, so it would otherwise stop the whole site.
-pub(super) fn channels(parser: &mut ConfigParser) -> (Channels, Vec<String>) {
+/// Returns the valid channels, with the credentials from their files. A file that cannot be read disables its channel.
+pub(super) fn channels(parser: &mut ConfigParser) -> Channels {
     let read = |path: Option<PathBuf>| {
         path.map(|path| read_secret(&path).map(|text| Secret(text.to_string())))
             .transpose()
@@ -174,8 +172,10 @@ pub(super) fn channels(parser: &mut ConfigParser) -> (Channels, Vec<String>) {
         };
         channels.save(request, true).map_err(InvalidValue::new)
     });
-    parser.warnings.extend_from_slice(&unreadable);
-    (channels, unreadable)
+    for reason in unreadable {
+        parser.add_disabled(reason);
+    }
+    channels
 }
 
 /// Calls `add` with the name, source and content of each `[key.NAME]`, and collects the errors.

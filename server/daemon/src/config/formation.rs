@@ -10,6 +10,7 @@ use kvorum_core::formation::{FleetHost, HostList};
 use kvorum_peer::FormationOptions;
 use kvorum_pki::tls::BootstrapSecret;
 use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS};
+use kvorum_storage::data_dir::IDENTITY;
 use zeroize::Zeroizing;
 
 use super::advertise::{PEER_PORT, parse_host};
@@ -95,7 +96,10 @@ fn is_local(host: &FleetHost) -> bool {
 }
 
 /// Parses the settings. Returns `None` if they are unset or invalid.
-pub(crate) fn read(parser: &mut ConfigParser) -> Option<Arc<FormationOptions>> {
+pub(crate) fn read(
+    parser: &mut ConfigParser,
+    data_dir: Option<&Path>,
+) -> Option<Arc<FormationOptions>> {
     // First, because every other error repeats the value.
     let path = parser.merged().get(BOOTSTRAP_SECRET_FILE);
     if path.is_some_and(|path| BootstrapSecret::parse(&path.value).is_ok()) {
@@ -127,9 +131,9 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<Arc<FormationOptions>> {
         }
     }
 
-    let secret = parser.read(BOOTSTRAP_SECRET_FILE, |path| {
-        BootstrapSecret::parse(&read_secret(Path::new(path))?).map_err(InvalidValue::new)
-    });
+    let has_member = data_dir.is_some_and(|dir| dir.join(IDENTITY).exists());
+    let secret = read_bootstrap_secret(parser, has_member);
+
     // Only a warning, because Docker mounts secrets with this mode.
     let metadata = parser
         .optional_path(BOOTSTRAP_SECRET_FILE)
@@ -146,10 +150,23 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<Arc<FormationOptions>> {
         parser.read(ARBITERS, |text| mark_arbiters(&mut hosts, text))?;
     }
     let hosts = parser.read(MEMBERS, |_| HostList::new(hosts).map_err(InvalidValue::new))?;
-    Some(Arc::new(FormationOptions {
-        hosts,
-        secret: secret?,
-    }))
+    Some(Arc::new(FormationOptions { hosts, secret }))
+}
+
+/// A member needs the secret only to admit other hosts, so an unusable file stops only a host that has yet to join.
+fn read_bootstrap_secret(parser: &mut ConfigParser, has_member: bool) -> Option<BootstrapSecret> {
+    let path = parser.path(BOOTSTRAP_SECRET_FILE)?;
+    let secret = read_secret(&path)
+        .and_then(|text| BootstrapSecret::parse(&text).map_err(InvalidValue::new));
+
+    match &secret {
+        Ok(_) => {}
+        Err(error) if has_member => parser.add_disabled(format!(
+            "{BOOTSTRAP_SECRET_FILE} is unusable, so this member admits no host: {error}"
+        )),
+        Err(error) => parser.add_error(BOOTSTRAP_SECRET_FILE, &error.to_string()),
+    }
+    secret.ok()
 }
 
 /// Reads a file that holds one secret, without the line break at its end.

@@ -21,6 +21,8 @@ pub(crate) struct ConfigParser {
     pub(crate) problems: Vec<ConfigError>,
     /// Problems that do not prevent startup.
     pub(crate) warnings: Vec<String>,
+    /// The warnings about features that are off because of an unusable file.
+    pub(crate) disabled: Vec<String>,
     /// Set in etcd mode.
     pub(crate) etcd: Option<EtcdRules>,
 }
@@ -41,6 +43,7 @@ impl ConfigParser {
             merged,
             problems: Vec::new(),
             warnings: Vec::new(),
+            disabled: Vec::new(),
             etcd,
         }
     }
@@ -66,6 +69,12 @@ impl ConfigParser {
 
     pub(crate) fn add_warning(&mut self, key: &'static str, reason: &str) {
         self.warnings.push(self.problem(key, reason).to_string());
+    }
+
+    /// Warns that an unusable file turns a feature off. All hosts have the same files, so an error would stop the whole site.
+    pub(crate) fn add_disabled(&mut self, reason: String) {
+        self.warnings.push(reason.clone());
+        self.disabled.push(reason);
     }
 
     /// Reports a value that only etcd accepts: as a warning in etcd mode and as an error otherwise. Returns `true` if

@@ -51,8 +51,8 @@ pub struct HostSettings {
     pub(crate) applications: Vec<DeclaredApplication>,
     /// Notification channels of the configuration file.
     pub(super) channels: Channels,
-    /// Why declared channels are disabled.
-    pub(crate) channel_errors: Vec<String>,
+    /// Why features are off although they are configured.
+    pub(crate) disabled: Vec<String>,
     /// True if the member starts as an arbiter. Not a setting: see [`HostSettings::make_arbiter`].
     pub(crate) is_arbiter: bool,
     /// Address of the member, if it is defined by `advertise` alone.
@@ -193,9 +193,9 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
     let data_dir = data_dir(parser);
     let name = parser.name(catalog::NAME);
     let cluster = cluster::read(parser);
-    let formation = formation::read(parser);
+    let formation = formation::read(parser, data_dir.as_deref());
     let applications = declared::applications(parser, data_dir.as_deref());
-    let (channels, channel_errors) = declared::channels(parser);
+    let channels = declared::channels(parser);
     let advertised = AdvertiseAddress::read(parser, saved_address::is_translated(parser));
     let advertise = advertised
         .as_ref()
@@ -261,7 +261,7 @@ fn settings(parser: &mut ConfigParser) -> Option<HostSettings> {
         formation,
         applications,
         channels,
-        channel_errors,
+        disabled: std::mem::take(&mut parser.disabled),
         is_arbiter: false,
         advertise,
         listen,

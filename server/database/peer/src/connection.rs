@@ -246,11 +246,12 @@ pub(crate) async fn send_formation_request(
     request: FormationRequest,
 ) -> Result<FormationResponse, TransportError> {
     let options = state.tls.formation().ok_or(TransportError::NoSecret)?;
+    let secret = options.secret.as_ref().ok_or(TransportError::NoSecret)?;
     let url = PeerUrl::parse(url).map_err(|_| TransportError::InvalidUrl)?;
     let socket = dial(state, look_up(&url, state.lookup_timeout()).await?).await?;
 
     // The secret identifies the peer, so no server name is sent.
-    let connector = TlsConnector::from(options.secret.client.clone());
+    let connector = TlsConnector::from(secret.client.clone());
     let connecting = connector.connect(std::net::Ipv4Addr::UNSPECIFIED.into(), socket);
     let stream = timeout(state.handshake_timeout(), connecting).await;
     let stream = stream.map_err(|_| TransportError::HandshakeTimeout)?;

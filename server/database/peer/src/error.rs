@@ -27,7 +27,7 @@ pub enum TransportError {
     #[error("its bootstrap secret differs from this host's; copy the same file to both")]
     DifferentSecret,
     #[error(
-        "it has a bootstrap secret, but this member has no members and bootstrap-secret-file settings"
+        "this host has no usable bootstrap secret; check its members and bootstrap-secret-file settings"
     )]
     NoSecret,
     #[error("failed to resolve {host}: {cause}")]

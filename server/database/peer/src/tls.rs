@@ -41,7 +41,16 @@ pub struct PeerTls {
 #[derive(Debug, PartialEq)]
 pub struct FormationOptions {
     pub hosts: HostList,
-    pub secret: BootstrapSecret,
+    /// `None` while its file is unusable. This member then admits no host.
+    pub secret: Option<BootstrapSecret>,
+}
+
+impl FormationOptions {
+    /// Returns the public identifier of the secret.
+    #[must_use]
+    pub fn secret_id(&self) -> Option<[u8; 32]> {
+        self.secret.as_ref().map(|secret| secret.id)
+    }
 }
 
 /// This member's certificates and the certificates that it accepts. Always replaced together.
@@ -224,7 +233,8 @@ impl PeerTls {
     ) -> Result<(AcceptedStream, RemoteParty), TransportError> {
         if PeerAlpn::from_client_hello(hello.client_hello().alpn()) == PeerAlpn::Formation {
             let options = self.formation().ok_or(TransportError::NoSecret)?;
-            let stream = hello.into_stream(options.secret.server.clone()).await;
+            let secret = options.secret.as_ref().ok_or(TransportError::NoSecret)?;
+            let stream = hello.into_stream(secret.server.clone()).await;
             return Ok((
                 stream.map_err(|error| formation_error(&error))?,
                 RemoteParty::Listed(options),

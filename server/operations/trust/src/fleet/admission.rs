@@ -148,7 +148,12 @@ async fn add(
 
     let admission = HostAdmission {
         name: host.name.clone(),
-        secret_id: incoming.options.secret.id.to_vec().into(),
+        secret_id: incoming
+            .options
+            .secret_id()
+            .expect("the host has proven this secret")
+            .to_vec()
+            .into(),
         from: incoming.from.ip().to_string(),
         unix_ms: handle.time().now.whole_second().unix_ms(),
     };
@@ -278,6 +283,8 @@ impl CaHandle<'_> {
     #[must_use]
     pub fn has_disabled_secret(self) -> bool {
         let formation = self.handle.transport().formation();
-        formation.is_some_and(|options| self.state().is_secret_disabled(&options.secret.id))
+        formation
+            .and_then(|options| options.secret_id())
+            .is_some_and(|id| self.state().is_secret_disabled(&id))
     }
 }

@@ -102,7 +102,11 @@ fn is_from_other_site(dir: &DataDir, fleet: &FormationOptions) -> bool {
         .hosts
         .iter()
         .any(|host| urls.contains(&&host.peer_url()));
-    !urls.is_empty() && !has_listed_address && !ca_state.knows_secret(&fleet.secret.id)
+    !urls.is_empty()
+        && !has_listed_address
+        && fleet
+            .secret_id()
+            .is_some_and(|id| !ca_state.knows_secret(&id))
 }
 
 /// Makes the files in `source`, a directory below `replaced/` in `data_dir`, the member of this host again. Returns the

@@ -373,7 +373,8 @@ impl CertificateManager {
             .listeners
             .peer
             .formation()
-            .map(|options| options.secret.id.to_vec());
+            .and_then(|options| options.secret_id())
+            .map(Vec::from);
         let status = MemberCaStatus {
             member_id: self.options.member_id.0,
             bundle_version: ca_state.bundle_version(),
