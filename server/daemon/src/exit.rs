@@ -1,5 +1,6 @@
 //! Process exit codes.
 
+use std::net::IpAddr;
 use std::process::ExitCode;
 
 use tracing::error;
@@ -8,21 +9,27 @@ use tracing::error;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ProcessExit {
     /// A command succeeded, or the member shut down on request.
-    Success = 0,
+    Success,
     /// The disk failed while the member was running.
-    DiskFailed = 1,
+    DiskFailed,
+    /// The start has failed for lack of disk space. `serve` waits for some instead of exiting.
+    DiskFull,
     /// Invalid flag, environment variable or configuration file.
-    InvalidConfig = 2,
+    InvalidConfig,
     /// The data directory cannot be opened.
-    DataDirError = 3,
+    DataDirError,
     /// An address cannot be bound.
-    BindFailed = 4,
+    BindFailed,
+    /// This host lacks the address of a listener. Under systemd, `serve` waits for it instead of exiting.
+    AddressMissing(IpAddr),
+    /// The members of the cluster to join do not respond.
+    PeersUnreachable,
     /// Failed to create a thread, runtime or signal handler.
-    SystemError = 5,
+    SystemError,
     /// The cluster has removed this member.
-    Removed = 6,
+    Removed,
     /// A subcommand (snapshot, recover, verify, token, …) failed or found corruption.
-    CommandFailed = 7,
+    CommandFailed,
     /// `doctor` or `status` found a problem, or an `etcdutl` command failed.
     CheckFailed,
 }
@@ -31,8 +38,14 @@ impl ProcessExit {
     /// Returns the exit code. Failed checks return 1, as monitoring tools expect.
     pub(crate) fn code(self) -> u8 {
         match self {
-            Self::CheckFailed => 1,
-            other => other as u8,
+            Self::Success => 0,
+            Self::DiskFailed | Self::DiskFull | Self::PeersUnreachable | Self::CheckFailed => 1,
+            Self::InvalidConfig => 2,
+            Self::DataDirError => 3,
+            Self::BindFailed | Self::AddressMissing(_) => 4,
+            Self::SystemError => 5,
+            Self::Removed => 6,
+            Self::CommandFailed => 7,
         }
     }
 }

@@ -25,8 +25,11 @@ pub mod startup;
 pub(crate) mod traces;
 pub mod welcome;
 
+use std::time::Duration;
+
 use config::ConfigError;
 use exit::ProcessExit;
+use startup::shortage::{self, FreeSpace};
 
 pub use reload::ReadSettings;
 
@@ -34,22 +37,37 @@ pub use reload::ReadSettings;
 /// start of a new cluster.
 #[must_use]
 pub fn serve(read: ReadSettings<'_>, requires_existing: bool) -> ProcessExit {
+    let is_check = std::env::var_os(kvorum_admin::CHECK_SETTINGS_VARIABLE).is_some();
+    // The service starts before the network is up. Anywhere else, a missing address is more likely a mistake.
+    let awaits_network = host::systemd::is_listening() && !is_check;
+
     let settings = match read() {
+        Ok(_) if is_check => return ProcessExit::Success,
         Ok(settings) => settings,
-        Err(problems) => return report_invalid_settings(&problems),
+        Err(problems) => {
+            let exit = report_invalid_settings(&problems);
+            if !awaits_network || !problems.contains(&ConfigError::NoAddress) {
+                return exit;
+            }
+
+            host::systemd::limit_start(Duration::from_secs(1));
+            return shortage::wait_for_any_address(read);
+        }
     };
-    if std::env::var_os(kvorum_admin::CHECK_SETTINGS_VARIABLE).is_some() {
-        return ProcessExit::Success;
-    }
 
     logging::start(settings.logging);
     host::process::abort_on_panic();
     host::systemd::limit_start(settings.timing.election_timeout);
 
-    let started = startup::start(settings, read, requires_existing);
-    let exit = started
-        .and_then(|started| server::run(started, read))
-        .unwrap_or_else(|exit| exit);
+    let free_space = FreeSpace::of(&settings.data_dir);
+    let exit = match startup::start(settings.clone(), read, requires_existing) {
+        Ok(started) => server::run(started, read).unwrap_or_else(|exit| exit),
+        Err(ProcessExit::DiskFull) => shortage::wait_for_space(&settings.data_dir, free_space),
+        Err(ProcessExit::AddressMissing(ip)) if awaits_network => {
+            shortage::wait_for_address(ip, &settings, read)
+        }
+        Err(exit) => exit,
+    };
 
     logging::flush();
     exit

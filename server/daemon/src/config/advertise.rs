@@ -7,7 +7,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 use kvorum_settings as catalog;
 
-use super::error::InvalidValue;
+use super::error::{ConfigError, InvalidValue};
 use super::parser::{ConfigParser, split};
 use super::url::{self, ClientAddress, ListenUrl, Scheme};
 
@@ -29,7 +29,8 @@ pub(super) struct AdvertiseAddress {
 impl AdvertiseAddress {
     /// Parses the setting; `None` if it is unset. `is_translated` says that no interface has the address.
     pub(super) fn read(parser: &mut ConfigParser, is_translated: bool) -> Option<Self> {
-        if !parser.is_set(catalog::ADVERTISE) {
+        if parser.merged().get(catalog::ADVERTISE)?.value == AUTO {
+            parser.problems.push(ConfigError::NoAddress);
             return None;
         }
 
@@ -104,12 +105,8 @@ fn parse(text: &str) -> Result<AdvertiseAddress, InvalidValue> {
         .collect::<Result<_, _>>()?;
 
     let ips: Option<Vec<IpAddr>> = ips.into_iter().collect();
-    match (is_auto, hosts.len()) {
-        (true, 0) => Err(
-            "failed to select an address: found none, or several and no default route; specify one"
-                .into(),
-        ),
-        (false, 0) => Err("must not be empty".into()),
+    match hosts.len() {
+        0 => Err("must not be empty".into()),
         _ if hosts.iter().any(|host| host == AUTO)
             || (is_auto && (hosts.len() > 1 || ips.is_none())) =>
         {

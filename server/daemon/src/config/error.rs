@@ -17,6 +17,11 @@ pub enum ConfigError {
         origin: String,
         reason: String,
     },
+    /// `advertise` is `auto`, and the network may not be up yet.
+    #[error(
+        "advertise: failed to select an address: found none, or several and no default route; specify one"
+    )]
+    NoAddress,
     /// A problem that is not about a single value, such as a conflict or an unknown setting.
     #[error("{0}")]
     Other(String),

@@ -197,6 +197,13 @@ pub(crate) fn restart() -> ProcessExit {
     ProcessExit::DiskFailed
 }
 
+/// Repeats a start that has failed. Unlike [`restart`], this keeps one-time flags and a pending rejoin. Returns only if
+/// that fails.
+pub(crate) fn repeat_start() -> ProcessExit {
+    exec(current_command().env_clear().envs(std::env::vars_os()));
+    ProcessExit::DiskFailed
+}
+
 /// Replaces this process with the binary at `path`, or with the running binary if that fails. The PID and the
 /// environment stay the same, so systemd keeps accepting its notifications.
 pub(crate) fn restart_into(path: &Path) -> ProcessExit {

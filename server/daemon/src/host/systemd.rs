@@ -27,7 +27,8 @@ pub(crate) fn notify(states: &[NotifyState<'_>]) {
     }
 }
 
-fn is_listening() -> bool {
+/// Returns `true` if systemd supervises this process.
+pub(crate) fn is_listening() -> bool {
     std::env::var_os("NOTIFY_SOCKET").is_some()
 }
 

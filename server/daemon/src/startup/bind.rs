@@ -57,11 +57,11 @@ pub(crate) fn report(settings: &HostSettings, bind_error: &BindError) -> Process
 
     if kind == io::ErrorKind::AddrNotAvailable {
         report_unavailable(settings, bind_error);
-    } else {
-        let error = describe(bind_error, &format!("specify another address with --{key}"));
-        error!(key, %address, error, "failed to bind listener");
+        return ProcessExit::AddressMissing(address.ip());
     }
 
+    let error = describe(bind_error, &format!("specify another address with --{key}"));
+    error!(key, %address, error, "failed to bind listener");
     ProcessExit::BindFailed
 }
 

@@ -53,9 +53,13 @@ pub(super) fn run(
     save_address(settings);
     let opened = options.map(CertificateManager::open).transpose();
     opened.map_err(|error| {
-        failure::rejoin_if_listed(settings, RejoinCause::Corrupt, &error);
+        let exit = failure::exit_for(&error, settings);
+        if exit != ProcessExit::DiskFull {
+            failure::rejoin_if_listed(settings, RejoinCause::Corrupt, &error);
+        }
+
         error!(%error, "failed to load this member's keys");
-        ProcessExit::DataDirError
+        exit
     })
 }
 
@@ -98,7 +102,10 @@ pub(super) fn open(
         );
         fail(&reason)
     })?;
-    let domain = kvorum_trust::create_ca(&options, &settings.name).map_err(|error| fail(&error))?;
+    let domain = kvorum_trust::create_ca(&options, &settings.name).map_err(|error| {
+        error!(%error, "failed to create the cluster CA");
+        failure::exit_for(&error, settings)
+    })?;
     info!(trust_domain = %domain, directory = %dir.display(), "created the cluster CA");
     Ok(Some(options))
 }

@@ -1,6 +1,7 @@
 //! Handles a member that cannot start or has stopped on its own. If its files are unusable, a fleet host restarts to
 //! rejoin its cluster, and any other host exits.
 
+use std::error::Error;
 use std::fmt::Display;
 
 use kvorum_core::formation::RejoinCause;
@@ -10,7 +11,7 @@ use kvorum_trust::replacement::RebuildError;
 use sd_notify::NotifyState;
 use tracing::error;
 
-use super::launch;
+use super::{launch, shortage};
 use crate::config::HostSettings;
 use crate::data_dir::owner;
 use crate::exit::{ProcessExit, system_error};
@@ -26,18 +27,27 @@ pub(super) fn rejoin_if_listed(settings: &HostSettings, cause: RejoinCause, reas
     }
 }
 
+/// Returns the exit status after a failed operation in the data directory.
+pub(super) fn exit_for(error: &(dyn Error + 'static), settings: &HostSettings) -> ProcessExit {
+    if shortage::is_disk_full(error, &settings.data_dir) {
+        ProcessExit::DiskFull
+    } else {
+        ProcessExit::DataDirError
+    }
+}
+
 /// Logs why the directory cannot be opened. For an ownership problem, gives advice that covers all of it instead.
 pub(super) fn inaccessible(
     settings: &HostSettings,
-    error: &dyn Display,
+    error: &(dyn Error + 'static),
     is_denied: bool,
 ) -> ProcessExit {
     let advice = is_denied
         .then(|| owner::advice(&settings.data_dir))
         .flatten();
-    let error = advice.unwrap_or_else(|| error.to_string());
-    error!(data_dir = %settings.data_dir.display(), error, "failed to open the data directory");
-    ProcessExit::DataDirError
+    let text = advice.unwrap_or_else(|| error.to_string());
+    error!(data_dir = %settings.data_dir.display(), error = text, "failed to open the data directory");
+    exit_for(error, settings)
 }
 
 /// Handles a member that cannot start.
@@ -54,7 +64,13 @@ pub(super) fn not_started(error: &RebuildError, settings: &HostSettings) -> Proc
     }
 
     match error {
-        StartError::System { .. } => system_error("start the member", error),
+        StartError::System { .. } if !shortage::is_disk_full(error, &settings.data_dir) => {
+            system_error("start the member", error)
+        }
+        StartError::Bootstrap(BootstrapError::Unreachable) => {
+            error!(%error, "failed to join the cluster");
+            ProcessExit::PeersUnreachable
+        }
         StartError::Bootstrap(BootstrapError::InvalidConfig(reason)) => {
             error!(reason, "invalid bootstrap configuration");
             ProcessExit::InvalidConfig

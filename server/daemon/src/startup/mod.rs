@@ -11,7 +11,7 @@
 //! | [`member`] | opens the files, and starts the replica |
 //!
 //! [`failure`] ends a start or a run whose files are unusable. [`slow_start`] explains why a started member is not ready,
-//! and [`launch`] describes how the process was started.
+//! [`shortage`] waits for disk space or the network, and [`launch`] describes how the process was started.
 
 pub mod bind;
 pub mod certificates;
@@ -20,6 +20,7 @@ pub(crate) mod failure;
 pub(crate) mod launch;
 mod member;
 mod prepare;
+pub(crate) mod shortage;
 pub(crate) mod slow_start;
 pub mod takeover_checks;
 pub mod transport;
@@ -69,7 +70,7 @@ pub(crate) fn start(
             error = error_chain(&error),
             "failed to prepare the data directory"
         );
-        ProcessExit::DataDirError
+        failure::exit_for(&*error, &settings)
     })?;
     let next = decide::run(&settings, requires_existing)?;
 

@@ -54,6 +54,15 @@ pub enum BootstrapError {
     /// The settings contradict each other or the cluster. Uses etcd's message where there is one.
     #[error("{0}")]
     InvalidConfig(String),
+    /// No member of the cluster to join has responded. etcd speaks another protocol on its peer port, so it looks like a
+    /// member that is down. The first sentence is etcd's.
+    #[error(
+        "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs. \
+         Check that the other members are running and reachable. If they run etcd, this member cannot join them, \
+         because kvorum and etcd use different protocols between members: remove it with `etcdctl member remove`, \
+         and switch all members together (see Replace etcd in the manual)"
+    )]
+    Unreachable,
     /// The member has run before, or the data belongs to another member. The message includes recovery steps.
     #[error("{0}")]
     AlreadyStarted(String),

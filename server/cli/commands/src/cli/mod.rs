@@ -21,7 +21,7 @@ configuration file (data-dir). Conflicting values are an error.
 
 Exit codes:
   0  success, or shutdown on request
-  1  disk failure; for doctor and status: a check failed
+  1  disk failure, or the cluster to join is unreachable; for doctor and status: a check failed
   2  invalid flag, environment variable or configuration file
   3  the data directory cannot be opened or is not initialized
   4  failed to bind an address

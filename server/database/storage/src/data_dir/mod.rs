@@ -486,10 +486,10 @@ fn lock(dir: &Path) -> Result<File, DataDirError> {
         .map_err(|e| unwritable(dir, "open the lock file in", e))?;
     acquire_lock(&mut file, dir)?;
 
-    let written = file
+    // The PID only improves the error of a second process, so a full disk must not prevent the start.
+    let _ = file
         .set_len(0)
         .and_then(|()| file.rewind())
         .and_then(|()| file.write_all(format!("{}\n", std::process::id()).as_bytes()));
-    written.map_err(|e| StorageError::io(&path, "write", e))?;
     Ok(file)
 }

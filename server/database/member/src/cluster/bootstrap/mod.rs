@@ -301,20 +301,14 @@ fn join(
             remaining.max(BOOTSTRAP_TIMEOUT),
         );
         match joined {
-            Ok(identity) => return Ok(identity),
             // The response may come from a member that has not applied the addition yet.
-            Err(BootstrapError::InvalidConfig(text)) if remaining.is_zero() => {
-                return Err(BootstrapError::InvalidConfig(text));
-            }
-            Err(BootstrapError::InvalidConfig(text)) => {
-                tracing::info!(
-                    name = options.name,
-                    reason = text,
-                    "not a member yet; retrying"
-                );
+            Err(error @ (BootstrapError::InvalidConfig(_) | BootstrapError::Unreachable))
+                if !remaining.is_zero() =>
+            {
+                tracing::debug!(name = options.name, %error, "not a member yet; retrying");
                 std::thread::sleep(options.heartbeat_interval.max(Duration::from_millis(100)));
             }
-            Err(error) => return Err(error),
+            result => return result,
         }
     }
 }
@@ -331,18 +325,8 @@ fn join_once(
     // Use the most up-to-date member list.
     let response = responses
         .iter()
-        .max_by_key(|r| (r.members.len(), r.removed.len()));
-    let Some(response) = response else {
-        // etcd speaks another protocol on its peer port, so it looks like a member that is down. The first half of the
-        // message is etcd's.
-        return Err(invalid_config(
-            "cannot fetch cluster info from peer urls: could not retrieve cluster information from the given URLs. \
-             Check that the other members are running and reachable. If they run etcd, this member cannot join them, \
-             because kvorum and etcd use different protocols between members: remove it with `etcdctl member remove`, \
-             and switch all members together (see Replace etcd in the manual)"
-                .into(),
-        ));
-    };
+        .max_by_key(|r| (r.members.len(), r.removed.len()))
+        .ok_or(BootstrapError::Unreachable)?;
 
     let mismatch = responses
         .iter()
