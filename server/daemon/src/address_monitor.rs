@@ -1,6 +1,7 @@
 //! Saves the member's advertised address and detects when the host's address changes.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use kvorum_pki::secret_files::{self, SecretFileError};
 use kvorum_storage::data_dir::PKI;
@@ -9,7 +10,11 @@ use tracing::{info, warn};
 use crate::config::{
     HostSettings, SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, SingleAddress, saved_interface,
 };
-use crate::host::network::HostNetwork;
+use crate::host::network::{Fallback, HostNetwork};
+
+/// How long a started member waits for an address on its own interface. During a boot, another interface often has one
+/// first, such as the bridge of a container runtime, which no peer can reach.
+const INTERFACE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Saves the advertised address and its interface for later starts.
 pub fn save_address(settings: &HostSettings) {
@@ -63,6 +68,7 @@ pub(crate) struct AddressMonitor {
     home: Option<String>,
     /// Interface on which the address was last seen.
     in_use: Option<String>,
+    started: Instant,
 }
 
 impl AddressMonitor {
@@ -73,6 +79,7 @@ impl AddressMonitor {
             address: settings.advertise.as_ref()?.followed()?,
             home: saved_interface(&dir),
             in_use: None,
+            started: Instant::now(),
             dir,
         })
     }
@@ -84,9 +91,16 @@ impl AddressMonitor {
             self.in_use = Some(name.to_owned());
         }
 
+        let fallback = match &self.in_use {
+            Some(name) => Fallback::Interface(name),
+            None if self.address.is_auto && self.started.elapsed() >= INTERFACE_TIMEOUT => {
+                Fallback::Any
+            }
+            None => Fallback::None,
+        };
         let next = self
             .address
-            .follow(&network, self.home.as_deref(), self.in_use.as_deref());
+            .follow(&network, self.home.as_deref(), fallback);
         if next == self.address {
             return false;
         }

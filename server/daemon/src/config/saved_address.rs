@@ -84,20 +84,13 @@ impl SingleAddress {
         })
     }
 
-    /// Returns the address to use now. `in_use` is the interface of a running member.
+    /// Returns the address to use now.
     pub(crate) fn follow(
         self,
         network: &HostNetwork,
         home: Option<&str>,
-        in_use: Option<&str>,
+        fallback: Fallback<'_>,
     ) -> Self {
-        let fallback = match in_use {
-            Some(name) => Fallback::Interface(name),
-            None if self.is_auto => Fallback::Any,
-            // No interface is saved if none has ever had the address, as behind NAT. The operator's choice then stands.
-            None if home.is_none() => return self,
-            None => Fallback::None,
-        };
         let ip = network
             .successor(self.ip, home, fallback)
             .unwrap_or(self.ip);
@@ -125,7 +118,11 @@ pub(super) fn add(merged: &mut MergedConfig) {
     let saved = read(&pki.join(SAVED_ADDRESS_FILE));
     let previous = saved.as_deref().and_then(SingleAddress::parse);
     let follow = |address: SingleAddress| {
-        address.follow(&HostNetwork::read(), saved_interface(&pki).as_deref(), None)
+        address.follow(
+            &HostNetwork::read(),
+            saved_interface(&pki).as_deref(),
+            Fallback::None,
+        )
     };
 
     let has_urls = URLS.iter().any(|key| merged.contains_key(key));
