@@ -77,7 +77,9 @@ fn change(file: &File, owner: u32, gid: u32, mode: u32) -> io::Result<()> {
     file.set_permissions(Permissions::from_mode(mode))
 }
 
-/// Returns the ID under which this process sees a group. The service has a user namespace with only its own.
+/// Returns the ID under which this process sees a group.
+///
+/// The unit of 0.3.0 has a user namespace with only its own group, in which a member stays during `kvorum upgrade`.
 fn visible_id(gid: u32) -> u32 {
     // A kernel without user namespaces has no such file.
     let Ok(map) = fs::read_to_string("/proc/self/gid_map") else {
