@@ -162,6 +162,7 @@ async fn describe(admin: &Admin, member: &MemberStatus) -> UpgradeMember {
         Ok(report) => UpgradeMember {
             version: Some(report.version),
             is_healthy: report.is_healthy,
+            settings_error: report.settings_error,
             ..UpgradeMember::from_status(member, report.binary)
         },
         Err(_) => UpgradeMember::from_status(member, BinaryState::Unknown),

@@ -3,17 +3,18 @@
 use anyhow::{Context as _, Result, bail};
 use clap::Args;
 use kvorum_admin_api::{MemberId, Overview, endpoints};
+use kvorum_daemon::config::{self, Flags};
 use kvorum_daemon::exit::ProcessExit;
 use serde_json::json;
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
-use crate::{UsageError, print};
+use crate::{UsageError, print, service};
 
 const AFTER_HELP: &str = "\
-A member can be restarted if all others are healthy and keep a quorum. Nothing is reserved, so
-check and restart one host at a time. To check an edited configuration file, use `kvorum doctor`.
+A member can be restarted if its settings are valid, and all others are healthy and keep a quorum.
+Nothing is reserved, so check and restart one host at a time.
 
 Exit code: 0 if it can be restarted, 1 if not, 7 if the check failed.";
 
@@ -40,7 +41,9 @@ impl CanRestartArgs {
             format!("unknown member {id}\n`kvorum member list` shows the names and IDs")
         })?;
 
-        let blocker = plan.restart_blocker(member, self.allow_downtime);
+        let blocker = plan
+            .restart_blocker(member, self.allow_downtime)
+            .or_else(|| self.service_error());
         let (verdict, exit) = match &blocker {
             None => ("can be restarted now".to_owned(), ProcessExit::Success),
             Some(reason) => (
@@ -55,6 +58,19 @@ impl CanRestartArgs {
         let line = escape_for_terminal(&format!("{} {verdict}", member.name)) + "\n";
         print(&self.json.render(&report, |_| line)?);
         Ok(exit)
+    }
+
+    /// Checks the settings of this host's service. The member knows its environment file only as of its own start.
+    fn service_error(&self) -> Option<String> {
+        let is_service = self.member.is_none()
+            && service::can_manage()
+            && self.cluster.data_dir() == config::service::data_dir();
+        let error = is_service
+            .then(|| service::settings(&Flags::new()))?
+            .err()?;
+        Some(format!(
+            "it would not start until its settings are corrected: {error}"
+        ))
     }
 
     fn find_member(&self) -> Result<(AdminClient, MemberId)> {

@@ -26,7 +26,7 @@ const READ_TIMEOUT: Duration = Duration::from_secs(2);
 const RESTART_DELAY: Duration = Duration::from_millis(100);
 
 /// With this variable, a command line that would start a member only reads its settings, and prints their errors. Other
-/// versions set it, so its name must stay stable.
+/// versions and the systemd unit set it, so its name must stay stable.
 pub const CHECK_SETTINGS_VARIABLE: &str = "_KVORUM_CHECK_SETTINGS";
 /// The running binary, even after its file has been replaced.
 const RUNNING_BINARY: &str = "/proc/self/exe";
@@ -64,6 +64,7 @@ pub(crate) struct UpgradeReport {
     pub(crate) version: String,
     pub(crate) binary: BinaryState,
     pub(crate) is_healthy: bool,
+    pub(crate) settings_error: Option<String>,
 }
 
 /// The file that this process was started from. The default has no file and never restarts.
@@ -105,6 +106,11 @@ impl Executable {
     pub(crate) async fn report(self: &Arc<Self>, handle: &MemberHandle) -> UpgradeReport {
         let read = tokio::time::timeout(READ_TIMEOUT, handle.read_barrier());
         let (binary, read) = tokio::join!(self.state(handle), read);
+        // The state of another binary already covers the settings.
+        let settings_error = match binary {
+            BinaryState::Current if self.path.is_some() => check_own_settings().await.err(),
+            _ => None,
+        };
         let is_restarting = self.is_restarting.load(Ordering::SeqCst);
 
         UpgradeReport {
@@ -115,6 +121,7 @@ impl Executable {
                 binary
             },
             is_healthy: !is_restarting && handle.is_ready() && matches!(read, Ok(Ok(()))),
+            settings_error,
         }
     }
 
@@ -145,9 +152,7 @@ impl Executable {
             }
             BinaryState::Restarting => Ok(()),
             BinaryState::Current => {
-                let checked =
-                    tokio::task::spawn_blocking(|| check_settings(Path::new(RUNNING_BINARY)));
-                checked.await.map_err(|error| error.to_string())??;
+                check_own_settings().await?;
                 self.schedule_restart(env!("CARGO_PKG_VERSION"));
                 Ok(())
             }
@@ -217,6 +222,12 @@ fn check_installed(path: &Path, level: FeatureLevel) -> Result<String, String> {
         Path::new(RUNNING_BINARY)
     })?;
     Ok(build.version)
+}
+
+async fn check_own_settings() -> Result<(), String> {
+    tokio::task::spawn_blocking(|| check_settings(Path::new(RUNNING_BINARY)))
+        .await
+        .map_err(|error| error.to_string())?
 }
 
 /// Lets a binary read the settings from the arguments, the environment and the files of this process.

@@ -52,6 +52,9 @@ pub struct UpgradeMember {
     pub binary: BinaryState,
     /// True if the member responds and has caught up with the leader.
     pub is_healthy: bool,
+    /// Why the running binary would not start again with the present settings of its host.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub settings_error: Option<String>,
 }
 
 impl UpgradeMember {
@@ -71,6 +74,7 @@ impl UpgradeMember {
             version: member.version.clone(),
             binary,
             is_healthy,
+            settings_error: None,
         }
     }
 
@@ -121,6 +125,12 @@ impl UpgradePlan {
     /// Explains why a member must not be restarted now, for whatever purpose; `None` if it can be.
     #[must_use]
     pub fn restart_blocker(&self, member: &UpgradeMember, allow_downtime: bool) -> Option<String> {
+        if let (BinaryState::Unusable { reason }, _) | (_, Some(reason)) =
+            (&member.binary, &member.settings_error)
+        {
+            return Some(reason.clone());
+        }
+
         self.quorum_blocker(
             Some(member),
             self.is_indispensable(member) && !allow_downtime,

@@ -285,6 +285,7 @@ mod tests {
                 version: None,
                 binary,
                 is_healthy: true,
+                settings_error: None,
             }]))
         }
 

@@ -44,6 +44,7 @@ impl Cluster {
                 version: "2".to_owned(),
             },
             is_healthy: true,
+            settings_error: None,
         };
         Self {
             members: RefCell::new((0..voters).map(member).collect()),
