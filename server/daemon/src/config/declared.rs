@@ -1,6 +1,5 @@
 //! The tables `[applications.NAME]` and `[notifications.NAME]` of the configuration file.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use kvorum_admin::{DeclaredApplication, KeyGroup};
@@ -12,12 +11,13 @@ use kvorum_admin_api::notifications::{
 use kvorum_notify::Channels;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde::de::value::MapDeserializer;
+use toml::de::DeTable;
 
 use super::error::{ConfigError, InvalidValue};
 use super::formation::read_secret;
 use super::parser::ConfigParser;
-use super::sources::{APPLICATIONS, NOTIFICATIONS};
+use super::sources::{APPLICATIONS, ConfigSource, NOTIFICATIONS, RawValue, json_of, line_of};
 use crate::host::file_owner::group_id;
 
 #[derive(Deserialize)]
@@ -184,32 +184,107 @@ fn for_each_table<T: DeserializeOwned>(
     key: &str,
     mut add: impl FnMut(String, String, T) -> Result<(), InvalidValue>,
 ) {
-    let Some(given) = parser.merged().get(key).cloned() else {
+    let Some(RawValue {
+        value: text,
+        source: ConfigSource::File(path, line),
+    }) = parser.merged().get(key).cloned()
+    else {
         return;
     };
-    let source = given.source;
-    let Ok(tables) = serde_json::from_str::<BTreeMap<String, Map<String, Value>>>(&given.value)
-    else {
-        let problem = format!("{key} ({source}): expected one table for each, as in [{key}.NAME]");
-        return parser.problems.push(ConfigError::new(problem));
+    let source_at = |offset| ConfigSource::File(path.clone(), line_of(&text, offset));
+    let not_a_table = |source| {
+        ConfigError::new(format!(
+            "{key} ({source}): expected one table for each, as in [{key}.NAME]"
+        ))
     };
 
-    for (name, fields) in tables {
-        // TOML puts all that follows a table into it.
-        let misplaced = fields
-            .keys()
-            .find(|field| kvorum_settings::host_setting(field).is_some());
-        let table = match misplaced {
-            Some(setting) => Err(format!(
-                "{setting} is a setting of the host; move it above the first table"
-            )
-            .into()),
-            None => serde_json::from_value(fields.into()).map_err(InvalidValue::new),
+    let file = DeTable::parse(&text).expect("the file was parsed when it was read");
+    let Some(tables) = file
+        .get_ref()
+        .get(key)
+        .and_then(|value| value.get_ref().as_table())
+    else {
+        return parser
+            .problems
+            .push(not_a_table(ConfigSource::File(path.clone(), line)));
+    };
+
+    for (name, value) in tables {
+        let start = name.span().start;
+        let Some(fields) = value.get_ref().as_table() else {
+            parser.problems.push(not_a_table(source_at(start)));
+            continue;
         };
-        if let Err(reason) = table.and_then(|table| add(name.clone(), source.to_string(), table)) {
+
+        let name = name.get_ref();
+        let added = parse_table(fields).and_then(|table| {
+            add(name.to_string(), source_at(start).to_string(), table)
+                .map_err(|reason| (None, reason))
+        });
+        if let Err((offset, reason)) = added {
+            let source = source_at(offset.unwrap_or(start));
             parser.problems.push(ConfigError::new(format!(
                 "{key}.{name} ({source}): {reason}"
             )));
+        }
+    }
+}
+
+/// Parses the fields of a table. An error about one field has that field's offset in the file.
+fn parse_table<T: DeserializeOwned>(
+    fields: &DeTable<'_>,
+) -> Result<T, (Option<usize>, InvalidValue)> {
+    // TOML puts all that follows a table into it.
+    if let Some(name) = fields
+        .keys()
+        .find(|name| kvorum_settings::host_setting(name.get_ref()).is_some())
+    {
+        let reason = format!(
+            "{} is a setting of the host; move it above the first table",
+            name.get_ref()
+        );
+        return Err((Some(name.span().start), reason.into()));
+    }
+
+    // serde stops at the first invalid field, and reports a missing one after the last.
+    let mut offset = None;
+    let mut remaining = fields.iter();
+    let entries = std::iter::from_fn(|| {
+        let field = remaining.next();
+        offset = field.map(|(name, _)| name.span().start);
+        field.map(|(name, value)| (name.get_ref().to_string(), json_of(value.get_ref())))
+    });
+    T::deserialize(MapDeserializer::new(entries))
+        .map_err(|error: serde_json::Error| (offset, InvalidValue::new(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use kvorum_test_support::TempDir;
+
+    use super::super::sources::merge;
+    use super::*;
+
+    #[test]
+    fn error_names_the_line_of_its_field_or_table() {
+        let valid = "[applications.a]\nprefix = '/a/'\n\n[applications.b]\nprefix = '/b/'\n";
+        for (last, line) in [
+            ("log-levl = 'warn'", 6),
+            ("log-level = 'warn'", 6),
+            ("read-only = 'yes'", 6),
+            ("all-keys = true", 4),
+        ] {
+            let dir = TempDir::new();
+            let flags = vec![(
+                "config",
+                dir.write("kvorum.toml", &format!("{valid}{last}")),
+            )];
+            let mut parser =
+                ConfigParser::new(merge(flags, std::iter::empty()).expect("is TOML"), None);
+            applications(&mut parser, None);
+
+            let error = parser.problems[0].to_string();
+            assert!(error.contains(&format!(" line {line})")), "{error}");
         }
     }
 }

@@ -50,7 +50,7 @@ pub(crate) struct RawValue {
     pub(crate) source: ConfigSource,
 }
 
-/// Tables of the configuration file. Their raw value is JSON.
+/// Tables of the configuration file. Their raw value is the text of the whole file, so that an error can name its line.
 pub(super) const APPLICATIONS: &str = "applications";
 pub(super) const NOTIFICATIONS: &str = "notifications";
 
@@ -196,19 +196,23 @@ impl Collected {
 
         for (name, value) in table {
             let source = ConfigSource::File(path.to_owned(), line_of(&text, name.span().start));
-            self.add_file_key(name.get_ref(), value.get_ref(), source);
+            match [APPLICATIONS, NOTIFICATIONS]
+                .into_iter()
+                .find(|table| table == name.get_ref())
+            {
+                Some(table) => self.add(
+                    table,
+                    RawValue {
+                        value: text.clone(),
+                        source,
+                    },
+                ),
+                None => self.add_file_key(name.get_ref(), value.get_ref(), source),
+            }
         }
     }
 
     fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
-        if let Some(table) = [APPLICATIONS, NOTIFICATIONS]
-            .into_iter()
-            .find(|table| *table == name)
-        {
-            let value = json_of(value).to_string();
-            return self.add(table, RawValue { value, source });
-        }
-
         let Some(key) = catalog::host_setting(name) else {
             let hint = did_you_mean(
                 name,
@@ -265,7 +269,7 @@ fn did_you_mean<'a>(typed: &str, known: impl Iterator<Item = &'a str>) -> String
         .unwrap_or_default()
 }
 
-fn line_of(text: &str, offset: usize) -> usize {
+pub(super) fn line_of(text: &str, offset: usize) -> usize {
     text.bytes()
         .take(offset)
         .filter(|byte| *byte == b'\n')
@@ -293,7 +297,7 @@ fn text_of(value: &DeValue<'_>) -> Option<String> {
 }
 
 /// Converts a value for serde. Types that no table uses become a float, which every field rejects.
-fn json_of(value: &DeValue<'_>) -> serde_json::Value {
+pub(super) fn json_of(value: &DeValue<'_>) -> serde_json::Value {
     match value {
         DeValue::String(text) => text.as_ref().into(),
         DeValue::Boolean(value) => (*value).into(),
