@@ -76,8 +76,10 @@ pub fn serve(read: ReadSettings<'_>, requires_existing: bool) -> ProcessExit {
 /// Prints one line per problem, and returns the exit status.
 #[must_use]
 pub fn report_invalid_settings(problems: &[ConfigError]) -> ProcessExit {
+    // The journal takes this prefix as the priority of an error. See sd-daemon(3).
+    let priority = if logging::is_journal() { "<3>" } else { "" };
     for problem in problems {
-        eprintln!("kvorum: {problem}");
+        eprintln!("{priority}kvorum: {problem}");
     }
     ProcessExit::InvalidConfig
 }

@@ -114,10 +114,11 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
         let console_url =
             console_server::console_url(&settings, &urls, console_certificate.as_ref());
         let has_login = settings.console_login == Login::Required;
+        let health = HealthResults::default();
         let program = ProcessInfo {
             settings: live.reports(),
             applications: live.applications(),
-            health: HealthResults::default(),
+            health: health.clone(),
             login_url: console_url.clone().filter(|_| has_login),
             console_url,
             notifications: Notifications::default(),
@@ -135,7 +136,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
             program,
             &admin_api,
         )?;
-        report_to_systemd(&member)?;
+        report_to_systemd(&member, &health)?;
         start_space_management(&member, &settings)?;
         serve_replacements(&member)?;
 
@@ -282,11 +283,11 @@ fn serve_replacements(member: &Member) -> Result<(), EarlyExit> {
 }
 
 /// Starts the task that reports status to systemd.
-fn report_to_systemd(member: &Member) -> Result<(), EarlyExit> {
+fn report_to_systemd(member: &Member, health: &HealthResults) -> Result<(), EarlyExit> {
     let handle = member
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
-    tokio::spawn(systemd::report(handle));
+    tokio::spawn(systemd::report(handle, health.subscribe()));
     Ok(())
 }
 

@@ -268,8 +268,15 @@ pub(crate) fn ensure_running() -> Result<&'static str> {
 
 /// Describes the failure of the service, or returns `None` if it has not failed.
 pub(crate) fn failure() -> Option<String> {
-    let has_failed = can_manage() && unit_state().is_ok_and(|unit| unit.has_failed());
-    has_failed.then(|| {
+    let unit = can_manage().then(unit_state)?.ok()?;
+    if unit.errno != 0 && (unit.is("active") || unit.is("activating")) {
+        return Some(format!(
+            "the kvorum service has not started: {}",
+            unit.status
+        ));
+    }
+
+    unit.has_failed().then(|| {
         let reason = last_error().unwrap_or_else(|| "see `journalctl -u kvorum`".to_owned());
         format!("the kvorum service has failed: {reason}")
     })
@@ -280,6 +287,8 @@ struct UnitState {
     active: String,
     sub: String,
     status: String,
+    /// Nonzero while the member waits for disk space or the network.
+    errno: u32,
 }
 
 impl UnitState {
@@ -293,13 +302,14 @@ impl UnitState {
 }
 
 fn unit_state() -> Result<UnitState> {
-    let names = "--property=ActiveState,SubState,StatusText";
+    let names = "--property=ActiveState,SubState,StatusErrno,StatusText";
     let text = systemctl(&["show", names, UNIT])?;
     let mut state = UnitState::default();
     for (name, value) in text.lines().filter_map(|line| line.split_once('=')) {
         match name {
             "ActiveState" => value.clone_into(&mut state.active),
             "SubState" => value.clone_into(&mut state.sub),
+            "StatusErrno" => state.errno = value.parse().unwrap_or_default(),
             _ => value.clone_into(&mut state.status),
         }
     }
@@ -329,35 +339,13 @@ fn output(command: &mut Command) -> Result<String> {
 /// Returns the last error that the service has logged.
 fn last_error() -> Option<String> {
     let filter = format!("_SYSTEMD_UNIT={UNIT}");
-    let args = ["--output=cat", "--lines=50", "--no-pager", &filter];
+    let args = [
+        "--output=cat",
+        "--priority=err",
+        "--lines=1",
+        "--no-pager",
+        &filter,
+    ];
     let log = output(Command::new("journalctl").args(args)).ok()?;
-    log.lines().rev().find_map(error_in)
-}
-
-/// Extracts the message of an error-level log line. A line that is not JSON also counts as an error.
-fn error_in(line: &str) -> Option<String> {
-    let Ok(fields) = serde_json::from_str::<serde_json::Value>(line) else {
-        return Some(line.to_owned());
-    };
-    let text = |name: &str| fields.get(name)?.as_str();
-    (text("level") == Some("error")).then(|| {
-        let parts = ["msg", "reason", "error"].into_iter().filter_map(text);
-        parts.collect::<Vec<_>>().join(": ")
-    })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn extracts_errors_from_log() {
-        let line = r#"{"level":"error","ts":"T","caller":"a.rs:1","msg":"cannot start","error":"no space"}"#;
-        assert_eq!(error_in(line).as_deref(), Some("cannot start: no space"));
-        assert_eq!(error_in(r#"{"level":"info","msg":"starting"}"#), None);
-        assert_eq!(
-            error_in("kvorum: bad flag").as_deref(),
-            Some("kvorum: bad flag")
-        );
-    }
+    log.lines().next_back().map(str::to_owned)
 }

@@ -313,7 +313,7 @@ settings! {
             .default("info").common().reload(Reload::Always)
             .scope(Both, "Log level");
         LOG_FORMAT "log-format" choice("FORMAT", &["json", "text"]) "Log format: `json` or `text`"
-            .default("json");
+            .defaults_to("`text` in the journal, otherwise `json`").example("json");
         TRACING_ENDPOINT "tracing-endpoint" text("URL")
             "OpenTelemetry collector to export request traces to (OTLP over gRPC)"
             .example("http://127.0.0.1:4317").see("[Traces](monitoring.md#traces)");

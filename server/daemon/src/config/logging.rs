@@ -6,7 +6,7 @@ use kvorum_settings as catalog;
 use tracing::Level;
 
 use super::parser::ConfigParser;
-use crate::logging::{LogConfig, LogFormat};
+use crate::logging::{LogConfig, LogFormat, is_journal};
 
 pub(crate) fn read(parser: &mut ConfigParser) -> Option<LogConfig> {
     let is_configured = parser.is_set(catalog::LOG_LEVEL) || parser.is_set(catalog::LOG_FORMAT);
@@ -17,8 +17,17 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<LogConfig> {
     };
 
     let level = parser.choice(catalog::LOG_LEVEL);
-    let format = parser.choice(catalog::LOG_FORMAT);
+    // People read the journal, but collectors of etcd's log expect JSON there too.
+    let format = if parser.is_set(catalog::LOG_FORMAT) {
+        parser.choice(catalog::LOG_FORMAT)
+    } else if welcome || (is_journal() && parser.etcd.is_none()) {
+        Some("text")
+    } else {
+        Some("json")
+    };
     let level = match level? {
+        // The welcome message should not be buried in log lines.
+        _ if welcome && !parser.is_set(catalog::LOG_LEVEL) => Level::WARN,
         "debug" => Level::DEBUG,
         "warn" => Level::WARN,
         "error" => Level::ERROR,
@@ -29,20 +38,9 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<LogConfig> {
         _ => LogFormat::Json,
     };
 
-    // The welcome message should not be buried in JSON lines, so it changes the defaults.
-    let use_interactive_default = |is_set: bool| welcome && !is_set;
-
     Some(LogConfig {
-        level: if use_interactive_default(parser.is_set(catalog::LOG_LEVEL)) {
-            Level::WARN
-        } else {
-            level
-        },
-        format: if use_interactive_default(parser.is_set(catalog::LOG_FORMAT)) {
-            LogFormat::Text
-        } else {
-            format
-        },
+        level,
+        format,
         welcome,
     })
 }

@@ -4,6 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use kvorum_admin_api::health::{HealthCheck, alert_severity, needing_attention};
 use kvorum_member::{Liveness, MemberHandle};
 use rustix::time::{ClockId, clock_gettime};
 use sd_notify::NotifyState;
@@ -90,8 +91,8 @@ fn cpu_time() -> Duration {
     Duration::try_from(clock_gettime(ClockId::ProcessCPUTime)).unwrap_or_default()
 }
 
-/// Reports role and quorum, and pings the watchdog, until the member stops.
-pub(crate) async fn report(handle: MemberHandle) {
+/// Reports role, quorum and the worst failing check, and pings the watchdog, until the member stops.
+pub(crate) async fn report(handle: MemberHandle, checks: watch::Receiver<Vec<HealthCheck>>) {
     if !is_listening() {
         return;
     }
@@ -101,7 +102,7 @@ pub(crate) async fn report(handle: MemberHandle) {
     let mut ticks = tokio::time::interval(STATUS_INTERVAL);
     loop {
         ticks.tick().await;
-        let status = describe(&handle);
+        let status = describe(&handle) + &describe_worst(&checks.borrow());
         if status != last_status {
             notify(&[NotifyState::Status(&status)]);
             last_status = status;
@@ -139,6 +140,24 @@ impl Watchdog {
         self.passes = liveness.replica_passes;
         true
     }
+}
+
+/// Returns the text to append for the most urgent alert, as in `; failing check member-down: Member down (b)`.
+fn describe_worst(checks: &[HealthCheck]) -> String {
+    let Some(check) = needing_attention(checks).find(|check| alert_severity(check).is_some())
+    else {
+        return String::new();
+    };
+
+    let text = format!("; failing check {}: {}", check.name.as_str(), check.title);
+    let subject = if check.subject.is_empty() {
+        String::new()
+    } else {
+        format!(" ({})", check.subject)
+    };
+
+    // A line break would start another variable of the notification.
+    (text + &subject).replace(char::is_control, " ")
 }
 
 /// Describes role and quorum, as in `follower of a, 2 of 3 voters online`.

@@ -94,7 +94,7 @@ pub(crate) fn start(logging: LogConfig) {
 }
 
 /// Returns `true` if standard error is connected to the journal. See `JOURNAL_STREAM` in systemd.exec(5).
-fn is_journal() -> bool {
+pub(crate) fn is_journal() -> bool {
     let stream = std::env::var("JOURNAL_STREAM").unwrap_or_default();
     let stderr = rustix::fs::fstat(std::io::stderr());
     stderr.is_ok_and(|stderr| stream == format!("{}:{}", stderr.st_dev, stderr.st_ino))
@@ -144,6 +144,12 @@ where
                 LogLevel::Debug => 7,
             };
             write!(writer, "<{priority}>")?;
+
+            // The journal has the time and the level already.
+            if self.format == LogFormat::Text {
+                record.fields.write_text(&mut writer)?;
+                return writer.write_char('\n');
+            }
         }
 
         record.write(self.format, &mut writer)

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_storage::{RealDisk, StorageError, temp_file};
+use rustix::io::Errno;
 use sd_notify::NotifyState;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{info, warn};
@@ -148,6 +149,10 @@ fn restart_when(reason: &str, should_retry: impl Fn() -> bool) -> ProcessExit {
         // A reload needs no action, but must not end the process.
         let _hangup = signal(SignalKind::hangup())?;
         warn!(reason, "start postponed");
+        // `kvorum status` shows the unit's status while this is set.
+        systemd::notify(&[NotifyState::Errno(
+            Errno::AGAIN.raw_os_error().cast_unsigned(),
+        )]);
 
         loop {
             systemd::notify(&[NotifyState::Status(reason), NotifyState::Watchdog]);
@@ -157,6 +162,7 @@ fn restart_when(reason: &str, should_retry: impl Fn() -> bool) -> ProcessExit {
             }
 
             if should_retry() {
+                systemd::notify(&[NotifyState::Errno(0)]);
                 return Ok(process::repeat_start());
             }
         }
