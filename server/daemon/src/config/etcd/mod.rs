@@ -2,6 +2,7 @@
 //! configure features that etcd lacks, such as the console. Start reading at [`read`].
 
 mod command_line;
+mod default_urls;
 mod file;
 mod flags;
 #[cfg(test)]
@@ -412,24 +413,8 @@ fn add_defaults(collected: &mut Collected) {
     let name = collected.get(catalog::NAME).unwrap_or("default");
     defaults.push((catalog::DATA_DIR, format!("{name}.etcd")));
     if !is_set(collected, catalog::ADVERTISE) {
-        let peers = [
-            catalog::LISTEN_PEER_URLS,
-            catalog::INITIAL_ADVERTISE_PEER_URLS,
-        ];
-        defaults.extend(peers.map(|name| (name, "http://localhost:2380".to_owned())));
-
-        if !is_set(collected, catalog::LISTEN_CLIENT_URLS) {
-            let clients = [catalog::LISTEN_CLIENT_URLS, catalog::ADVERTISE_CLIENT_URLS];
-            defaults.extend(clients.map(|name| (name, "http://localhost:2379".to_owned())));
-        } else if collected
-            .get(catalog::LISTEN_CLIENT_URLS)
-            .is_some_and(|urls| urls.contains("//0.0.0.0:") || urls.contains("//[::]:"))
-        {
-            defaults.push((
-                catalog::ADVERTISE_CLIENT_URLS,
-                "http://localhost:2379".to_owned(),
-            ));
-        }
+        defaults.extend(default_urls::peers(collected, name));
+        defaults.extend(default_urls::clients(collected));
     }
 
     for (name, value) in defaults {

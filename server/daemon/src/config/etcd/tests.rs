@@ -332,3 +332,10 @@ fn manual_lists_all_flags() {
         "the page lacks:\n{expected}"
     );
 }
+
+#[test]
+fn wildcard_peer_listener_advertises_its_entry_in_the_initial_cluster() {
+    let args = "--name s1 --listen-peer-urls http://0.0.0.0:2380 --initial-cluster s1=http://s1:2380,s10=http://s10:2380";
+    let config = read_with(args, &[]).expect("accepted");
+    assert_eq!(config.peers.advertise, ["http://s1:2380"]);
+}

@@ -26,7 +26,11 @@ pub fn other_peer_urls(options: &MemberOptions, stored: Option<&StoredIdentity>)
         members.filter(|member| member.id != identity.member_id)
     });
     let stored_urls = stored_urls.flat_map(|member| &member.peer_urls);
-    let configured_urls = options.initial_cluster.iter().flat_map(|m| &m.peer_urls);
+    let configured_urls = options
+        .initial_cluster
+        .iter()
+        .filter(|member| member.name != options.name)
+        .flat_map(|member| &member.peer_urls);
     let other_peer_urls = stored_urls
         .chain(configured_urls)
         .filter(|url| !own.contains(url))

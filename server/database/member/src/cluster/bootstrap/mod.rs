@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use kvorum_core::etcd_version::CLUSTER_VERSION;
-use kvorum_core::membership::peer_urls;
+use kvorum_core::membership::{PeerUrl, peer_urls};
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_peer::Peers;
 use kvorum_proto::etcdserverpb as pb;
@@ -140,8 +140,46 @@ fn initial_members(
     options.initial_cluster.iter().map(normalize).collect()
 }
 
+/// Returns `true` if one of `urls` leads to the same listener as `url`. As in etcd, a name equals its address. Blocks on
+/// DNS unless one has the same text.
+fn includes(urls: &[String], url: &String) -> bool {
+    let listeners = |url: &String| {
+        let url = PeerUrl::parse(url).ok().filter(|url| !url.is_unix)?;
+        let addresses = kvorum_net::resolve_blocking(&url.host, url.port)
+            .inspect_err(|error| tracing::warn!(%url, %error, "failed to resolve peer URL"))
+            .ok()?;
+        Some(
+            addresses
+                .into_iter()
+                .map(|address| (url.is_https, address))
+                .collect::<BTreeSet<_>>(),
+        )
+    };
+
+    urls.contains(url)
+        || listeners(url).is_some_and(|wanted| {
+            urls.iter()
+                .filter_map(listeners)
+                .any(|found| !found.is_disjoint(&wanted))
+        })
+}
+
+/// Returns the entry of `initial-cluster` that has the peer URLs of a member.
+fn entry_of<'a>(initial: &'a [InitialMember], member: &pb::Member) -> Option<&'a InitialMember> {
+    let urls = peer_urls(&member.peer_urls).ok()?;
+    let is_equivalent = |entry: &&InitialMember| {
+        entry.peer_urls.len() == urls.len()
+            && urls.iter().all(|url| includes(&entry.peer_urls, url))
+    };
+
+    initial
+        .iter()
+        .find(|entry| entry.peer_urls == urls)
+        .or_else(|| initial.iter().find(is_equivalent))
+}
+
 fn check_advertised(own: &InitialMember, advertised: &[String]) -> Result<(), BootstrapError> {
-    let lacks = |urls: &[String], url: &&String| !urls.contains(url);
+    let lacks = |urls: &[String], url: &&String| !includes(urls, url);
     let name = &own.name;
     let row = |url: &String| format!("{name}={url}");
     let not_advertised: Vec<_> = own
@@ -349,8 +387,7 @@ fn join_once(
     }
 
     for member in &response.members {
-        let urls = peer_urls(&member.peer_urls);
-        if !urls.is_ok_and(|urls| initial.iter().any(|m| m.peer_urls == urls)) {
+        if entry_of(initial, member).is_none() {
             return Err(validation_error(format!(
                 "PeerURLs: no match found for existing member ({:x}, {:?})",
                 member.id, member.peer_urls
@@ -358,7 +395,7 @@ fn join_once(
         }
     }
 
-    let is_own = |m: &&pb::Member| peer_urls(&m.peer_urls).as_deref() == Ok(&own.peer_urls[..]);
+    let is_own = |member: &&pb::Member| entry_of(initial, member) == Some(own);
     let Some(known) = response.members.iter().find(is_own) else {
         return Err(validation_error("member count is unequal".into()));
     };

@@ -304,3 +304,21 @@ fn rejects_data_of_another_member() {
     assert!(swapped.contains("holds the files of member"), "{swapped}");
     assert!(swapped.contains(&command), "{swapped}");
 }
+
+#[test]
+fn advertised_address_matches_a_name_that_resolves_to_it() {
+    for (advertised, is_accepted) in [
+        ("http://127.0.0.1:2380", true),
+        ("http://127.0.0.1:2381", false),
+        ("https://127.0.0.1:2380", false),
+    ] {
+        let options = options(
+            "a",
+            advertised,
+            &[("a", "http://localhost:2380")],
+            ClusterState::New,
+        );
+        let identity = bootstrap_new_member(&options, &FakeRemote::default());
+        assert_eq!(identity.is_ok(), is_accepted, "{advertised}");
+    }
+}
