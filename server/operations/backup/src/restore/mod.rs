@@ -10,6 +10,7 @@ mod point_in_time;
 mod site_state;
 mod snapshot;
 mod snapshot_copy;
+mod squashed_root;
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};

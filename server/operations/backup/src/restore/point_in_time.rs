@@ -8,13 +8,14 @@ use kvorum_core::ca::{default_cluster_name, merge_timelines};
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
-use tokio::runtime::{Builder, Runtime};
+use tokio::runtime::Runtime;
 
 use super::access_control::LaterAccess;
 use super::live_leases::{LiveLeases, state_after};
 use super::options::RestoreOptions;
 use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
+use super::squashed_root;
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
     DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decode_snapshot,
@@ -109,8 +110,11 @@ impl PreparedRestore {
         timeline: Option<TimelineId>,
         point: RestorePoint,
     ) -> Result<Self, RestoreError> {
-        let runtime = Builder::new_current_thread().enable_all().build()?;
-        let site = runtime.block_on(find_site(&BackupTarget::open(location)?, key))?;
+        let runtime = squashed_root::runtime_for(location)?;
+        let location = location.to_owned();
+        let opening = runtime.spawn_blocking(move || BackupTarget::open(&location));
+        let target = runtime.block_on(opening).map_err(io::Error::from)??;
+        let site = runtime.block_on(find_site(&target, key))?;
 
         let no_plan = |cause| RestoreError::Plan {
             location: site.folder.to_string(),
