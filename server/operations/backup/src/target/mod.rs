@@ -75,6 +75,14 @@ pub enum TargetError {
     NotAllowed { dir: PathBuf, roots: Vec<PathBuf> },
     #[error("{}: inside the data directory, and would be lost with it: use another disk or host", .0.display())]
     InDataDir(PathBuf),
+    #[error(
+        "{0}: FAT holds only about 4,000 backup files in a folder: use another file system, such as ext4"
+    )]
+    Fat(String),
+    #[error(
+        "{0}: the file system rejects the long names of backup files, as eCryptfs does: use another one ({1})"
+    )]
+    LongName(String, io::Error),
     #[error("{0}: the content read back differs from what was written")]
     ProbeMismatch(String),
     #[error("{0:?} has no bucket: use s3://BUCKET/PREFIX")]
@@ -129,7 +137,9 @@ fn list(paths: &[PathBuf]) -> String {
 /// Returns the remedy for an unusable directory.
 fn advice(error: &io::Error) -> &'static str {
     match error.kind() {
-        ErrorKind::PermissionDenied => "make the member's user the owner of the directory",
+        ErrorKind::PermissionDenied => {
+            "make the member's user the owner of the directory: with chown, or on SMB and exFAT with the mount option uid="
+        }
         ErrorKind::ReadOnlyFilesystem => "add the directory to the service's ReadWritePaths",
         _ => "create or mount it, writable by the member's user",
     }

@@ -1,17 +1,24 @@
 //! Connection test: small files that members write to the root of a target, read back, list and delete.
 
-use std::fs::DirBuilder;
+use std::fs::{self, DirBuilder};
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path as FilePath;
 
 use bytes::Bytes;
 use object_store::ObjectStoreExt as _;
 use object_store::path::Path;
-use rustix::fs::Access;
+use rustix::fs::{Access, FsWord};
 
 use super::{BackupTarget, S3, TargetConfig, TargetError};
 
 const CONTENT: &[u8] = b"kvorum connection test; this file can be deleted\n";
+
+/// Length that the name of a backup file can reach during its upload, with revisions of 13 digits.
+const NAME_BYTES: usize = 190;
+
+/// `f_type` of FAT in statfs(2).
+const MSDOS_SUPER_MAGIC: FsWord = 0x4d44;
 
 impl TargetConfig {
     /// Checks that a directory from the cluster settings is allowed and writable, and creates it if it is missing. Call
@@ -44,7 +51,38 @@ impl BackupTarget {
         if content != CONTENT {
             return Err(TargetError::ProbeMismatch(self.display_name.clone()));
         }
+
+        let target = self.clone();
+        let name = path.filename().unwrap_or_default().to_owned();
+        tokio::task::spawn_blocking(move || target.check_file_system(&name))
+            .await
+            .map_err(|error| self.store_error(error.into()))??;
+
         self.folders().await.map(drop)
+    }
+
+    /// Rejects a file system that holds the probe `name`, but not the files of a site. Blocks.
+    fn check_file_system(&self, name: &str) -> Result<(), TargetError> {
+        let Some(dir) = &self.directory else {
+            return Ok(());
+        };
+
+        // A folder has 65,536 slots, and each of our names takes 14.
+        if rustix::fs::statfs(dir).is_ok_and(|found| found.f_type == MSDOS_SUPER_MAGIC) {
+            return Err(TargetError::Fat(self.to_string()));
+        }
+
+        let path = dir.join(format!("{name:_<NAME_BYTES$}"));
+        fs::File::create_new(&path)
+            .map(drop)
+            .and_then(|()| fs::remove_file(&path))
+            .map_err(|cause| match cause.kind() {
+                ErrorKind::InvalidFilename => TargetError::LongName(self.to_string(), cause),
+                _ => TargetError::Directory {
+                    dir: dir.clone(),
+                    cause,
+                },
+            })
     }
 
     /// Returns `true` if the probe of a member exists.
