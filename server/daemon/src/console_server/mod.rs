@@ -86,7 +86,7 @@ impl ConsoleServer {
         match socket::serve(&settings.data_dir, console.administrator_router()) {
             Ok(serving) => drop(tokio::spawn(serving)),
             Err(error) => {
-                warn!(%error, "failed to open the admin socket; commands need --endpoints")
+                warn!(%error, "failed to open the admin socket; local commands need TLS")
             }
         }
 

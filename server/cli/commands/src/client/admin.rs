@@ -22,6 +22,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::local_member;
 use crate::output::escape::escape_for_terminal;
 
 /// Failed request. The message includes the recommended action.
@@ -42,6 +43,12 @@ pub(crate) enum ClientError {
         data_dir.display()
     )]
     PermissionDenied { data_dir: PathBuf },
+    #[error(
+        "a process is using {}, but has no admin socket there. If it is a member that has finished starting, the file \
+         system may not support sockets: see its log, or specify --endpoints",
+        data_dir.display()
+    )]
+    NoSocket { data_dir: PathBuf },
     #[error("the member on this host has stopped: {0}")]
     Fenced(String),
     #[error(
@@ -307,6 +314,14 @@ impl AdminClient {
                     local_error = Some(match (Marker::Fenced.describe(&data_dir), rebuild) {
                         (Some(reason), _) => ClientError::Fenced(reason),
                         (_, Some(reason)) => ClientError::AwaitingReplacement(reason),
+                        _ if source.kind() == io::ErrorKind::NotFound
+                            && local_member::is_running(&data_dir) =>
+                        {
+                            match local_member::connect_with_tls(&data_dir).await {
+                                Some(connection) => return Ok(connection),
+                                None => ClientError::NoSocket { data_dir },
+                            }
+                        }
                         _ => ClientError::NotRunning { data_dir, source },
                     });
                 }

@@ -2,7 +2,6 @@
 //! the local member's files.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Arg, Args};
@@ -10,18 +9,14 @@ use kvorum_ctl::extension::{Credentials, credentials};
 use kvorum_ctl::{Endpoint, EndpointOptions};
 use kvorum_daemon::config::default_data_dir;
 use kvorum_daemon::data_dir::etcd::member_data_dir;
-use kvorum_daemon::endpoints_file::ENDPOINTS;
-use kvorum_pki::safe_path;
-use kvorum_pki::secret_files::{ADMIN_CRT, ADMIN_KEY, CA_PEM};
 use kvorum_storage::data_dir::PKI;
 
 use super::admin::AdminClient;
+use super::local_member::{DEFAULT_ENDPOINT, DIAL_TIMEOUT, LocalMemberFiles, saved_addresses};
 use super::profile::Profile;
 use crate::member_dir_parser;
 
-const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const DATA_DIR_VARIABLE: &str = "KVORUM_DATA_DIR";
-const DEFAULT_ENDPOINT: &str = "127.0.0.1:2379";
 
 /// Connection flags of the commands that send requests to a cluster.
 #[derive(Debug, Args)]
@@ -243,54 +238,12 @@ pub(crate) fn split_list(text: &str, separator: char) -> Vec<String> {
         .collect()
 }
 
-/// Returns the client URLs that a member has saved in its PKI directory. There are none until its first start completes.
-fn saved_addresses(dir: &Path) -> Vec<String> {
-    let saved = safe_path::read_to_string(&dir.join(ENDPOINTS)).unwrap_or_default();
-    split_list(&saved, '\n')
-}
-
-/// Admin credentials and client URLs of the local member.
-struct LocalMemberFiles {
-    addresses: Vec<String>,
-    trusted_ca: PathBuf,
-    cert: PathBuf,
-    key: PathBuf,
-}
-
-impl LocalMemberFiles {
-    /// Returns `None` if `dir` has no admin key.
-    fn read(dir: &Path) -> Result<Option<Self>> {
-        let key = dir.join(ADMIN_KEY);
-        match safe_path::read(&key) {
-            Ok(_) => {}
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => {
-                bail!(
-                    "failed to read {}: {error}; run this command as root or as the member's user, or specify \
-                     --endpoints, --cacert, --cert and --key",
-                    key.display()
-                );
-            }
-        }
-
-        let mut addresses = saved_addresses(dir);
-        if addresses.is_empty() {
-            addresses.push(format!("https://{DEFAULT_ENDPOINT}"));
-        }
-
-        Ok(Some(Self {
-            addresses,
-            trusted_ca: dir.join(CA_PEM),
-            cert: dir.join(ADMIN_CRT),
-            key,
-        }))
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::fs;
 
+    use kvorum_daemon::endpoints_file::ENDPOINTS;
+    use kvorum_pki::secret_files::ADMIN_KEY;
     use kvorum_test_support::TempDir;
 
     use super::*;

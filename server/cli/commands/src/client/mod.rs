@@ -5,6 +5,7 @@
 mod admin;
 mod ca_status;
 mod endpoint;
+mod local_member;
 mod profile;
 
 pub(crate) use admin::{AdminClient, ClientError};

@@ -97,10 +97,17 @@ async fn form(
 
     let (status, shown) = watch::channel(describe("is contacting the other hosts"));
     let (request, mut start_empty) = watch::channel(false);
-    let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
-    let serving =
-        created.and_then(|()| socket::serve(dir, socket::waiting_router(shown.clone(), request)));
-    tokio::spawn(serving.map_err(|error| failure::inaccessible(settings, &error, false))?);
+    DirBuilder::new()
+        .recursive(true)
+        .mode(0o700)
+        .create(dir)
+        .map_err(|error| failure::inaccessible(settings, &error, false))?;
+    match socket::serve(dir, socket::waiting_router(shown.clone(), request)) {
+        Ok(serving) => drop(tokio::spawn(serving)),
+        Err(error) => {
+            warn!(%error, "failed to open the admin socket; only this log shows the progress")
+        }
+    }
     tokio::spawn(report_to_systemd(shown));
 
     let started = Instant::now();
