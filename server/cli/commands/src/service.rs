@@ -214,6 +214,8 @@ fn chown_recursive(dir: &Path, (uid, gid): (u32, u32)) -> std::io::Result<()> {
         let entry = entry?;
         if entry.file_type()?.is_dir() {
             chown_recursive(&entry.path(), (uid, gid))?;
+        } else if entry.file_type()?.is_file() {
+            safe_path::chown(&entry.path(), uid, Some(gid))?;
         } else {
             lchown(entry.path(), Some(uid), Some(gid))?;
         }

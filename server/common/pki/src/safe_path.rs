@@ -102,10 +102,23 @@ pub fn remove_file(path: &Path) -> io::Result<()> {
     Ok(rustix::fs::unlinkat(parent, name, AtFlags::empty())?)
 }
 
-/// Changes the owner of a file or directory. Without `gid`, the group is left unchanged.
+/// Changes the owner of a file or directory durably. Without `gid`, the group is left unchanged.
 pub fn chown(path: &Path, uid: u32, gid: Option<u32>) -> io::Result<()> {
     let file = open(path, OFlags::RDONLY | OFlags::NONBLOCK)?;
-    std::os::unix::fs::fchown(file, Some(uid), gid)
+    std::os::unix::fs::fchown(&file, Some(uid), gid)?;
+
+    match file.sync_all() {
+        // Some shared folders cannot sync a directory.
+        Err(error)
+            if matches!(
+                error.kind(),
+                io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported
+            ) =>
+        {
+            Ok(())
+        }
+        synced => synced,
+    }
 }
 
 /// Returns the directory of a file, and its name there.
