@@ -36,7 +36,8 @@ impl Collector for ProcessCollector {
 
     fn collect(&self) -> Vec<MetricFamily> {
         collect().unwrap_or_else(|error| {
-            tracing::warn!(%error, "failed to read process metrics from /proc");
+            // Not a warning, because a sandbox without these files would cause one at every scrape.
+            tracing::debug!(%error, "failed to read process metrics from /proc");
             Vec::new()
         })
     }
