@@ -17,6 +17,7 @@ mod etcdctl;
 mod frozen;
 mod gateway;
 mod hash;
+mod hosts;
 mod keys;
 mod limits;
 mod log;

@@ -12,8 +12,10 @@ use std::{
 };
 
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_tests::cli::text;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
+use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::is_root_or_skip;
@@ -276,6 +278,50 @@ fn notifies_systemd() {
         log.contains("starting") && !log.contains("stopping"),
         "{log}"
     );
+}
+
+#[test]
+fn service_waits_for_its_address() {
+    let Some(network) = Network::with_hosts(1) else {
+        return;
+    };
+    let dir = TestDir::new("no-address");
+
+    for advertise in [address(1), "auto".to_owned()] {
+        network.configure(1, "addr flush dev eth0");
+        let mut member = Member::on_host(&dir, &advertise, network.host(1))
+            .flags(["--advertise", &advertise])
+            .under(["env", "NOTIFY_SOCKET=/dev/null"]);
+        member.spawn();
+        member.wait_log(|line| {
+            line.contains("waiting for the network") || line.contains("failed to select an address")
+        });
+
+        network.set_address(1, &address(1));
+        member.wait_ready();
+    }
+}
+
+#[test]
+fn invalid_settings_are_reported_and_forbid_a_restart() {
+    let dir = TestDir::new("misspelled");
+    let config = dir.path().join("kvorum.toml");
+    let (path, wait_for) = listen_as_systemd(&dir);
+    fs::write(&config, "").expect("writable");
+    let member = Member::plain(&dir)
+        .flag(format!("--config={}", config.display()))
+        .under(["env", &format!("NOTIFY_SOCKET={}", path.display())])
+        .started();
+    let can_restart = ["member", "can-restart", "--allow-downtime"];
+    member.run_ok(&can_restart);
+
+    fs::write(&config, "\nlog-levl = 'warn'").expect("writable");
+    let verdict = member.run_cli(&can_restart);
+    assert_eq!(verdict.status.code(), Some(1));
+    assert!(text(&verdict).contains("line 2"), "{verdict:?}");
+
+    member.process().signal(Signal::HUP);
+    wait_for(&["voters online; failing check "]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use rustix::process::Signal;
 
-use super::formation::{as_shop, configure, new_host, path, set_secret, wait_status};
+use super::formation::{as_shop, configure, new_host, path, set_secret, wait_status, wipe};
 use crate::support::files::tree;
 
 type Damage = fn(&Path);
@@ -296,4 +296,28 @@ fn flip_bits(file: &Path) {
         bytes[*at] ^= 1;
     }
     fs::write(file, bytes).expect("writes");
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn members_with_an_empty_secret_serve_but_admit_no_host() {
+    let [mut a, mut b, mut c] = fleet("empty-secret");
+    for host in [&mut a, &mut b] {
+        host.kill();
+        fs::write(path(host, "secret"), "").expect("writes");
+        host.spawn();
+    }
+    wait_voter(&a);
+    wait_status(&a, &["admits no host"]);
+
+    wipe(&mut c);
+    c.spawn();
+    for host in [&a, &b] {
+        host.wait_log(|line| line.contains("no usable bootstrap secret"));
+    }
+    assert!(!c.data_dir.join("member.json").exists());
+
+    set_secret(&a, 1);
+    set_secret(&b, 1);
+    wait_voter(&c);
 }

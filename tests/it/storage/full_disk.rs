@@ -382,6 +382,55 @@ async fn delayed_compaction_survives_crash() {
     assert_eq!(found.header.expect("header").revision, 5);
 }
 
+#[tokio::test]
+async fn start_on_a_full_disk_succeeds_once_there_is_space() {
+    // This member only keeps the mount alive.
+    let dir = TestDir::new("full-at-start");
+    let Some((holder, disk)) = start_on_small_disk(Member::plain(&dir), "400m") else {
+        return;
+    };
+    let target = format!("--target={}", holder.process().pid());
+    let mut member = Member::plain(&dir)
+        .in_dir(dir.path().join("disk/second"))
+        .under([
+            "nsenter",
+            "--user",
+            "--mount",
+            "--preserve-credentials",
+            &target,
+        ]);
+
+    let filler = fill(&disk);
+    member.spawn();
+    member.wait_log(|line| line.contains("waiting for free space"));
+    fs::remove_file(filler).expect("exists");
+    member.wait_ready();
+    member
+        .rpc()
+        .await
+        .call(put("key", "kept"))
+        .await
+        .expect("put");
+
+    // On ext4, a block that the member frees in its lock file can be reserved for root.
+    member.kill();
+    File::create(disk.join("second/lock")).expect("truncates");
+    let filler = fill(&disk);
+    member.spawn();
+    member.wait_log(|line| {
+        line.contains("waiting for free space") || line.contains("ready to serve")
+    });
+    fs::remove_file(filler).expect("exists");
+
+    member.wait_ready();
+    let rpc = member.rpc().await;
+    until_async(async || rpc.call(put("later", "value")).await).await;
+    assert_eq!(
+        rpc.call(get("key")).await.expect("range").kvs[0].value,
+        "kept"
+    );
+}
+
 /// Starts three members on disks of their own, and returns the paths of those.
 fn start_cluster(name: &str) -> Option<(Cluster, Vec<PathBuf>)> {
     if !can_unshare_or_skip("mount namespaces", "-rm") {

@@ -223,3 +223,58 @@ fn members_serve_ipv4_and_ipv6() {
         .expect("starts");
     assert!(put.status.success(), "{}", text(&put));
 }
+
+#[test]
+#[ignore = "slow tier: long"]
+fn members_restart_while_their_names_do_not_resolve() {
+    let Some(mut site) = Site::new("no-names") else {
+        return;
+    };
+    site.set_names(&MEMBERS.map(address));
+    site.create_cluster(2, |host| Some(format!("m{host}")));
+    for host in [1, 2] {
+        until(|| fs::metadata(site.member(host).data_dir.join("peer-addresses")));
+    }
+
+    site.power_off(&[1, 2]);
+    site.set_names(&[]);
+    site.start(&[1]);
+    let wait_status = |site: &Site, is_reported| {
+        until(|| {
+            let status = text(&site.member(1).run_cli(&["status"]));
+            (status.contains("failed to resolve m2") == is_reported)
+                .then_some(())
+                .ok_or(status)
+        });
+    };
+    wait_status(&site, true);
+
+    site.start(&[2]);
+    site.wait_serving(&[1, 2]);
+
+    site.set_names(&MEMBERS.map(address));
+    wait_status(&site, false);
+}
+
+#[test]
+fn member_keeps_its_address_while_only_another_interface_has_one() {
+    let Some(mut site) = Site::with_members("late-address", 1) else {
+        return;
+    };
+
+    site.power_off(&[1]);
+    for command in [
+        "addr flush dev eth0",
+        "link add other type veth peer name end",
+        "addr add 172.17.0.1/16 dev other",
+        "link set other up",
+        "link set end up",
+    ] {
+        site.network.configure(1, command);
+    }
+    site.start(&[1]);
+    site.member(1).wait_ready();
+
+    let saved = fs::read_to_string(site.member(1).pki("advertise")).expect("exists");
+    assert_eq!(saved, format!("auto,{}", address(1)));
+}
