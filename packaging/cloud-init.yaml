@@ -22,8 +22,8 @@ runcmd:
     set -e
     curl --fail --location --retry 30 --retry-all-errors --output /root/kvorum.deb 'PACKAGE_URL'
     echo 'PACKAGE_SHA256  /root/kvorum.deb' | sha256sum --check
-    dpkg --force-confold --install /root/kvorum.deb
-    chgrp kvorum /etc/kvorum/kvorum.toml /etc/kvorum/bootstrap-secret
+    dpkg --install /root/kvorum.deb
+    chgrp kvorum /etc/kvorum/bootstrap-secret
 
     # The application's user.
     useradd --system --user-group shop

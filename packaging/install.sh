@@ -31,10 +31,10 @@ case "${1:-}" in
     install -D -m 644 -t "$doc" alerts.yaml grafana.json kvorum.toml
     install -D -m 644 -t "$licenses" licenses/*
     install -D -m 644 completions/kvorum "$completion"
-    [ -e "$config" ] || install -D -m 640 conffile.toml "$config"
+    [ -e "$config" ] || install -D -m 640 kvorum.toml "$config"
     [ -z "$root" ] || exit 0
     systemd-sysusers kvorum.conf
-    chgrp kvorum "$config"
+    find -H "$config" -group root -exec chgrp kvorum {} +
     reload
     if systemctl --quiet is-active kvorum 2>/dev/null; then
         echo 'The previous kvorum version is still running. Install this version on every member, then run on one of them: kvorum upgrade'

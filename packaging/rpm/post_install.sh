@@ -1,3 +1,7 @@
+# 1 means a first installation. The site's file may be older than the group.
+if [ "$1" = 1 ] && [ "$(stat -L -c %g /etc/kvorum/kvorum.toml)" = 0 ]; then
+    chgrp kvorum /etc/kvorum/kvorum.toml
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
 fi

@@ -34,8 +34,8 @@ pub(crate) struct Options {
     /// Run only this scenario
     #[arg(long, value_name = "SCENARIO")]
     only: Option<Scenario>,
-    /// Debian package of the previous release, for the scenario `upgrade`
-    #[arg(long, value_name = "FILE", required_if_eq("only", "upgrade"))]
+    /// Debian package of the previous release, for the scenarios `upgrade` and `config-file`, with its RPM package beside it
+    #[arg(long, value_name = "FILE", required_if_eq_any([("only", "upgrade"), ("only", "config-file")]))]
     previous: Option<PathBuf>,
 }
 
@@ -45,6 +45,8 @@ enum Scenario {
     Site,
     /// A site's upgrade from the previous release and its rollback, under load
     Upgrade,
+    /// The site's configuration file during an installation, an upgrade and a rollback
+    ConfigFile,
     /// `init` and `join`, power loss, upgrade, purge, restore and recovery
     Interactive,
     /// Formation from identical user data, and the replacement of each host
@@ -64,15 +66,16 @@ impl Scenario {
         let steps: &[&str] = match self {
             Self::Site => &[HOSTS, FLEET, include_str!("machines/site.sh")],
             Self::Upgrade => &[HOSTS, FLEET, include_str!("machines/upgrade.sh")],
+            Self::ConfigFile => &[HOSTS, include_str!("machines/config_file.sh")],
             Self::Interactive => &[HOSTS, include_str!("machines/interactive.sh")],
             Self::CloudInit => &[HOSTS, include_str!("machines/cloud_init.sh")],
             Self::OtherPackages => &[HOSTS, include_str!("machines/other_packages.sh")],
         };
 
         let mut script = repo.command("unshare");
-        if matches!(self, Self::Upgrade) {
+        if matches!(self, Self::Upgrade | Self::ConfigFile) {
             let Some(previous) = &options.previous else {
-                eprintln!("machines: skipped the scenario upgrade, which requires --previous");
+                eprintln!("machines: skipped the scenario {self:?}, which requires --previous");
                 return Ok(());
             };
 

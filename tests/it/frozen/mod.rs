@@ -128,22 +128,3 @@ fn file_names() {
     let names = paths.map(|path| pattern(path.strip_prefix(dir.path()).expect("is below")));
     assert_frozen("files", names);
 }
-
-/// If the packaged file differed from that of an installed version, dpkg would ask whether to replace the site's file.
-#[test]
-fn conffile_has_the_bytes_of_the_first_release() {
-    let bytes = std::fs::read(repo_path("packaging/conffile.toml")).expect("is in the repository");
-    let digest = aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, &bytes);
-    assert_eq!(
-        data_encoding::HEXLOWER.encode(digest.as_ref()),
-        "52540e5c0fa1b5b2c5f68cc81ecd95281115f3510a5162c7d97181aa21f546d3"
-    );
-
-    let manifest = include_str!("../../../server/kvorum/Cargo.toml");
-    let installs_it = |line: &&str| line.contains("etc/kvorum/kvorum.toml");
-    let assets: Vec<_> = manifest.lines().filter(installs_it).collect();
-    assert!(
-        assets.len() == 2 && assets.iter().all(|line| line.contains("/conffile.toml")),
-        "{assets:?}"
-    );
-}

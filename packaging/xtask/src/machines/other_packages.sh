@@ -8,7 +8,7 @@ check() {
 
     on d "cd /root; $1"
     on d 'cd /usr/share/licenses/kvorum; test -s LICENSE; grep "^redb " THIRD-PARTY-NOTICES; grep "^leptos " THIRD-PARTY-NOTICES'
-    cmp packaging/conffile.toml "$dir/d/etc/kvorum/kvorum.toml"
+    cmp packaging/kvorum.toml "$dir/d/etc/kvorum/kvorum.toml"
     on d 'kvorum init; kvorum put greeting hello; systemctl enable --now kvorum-cert-renew@etc-app.timer'
 
     on d "cd /root; $2" >"$dir/uninstall.log"

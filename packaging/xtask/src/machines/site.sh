@@ -49,11 +49,10 @@ rm -rf "$dir/earlier"
 serve_names
 serve_s3
 
-# An earlier release, with another sample, and with the configuration file of 0.1.0.
+# An earlier release, with another sample.
 dpkg-deb --raw-extract "$package" "$dir/earlier"
 sed -i 's/^Version: .*/&~earlier/' "$dir/earlier/DEBIAN/control"
-sed -i '$d' "$dir/earlier/usr/share/doc/kvorum/kvorum.toml"
-cat packaging/conffile.toml >"$dir/earlier$config"
+sed -i '$d' "$dir/earlier/usr/share/kvorum/kvorum.toml"
 dpkg-deb -Znone --build "$dir/earlier" "$files/$package_name"
 
 block README.md 'A site from one file' toml >"$files/kvorum.toml"
