@@ -2,6 +2,7 @@
 # loss of all hosts, a restore, and the purge. The files and the commands come from the documentation, and none is
 # repeated. `retry_on` only waits for a result that the manual tells its reader to wait for.
 
+start_from_readme=$(block README.md 'A site from one file' console)
 start_shop=$(block $manual/fleets.md 'Start an application' console)
 reload=$(block $manual/fleets.md 'Start an application' console 2)
 open_console=$(block $manual/security/console.md 'Open the console from the LAN' console)
@@ -73,7 +74,7 @@ END
 
 # Once the service is active, the files must exist.
 start_site() {
-    admin "$1" "$start_member
+    admin "$1" "$start_from_readme
         runuser -u shop -- test -r $clients/shop/shop.key -a -r $clients/shop/shop.crt
         $start_shop"
     check_started "$1" shop
