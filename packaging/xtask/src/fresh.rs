@@ -26,7 +26,7 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
 
     let root = repo.target("fresh");
     remove_dir(&root)?;
-    install::debian_root(repo, &root, PACKAGES)?;
+    install::debian_root(repo, &root, "bookworm", PACKAGES)?;
 
     // When the script ends, its namespaces end all of its processes and mounts.
     let mut script = repo.command("unshare");

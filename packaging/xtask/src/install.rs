@@ -190,8 +190,13 @@ pub(crate) fn etcd(repo: &Workspace) -> Result<PathBuf> {
     Ok(dir.join("etcd"))
 }
 
-/// Creates the root file system of a minimal Debian 12 with these comma-separated packages, unless it exists.
-pub(crate) fn debian_root(repo: &Workspace, root: &Path, packages: &str) -> Result<()> {
+/// Creates the root file system of a minimal Debian release with these comma-separated packages, unless it exists.
+pub(crate) fn debian_root(
+    repo: &Workspace,
+    root: &Path,
+    release: &str,
+    packages: &str,
+) -> Result<()> {
     if root.exists() {
         return Ok(());
     }
@@ -199,7 +204,9 @@ pub(crate) fn debian_root(repo: &Workspace, root: &Path, packages: &str) -> Resu
     let partial = root.with_extension("partial");
     create_empty_dir(&partial)?;
     let mut mmdebstrap = repo.command(MMDEBSTRAP.program);
-    mmdebstrap.args(["--variant=minbase", "--include", packages, "bookworm"]);
+    mmdebstrap.args(["--variant=minbase", "--include", packages, release]);
+    // The security archive drops the packages of a release when its support ends.
+    mmdebstrap.arg(format!("--aptopt=APT::Default-Release {release}"));
     execute(mmdebstrap.arg(&partial))?;
     fs::rename(&partial, root).with_context(|| format!("failed to create {}", root.display()))
 }

@@ -8,9 +8,9 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 
 use crate::install::{self, Tool};
-use crate::test;
 use crate::tools::{PACKAGE_TOOLS, SLOW_TEST_TOOLS, TEST_TOOLS};
 use crate::workspace::Workspace;
+use crate::{dist, test};
 
 /// Functions that all scenarios use.
 const HOSTS: &str = include_str!("machines/hosts.sh");
@@ -97,15 +97,12 @@ impl Scenario {
 /// Runs the scenarios with the packages that `cargo xtask dist` built.
 pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     let dir = repo.target("packages").join(std::env::consts::ARCH);
-    let files = fs::read_dir(&dir).into_iter().flatten().flatten();
-    let mut files = files.map(|file| file.path());
-    let package = files.find(|path| path.extension().is_some_and(|extension| extension == "deb"));
-    let package = package
-        .with_context(|| format!("no package in {}: run `cargo xtask dist`", dir.display()))?;
+    let package = dist::debian_package_in(&dir)?;
+
     install::required(repo, TOOLS)?;
 
     let machines = repo.target("machines");
-    install::debian_root(repo, &machines.join("debian"), PACKAGES)?;
+    install::debian_root(repo, &machines.join("debian"), "bookworm", PACKAGES)?;
     if let Some(scenario) = options.only {
         return scenario.run(repo, options, &package, &machines);
     }

@@ -10,6 +10,7 @@ mod dist;
 mod fresh;
 mod fuzz;
 mod install;
+mod kernel;
 mod kubernetes_schema;
 mod lint;
 mod machines;

@@ -85,8 +85,18 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 
 /// Packages a static binary, and returns the directory with the packages.
 pub(crate) fn package(repo: &Workspace, binary: &Path, formats: &[Format]) -> Result<PathBuf> {
+    package_below(repo, binary, formats, &repo.target("packages"))
+}
+
+/// Like [`package`], for packages that must not be mistaken for those of a release.
+pub(crate) fn package_below(
+    repo: &Workspace,
+    binary: &Path,
+    formats: &[Format],
+    parent: &Path,
+) -> Result<PathBuf> {
     let architecture = Architecture::of(binary)?;
-    let out = repo.target("packages").join(architecture.name);
+    let out = parent.join(architecture.name);
     create_empty_dir(&out)?;
 
     // The packaging tools expect the binary in this directory.
@@ -147,6 +157,17 @@ pub(crate) fn package(repo: &Workspace, binary: &Path, formats: &[Format]) -> Re
     write_checksums(&out)?;
     eprintln!("packages: {}", out.display());
     Ok(out)
+}
+
+/// Returns the Debian package in a directory that [`package`] has filled.
+pub(crate) fn debian_package_in(dir: &Path) -> Result<PathBuf> {
+    fs::read_dir(dir)
+        .into_iter()
+        .flatten()
+        .flatten()
+        .map(|file| file.path())
+        .find(|path| path.extension().is_some_and(|extension| extension == "deb"))
+        .with_context(|| format!("no package in {}: run `cargo xtask dist`", dir.display()))
 }
 
 /// Returns the name of the tarball without its extension, which is also the name of the directory in it.

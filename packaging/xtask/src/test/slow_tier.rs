@@ -7,11 +7,11 @@ use anyhow::{Context, Result, bail};
 
 use super::selection::{Scope, Selection};
 use super::{SCALE, SEED, Session};
-use crate::chaos;
-use crate::dist::{self, Architecture};
+use crate::dist::{self, Architecture, Format};
 use crate::install::{self, Tool};
 use crate::tools::{CARGO_DENY, PACKAGE_TOOLS, SLOW_TEST_TOOLS, SYSTEMD_ANALYZE, TEST_TOOLS};
 use crate::workspace::{Workspace, both, execute, stdout};
+use crate::{chaos, kernel};
 
 /// Name filter for the tests of the packaged binary.
 const PACKAGED_TESTS: &[&str] = &["packaged::"];
@@ -63,6 +63,7 @@ const STEPS: &[Step] = &[
     ("chaos", chaos_run),
     ("package", package),
     ("dependencies", cargo_deny),
+    ("kernel", old_kernel),
 ];
 
 pub(super) const fn all() -> &'static [Step] {
@@ -79,7 +80,8 @@ pub(super) fn named(name: &str) -> Result<Step> {
 
 /// Returns `long`, `seeds`, and one other step that depends only on the content of the checked-out commit.
 pub(super) fn sample(repo: &Workspace) -> Result<[Step; 3]> {
-    let others = &STEPS[2..];
+    // Not `kernel`: with its builds, it takes too long for every change.
+    let others = &STEPS[2..STEPS.len() - 1];
     let other = others[number_of_commit(repo)? % others.len()];
     Ok([STEPS[0], STEPS[1], other])
 }
@@ -215,6 +217,23 @@ fn package(session: &mut Session) -> Result<()> {
 
     let variables = [("KVORUM_TEST_BIN", binary.as_os_str())];
     session.run_tests(Selection::new(Scope::Slow, PACKAGED_TESTS), &variables)
+}
+
+/// Builds the Debian package, and boots it under an old kernel.
+fn old_kernel(session: &mut Session) -> Result<()> {
+    let repo = session.repo;
+    if !rustix::process::geteuid().is_root() || env::consts::ARCH != "x86_64" {
+        session.report.skip("kernel", "requires root on x86-64");
+        return Ok(());
+    }
+    if let Err(error) = install::required(repo, &[kernel::TOOLS, &[dist::MUSL_GCC]].concat()) {
+        session.report.skip("kernel", &format!("{error:#}"));
+        return Ok(());
+    }
+
+    let binary = dist::build_unoptimized(repo, &Architecture::of_host()?)?;
+    let packages = dist::package_below(repo, &binary, &[Format::Deb], &repo.target("kernel"))?;
+    kernel::run(repo, &dist::debian_package_in(&packages)?)
 }
 
 fn cargo_deny(session: &mut Session) -> Result<()> {
