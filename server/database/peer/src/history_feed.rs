@@ -8,12 +8,15 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use kvorum_core::MemberId;
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
+use kvorum_telemetry::history::FORMAT_VERSION;
 use parking_lot::Mutex;
 
 /// Number of points that a newly connected peer receives.
 const RECENT_MAX: usize = 60;
 /// Maximum number of points that wait for the sampler.
 const RECEIVED_MAX: usize = 16 * RECENT_MAX;
+/// Size of the mask of a difference, which has one bit for each byte of a point.
+const MASK_BYTES: usize = SLOT_DATA_BYTES.div_ceil(8);
 
 /// Points on their way between the sampler and the peers.
 #[derive(Debug, Default)]
@@ -92,22 +95,30 @@ impl HistoryFeed {
 }
 
 fn difference(previous: &SlotData, point: &SlotData) -> Bytes {
-    let pairs = previous.iter().zip(point).enumerate();
-    let changed = pairs.filter(|(_, (old, new))| old != new);
-    let mask = changed
-        .clone()
-        .fold(0u128, |mask, (index, _)| mask | 1 << index);
-    let bytes = changed.map(|(_, (_, new))| *new);
-    mask.to_le_bytes().into_iter().chain(bytes).collect()
+    let mut mask = [0u8; MASK_BYTES];
+    let mut changed = Vec::new();
+    for (index, (old, new)) in previous.iter().zip(point).enumerate() {
+        if old != new {
+            mask[index / 8] |= 1 << (index % 8);
+            changed.push(*new);
+        }
+    }
+
+    [FORMAT_VERSION]
+        .into_iter()
+        .chain(mask)
+        .chain(changed)
+        .collect()
 }
 
-/// Reverses [`difference`]; `None` if it is truncated.
+/// Reverses [`difference`]; `None` if it is truncated or has another version.
 fn apply(mut point: SlotData, difference: &[u8]) -> Option<SlotData> {
-    let (mask, changed) = difference.split_first_chunk()?;
-    let mask = u128::from_le_bytes(*mask);
+    let (mask, changed) = difference
+        .strip_prefix(&[FORMAT_VERSION])?
+        .split_at_checked(MASK_BYTES)?;
     let mut changed = changed.iter();
     for (index, byte) in point.iter_mut().enumerate() {
-        if mask >> index & 1 == 1 {
+        if mask[index / 8] & (1 << (index % 8)) != 0 {
             *byte = *changed.next()?;
         }
     }
@@ -127,21 +138,21 @@ mod tests {
         let mut second = first;
         second[SLOT_DATA_BYTES - 1] = 0;
 
-        for (point, bytes) in [(first, 16 + SLOT_DATA_BYTES), (second, 17)] {
+        for (point, bytes) in [(first, SLOT_DATA_BYTES), (second, 1)] {
             feed.publish(point);
             let differences = feed.encode_new(&mut sent);
             assert_eq!(
                 differences.iter().map(Bytes::len).collect::<Vec<_>>(),
-                [bytes]
+                [1 + MASK_BYTES + bytes]
             );
             feed.receive(MemberId(2), &mut received, &differences);
         }
 
-        feed.receive(
-            MemberId(2),
-            &mut received,
-            &[Bytes::from_static(&[0xff; 20])],
-        );
+        let truncated = vec![FORMAT_VERSION; 1 + MASK_BYTES];
+        let other_version = vec![FORMAT_VERSION + 1; 2 * SLOT_DATA_BYTES];
+        for invalid in [truncated, other_version] {
+            feed.receive(MemberId(2), &mut received, &[invalid.into()]);
+        }
         assert_eq!(
             feed.take_received(),
             [(MemberId(2), first), (MemberId(2), second)]

@@ -13,10 +13,11 @@ use std::sync::Arc;
 use crate::disk::{Disk, DiskFile, OpenMode};
 use crate::error::StorageError;
 
-/// Size of a slot in the file in bytes.
-const SLOT_BYTES: usize = 128;
 /// Size of a slot's data in bytes.
-pub const SLOT_DATA_BYTES: usize = SLOT_BYTES - 4;
+pub const SLOT_DATA_BYTES: usize = 144;
+const CHECKSUM_BYTES: usize = 4;
+/// Size of a slot in the file in bytes.
+const SLOT_BYTES: usize = CHECKSUM_BYTES + SLOT_DATA_BYTES;
 const HEADER_BYTES: u64 = 4096;
 
 /// Data of one slot; zeros if it is empty.
@@ -38,6 +39,10 @@ pub struct OpenedSlots {
     pub is_reset: bool,
 }
 
+fn header(magic: [u8; 8], slots: usize) -> Vec<u8> {
+    [magic, (slots as u64).to_le_bytes()].concat()
+}
+
 fn checksum(number: usize, data: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c(&(number as u64).to_le_bytes()), data)
 }
@@ -51,13 +56,12 @@ impl SlotFile {
         slots: usize,
     ) -> Result<OpenedSlots, StorageError> {
         let io_error = |action| move |error| StorageError::io(disk.path(name), action, error);
-        let header: Vec<u8> = [magic, (slots as u64).to_le_bytes()].concat();
         let exists = disk.exists(name).map_err(io_error("stat"))?;
         if exists {
             let file = disk
                 .open(name, OpenMode::Existing)
                 .map_err(io_error("open"))?;
-            if let Some(opened) = read(file, &header, slots) {
+            if let Some(opened) = read(file, magic, slots, SLOT_DATA_BYTES) {
                 return Ok(opened);
             }
             disk.remove(name).map_err(io_error("remove"))?;
@@ -66,7 +70,8 @@ impl SlotFile {
         let file = disk.open(name, OpenMode::New).map_err(io_error("create"))?;
         let len = HEADER_BYTES + (slots * SLOT_BYTES) as u64;
         file.set_len(len).map_err(io_error("extend"))?;
-        file.write_at(0, &header).map_err(io_error("write"))?;
+        file.write_at(0, &header(magic, slots))
+            .map_err(io_error("write"))?;
 
         Ok(OpenedSlots {
             file: Self { file },
@@ -74,6 +79,22 @@ impl SlotFile {
             corrupt: 0,
             is_reset: exists,
         })
+    }
+
+    /// Reads a file whose slots have only `data_bytes` of data, and pads them with zeros. Returns `None` if the file is
+    /// missing or has another format.
+    pub fn read_padded(
+        disk: &dyn Disk,
+        name: &str,
+        magic: [u8; 8],
+        slots: usize,
+        data_bytes: usize,
+    ) -> Result<Option<Vec<SlotData>>, StorageError> {
+        match disk.open(name, OpenMode::Existing) {
+            Ok(file) => Ok(read(file, magic, slots, data_bytes).map(|opened| opened.slots)),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
+            Err(error) => Err(StorageError::io(disk.path(name), "open", error)),
+        }
     }
 
     /// Makes the written slots durable.
@@ -94,33 +115,38 @@ impl SlotFile {
 }
 
 /// Reads all slots. Returns `None` if the file is unreadable or has the wrong header or length.
-fn read(file: Arc<dyn DiskFile>, header: &[u8], slots: usize) -> Option<OpenedSlots> {
-    let mut bytes = vec![0; HEADER_BYTES as usize + slots * SLOT_BYTES];
-    if file.len().ok()? != bytes.len() as u64 {
+fn read(
+    file: Arc<dyn DiskFile>,
+    magic: [u8; 8],
+    slots: usize,
+    data_bytes: usize,
+) -> Option<OpenedSlots> {
+    let slot_bytes = CHECKSUM_BYTES + data_bytes;
+    let len = HEADER_BYTES as usize + slots * slot_bytes;
+    if file.len().ok()? != len as u64 {
         return None;
     }
 
+    let mut bytes = vec![0; len];
     file.read_at(0, &mut bytes).ok()?;
     let (found, rest) = bytes.split_at(HEADER_BYTES as usize);
-    if !found.starts_with(header) {
+    if !found.starts_with(&header(magic, slots)) {
         return None;
     }
 
     let mut corrupt = 0;
-    let slots = rest.chunks_exact(SLOT_BYTES).enumerate();
-    let slots = slots.map(|(number, slot)| {
-        let empty = [0; SLOT_DATA_BYTES];
-        let Some((crc, data)) = slot.split_first_chunk::<4>() else {
-            return empty;
-        };
-        if checksum(number, data).to_le_bytes() == *crc {
-            return data.try_into().unwrap_or(empty);
+    let mut slots = vec![[0; SLOT_DATA_BYTES]; slots];
+    for (number, stored) in rest.chunks_exact(slot_bytes).enumerate() {
+        let (crc, data) = stored.split_at(CHECKSUM_BYTES);
+        if checksum(number, data).to_le_bytes() == crc {
+            slots[number][..data_bytes].copy_from_slice(data);
+        } else if stored.iter().any(|byte| *byte != 0) {
+            corrupt += 1;
         }
-        corrupt += usize::from(slot.iter().any(|byte| *byte != 0));
-        empty
-    });
+    }
+
     Some(OpenedSlots {
-        slots: slots.collect(),
+        slots,
         file: SlotFile { file },
         corrupt,
         is_reset: false,
@@ -151,9 +177,10 @@ mod tests {
             file.read_at(offset, &mut byte).expect("read");
             file.write_at(offset, &[byte[0] ^ 4]).expect("write");
             if offset < HEADER_BYTES {
-                let magic = MAGIC;
-                let header = [magic, 8u64.to_le_bytes()].concat();
-                assert!(read(file.clone(), &header, 8).is_none(), "{offset}");
+                assert!(
+                    read(file.clone(), MAGIC, 8, SLOT_DATA_BYTES).is_none(),
+                    "{offset}"
+                );
             } else {
                 let opened = open();
                 let number = (offset - HEADER_BYTES) as usize / SLOT_BYTES;

@@ -82,8 +82,7 @@ pub struct HistoryPoint {
     /// WAL fsync latency, with one sample per log write.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync: Option<LatencyQuantiles>,
-    /// Histogram of `sync`, with the buckets of `commit_counts` and counts accurate to 17 %. Slower samples count as the
-    /// p99, and those below the three slowest buckets in use as the median. Empty if it was not recorded.
+    /// Histogram of `sync`, in the form of `commit_counts`. Empty if it was not recorded.
     #[serde(default, skip_serializing_if = "is_default")]
     pub sync_counts: Vec<u32>,
     /// WAL fsyncs per second.

@@ -38,6 +38,7 @@ use recorder::Recorder;
 
 pub use interval::Gauges;
 pub use peer_copies::PeerHistory;
+pub use point_slot::FORMAT_VERSION;
 pub use process_usage::resident_bytes;
 pub use requests::{RequestCounters, RequestType};
 pub use sampler::{PeerTraffic, Sampler};

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use super::point_slot;
 use super::tiers::{Selection, TIERS, Tier, tiers};
 
-/// Ten minutes, one hour and six hours before a peer's last point: 165 KiB for each peer.
+/// Ten minutes, one hour and six hours before a peer's last point: 191 KiB for each peer.
 const COPY_TIERS: [Tier; 3] = tiers([640, 360, 360]);
 /// Maximum number of copies, including those of removed members.
 const COPIES_MAX: usize = 8;
-/// Seconds before and after a lost connection that are preserved: 45 KiB for each failure.
+/// Seconds before and after a lost connection that are preserved: 52 KiB for each failure.
 const BEFORE_FAILURE_S: u64 = 180;
 const AFTER_FAILURE_S: u64 = 10;
 const FAILURES_MAX: usize = 6;

@@ -1,19 +1,18 @@
 //! Encoding of a history point in memory, on disk and between members. Little-endian, in the order of `encode`.
 //!
-//! The slot is full, and a larger one would increase the memory and disk writes of every idle member.
-//!
-//! Release 0.1.0 reads these slots too, as a peer and after a rollback. It skips a round trip whose time has a mantissa of
-//! zero, so newer values are *extensions* in that form: the exponent is a tag, and the peer's ID is the value. They take
-//! the entries that no peer needs: the pressure fits with up to five members, and the fsync histogram with up to three.
+//! The slot has one spare byte, and a larger one increases the memory and disk writes of every idle member.
 
 use bytes::{Buf, BufMut};
 use kvorum_admin_api::{
-    CommitStages, ErrorRate, HistoryPoint, Latency, LatencyQuantiles, NetworkRates, Pressure,
-    RequestRates, RoundTrip,
+    CommitStages, ErrorRate, HistoryPoint, LatencyQuantiles, NetworkRates, Pressure, RequestRates,
+    RoundTrip,
 };
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
 use crate::metrics::latency::{self, DOUBLINGS};
+
+/// Version of this encoding and of the history file. Raise it with any change to either.
+pub const FORMAT_VERSION: u8 = 4;
 
 /// Number of status codes and of peers that a point has space for.
 pub(super) const ERROR_CODES: usize = 3;
@@ -23,14 +22,6 @@ pub(super) const ROUND_TRIPS: usize = 5;
 const FIRST_BUCKET: usize = 40;
 const MANTISSA_BITS: u32 = 12;
 const MANTISSA_MAX: u16 = (1 << MANTISSA_BITS) - 1;
-
-/// Tags of the extensions.
-const PRESSURE: u16 = 1 << MANTISSA_BITS;
-const SYNC_COUNTS_LOW: u16 = 2 << MANTISSA_BITS;
-const SYNC_COUNTS_HIGH: u16 = 3 << MANTISSA_BITS;
-/// Widths of the fields of the packed fsync histogram, in bits.
-const BUCKET_BITS: u32 = 4;
-const COUNT_BITS: u32 = 6;
 
 pub(super) fn encode(point: &HistoryPoint) -> SlotData {
     let mut slot = [0; SLOT_DATA_BYTES];
@@ -65,9 +56,7 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         out.put_u8(latency.map_or(0, |latency| encode_latency(latency.p99_ms)));
     }
 
-    for bucket in 0..DOUBLINGS {
-        out.put_u8(encode_count(point.commit_counts.get(bucket).copied()));
-    }
+    put_histogram(&mut out, &point.commit_counts);
 
     // Sizes in KiB: up to 4 TiB.
     for bytes in [
@@ -91,82 +80,20 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         out.put_u16_le(encode_decimal(error.per_s));
     }
 
-    let round_trips = point.round_trips.iter();
-    let round_trips =
-        round_trips.map(|round_trip| (round_trip.peer, encode_decimal(round_trip.ms).max(1)));
-    for (value, code) in round_trips.chain(extensions(point)).take(ROUND_TRIPS) {
-        out.put_u16_le(value);
-        out.put_u16_le(code);
+    for index in 0..ROUND_TRIPS {
+        let round_trip = point.round_trips.get(index);
+        out.put_u16_le(round_trip.map_or(0, |round_trip| round_trip.peer));
+        out.put_u16_le(round_trip.map_or(0, |round_trip| encode_decimal(round_trip.ms).max(1)));
     }
+
+    put_histogram(&mut out, &point.sync_counts);
+
+    let pressure = point.pressure.unwrap_or_default();
+    out.put_u8(u8::from(point.pressure.is_some()));
+    out.put_u8(pressure.cpu_percent.round() as u8);
+    out.put_u8(pressure.io_percent.round() as u8);
 
     slot
-}
-
-/// Returns the value and the tag of each extension, the most important first.
-fn extensions(point: &HistoryPoint) -> Vec<(u16, u16)> {
-    let mut entries = Vec::new();
-    if let Some(pressure) = point.pressure {
-        let percents = [pressure.cpu_percent, pressure.io_percent];
-        let bytes = percents.map(|percent| percent.round() as u8);
-        entries.push((u16::from_le_bytes(bytes), PRESSURE));
-    }
-
-    if let Some(sync) = point.sync.filter(|_| !point.sync_counts.is_empty()) {
-        let bits = pack_sync_counts(&point.sync_counts, sync);
-        entries.push((bits as u16, SYNC_COUNTS_LOW));
-        entries.push(((bits >> 16) as u16, SYNC_COUNTS_HIGH));
-    }
-
-    entries
-}
-
-/// Packs the slow end of a histogram, on which the p99 of a longer period depends. From the highest bit: the count from
-/// the p99's bucket upward, the next two buckets in use with their counts, and the count of all faster samples.
-fn pack_sync_counts(counts: &[u32], sync: LatencyQuantiles) -> u32 {
-    // Three steps per doubling, up to two million.
-    let code =
-        |count: f64| (((1.0 + count).log2() * 3.0).round() as u32).min((1 << COUNT_BITS) - 1);
-
-    let (faster, slowest) = counts.split_at(Latency::bucket(sync.p99_ms).min(counts.len()));
-    let faster = faster.iter().copied().map(f64::from).enumerate().rev();
-    let mut faster = faster.filter(|(_, count)| *count > 0.0);
-
-    let mut bits = code(slowest.iter().copied().map(f64::from).sum());
-    for _ in 0..2 {
-        let (bucket, count) = faster.next().unwrap_or_default();
-        bits = (bits << BUCKET_BITS) | bucket as u32;
-        bits = (bits << COUNT_BITS) | code(count);
-    }
-
-    (bits << COUNT_BITS) | code(faster.map(|(_, count)| count).sum())
-}
-
-/// Reverses [`pack_sync_counts`]. The faster samples go into the median's bucket, unless they are known to be below it.
-fn unpack_sync_counts(mut bits: u32, sync: LatencyQuantiles) -> Vec<u32> {
-    let mut take = |width: u32| {
-        let field = bits & ((1 << width) - 1);
-        bits >>= width;
-        field
-    };
-    let rest = take(COUNT_BITS);
-    let (third, third_bucket) = (take(COUNT_BITS), take(BUCKET_BITS) as usize);
-    let (second, second_bucket) = (take(COUNT_BITS), take(BUCKET_BITS) as usize);
-    let slowest = take(COUNT_BITS);
-
-    let rest_bucket = Latency::bucket(sync.p50_ms).min(third_bucket.saturating_sub(1));
-    let mut counts = vec![0; DOUBLINGS];
-    for (bucket, code) in [
-        (rest_bucket, rest),
-        (third_bucket, third),
-        (second_bucket, second),
-        (Latency::bucket(sync.p99_ms), slowest),
-    ] {
-        if let Some(count) = counts.get_mut(bucket) {
-            *count += ((f64::from(code) / 3.0).exp2() - 1.0).round() as u32;
-        }
-    }
-
-    counts
 }
 
 /// Returns the time of a point in Unix seconds; 0 for an empty slot.
@@ -190,7 +117,7 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
 
     let [commit, waiting, log_sync, replication, apply, sync, read] =
         std::array::from_fn(|_| quantiles(rest));
-    let counts: [u32; DOUBLINGS] = std::array::from_fn(|_| decode_count(rest.get_u8()));
+    let commit_counts = histogram(rest);
     let [db_size, db_size_in_use, disk_free_bytes, memory_bytes] =
         std::array::from_fn(|_| u64::from(rest.get_u32_le()) * 1024);
 
@@ -203,19 +130,20 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     });
     let errors = errors.filter(|error| error.per_s > 0.0).collect();
 
-    let entries: [(u16, u16); ROUND_TRIPS] =
-        std::array::from_fn(|_| (rest.get_u16_le(), rest.get_u16_le()));
-    let round_trips = entries.into_iter().map(|(peer, code)| RoundTrip {
-        peer,
-        ms: decode_decimal(code),
-    });
+    let round_trips = (0..ROUND_TRIPS)
+        .map(|_| RoundTrip {
+            peer: rest.get_u16_le(),
+            ms: decode_decimal(rest.get_u16_le()),
+        })
+        .filter(|round_trip| round_trip.ms > 0.0)
+        .collect();
+    let sync_counts = histogram(rest);
 
-    let extension = |tag: u16| Some(entries.iter().find(|(_, code)| *code == tag)?.0);
-    let pressure = extension(PRESSURE).map(u16::to_le_bytes);
-    let sync_bits = extension(SYNC_COUNTS_LOW).zip(extension(SYNC_COUNTS_HIGH));
-    let sync_counts = sync_bits.zip(sync).map(|((low, high), sync)| {
-        unpack_sync_counts((u32::from(high) << 16) | u32::from(low), sync)
-    });
+    let has_pressure = rest.get_u8() != 0;
+    let pressure = Pressure {
+        cpu_percent: rest.get_u8().into(),
+        io_percent: rest.get_u8().into(),
+    };
 
     Some(HistoryPoint {
         unix_s,
@@ -234,9 +162,9 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
             replication,
             apply,
         },
-        commit_counts: commit.map(|_| counts.into()).unwrap_or_default(),
+        commit_counts,
         sync,
-        sync_counts: sync_counts.unwrap_or_default(),
+        sync_counts,
         written_bytes_per_s,
         db_size,
         db_size_in_use,
@@ -247,15 +175,26 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
         errors,
         read,
         cpu_percent,
-        pressure: pressure.map(|[cpu, io]| Pressure {
-            cpu_percent: cpu.into(),
-            io_percent: io.into(),
-        }),
+        pressure: has_pressure.then_some(pressure),
         network,
-        round_trips: round_trips
-            .filter(|round_trip| round_trip.ms > 0.0)
-            .collect(),
+        round_trips,
     })
+}
+
+fn put_histogram(out: &mut &mut [u8], counts: &[u32]) {
+    for bucket in 0..DOUBLINGS {
+        out.put_u8(encode_count(counts.get(bucket).copied()));
+    }
+}
+
+/// Reads a histogram; empty if it has no samples.
+fn histogram(rest: &mut &[u8]) -> Vec<u32> {
+    let counts: [u32; DOUBLINGS] = std::array::from_fn(|_| decode_count(rest.get_u8()));
+    if counts == [0; DOUBLINGS] {
+        Vec::new()
+    } else {
+        counts.into()
+    }
 }
 
 fn quantiles(rest: &mut &[u8]) -> Option<LatencyQuantiles> {

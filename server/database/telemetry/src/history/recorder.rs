@@ -4,25 +4,65 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
-use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
+use kvorum_storage::{Disk, OpenedSlots, SLOT_DATA_BYTES, SlotData, SlotFile, StorageError};
 
 use super::availability::JOURNAL_SLOTS;
 use super::election_slot::{self, RecordedElection};
 use super::interval::{Gauges, IntervalTotals, SecondTotals, merge};
 use super::peer_copies::PeerCopies;
-use super::point_slot;
+use super::point_slot::{self, FORMAT_VERSION};
 use super::tiers::{Selection, TIERS, Tier};
 
 /// Election slots follow the point slots and are indexed by term.
 const FIRST_ELECTION: usize = TIERS[2].end();
 const ELECTIONS: usize = 256;
-/// The availability journal has the last slots. Release 0.1.0 uses them for elections, and resets a file of another size.
+/// The availability journal has the last slots.
 const FIRST_JOURNAL: usize = FIRST_ELECTION + ELECTIONS;
 const SLOTS: usize = FIRST_JOURNAL + JOURNAL_SLOTS;
-const _: () = assert!(SLOTS == FIRST_ELECTION + 512);
 
 const FILE: &str = "metrics-history";
-const MAGIC: [u8; 8] = *b"KVHIST\0\x03";
+
+const fn magic(version: u8) -> [u8; 8] {
+    let mut magic = *b"KVHIST\0\0";
+    magic[7] = version;
+    magic
+}
+
+/// Opens the file, and converts it if it has format 3, which 0.3.0 writes. After a rollback, that release resets it.
+fn open_file(disk: &dyn Disk) -> Result<OpenedSlots, StorageError> {
+    // In format 3, a point ends after its round trips, and a row of the journal starts with zeros.
+    const DATA_BYTES: usize = 124;
+    const ROW_PREFIX: [u8; 8] = [0; 8];
+
+    let earlier = SlotFile::read_padded(disk, FILE, magic(3), SLOTS, DATA_BYTES)?;
+    let opened = SlotFile::open(disk, FILE, magic(FORMAT_VERSION), SLOTS)?;
+    let Some(mut slots) = earlier else {
+        return Ok(opened);
+    };
+
+    for row in &mut slots[FIRST_JOURNAL..] {
+        if row.starts_with(&ROW_PREFIX) {
+            row.rotate_left(ROW_PREFIX.len());
+        } else {
+            row.fill(0);
+        }
+    }
+
+    // The disk may be nearly full, so the journal comes first, and empty slots take no space.
+    let io_error = |error| StorageError::io(disk.path(FILE), "convert", error);
+    for (number, slot) in slots.iter().enumerate().rev() {
+        if *slot != [0; SLOT_DATA_BYTES] {
+            opened.file.write(number, &[*slot]).map_err(io_error)?;
+        }
+    }
+    opened.file.sync().map_err(io_error)?;
+
+    Ok(OpenedSlots {
+        slots,
+        is_reset: false,
+        ..opened
+    })
+}
 
 /// Recorded metrics and elections.
 #[derive(Debug)]
@@ -41,8 +81,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Opens the history file. If it is missing or corrupt, starts with an empty history.
     pub(crate) fn open(disk: &Arc<dyn Disk>) -> (Self, Option<SlotFile>) {
-        let opened = SlotFile::open(&**disk, FILE, MAGIC, SLOTS);
-        let (slots, file) = match opened {
+        let (slots, file) = match open_file(&**disk) {
             Ok(opened) => {
                 if opened.is_reset {
                     tracing::warn!(file = FILE, "metrics history is corrupt; resetting it");
@@ -157,10 +196,9 @@ impl Recorder {
 
     /// Returns the recorded elections, oldest first.
     pub(crate) fn elections(&self) -> Vec<RecordedElection> {
-        let slots = &self.slots[FIRST_ELECTION..];
+        let slots = &self.slots[FIRST_ELECTION..FIRST_JOURNAL];
         let mut elections: Vec<_> = slots.iter().filter_map(election_slot::decode).collect();
         elections.sort_by_key(|election| election.term);
-        elections.dedup_by_key(|election| election.term);
         elections
     }
 
@@ -169,12 +207,11 @@ impl Recorder {
         &self.slots[FIRST_JOURNAL..]
     }
 
-    /// Replaces the availability journal. An election of release 0.1.0 stays until its slot is needed.
+    /// Replaces the availability journal.
     pub(crate) fn set_journal(&mut self, journal: &[SlotData]) {
         let stored = self.slots.iter_mut().enumerate().skip(FIRST_JOURNAL);
         for ((number, stored), slot) in stored.zip(journal) {
-            let is_kept = *slot == [0; SLOT_DATA_BYTES] && election_slot::decode(stored).is_some();
-            if *stored != *slot && !is_kept {
+            if *stored != *slot {
                 *stored = *slot;
                 self.unwritten.insert(number);
             }

@@ -142,7 +142,7 @@ fn elections_survive_restart() {
 }
 
 #[test]
-fn availability_journal_survives_restart_beside_earlier_elections() {
+fn availability_journal_survives_restart_beside_elections() {
     let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
     let (mut recorder, file) = Recorder::open(&disk);
     let election = RecordedElection {
@@ -150,16 +150,12 @@ fn availability_journal_survives_restart_beside_earlier_elections() {
         ..RecordedElection::default()
     };
 
-    // Release 0.1.0 has this election where the journal now is.
     let mut journal = recorder.journal().to_vec();
-    let empty = journal[0];
-    journal[44] = election_slot::encode(&election);
-    recorder.set_journal(&journal);
-
-    journal[0][8] = 1;
-    journal[44] = empty;
+    journal[0][0] = 1;
     recorder.set_journal(&journal);
     assert!(recorder.has_new_event());
+
+    recorder.push_election(&election);
     write(&mut recorder, &file.expect("the disk works"));
 
     let (recorder, _) = Recorder::open(&disk);
@@ -239,38 +235,18 @@ fn point_of(second: &SecondTotals) -> HistoryPoint {
 }
 
 #[test]
-fn extensions_use_only_entries_that_release_0_1_skips() {
-    let point = point_of(&second_with(&[3, 3, 3, 3, 3, 12, 50, 50, 800]));
-    let slot = point_slot::encode(&point);
-    assert_eq!(point_slot::decode(&slot), Some(point.clone()));
+fn slot_holds_fsync_histogram_and_pressure_at_any_cluster_size() {
+    for peers in 0..=8 {
+        let mut second = second_with(&[1, 3, 3, 3, 3, 12, 50, 50, 200, 800]);
+        second.round_trips = (1..=peers)
+            .map(|peer| RoundTrip { peer, ms: 1.0 })
+            .collect();
+        let point = point_of(&second);
+        assert_eq!(point.sync_counts.iter().sum::<u32>(), 10);
+        assert!(point.pressure.is_some());
 
-    let as_released = HistoryPoint {
-        pressure: None,
-        sync_counts: Vec::new(),
-        ..point
-    };
-    let released_slot = point_slot::encode(&as_released);
-    assert_eq!(point_slot::decode(&released_slot), Some(as_released));
-
-    // The last three entries are round trips with a mantissa of zero.
-    let (common, extensions) = slot.split_at(slot.len() - 12);
-    assert!(released_slot.starts_with(common));
-    for at in [2, 6, 10] {
-        assert_eq!(
-            u16::from_le_bytes([extensions[at], extensions[at + 1]]) % 4096,
-            0
-        );
+        assert_eq!(point_slot::decode(&point_slot::encode(&point)), Some(point));
     }
-}
-
-#[test]
-fn round_trips_take_precedence_over_extensions() {
-    let mut second = second_with(&[3]);
-    second.round_trips = (1..=4).map(|peer| RoundTrip { peer, ms: 1.0 }).collect();
-
-    let point = point_slot::decode(&point_slot::encode(&point_of(&second))).expect("a point");
-    assert_eq!((point.round_trips.len(), point.sync_counts.len()), (4, 0));
-    assert!(point.pressure.is_some());
 }
 
 #[test]

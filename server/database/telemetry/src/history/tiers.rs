@@ -9,7 +9,7 @@ use kvorum_storage::SlotData;
 use super::interval::merge;
 use super::point_slot;
 
-/// Seconds per point, and number of points. Each number is a multiple of the slots in a disk page.
+/// Seconds per point, and number of points.
 pub(super) const TIERS: [Tier; 3] = tiers([640, 2176, 20_160]);
 /// Maximum number of points in a response. Above it, adjacent points are merged.
 const POINTS_MAX: u64 = 360;

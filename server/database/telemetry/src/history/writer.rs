@@ -8,7 +8,7 @@ use kvorum_storage::SlotFile;
 use super::History;
 use crate::metrics::MemberMetrics;
 
-/// Interval between writes to the file on an idle member. Each rewrites seven or eight disk pages: 850 KB in an hour.
+/// Interval between writes to the file on an idle member. Each rewrites about eight disk pages: 940 KB in an hour.
 /// After a crash, it is also the uncertainty of the outage's start, which `availability` allows for.
 const IDLE_INTERVAL: Duration = Duration::from_secs(128);
 /// Interval between writes to the file on a member that is applying writes.

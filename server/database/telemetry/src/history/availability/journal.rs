@@ -1,7 +1,6 @@
 //! What a member remembers about availability across restarts, and its encoding in slots of the history file.
 //!
-//! A slot has eight zero bytes, a tag, and little-endian fields. The zeros are where an election has its term, so release
-//! 0.1.0, which uses these slots for elections, takes them for empty. Each slot stands alone, because any may be lost.
+//! A slot has a tag and little-endian fields. Each slot stands alone, because any may be lost.
 
 use bytes::{Buf, BufMut};
 use kvorum_admin_api::availability::{Downtime, HostAvailability, Outage, OutageCause};
@@ -15,7 +14,7 @@ const PAUSES_MAX: usize = 96;
 const DOWNTIMES_MAX: usize = 128;
 /// Number of slots: one for the status, and one for each row.
 pub(crate) const JOURNAL_SLOTS: usize = 1 + HOSTS_MAX + PAUSES_MAX + DOWNTIMES_MAX;
-/// Longest name that fits in a slot beside two times. Hosts with longer names are not recorded.
+/// Longest name in a slot. Hosts with longer names are not recorded.
 const NAME_BYTES_MAX: usize = 96;
 
 const STATUS: u8 = 1;
@@ -184,16 +183,16 @@ impl Journal {
         slots
     }
 
-    /// Reads the slots, and skips those that are empty or hold an election.
+    /// Reads the slots, and skips those that are empty.
     pub(super) fn decode(slots: &[SlotData]) -> Self {
         let mut journal = Self::default();
         for slot in slots {
             let input = &mut &slot[..];
-            match (input.get_u64_le(), input.get_u8()) {
-                (0, STATUS) => journal.status = Some(decode_status(input)),
-                (0, HOST) => journal.hosts.extend(decode_host(input)),
-                (0, PAUSE) => journal.pauses.extend(decode_pause(input)),
-                (0, DOWNTIME) => journal.downtimes.extend(decode_downtime(input)),
+            match input.get_u8() {
+                STATUS => journal.status = Some(decode_status(input)),
+                HOST => journal.hosts.extend(decode_host(input)),
+                PAUSE => journal.pauses.extend(decode_pause(input)),
+                DOWNTIME => journal.downtimes.extend(decode_downtime(input)),
                 _ => {}
             }
         }
@@ -209,7 +208,6 @@ fn is_storable(name: &str) -> bool {
 fn encode_slot(tag: u8, encode: impl FnOnce(&mut &mut [u8])) -> SlotData {
     let mut slot = [0; SLOT_DATA_BYTES];
     let mut out = &mut slot[..];
-    out.put_u64_le(0);
     out.put_u8(tag);
     encode(&mut out);
     slot

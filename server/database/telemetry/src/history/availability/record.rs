@@ -20,8 +20,7 @@ pub struct AvailabilityRecord {
     pub(super) pauses: Vec<Pause>,
     /// The hosts that it has known, including earlier ones.
     pub(super) hosts: Vec<HostAvailability>,
-    /// `None` from a learner, and from a member of 0.2.0.
-    #[serde(default)]
+    /// `None` from a learner.
     pub(super) writes: Option<WriteRecord>,
 }
 

@@ -117,7 +117,7 @@ impl Tracker {
         let saved = Journal::decode(slots);
         let mut journal = saved.clone();
 
-        // After a rollback, a release without the journal has recorded later elections.
+        // A crash can come between the writes of an election and of the status, which is then outdated.
         journal.status.take_if(|status| status.term < previous.term);
 
         let offset_ms = journal
