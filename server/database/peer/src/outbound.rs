@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use futures_util::{Stream, StreamExt as _};
 use kvorum_core::feature_level::SupportedLevels;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
-use kvorum_core::types::FeatureLevel;
 use kvorum_proto::kvorumpb::{HandshakeRejection, PeerMessage, PeerPong};
 use kvorum_types::Timestamp;
 use tokio::net::TcpStream;
@@ -74,8 +73,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
         };
 
         let (input, queued) = messages;
-        let receiver = peer.clone();
-        let stream = move || shortened(queued.clone(), receiver.clone(), channel);
+        let stream = move || shortened(queued.clone(), channel);
         let call = call_peer(&state, &peer, stream, invoke).await;
         peer.status.lock().is_untrusted = call.as_ref().is_err_and(is_untrusted);
         let address = call.as_ref().ok().and_then(|call| call.address);
@@ -147,19 +145,12 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
 }
 
 /// Returns the messages of one call, with repetitions in their short form.
-fn shortened(
-    messages: QueuedMessages,
-    peer: Arc<RemotePeer>,
-    channel: PeerChannel,
-) -> impl Stream<Item = PeerMessage> {
-    // The build is from the first pong of the control stream. The append stream may already lead to another process.
-    let is_supported = move || {
-        let is_new = |build: &PeerBuild| build.levels.max >= FeatureLevel::V0_2;
-        channel == PeerChannel::Control && peer.status.lock().build.as_ref().is_some_and(is_new)
-    };
-
+fn shortened(messages: QueuedMessages, channel: PeerChannel) -> impl Stream<Item = PeerMessage> {
     let mut previous = PreviousMessage::default();
-    messages.map(move |message| previous.shorten(message, &is_supported))
+    messages.map(move |message| match channel {
+        PeerChannel::Control => previous.shorten(message),
+        PeerChannel::Append => message,
+    })
 }
 
 fn log_failed_attempt(peer: &str, failure: &str, reason: HandshakeRejection, is_lasting: bool) {

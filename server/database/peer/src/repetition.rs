@@ -11,15 +11,10 @@ use kvorum_proto::kvorumpb::{PeerMessage, RaftMessage, Repetition, peer_message:
 pub(crate) struct PreviousMessage(Option<RaftMessage>);
 
 impl PreviousMessage {
-    /// Returns the message to send in place of `message`. `is_supported` tells if the receiver knows the short form.
-    pub(crate) fn shorten(
-        &mut self,
-        message: PeerMessage,
-        is_supported: impl FnOnce() -> bool,
-    ) -> PeerMessage {
+    /// Returns the message to send in place of `message`.
+    pub(crate) fn shorten(&mut self, message: PeerMessage) -> PeerMessage {
         if let Some(Body::Raft(raft)) = &message.body
             && self.0.as_ref() == Some(raft)
-            && is_supported()
         {
             let body = Some(Body::Repetition(Repetition {}));
             return PeerMessage { body };

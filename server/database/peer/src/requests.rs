@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use kvorum_core::{Error, MemberId};
+use kvorum_core::MemberId;
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
 use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
@@ -41,16 +41,9 @@ pub enum PeerRequestError {
 impl PeerRequestError {
     /// Returns the error for a peer's rejection.
     pub(crate) fn from_rejection(code: PeerRejectionCode, reason: String) -> Self {
-        let is_unknown_member = match code {
-            PeerRejectionCode::UnknownMember => true,
-            // 0.1.0 sends no code.
-            PeerRejectionCode::Unspecified => reason.contains(&Error::MemberNotFound.to_string()),
-        };
-
-        if is_unknown_member {
-            Self::UnknownMember(reason)
-        } else {
-            Self::Rejected(reason)
+        match code {
+            PeerRejectionCode::UnknownMember => Self::UnknownMember(reason),
+            PeerRejectionCode::Unspecified => Self::Rejected(reason),
         }
     }
 }
@@ -130,29 +123,4 @@ impl IncomingFormation {
 pub enum HostRequest {
     Join(IncomingJoin),
     Formation(IncomingFormation),
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn unknown_member_is_recognized_by_code_or_by_the_text_of_0_1_0() {
-        for (code, reason, is_unknown) in [
-            (PeerRejectionCode::UnknownMember, "any text", true),
-            (
-                PeerRejectionCode::Unspecified,
-                "etcdserver: member not found",
-                true,
-            ),
-            (PeerRejectionCode::Unspecified, "any text", false),
-        ] {
-            let error = PeerRequestError::from_rejection(code, reason.to_owned());
-            assert_eq!(
-                matches!(error, PeerRequestError::UnknownMember(_)),
-                is_unknown,
-                "{error:?}"
-            );
-        }
-    }
 }

@@ -246,8 +246,7 @@ impl TransportState {
 
     /// Returns the idle timeout of a message stream, which also determines how often it is pinged.
     ///
-    /// The control stream and the kernel detect a lost peer, so the append stream needs only half of the pings. With
-    /// fewer, 0.1.0 would close it.
+    /// The control stream and the kernel detect a lost peer, so the append stream needs only half of the pings.
     pub(crate) fn stream_timeout(&self, channel: PeerChannel) -> Duration {
         match channel {
             PeerChannel::Control => self.idle_timeout(),
