@@ -416,13 +416,13 @@ pub struct ImportQuery {
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
     /// Keys and folders to leave out of the comparison and the import, in the same form as `exclude64`. A name that ends with
-    /// a slash covers that folder, and one that matches no key is an error. Members of 0.2.0 reject this parameter.
+    /// a slash covers that folder, and one that matches no key is an error.
     pub except64: Option<String>,
     /// Do not prune keys in which a name below the prefix starts with a dot, as the import of a directory skips those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub keep_hidden: bool,
     /// Compare with the keys as they are when the import gets its turn, instead of those at `expected_revision`. Imports into
-    /// one folder then replace each other instead of conflicting. Members of 0.2.0 reject this parameter.
+    /// one folder then replace each other instead of conflicting.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unattended: bool,
 }

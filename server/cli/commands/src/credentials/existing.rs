@@ -37,11 +37,9 @@ pub(super) fn check<H: Holder>(
     for (property, is_same) in [
         ("its type", is_admin == (H::ROLE == JoinTokenRole::Admin)),
         ("--managed", args.managed == found.is_managed),
-        // An administrator to whom 0.1.0 has issued a certificate with --ttl keeps the right to renew it.
         (
             "--no-renewal",
-            args.no_renewal == found.no_renewal
-                || (!args.no_renewal && args.ttl_ends_access::<H>()),
+            args.forbids_renewal::<H>() == found.no_renewal,
         ),
         (
             "--ttl",

@@ -118,9 +118,9 @@ impl IssueArgs {
         self.managed || self.remote || self.no_renewal || self.ttl.is_some() || self.owner.is_some()
     }
 
-    /// Returns `true` if the lifetime is the end of the access, without `--no-renewal`.
-    fn ttl_ends_access<H: Holder>(&self) -> bool {
-        H::ROLE == JoinTokenRole::Admin && self.ttl.is_some() && !self.managed
+    /// Returns `true` if the lifetime is the end of the access. For an administrator, `--ttl` implies that.
+    fn forbids_renewal<H: Holder>(&self) -> bool {
+        self.no_renewal || (H::ROLE == JoinTokenRole::Admin && self.ttl.is_some() && !self.managed)
     }
 
     pub(crate) fn run<H: Holder>(self, holder: &H) -> Result<String> {
@@ -186,8 +186,7 @@ impl IssueArgs {
             ));
         }
 
-        // A member with 0.1.0 does not derive this from the lifetime.
-        let no_renewal = self.no_renewal || self.ttl_ends_access::<H>();
+        let no_renewal = self.forbids_renewal::<H>();
         let mut request = IssueCertificateRequest {
             no_renewal,
             ttl_s: self.ttl.unwrap_or_default(),

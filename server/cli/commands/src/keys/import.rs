@@ -10,15 +10,15 @@ use bytes::Bytes;
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
-use kvorum_admin_api::{BulkChange, BulkChangeState, ErrorCode, base64, endpoints, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
 use kvorum_key_files::Import;
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
-use super::plan::{PlanArgs, check_ended, check_skipped, explain_version, show_progress};
+use super::plan::{PlanArgs, check_ended, check_skipped, show_progress};
 use super::{directory, unified_diff};
 use crate::backup::POLL_INTERVAL;
-use crate::client::{AdminClient, ClientError, EndpointArgs};
+use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::Progress;
 
@@ -188,27 +188,9 @@ fn send_with_progress(
 }
 
 fn send(client: &AdminClient, query: &ImportQuery, file: &Bytes) -> Result<BulkChange> {
-    let change = client.upload(endpoints::ImportKeys, query, file);
-    // A member of 0.2.0 rejects this option. Without it, the import is only stricter.
-    if query.unattended
-        && matches!(
-            change,
-            Err(ClientError::Rejected {
-                code: ErrorCode::InvalidArgument,
-                ..
-            })
-        )
-    {
-        let query = ImportQuery {
-            unattended: false,
-            ..query.clone()
-        };
-        return send(client, &query, file);
-    }
-
-    let has_new_option = query.keep_hidden || query.except64.is_some();
-    let change = change.map_err(|error| explain_version(error, has_new_option))?;
-    let change = change.context("the member reports no import")?;
+    let change = client
+        .upload(endpoints::ImportKeys, query, file)?
+        .context("the member reports no import")?;
     check_ended(&change)?;
     Ok(change)
 }

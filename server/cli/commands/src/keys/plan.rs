@@ -5,15 +5,15 @@ use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::display::escaped;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, PlanAction, PlanRequest, PlannedKey};
 use kvorum_admin_api::queries::BulkChangeQuery;
-use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, ErrorCode, endpoints, format};
+use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, endpoints, format};
 
 use crate::backup::POLL_INTERVAL;
-use crate::client::{AdminClient, ClientError};
+use crate::client::AdminClient;
 use crate::output::escape::{escape_for_terminal, shell_key};
 use crate::output::progress::{Progress, Unit};
 use crate::output::report::{JsonFlag, table};
@@ -131,21 +131,7 @@ pub(super) fn total(plan: &KeyPlan) -> u64 {
 
 /// Returns what a request would change.
 pub(super) fn request_plan(client: &AdminClient, request: &PlanRequest) -> Result<KeyPlan> {
-    let has_new_option = !request.except.is_empty() || request.undo_until.is_some();
-    client
-        .call(endpoints::PlanKeys, request)
-        .map_err(|error| explain_version(error, has_new_option))
-}
-
-/// Adds advice to the error with which a member of 0.2.0 rejects an option that it does not know.
-pub(super) fn explain_version(error: ClientError, has_new_option: bool) -> anyhow::Error {
-    match error {
-        ClientError::Rejected {
-            code: ErrorCode::InvalidArgument,
-            message,
-        } if has_new_option => anyhow!("{message}\nIf the member runs 0.2.0, upgrade it first."),
-        error => error.into(),
-    }
+    Ok(client.call(endpoints::PlanKeys, request)?)
 }
 
 /// Applies the plan that `request` returned, and waits until the member has written all of it.
@@ -167,24 +153,17 @@ pub(super) fn apply(
     while change.state == BulkChangeState::Running {
         show_progress(&mut progress, &change, total(plan));
         std::thread::sleep(POLL_INTERVAL);
-        // A member of 0.2.0 reports only the latest operation.
-        let own = |number| {
-            let found = client.call(endpoints::GetBulkChange, &BulkChangeQuery { number });
-            found.map(|found| found.filter(|found| found.number == change.number))
-        };
-        let latest = match own(None)? {
-            None => own(Some(change.number))?,
-            latest => latest,
-        };
-        change = latest.context("the operation has ended; the audit log has its result")?;
+        let number = Some(change.number);
+        change = client
+            .call(endpoints::GetBulkChange, &BulkChangeQuery { number })?
+            .context("the operation has ended; the audit log has its result")?;
     }
 
     check_ended(&change)?;
-    check_skipped(&change, 0)?;
     Ok(change)
 }
 
-/// Fails if an operation has skipped more keys than the `leased` ones. A member of 0.2.0 reports that as a success.
+/// Fails if an import has skipped more keys than the `leased` ones of its preview, because others have a lease by now.
 pub(super) fn check_skipped(change: &BulkChange, leased: u64) -> Result<()> {
     let keys: Vec<String> = change
         .keys

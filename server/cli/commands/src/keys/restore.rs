@@ -308,7 +308,7 @@ fn parse_revisions(text: &str) -> Result<(i64, i64), &'static str> {
         .ok_or("expected the revisions of an entry, such as 12 or 12-15")
 }
 
-/// Lists the keys of a plan without their values, in the form that scripts know from 0.1.0.
+/// Lists the keys of a plan without their values, for scripts.
 fn describe_for_script(plan: &KeyPlan, revision: i64, is_overwriting: bool) -> String {
     let line = |key: &PlannedKey| {
         let action = match key.action {

@@ -312,12 +312,6 @@ impl KeyDiff {
                     text + ", and more"
                 }
             }
-            // A member of 0.2.0 sends no hunks.
-            (Some(before), Some(after), None)
-                if before.start == after.start && (before.is_cut() || after.is_cut()) =>
-            {
-                "(too large for this member to compare)".to_owned()
-            }
             (Some(before), Some(after), None) => {
                 display::difference(&before.start.bytes(), &after.start.bytes(), arrow)
             }

@@ -42,12 +42,11 @@ pub struct PlanRequest {
     /// True to also delete the keys that the source lacks. Not with an empty prefix, a copy or a rename.
     #[serde(default)]
     pub prune: bool,
-    /// Keys to leave out. A name that ends with a slash covers that folder, and one that matches no key is an error. Members
-    /// of 0.2.0 reject this field.
+    /// Keys to leave out. A name that ends with a slash covers that folder, and one that matches no key is an error.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<ByteString>,
     /// Undoes one entry of the changes: this is its `last_revision`, and the source is the revision before its first. Only
-    /// the entry's keys are written or deleted. Members of 0.2.0 reject this field.
+    /// the entry's keys are written or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_until: Option<i64>,
 }
@@ -87,8 +86,6 @@ pub enum PlanAction {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum Obstacle {
-    /// Sent only by members of 0.2.0. Ignore it: how often a key changes is no reason to leave it out.
-    ChangesConstantly,
     /// The user may not write it.
     PermissionDenied,
 }
