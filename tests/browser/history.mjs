@@ -328,6 +328,9 @@ function diskReport(db_mib) {
     is_compacting: false,
     has_alarm: false,
     is_growth_unknown: false,
+    is_low: false,
+    disk_used_bytes: 60_000 * MIB,
+    data_dir_bytes: (db_mib + 156) * MIB,
   };
 }
 

@@ -92,13 +92,8 @@ fn severity(disk: &DiskReport) -> Option<Severity> {
 
 /// Returns the space that kvorum and other files use, in bytes.
 fn usage(disk: &DiskReport) -> [u64; 2] {
-    let own = disk
-        .data_dir_bytes
-        .unwrap_or(disk.log_bytes + disk.state_bytes);
-    let used = disk
-        .disk_used_bytes
-        .unwrap_or(disk.disk_size_bytes.saturating_sub(disk.disk_free_bytes));
-    [own, used.saturating_sub(own)]
+    let own = disk.data_dir_bytes;
+    [own, disk.disk_used_bytes.saturating_sub(own)]
 }
 
 fn shortage(member: &MemberReport<DiskReport>) -> Option<AnyView> {

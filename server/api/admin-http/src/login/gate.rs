@@ -267,7 +267,7 @@ impl Gate {
         };
         let epoch = session_epoch::current(&self.member, &session.user);
         matches_connection
-            && session.epoch.is_none_or(|opened_in| opened_in == epoch)
+            && session.epoch == epoch
             && signer.has_password(session, &user.password)
             && !self.has_ended(&session.id)
             && self.identify(&session.user).is_ok()

@@ -2,7 +2,7 @@
 //! none has to store it.
 //!
 //! After its idle timeout or its lifetime, a session is *idle*: it can still read the Overview, and never becomes active
-//! again. Its cookie does not change, so a member of 0.1.0 rejects it.
+//! again.
 
 use std::time::Duration;
 
@@ -45,9 +45,8 @@ pub(crate) struct Session {
     used_unix_ms: i64,
     /// Fingerprint of the user's password hash: a new password ends the session.
     password: String,
-    /// The user's session epoch at the sign-in. `None` in a cookie that 0.1.0 has written.
-    #[serde(default)]
-    pub(crate) epoch: Option<u64>,
+    /// The user's session epoch at the sign-in.
+    pub(crate) epoch: u64,
 }
 
 impl Session {
@@ -70,9 +69,7 @@ impl Session {
     /// Returns `true` if the session may still read the Overview once it is no longer active. `horizon_ms` is the time up
     /// to which sign-outs may have been forgotten.
     pub(crate) fn may_idle(&self, now: Timestamp, horizon_ms: Option<i64>) -> bool {
-        // A session of 0.1.0 has ended with its timeout, and a later sign-out was not recorded.
-        self.epoch.is_some()
-            && now.distance(Timestamp::from_unix_ms(self.opened_unix_ms)) < IDLE_LIFETIME
+        now.distance(Timestamp::from_unix_ms(self.opened_unix_ms)) < IDLE_LIFETIME
             && horizon_ms.is_none_or(|horizon_ms| self.opened_unix_ms > horizon_ms)
     }
 
@@ -116,7 +113,7 @@ impl SessionSigner {
             via,
             opened_unix_ms: now.unix_ms(),
             used_unix_ms: now.unix_ms(),
-            epoch: Some(epoch),
+            epoch,
         })
     }
 
@@ -165,16 +162,6 @@ fn signed_text(content: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn session_of_first_release_is_accepted_but_does_not_idle() {
-        let cookie = r#"{"user":"ada","id":"0a","via":"password","opened_unix_ms":1000,"used_unix_ms":1000,"password":""}"#;
-        let session: Session = serde_json::from_str(cookie).expect("the format of 0.1.0");
-        let now = Timestamp::from_unix_s(2);
-
-        assert!(session.is_active(now));
-        assert!(!session.may_idle(now, None));
-    }
 
     #[test]
     fn rejects_tampered_or_foreign_cookie() {

@@ -388,7 +388,7 @@ pub enum LeaderChangeCause {
     /// First election after a forced recovery.
     Recovered,
     /// First election after the members had stopped, or had lost their quorum.
-    // Only the merged list has this cause. Members never send it to each other, because 0.1.0 cannot decode it.
+    // Only the merged list has this cause.
     Resumed {
         /// What had stopped the cluster.
         after: OutageCause,
@@ -477,17 +477,14 @@ pub struct DiskReport {
     pub is_compacting: bool,
     /// True if the `NOSPACE` alarm is active, so all members reject writes.
     pub has_alarm: bool,
-    /// Always true, because there is no forecast. Members of 0.2.0 require the field.
+    /// Always true, because there is no forecast. Members of 0.3.0 require the field.
     pub is_growth_unknown: bool,
     /// True if little space is left before the disk is full.
-    #[serde(default)]
     pub is_low: bool,
-    /// Used space of the file system as `df` shows it, in bytes; `None` from a member of 0.2.0.
-    #[serde(default)]
-    pub disk_used_bytes: Option<u64>,
-    /// Space of all files in the data directory, in bytes; `None` from a member of 0.2.0.
-    #[serde(default)]
-    pub data_dir_bytes: Option<u64>,
+    /// Used space of the file system as `df` shows it, in bytes.
+    pub disk_used_bytes: u64,
+    /// Space of all files in the data directory, in bytes.
+    pub data_dir_bytes: u64,
 }
 
 /// Storage used under a prefix, as it counts toward the quota.

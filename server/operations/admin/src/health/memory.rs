@@ -23,8 +23,10 @@ pub(super) fn failover(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<He
     let servers = input.overview.members.iter().filter(serves_clients);
     let servers: Vec<(&MemberStatus, Option<MemoryUsage>)> = servers
         .map(|member| {
-            let memory = input.report(member).and_then(|report| report.memory);
-            (member, memory.map(|memory| memory.usage()))
+            (
+                member,
+                input.report(member).map(|report| report.memory.usage()),
+            )
         })
         .collect();
     if servers.len() < 2 {

@@ -88,12 +88,12 @@ async fn collect_reports(
 }
 
 fn share_peer_resources(member: &MemberHandle, reports: &[MemberReport<MemberHealth>]) {
-    let usage = |peer: &MemberReport<MemberHealth>| Some(peer.report()?.memory?.usage());
+    let usage = |peer: &MemberReport<MemberHealth>| Some(peer.report()?.memory.usage());
     let peers = reports.iter().filter(|report| !report.is_self);
     let memory = peers.clone().map(|peer| (peer.member_id.0, usage(peer)));
     member.set_peer_memory(&Vec::from_iter(memory));
 
-    let space = peers.filter_map(|peer| Some((peer.member_id, peer.report()?.put_bytes?)));
+    let space = peers.filter_map(|peer| Some((peer.member_id, peer.report()?.put_bytes)));
     member.set_peer_space(space.collect());
 }
 

@@ -234,7 +234,7 @@ fn warns_if_the_watchers_of_a_stopped_member_would_not_fit() {
                 stored_bytes: 0,
                 standing_bytes: mib << 20,
             };
-            report.memory = Some(usage.into());
+            report.memory = usage.into();
         }
         cluster.evaluate()
     };

@@ -40,8 +40,7 @@ pub struct BuildInfo {
     version: String,
     feature_level_min: u32,
     feature_level_max: u32,
-    /// True if it knows [`CHECK_SETTINGS_VARIABLE`]. An earlier binary would start a member instead.
-    #[serde(default)]
+    /// Always true. A binary that lacks the field is rejected, because it would ignore [`CHECK_SETTINGS_VARIABLE`].
     checks_settings: bool,
 }
 
@@ -215,12 +214,7 @@ fn check_installed(path: &Path, level: FeatureLevel) -> Result<String, String> {
         .check(level)
         .map_err(|error| format!("{name}: {error}"))?;
 
-    // For an earlier binary, the running one finds at least the typing errors.
-    check_settings(if build.checks_settings {
-        path
-    } else {
-        Path::new(RUNNING_BINARY)
-    })?;
+    check_settings(path)?;
     Ok(build.version)
 }
 

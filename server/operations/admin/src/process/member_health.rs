@@ -53,28 +53,22 @@ pub(crate) struct MemberHealth {
     /// Backup status, if this member takes the backups.
     pub(crate) backups: Option<BackupReport>,
     /// Time for which this member has seen the backups fail, in seconds. A member that has restarted continues from it.
-    #[serde(default)]
     pub(crate) backups_failed_for_s: u64,
     /// Hosts in this member's `members` setting.
-    #[serde(default)]
     pub(crate) listed_hosts: Vec<ListedHost>,
     /// Snapshot transfers with each peer that has had one.
-    #[serde(default)]
     pub(crate) transfers: Vec<TransferReport>,
-    /// Memory pool; `None` from a member of 0.1.0.
-    #[serde(default)]
-    pub(crate) memory: Option<MemoryReport>,
-    /// Disk space that is left for puts, in bytes; `None` from a member of 0.2.0.
-    #[serde(default)]
-    pub(crate) put_bytes: Option<u64>,
+    /// Memory pool.
+    pub(crate) memory: MemoryReport,
+    /// Disk space that is left for puts, in bytes.
+    pub(crate) put_bytes: u64,
     /// Changes whenever this member has seen something that may be an outage.
-    #[serde(default)]
     pub(crate) outages: u64,
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle
 /// members, so it has no field names.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MemoryReport(u64, u64, u64);
 
 impl From<MemoryUsage> for MemoryReport {
@@ -142,14 +136,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_fields_of_the_first_release_with_a_check_of_a_later_one() {
+    fn reads_the_fields_of_0_3_0_with_a_check_of_a_later_release() {
         let known = HealthCheck::unknown(CheckName::SlowDisk);
         let mut later = json!(known);
         later["name"] = json!("not-invented-yet");
         let report = json!({
             "checks": [later, known], "db_size": 1, "quota": 2, "is_quota_locked": false, "disk_free_bytes": 3,
             "compact_revision": null, "unreachable": [], "failovers": 0, "has_backup_target": false,
-            "is_restore_drill": false, "backups": null,
+            "is_restore_drill": false, "backups": null, "backups_failed_for_s": 0, "listed_hosts": [],
+            "transfers": [], "memory": [3, 2, 1], "put_bytes": 4, "outages": 0,
         });
 
         let report: MemberHealth = serde_json::from_value(report).expect("a valid report");
