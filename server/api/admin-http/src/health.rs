@@ -32,6 +32,10 @@ pub(crate) async fn dismiss(
     actor: Actor,
     request: DismissAdviceRequest,
 ) -> Result<(), ApiError> {
+    if request.name == CheckName::Other {
+        return Err(ApiError::unprocessable("unknown health check"));
+    }
+
     if request.name == CheckName::ForcedRecovery && request.is_dismissed {
         return Ok(forced_recovery::finish(&admin.member, Some(&actor)).await?);
     }

@@ -4,223 +4,176 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Alarm, CancelWatchRequest, CompactRequest};
 
-/// Stable name of a health check. Checks of equal severity are listed in this order.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "kebab-case")]
-pub enum CheckName {
-    /// A majority of the voters is unreachable. Replaces `no-leader` and `member-down`.
+/// What a check is evaluated from, and therefore when it is unknown.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CheckSource {
+    /// The state of each member, which reports its own result. Unknown while that member is unreachable.
+    Member,
+    /// Like `Member`, but observed over a time window. Also unknown until the member has run that long.
+    MemberWindow,
+    /// What the responding member knows about the cluster.
+    Cluster,
+    /// Like `Cluster`, but from replicated state that may be outdated. Unknown without a quorum.
     Quorum,
+}
+
+impl CheckSource {
+    /// Returns `true` if each member evaluates the check for itself.
+    #[must_use]
+    pub const fn is_member(self) -> bool {
+        matches!(self, Self::Member | Self::MemberWindow)
+    }
+}
+
+/// Optional property of a check.
+#[derive(PartialEq, Eq)]
+enum Flag {
+    /// Every user may see it, because it does not concern keys, clients, certificates, backups or settings.
+    Public,
+    /// Its advice concerns a choice of configuration. Other advice reports an event, and hiding it would also hide the next
+    /// such event.
+    Dismissible,
+    /// An outage makes it fail.
+    OutageSymptom,
+}
+
+/// Defines [`CheckName`]. Each row has a variant, the same in kebab case, a [`CheckSource`], and any number of [`Flag`]s.
+macro_rules! checks {
+    ($($(#[doc = $doc:tt])+ $variant:ident $name:literal: $source:ident $(, $flag:ident)*;)+) => {
+        /// Stable name of a health check. Checks of equal severity are listed in this order. Later releases may add names.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+        #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+        #[serde(rename_all = "kebab-case")]
+        pub enum CheckName {
+            $($(#[doc = $doc])+ $variant,)+
+            /// A check of a later release, as a command or the console reads it. No member reports this name.
+            #[serde(other)]
+            Other,
+        }
+
+        impl CheckName {
+            /// All checks of this release, in order.
+            pub const ALL: [Self; [$($name),+].len()] = [$(Self::$variant),+];
+
+            /// Returns the name as it appears in JSON, in metrics and as a heading of the manual's `health-checks` page.
+            #[must_use]
+            pub const fn as_str(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)+
+                    Self::Other => "other",
+                }
+            }
+
+            /// Returns what the check is evaluated from.
+            #[must_use]
+            pub const fn source(self) -> CheckSource {
+                match self {
+                    $(Self::$variant => CheckSource::$source,)+
+                    Self::Other => CheckSource::Cluster,
+                }
+            }
+
+            const fn flags(self) -> &'static [Flag] {
+                match self {
+                    $(Self::$variant => &[$(Flag::$flag),*],)+
+                    Self::Other => &[],
+                }
+            }
+        }
+    };
+}
+
+// The `upgrade` command of 0.3.0, which also runs a rollback, rejects a status that lists a check added since.
+checks! {
+    /// A majority of the voters is unreachable. Replaces `no-leader` and `member-down`.
+    Quorum "quorum": Cluster, Public, OutageSymptom;
     /// A majority is reachable, but there is no leader.
-    NoLeader,
+    NoLeader "no-leader": Quorum, Public, OutageSymptom;
     /// An etcd alarm is active. The subject is its type.
-    Alarm,
+    Alarm "alarm": Quorum, Public;
     /// Clients reject the certificate of a member.
-    ServerCertificate,
+    ServerCertificate "server-certificate": Member;
     /// A member is unreachable, or a host that should vote does not.
-    MemberDown,
+    MemberDown "member-down": Quorum, Public, OutageSymptom;
     /// The disk of a member is full, or will be soon.
-    DiskSpace,
+    DiskSpace "disk-space": Member, Public;
     /// The database is close to its quota.
-    Quota,
+    Quota "quota": Quorum, Public;
     /// The key index of a member is close to its share of the memory limit.
-    MemoryLimit,
+    MemoryLimit "memory-limit": Member, Public;
     /// The WAL fsync latency of a member is high.
-    SlowDisk,
+    SlowDisk "slow-disk": MemberWindow, Public;
     /// Many requests to a member fail.
-    ErrorRate,
+    ErrorRate "error-rate": MemberWindow, Public, OutageSymptom;
     /// The leader fails repeatedly.
-    FrequentElections,
+    FrequentElections "frequent-elections": Quorum, Public;
     /// A voter is far behind the leader.
-    MemberLag,
+    MemberLag "member-lag": Quorum, Public;
     /// The members run different versions.
-    MixedVersions,
+    MixedVersions "mixed-versions": Quorum, Public;
     /// A new binary is installed, but the member still runs the old one.
-    RestartPending,
+    RestartPending "restart-pending": Member;
     /// The cluster has fewer voters than before a forced recovery.
-    ForcedRecovery,
+    ForcedRecovery "forced-recovery": Cluster, Public;
     /// A member has lost writes, or may have.
-    DataLoss,
+    DataLoss "data-loss": Member;
     /// A member has replaced its corrupt files.
-    MemberRebuilt,
+    MemberRebuilt "member-rebuilt": Member;
     /// A host has returned without its data, and has replaced its member. Notified, although it is only advice.
-    MemberReplaced,
+    MemberReplaced "member-replaced": Cluster;
     /// A new cluster waits for its hosts, or the bootstrap secret admits none.
-    Formation,
+    Formation "formation": Member;
     /// A stolen host is being locked out, or tasks remain afterward.
-    CompromisedHost,
+    CompromisedHost "compromised-host": Cluster;
     /// A clock is wrong.
-    ClockOffset,
+    ClockOffset "clock-offset": Cluster, Public;
     /// A member cannot renew its own certificates, or the client certificates that it manages.
-    CertificateRenewal,
+    CertificateRenewal "certificate-renewal": Member;
     /// A client certificate in use expires soon.
-    ClientCertificate,
+    ClientCertificate "client-certificate": MemberWindow;
     /// Roles restrict a user, but a member accepts clients without enforcing them.
-    AccessControl,
+    AccessControl "access-control": Member;
     /// A client of a member does not read its watch events.
-    StuckWatcher,
+    StuckWatcher "stuck-watcher": MemberWindow;
     /// Backups are configured, but there is no recent one.
-    StaleBackups,
+    StaleBackups "stale-backups": Quorum;
     /// Expired backups cannot be deleted. Only advice once it is dismissed.
-    BackupPruning,
+    BackupPruning "backup-pruning": Quorum, Dismissible;
     /// This is a restored cluster whose backups and notifications are paused.
-    RestoreDrill,
+    RestoreDrill "restore-drill": Cluster;
     /// A member could not apply a cluster setting, or set up a declared application.
-    SettingNotApplied,
+    SettingNotApplied "setting-not-applied": Member;
     /// Backups are not configured.
-    NoBackups,
+    NoBackups "no-backups": Quorum, Dismissible;
     /// The backups are on the same disk as the data.
-    BackupDisk,
+    BackupDisk "backup-disk": Cluster, Dismissible;
     /// No notification channel is configured.
-    NoNotifications,
+    NoNotifications "no-notifications": Quorum, Dismissible;
 }
 
 impl CheckName {
-    /// All checks, in order.
-    pub const ALL: [Self; 32] = [
-        Self::Quorum,
-        Self::NoLeader,
-        Self::Alarm,
-        Self::ServerCertificate,
-        Self::MemberDown,
-        Self::DiskSpace,
-        Self::Quota,
-        Self::MemoryLimit,
-        Self::SlowDisk,
-        Self::ErrorRate,
-        Self::FrequentElections,
-        Self::MemberLag,
-        Self::MixedVersions,
-        Self::RestartPending,
-        Self::ForcedRecovery,
-        Self::DataLoss,
-        Self::MemberRebuilt,
-        Self::MemberReplaced,
-        Self::Formation,
-        Self::CompromisedHost,
-        Self::ClockOffset,
-        Self::CertificateRenewal,
-        Self::ClientCertificate,
-        Self::AccessControl,
-        Self::StuckWatcher,
-        Self::StaleBackups,
-        Self::BackupPruning,
-        Self::RestoreDrill,
-        Self::SettingNotApplied,
-        Self::NoBackups,
-        Self::BackupDisk,
-        Self::NoNotifications,
-    ];
-
-    /// Returns the name as it appears in JSON, in metrics and as a heading of the manual's `health-checks` page.
+    /// Returns the check with this name; `None` if this release does not have it.
     #[must_use]
-    pub const fn as_str(self) -> &'static str {
-        match self {
-            Self::Quorum => "quorum",
-            Self::NoLeader => "no-leader",
-            Self::Alarm => "alarm",
-            Self::ServerCertificate => "server-certificate",
-            Self::MemberDown => "member-down",
-            Self::DiskSpace => "disk-space",
-            Self::Quota => "quota",
-            Self::MemoryLimit => "memory-limit",
-            Self::SlowDisk => "slow-disk",
-            Self::ErrorRate => "error-rate",
-            Self::FrequentElections => "frequent-elections",
-            Self::MemberLag => "member-lag",
-            Self::MixedVersions => "mixed-versions",
-            Self::RestartPending => "restart-pending",
-            Self::ForcedRecovery => "forced-recovery",
-            Self::DataLoss => "data-loss",
-            Self::MemberRebuilt => "member-rebuilt",
-            Self::MemberReplaced => "member-replaced",
-            Self::Formation => "formation",
-            Self::CompromisedHost => "compromised-host",
-            Self::ClockOffset => "clock-offset",
-            Self::CertificateRenewal => "certificate-renewal",
-            Self::ClientCertificate => "client-certificate",
-            Self::AccessControl => "access-control",
-            Self::StuckWatcher => "stuck-watcher",
-            Self::StaleBackups => "stale-backups",
-            Self::BackupPruning => "backup-pruning",
-            Self::RestoreDrill => "restore-drill",
-            Self::BackupDisk => "backup-disk",
-            Self::SettingNotApplied => "setting-not-applied",
-            Self::NoBackups => "no-backups",
-            Self::NoNotifications => "no-notifications",
-        }
+    pub fn from_name(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|check| check.as_str() == name)
     }
 
-    /// Returns `true` if the check's advice can be hidden permanently, because it concerns a choice of configuration.
-    /// Other advice reports an event, and hiding it would also hide the next such event.
+    /// Returns `true` if the check's advice can be hidden permanently.
     #[must_use]
-    pub const fn is_dismissible(self) -> bool {
-        matches!(
-            self,
-            Self::BackupPruning | Self::NoBackups | Self::BackupDisk | Self::NoNotifications
-        )
+    pub fn is_dismissible(self) -> bool {
+        self.flags().contains(&Flag::Dismissible)
     }
 
-    /// Returns `true` if release 0.1.0 has the check. Its members and clients reject a response that names any other.
+    /// Returns `true` if only root may see the check.
     #[must_use]
-    pub fn is_in_first_release(self) -> bool {
-        const RELEASED: [CheckName; 31] = [
-            CheckName::Quorum,
-            CheckName::NoLeader,
-            CheckName::Alarm,
-            CheckName::ServerCertificate,
-            CheckName::MemberDown,
-            CheckName::DiskSpace,
-            CheckName::Quota,
-            CheckName::MemoryLimit,
-            CheckName::SlowDisk,
-            CheckName::ErrorRate,
-            CheckName::FrequentElections,
-            CheckName::MemberLag,
-            CheckName::MixedVersions,
-            CheckName::RestartPending,
-            CheckName::ForcedRecovery,
-            CheckName::DataLoss,
-            CheckName::MemberRebuilt,
-            CheckName::MemberReplaced,
-            CheckName::Formation,
-            CheckName::CompromisedHost,
-            CheckName::ClockOffset,
-            CheckName::CertificateRenewal,
-            CheckName::ClientCertificate,
-            CheckName::AccessControl,
-            CheckName::StuckWatcher,
-            CheckName::StaleBackups,
-            CheckName::RestoreDrill,
-            CheckName::SettingNotApplied,
-            CheckName::NoBackups,
-            CheckName::BackupDisk,
-            CheckName::NoNotifications,
-        ];
-        RELEASED.contains(&self)
+    pub fn requires_root(self) -> bool {
+        !self.flags().contains(&Flag::Public)
     }
 
-    /// Returns `true` if only root may see the check, because it concerns keys, clients, certificates, backups or
-    /// settings.
+    /// Returns `true` if an outage explains an alert of the check.
     #[must_use]
-    pub const fn requires_root(self) -> bool {
-        !matches!(
-            self,
-            Self::Quorum
-                | Self::NoLeader
-                | Self::Alarm
-                | Self::MemberDown
-                | Self::DiskSpace
-                | Self::Quota
-                | Self::MemoryLimit
-                | Self::SlowDisk
-                | Self::ErrorRate
-                | Self::FrequentElections
-                | Self::MemberLag
-                | Self::MixedVersions
-                | Self::ForcedRecovery
-                | Self::ClockOffset
-        )
+    pub fn is_outage_symptom(self) -> bool {
+        self.flags().contains(&Flag::OutageSymptom)
     }
 }
 

@@ -76,3 +76,26 @@ fn overview_event_round_trips() {
         );
     }
 }
+
+#[test]
+fn check_of_a_later_release_counts_toward_the_summary() {
+    use health::{CheckName, CheckSeverity, HealthCheck, Severity, summarize};
+
+    let check = HealthCheck::new(
+        CheckName::Quota,
+        CheckSeverity::Critical,
+        "New problem",
+        String::new(),
+    );
+    let mut json = serde_json::json!(Overview::default());
+    json["checks"] = serde_json::json!([check]);
+    json["checks"][0]["name"] = "not-invented-yet".into();
+
+    let overview: Overview = serde_json::from_str(&json.to_string()).expect("any name is accepted");
+    let summary = summarize(&overview);
+    assert_eq!(overview.checks[0].name, CheckName::Other);
+    assert_eq!(
+        (summary.severity, &*summary.title),
+        (Severity::Critical, "New problem")
+    );
+}

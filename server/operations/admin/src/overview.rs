@@ -8,7 +8,6 @@ use kvorum_admin_api::{
     StoreStatus,
 };
 use kvorum_core::MemberId;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_member::{MemberHandle, Offline};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_settings::CLUSTER_NAME;
@@ -129,13 +128,6 @@ impl OverviewReader {
         all
     }
 
-    fn listed_checks(&self) -> Vec<HealthCheck> {
-        let mut checks = self.checks.borrow().clone();
-        let level = self.handle.feature_level().level;
-        checks.retain(|check| is_listed(check, level));
-        checks
-    }
-
     /// Returns the current status. Reads only local state, so it is cheap.
     pub(crate) fn overview(&self) -> Overview {
         let is_starting = !self.handle.is_ready();
@@ -162,7 +154,7 @@ impl OverviewReader {
             members: self.members(status.leader),
             feature_level: self.feature_level(),
             alarms: status.alarms.iter().map(alarm).collect(),
-            checks: self.listed_checks(),
+            checks: self.checks.borrow().clone(),
             hidden_severity: None,
             now: MetricsSample {
                 is_starting,
@@ -189,13 +181,6 @@ impl OverviewReader {
     }
 }
 
-/// The commands of 0.1.0 cannot decode an overview with a check that they lack. Such a check is therefore listed only once a
-/// rollback is no longer possible, and only if it has a result.
-fn is_listed(check: &HealthCheck, level: FeatureLevel) -> bool {
-    check.name.is_in_first_release()
-        || (level >= FeatureLevel::V0_2 && check.known_severity().is_some())
-}
-
 fn alarm(raised: &pb::AlarmMember) -> Alarm {
     let kind = pb::AlarmType::try_from(raised.alarm);
     let kind = kind.map_or_else(
@@ -214,21 +199,4 @@ fn millis(duration: Duration) -> u64 {
 
 fn unsigned(n: i64) -> u64 {
     u64::try_from(n).unwrap_or_default()
-}
-
-#[cfg(test)]
-mod tests {
-    use kvorum_admin_api::health::{CheckName, CheckSeverity};
-
-    use super::*;
-
-    #[test]
-    fn new_check_is_not_listed_while_a_rollback_is_possible() {
-        let failing = |name| HealthCheck::new(name, CheckSeverity::Warning, "", String::new());
-        let pruning = failing(CheckName::BackupPruning);
-
-        assert!(!is_listed(&pruning, FeatureLevel::BASE));
-        assert!(is_listed(&pruning, FeatureLevel::V0_2));
-        assert!(is_listed(&failing(CheckName::Quota), FeatureLevel::BASE));
-    }
 }

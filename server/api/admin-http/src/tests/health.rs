@@ -120,13 +120,15 @@ async fn only_root_sees_sensitive_checks_and_dismisses_advice() {
 }
 
 #[tokio::test]
-async fn unknown_checks_do_not_break_clients_of_the_first_release() {
-    // Without a monitor, every check is unknown.
+async fn rejects_the_dismissal_of_an_unknown_check() {
     let console = TestConsole::before_setup().await;
-    let checks = console.member.admin.overview().checks;
+    let mut root = console.sign_up_ada().await;
 
-    assert!(checks.iter().any(|check| check.name == CheckName::Quorum));
-    assert!(checks.iter().all(|check| check.name.is_in_first_release()));
+    for is_dismissed in [true, false] {
+        let request = json!({"name": "no-bakups", "is_dismissed": is_dismissed});
+        let response = root.post("/admin/v1/health/dismiss", request).await;
+        assert_eq!(response.status.as_u16(), 422);
+    }
 }
 
 #[tokio::test]

@@ -2,7 +2,8 @@
 
 use crate::assessment::quorum::Quorum;
 pub use crate::health_check::{
-    CheckName, CheckRemedy, CheckSeverity, DismissAdviceRequest, HealthCheck, is_passing,
+    CheckName, CheckRemedy, CheckSeverity, CheckSource, DismissAdviceRequest, HealthCheck,
+    is_passing,
 };
 pub use crate::health_summary::{HealthSummary, Severity};
 use crate::{MemberRole, MemberStatus, Overview};

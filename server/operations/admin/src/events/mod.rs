@@ -24,14 +24,6 @@ use crate::context::Admin;
 use crate::queries::MemberQuery;
 use names::Names;
 
-/// Checks whose alerts an outage explains.
-const OUTAGE_CHECKS: [&str; 5] = [
-    CheckName::Quorum.as_str(),
-    CheckName::NoLeader.as_str(),
-    CheckName::MemberDown.as_str(),
-    CheckName::ErrorRate.as_str(),
-    "outage",
-];
 /// Members notice the same event within this time of each other.
 const OUTAGE_MARGIN_MS: u64 = 4000;
 
@@ -160,6 +152,11 @@ pub fn leader_event(change: &LeaderChange) -> ClusterEvent {
     }
 }
 
+/// Returns `true` for the notification of an outage itself, and for the checks that it makes fail.
+fn is_explained_by_outage(check: &str) -> bool {
+    check == "outage" || CheckName::from_name(check).is_some_and(CheckName::is_outage_symptom)
+}
+
 fn is_in_outage(unix_ms: u64, pauses: &[Pause]) -> bool {
     pauses.iter().any(|pause| {
         !pause.is_brief
@@ -285,7 +282,7 @@ fn alert_events(notification: &Notification, names: &Names, pauses: &[Pause]) ->
         id: format!("alert-{}-{index}", notification.id),
         unix_ms: notification.unix_ms,
         kind: EventKind::Alert,
-        is_part_of_outage: OUTAGE_CHECKS.contains(&&*change.check)
+        is_part_of_outage: is_explained_by_outage(&change.check)
             && is_in_outage(change.since_unix_ms, pauses),
         severity: match (change.event, change.severity) {
             (AlertEvent::Resolved, _) => Some(Severity::Good),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::MemberId;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Unknown, Warning};
-use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_admin_api::health::{CheckName, CheckSource, HealthCheck, member_label};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_types::Timestamp;
 
@@ -16,26 +16,10 @@ use super::member_checks::FAILOVER_WINDOW;
 use super::membership::{self, MembershipChecks, RESTART_GRACE};
 use super::tracker::{Tracker, link};
 use super::{availability, memory, space};
-use crate::process::member_health::MEMBER_CHECKS;
 
 /// Number of recent failovers at which the check fails, as in etcd's alert rules, and down to which it keeps failing.
 const FAILOVERS_FAIL: usize = 4;
 const FAILOVERS_CLEAR: usize = 2;
-
-/// Checks that depend on replicated state, which may be outdated without a quorum.
-const NEED_QUORUM: [CheckName; 11] = [
-    CheckName::NoLeader,
-    CheckName::Alarm,
-    CheckName::MemberDown,
-    CheckName::Quota,
-    CheckName::FrequentElections,
-    CheckName::MemberLag,
-    CheckName::MixedVersions,
-    CheckName::StaleBackups,
-    CheckName::BackupPruning,
-    CheckName::NoBackups,
-    CheckName::NoNotifications,
-];
 
 /// Evaluator of the cluster's checks.
 #[derive(Debug, Default)]
@@ -101,7 +85,7 @@ impl ClusterChecks {
             } else {
                 availability::quorum_lost(input)
             });
-            results.extend(NEED_QUORUM.map(HealthCheck::unknown));
+            results.extend(unknown_checks(|source| source == CheckSource::Quorum));
         }
 
         let mut checks = self.tracker.update(
@@ -117,6 +101,15 @@ impl ClusterChecks {
 
         checks
     }
+}
+
+/// Returns an unknown result for each check whose source is missing.
+fn unknown_checks(is_missing: fn(CheckSource) -> bool) -> Vec<HealthCheck> {
+    CheckName::ALL
+        .into_iter()
+        .filter(|name| is_missing(name.source()))
+        .map(HealthCheck::unknown)
+        .collect()
 }
 
 /// Combines the failing results that have the same name and subject, because those identify a check in the console and in
@@ -144,7 +137,7 @@ fn member_results(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
     let mut results = Vec::new();
     for member in &input.overview.members {
         let checks = input.report(member).map_or_else(
-            || MEMBER_CHECKS.map(HealthCheck::unknown).to_vec(),
+            || unknown_checks(CheckSource::is_member),
             |report| report.checks.clone(),
         );
         let subject = member_label(member);

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
-use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::health::{CheckName, CheckSource, HealthCheck};
 use kvorum_admin_api::{
     CompactionPlan, HistoryPoint, HistoryRetention, LeaderChange, LeaderChangeCause, MemberId,
     Pressure, format,
@@ -22,7 +22,7 @@ use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
 use crate::process::ProcessInfo;
-use crate::process::member_health::{MEMBER_CHECKS, MemberHealth};
+use crate::process::member_health::MemberHealth;
 
 /// Time without a connection after which a member reports a peer as unreachable.
 const LINK_DOWN_AFTER: Duration = Duration::from_secs(5);
@@ -134,7 +134,7 @@ impl MemberChecks {
         let (_, points) = self.handle.telemetry().history().points(now, WINDOW_S);
         let mut results = self.handle.local_checks().failing();
         // The others are about the whole cluster, and are not part of the report.
-        results.retain(|check| MEMBER_CHECKS.contains(&check.name));
+        results.retain(|check| check.name.source().is_member());
         results.extend(super::formation::formation(&self.handle));
         results.extend(self.disk_space(latest.disk_free_bytes));
         results.extend(slow_disk(
@@ -148,8 +148,9 @@ impl MemberChecks {
         results.extend(self.settings_not_applied());
         results.extend(self.restart_pending().await);
 
-        let warming_up = MEMBER_CHECKS.into_iter();
-        let warming_up = warming_up.filter(|name| status.uptime_s < warm_up_s(*name));
+        let warming_up = CheckName::ALL
+            .into_iter()
+            .filter(|name| status.uptime_s < warm_up_s(*name));
         results.extend(warming_up.map(HealthCheck::unknown));
 
         let settings = self.handle.settings().view();
@@ -327,12 +328,10 @@ impl MemberChecks {
 
 /// Returns the uptime below which the absence of a problem does not show that a check passes, in seconds.
 const fn warm_up_s(name: CheckName) -> u64 {
-    match name {
-        CheckName::SlowDisk
-        | CheckName::ErrorRate
-        | CheckName::StuckWatcher
-        | CheckName::ClientCertificate => WINDOW_S,
-        _ => STARTUP_S,
+    match name.source() {
+        CheckSource::Member => STARTUP_S,
+        CheckSource::MemberWindow => WINDOW_S,
+        CheckSource::Cluster | CheckSource::Quorum => 0,
     }
 }
 

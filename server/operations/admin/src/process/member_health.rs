@@ -5,31 +5,10 @@ use kvorum_admin_api::{BackupReport, MemberId};
 use kvorum_member::MemoryUsage;
 use serde::{Deserialize, Deserializer, Serialize};
 
-/// Checks that each member evaluates for itself.
-///
-/// A member of 0.1.0 rejects a whole report that names a check which it lacks. A new check therefore gets its input from a
-/// new field of [`MemberHealth`], and is evaluated with the checks of the cluster.
-pub(crate) const MEMBER_CHECKS: [CheckName; 14] = [
-    CheckName::ServerCertificate,
-    CheckName::DiskSpace,
-    CheckName::MemoryLimit,
-    CheckName::SlowDisk,
-    CheckName::ErrorRate,
-    CheckName::RestartPending,
-    CheckName::DataLoss,
-    CheckName::MemberRebuilt,
-    CheckName::Formation,
-    CheckName::CertificateRenewal,
-    CheckName::ClientCertificate,
-    CheckName::AccessControl,
-    CheckName::StuckWatcher,
-    CheckName::SettingNotApplied,
-];
-
 /// Report of one member. Sent between members as JSON, so field names must stay stable.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct MemberHealth {
-    /// Those of [`MEMBER_CHECKS`] that do not pass.
+    /// Those of the member's own checks that do not pass.
     #[serde(deserialize_with = "known_checks")]
     pub(crate) checks: Vec<HealthCheck>,
     /// Logical size of the database, in bytes.
@@ -125,7 +104,8 @@ fn known_checks<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Health
     let checks = Vec::<serde_json::Value>::deserialize(deserializer)?;
     let known = checks
         .into_iter()
-        .filter_map(|check| serde_json::from_value(check).ok());
+        .filter_map(|check| serde_json::from_value::<HealthCheck>(check).ok())
+        .filter(|check| check.name != CheckName::Other);
     Ok(known.collect())
 }
 
@@ -149,14 +129,5 @@ mod tests {
 
         let report: MemberHealth = serde_json::from_value(report).expect("a valid report");
         assert_eq!(report.checks, [known]);
-    }
-
-    #[test]
-    fn reports_name_only_checks_of_the_first_release() {
-        assert!(
-            MEMBER_CHECKS
-                .into_iter()
-                .all(CheckName::is_in_first_release)
-        );
     }
 }

@@ -153,8 +153,7 @@ fn failing_checks<'a>(seen: &Observation<'a>) -> BTreeMap<Key, &'a HealthCheck> 
 fn active_alerts(ledger: &Ledger) -> BTreeMap<Key, &Alert> {
     let active = ledger.alerts.iter().filter(|alert| alert.is_active());
     let keyed = active.filter_map(|alert| {
-        let mut names = CheckName::ALL.into_iter();
-        let name = names.find(|name| name.as_str() == alert.check)?;
+        let name = CheckName::from_name(&alert.check)?;
         Some(((name, alert.subject.clone()), alert))
     });
     keyed.collect()
