@@ -104,7 +104,7 @@ impl Import {
     fn from_lines(text: &str, lines: Vec<(usize, ParsedLine)>) -> Result<Self, FileError> {
         let doubtful = lines.iter().find(|(_, line)| line.may_be_unencoded);
         match doubtful.map(|(number, _)| FileError::new(*number, UNENCODED)) {
-            // 0.2.0 does not mark binary keys, so other lines in base64 make it only a warning.
+            // Other tools do not mark binary keys, so other lines in base64 make it only a warning.
             Some(error) if lines.iter().all(|(_, line)| line.may_be_unencoded) => Err(error),
             doubt => Ok(Self {
                 doubt,

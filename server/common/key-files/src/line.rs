@@ -1,6 +1,6 @@
 //! The formats that a member reads. Both have one key per line, so that files of any size can be streamed.
 //!
-//! JSON Lines has keys and values in base64. The other format is the subset of YAML that 0.2.0 exports and uploads: a
+//! JSON Lines has keys and values in base64. The other format is the subset of YAML that the admin API exports by default: a
 //! mapping of quoted strings, with `!!binary` for anything that is not text.
 
 use kvorum_admin_api::base64;

@@ -94,8 +94,6 @@ pub(crate) async fn pauses(admin: &Admin) -> Vec<Pause> {
 }
 
 /// Returns the records, and whether a majority of the voters has sent one.
-///
-/// Members of release 0.1.0 reject the query, and count as unreachable.
 async fn records(admin: &Admin) -> (Vec<AvailabilityRecord>, bool) {
     let reports: Vec<MemberReport<AvailabilityRecord>> =
         admin.queries.query_all(MemberQuery::Availability).await;

@@ -248,7 +248,7 @@ impl BackupSource {
 fn own_timeline(console: &ConsoleState, state: &BackupState) -> Option<String> {
     let inventory = state.inventory.as_ref()?;
 
-    // Paused backups and members of 0.2.0 do not name it. A restore skips revisions, so earlier timelines end before the history.
+    // Paused backups do not name it. A restore skips revisions, so earlier timelines end before the history.
     let status = console.member.status();
     let history = status.compact_revision..=status.revision;
     let adjoining = inventory

@@ -220,8 +220,8 @@ impl KeyIndex {
 /// Estimates the memory of an index with this number of keys, total key length and number of changes, in bytes. Keys
 /// count in full, because what their common prefixes save changes with every key that is added or removed.
 pub(super) fn index_bytes(keys: usize, key_bytes: usize, changes: usize) -> usize {
-    /// The key map needs up to 72 bytes. But this estimate decides which puts are accepted, and a member with 0.1.0 must
-    /// hold them too. It also has to exceed what a tombstone adds, so that deletes cannot double the estimate.
+    /// The key map needs up to 72 bytes. But this estimate decides which puts are accepted, and members of all versions
+    /// must agree. It also has to exceed what a tombstone adds, so that deletes cannot double the estimate.
     const KEY_BYTES: usize = 104;
     /// A slot in a vector that is about two thirds full.
     const CHANGE_BYTES: usize = size_of::<OlderChange>() * 3 / 2;

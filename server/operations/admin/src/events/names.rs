@@ -1,7 +1,7 @@
 //! Names in place of the hexadecimal IDs of members and certificates.
 //!
-//! The audit log keeps the IDs, because names are reused. Some of its texts come from the state machine or from 0.1.0, and
-//! so cannot change. They are therefore rewritten for display only, and an ID without a known name stays.
+//! The audit log keeps the IDs, because names are reused. Some of its texts come from the state machine, and so cannot change
+//! without a feature level. They are therefore rewritten for display only, and an ID without a known name stays.
 
 use std::collections::BTreeMap;
 

@@ -111,7 +111,7 @@ pub enum MemberQuery {
     Upgrade,
     /// Drains the member and executes the installed binary. The sender has checked the quorum.
     Restart,
-    /// Like `Restart`, for a member that already runs the installed binary. 0.1.0 rejects it as unknown.
+    /// Like `Restart`, for a member that already runs the installed binary.
     RestartSameBinary,
     /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
     TransferLeadership {
