@@ -5,7 +5,10 @@
 finalize=$(block $manual/upgrade.md 'Finalize the upgrade' console)
 version_of() { dpkg-deb --field "$1" Version | sed 's/-[^-]*$//'; }
 old=$(version_of "$PREVIOUS_PACKAGE") new=$(version_of "$package")
-test "$old" != "$new"
+if [ "$old" = "$new" ]; then
+    echo "machines: both packages have version $old; raise the version in Cargo.toml" >&2
+    exit 1
+fi
 # Keys whose puts have succeeded on hosts that were swapped since.
 acknowledged=$dir/acknowledged
 
@@ -105,14 +108,25 @@ check_access() {
     on "$1" "if $get --command-timeout 2s --cert /root/stolen/stolen.crt --key /root/stolen/stolen.key 2>/dev/null; then exit 1; fi"
 }
 
-# The charts on host $1 show the writes that kv1 and kv2 have served before the upgrade.
+# Waits until the charts, which have a point every ten seconds, show the current writes.
+fill_charts() {
+    sleep 20
+    charts_until=$(date +%s)
+}
+
+# Fails unless the site remembers that all of its members were stopped.
+check_outage() {
+    retry_on kv2 'curl -fsS --unix-socket /var/lib/kvorum/admin.sock http://localhost/admin/v1/availability | grep -q all_stopped'
+}
+
+# The charts on host $1 show the writes that kv1 and kv2 have served before the time $charts_until.
 check_charts() {
     on "$1" 'curl -fsS --unix-socket /var/lib/kvorum/admin.sock "http://localhost/admin/v1/metrics/history?span_s=3600"' | python3 -c '
 import json, sys
 members = {member["member_name"]: member["report"] for member in json.load(sys.stdin)["members"]}
 for name in "kv1", "kv2":
     assert any(point["unix_s"] < int(sys.argv[1]) and point.get("puts_per_s", 0) > 0 for point in members[name]), name
-' "$upgrade_began"
+' "$charts_until"
 }
 
 # Verifies the site, whose members must run the versions $1 to $3, and reports the step $4.
@@ -147,6 +161,14 @@ dpkg-deb --extract "$PREVIOUS_PACKAGE" "$dir/previous"
 provision_previous() { provision "$1" "$PREVIOUS_PACKAGE"; }
 on_all provision_previous
 retry_on kv2 "$healthy"
+
+stop_member() { on "$1" 'systemctl stop kvorum'; }
+resume_member() { on "$1" 'systemctl start kvorum'; }
+on_all stop_member
+sleep 10
+on_all resume_member
+retry_on kv2 "$healthy"
+check_outage
 on_all start_application
 
 admin kv1 'mkdir stolen; kvorum app add stolen --prefix /shop/ --out-dir stolen
@@ -158,9 +180,7 @@ retry_on kv1 'kvorum backup now'
 wait_for_writes
 cat "$dir"/kv?/root/acknowledged >"$dir/backed-up"
 old_revision=$(on kv1 'kvorum put /shop/marker yes -w json' | grep -o '"revision":[0-9]*' | cut -d : -f 2)
-# The charts have a point every ten seconds.
-sleep 20
-upgrade_began=$(date +%s)
+fill_charts
 check_site "$old" "$old" "$old" "formed a site of $old"
 
 install_release kv1 "$package"
@@ -184,9 +204,12 @@ check_site "$new" "$old" "$new" "failed over from $old to $new"
 install_release kv2 "$package"
 admin kv1 "$upgrade"
 check_site "$new" "$new" "$new" 'finished the upgrade'
+check_outage
 
 for name in $hosts; do install_release $name "$PREVIOUS_PACKAGE"; done
 admin kv1 "$upgrade"
+# 0.3.0 resets a metrics history of a later format.
+fill_charts
 check_site "$old" "$old" "$old" 'rolled back'
 
 for name in $hosts; do install_release $name "$package"; done
