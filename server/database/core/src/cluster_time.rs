@@ -72,6 +72,10 @@ impl TimeEstimator {
                 before.map_or(self.earliest, |before| before.max(self.earliest)) + elapsed
             }
         };
+        debug_assert!(
+            now.is_none_or(|now| settled <= now),
+            "nothing is deleted ahead of the current time"
+        );
         self.settled = Some(settled);
 
         ClusterTime {

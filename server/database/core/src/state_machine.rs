@@ -225,6 +225,9 @@ impl StateMachine {
         command: &kvorumpb::Command,
     ) -> Result<ApplyResult, BackendError> {
         assert!(command.op.is_some(), "unknown commands are never applied");
+        let previous_revision = store.current();
+        let previous_level = self.feature_level.level;
+
         let mut effects = CommandEffects {
             response_bytes_max: context.response_bytes_max,
             ..CommandEffects::default()
@@ -257,6 +260,16 @@ impl StateMachine {
             Err(ReadError::Rejected(e)) => Err(e),
             Err(ReadError::Backend(e)) => return Err(e),
         };
+
+        debug_assert_eq!(
+            store.current() - previous_revision,
+            i64::from(!effects.events.is_empty()),
+            "a command takes one revision if it has events, and otherwise none"
+        );
+        debug_assert!(
+            self.feature_level.level >= previous_level,
+            "the feature level never decreases"
+        );
 
         Ok(ApplyResult {
             request_id: RequestId(command.request_id),

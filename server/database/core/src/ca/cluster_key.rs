@@ -108,6 +108,11 @@ impl CaState {
 
         self.metadata.key_generation += u64::from(update.is_new_generation);
         self.set_holders(&update.holders, now_unix_s);
+        debug_assert_eq!(
+            self.key_step(members),
+            None,
+            "the holders are the current members"
+        );
         Ok(())
     }
 

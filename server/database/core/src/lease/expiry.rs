@@ -13,7 +13,8 @@ pub(super) struct ExpiryQueue {
 impl ExpiryQueue {
     pub(super) fn set(&mut self, id: LeaseId, old_ms: Option<u64>, new_ms: Option<u64>) {
         if let Some(old) = old_ms {
-            self.deadlines.remove(&(old, id));
+            let was_queued = self.deadlines.remove(&(old, id));
+            debug_assert!(was_queued, "no earlier deadline outlasts a renewal");
         }
         if let Some(new) = new_ms {
             self.deadlines.insert((new, id));

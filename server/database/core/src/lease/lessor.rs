@@ -379,6 +379,11 @@ impl Lessor {
     }
 
     fn set_deadline(&mut self, id: LeaseId, at_ms: Option<u64>) {
+        debug_assert!(
+            self.primary || at_ms.is_none(),
+            "only the leader expires leases"
+        );
+
         if let Some(lease) = self.leases.get_mut(&id) {
             self.expiry.set(id, lease.expires_ms, at_ms);
             lease.expires_ms = at_ms;

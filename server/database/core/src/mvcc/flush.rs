@@ -63,6 +63,8 @@ impl MvccStore {
         }
 
         let to = Revision::last_of(applied_state.current);
+        debug_assert!(after <= to, "only completely applied entries are flushed");
+
         Some(FlushPlan {
             after,
             to,
@@ -121,6 +123,11 @@ impl MvccStore {
     /// Records a finished flush and evicts records from the cache, so that its size follows the live data. Returns `true`
     /// if more have to be evicted.
     pub fn finish_flush(&mut self, to: Revision) -> bool {
+        debug_assert!(
+            to.main <= self.current(),
+            "no future record counts as flushed"
+        );
+
         // The cache is a contiguous range of revisions, so it needs some space for old versions between the live ones.
         let live_bytes = self.live_bytes();
         let live_bytes = live_bytes.saturating_add(live_bytes / 4);
@@ -188,6 +195,12 @@ impl MvccStore {
 
     /// Records that all records of a compaction are deleted.
     pub fn finish_compaction(&mut self, at: i64) {
+        debug_assert!(at <= self.compacted(), "only unreadable history is removed");
+        debug_assert!(
+            at <= self.recent.flushed_revision().main,
+            "a compaction removes no record before the flush that contains it"
+        );
+
         self.add_local_metadata_write(MetadataWrite::MetaPut(
             META_FINISHED_COMPACT.into(),
             encode_meta_i64(at),

@@ -40,6 +40,17 @@ impl RecentRecords {
 
     /// Appends a record. Call in revision order.
     pub fn push(&mut self, record: Record) {
+        debug_assert!(
+            record.revision > self.flushed_revision,
+            "every new record is part of a later flush"
+        );
+        debug_assert!(
+            self.records
+                .back()
+                .is_none_or(|last| last.revision < record.revision),
+            "records are in revision order"
+        );
+
         self.bytes += record.stored_len() + SLOT_BYTES;
         self.bytes_since_flush += record.stored_len() + SLOT_BYTES;
         self.flush_bytes_max += stored_bytes_max(record.stored_len());

@@ -366,6 +366,11 @@ impl RaftNode {
 
     /// Releases the messages that waited for batches up to `number`.
     fn release(&mut self, number: u64, out: &mut Ready) {
+        assert!(
+            number <= self.durable_batch,
+            "no vote or acknowledgment is sent before its sync"
+        );
+
         while let Some(entry) = self.held_messages.first_entry() {
             if *entry.key() > number {
                 break;

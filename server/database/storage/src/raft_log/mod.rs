@@ -291,6 +291,10 @@ impl RaftLog {
         let entries = std::mem::take(&mut replay.entries);
         let base = (replay.base.index, replay.base.term);
         let mut log = Self::resume(disk, recycler, replay, marker)?;
+        debug_assert!(
+            torn.is_none() || log.marker.written.loss.is_some(),
+            "a torn write is on record before a frame overwrites it"
+        );
 
         let mut recovered = RecoveredLog {
             entries: entries.into(),
@@ -312,6 +316,11 @@ impl RaftLog {
 
         // From here on, Raft treats the last recovered frame as durable, so it must never be discarded as a torn write.
         log.write_sync_marker()?;
+        debug_assert_eq!(
+            log.unmarked_frames(),
+            0,
+            "damage to a recovered frame counts as corruption"
+        );
         Ok((log, recovered))
     }
 
@@ -384,6 +393,11 @@ impl RaftLog {
             }
         }
 
+        debug_assert_eq!(
+            (self.marker.written.term, self.marker.written.vote),
+            (self.hard_state.term, self.hard_state.vote),
+            "the sync marker has the vote before it is sent"
+        );
         Ok(stats)
     }
 
@@ -555,6 +569,8 @@ impl RaftLog {
         bytes: usize,
         stats: &mut AppendStats,
     ) -> Result<(), StorageError> {
+        assert!(!self.poisoned, "a failed sync is never retried");
+
         let disk_len = round_up_to_block(bytes) as u64;
         let rolled = self.active.free_bytes() < disk_len;
         if rolled {
