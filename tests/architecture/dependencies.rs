@@ -38,7 +38,6 @@ const SERVER: &[&str] = &[
     "kvorum-pki",
     "kvorum-proto",
     "kvorum-settings",
-    "kvorum-shadow",
     "kvorum-storage",
     "kvorum-telemetry",
     "kvorum-trust",
@@ -369,13 +368,6 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-ctl",
         workspace: &["kvorum-host", "kvorum-net", "kvorum-pki", "kvorum-proto"],
-        only: None,
-        deny_direct: &["raft", "redb"],
-        deny_transitive: &[],
-    },
-    Rule {
-        krate: "kvorum-shadow",
-        workspace: &["kvorum-ctl", "kvorum-proto"],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

@@ -13,7 +13,7 @@ use crate::workspace::{Workspace, both, execute};
 pub(crate) const C_COMPILER: Tool = Tool::debian("cc", "gcc");
 
 /// With their dependencies, these are the crates of the server that do not embed the console.
-const BELOW_CONSOLE: [&str; 3] = ["kvorum-backup", "kvorum-shadow", "kvorum-v3rpc"];
+const BELOW_CONSOLE: [&str; 3] = ["kvorum-backup", "kvorum-ctl", "kvorum-v3rpc"];
 
 /// Builds console and server for development, and returns the path of the binary.
 pub(crate) fn server(repo: &Workspace) -> Result<PathBuf> {

@@ -6,7 +6,6 @@ use std::process::ExitCode;
 
 use clap::Command;
 use kvorum_daemon::error_chain::error_chain;
-use kvorum_shadow::ShadowCommand;
 
 use crate::client::find_endpoints;
 use crate::etcdutl::SnapshotFileCommand;
@@ -39,43 +38,23 @@ pub(crate) const UNLISTED_SHORTCUTS: [&str; 15] = [
     "txn",
     "user",
 ];
-/// Subcommand of `kvorum migrate` that uses etcdctl's connection flags.
-const SHADOW: &str = "shadow";
-const MIGRATE: &str = "kvorum migrate";
 /// Abbreviation of `compaction` that etcd's documentation uses. etcdctl's parser accepts it as a prefix.
 const COMPACT: &str = "compact";
 
 /// Returns the command line definitions, for help and completions.
 pub(crate) fn commands() -> Vec<Command> {
-    let all = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>();
+    let all = kvorum_ctl::command::<SnapshotFileCommand>();
     let shortcuts =
         SHORTCUTS.map(|(name, about)| Some(all.find_subcommand(name)?.clone().about(about)));
     shortcuts.into_iter().flatten().chain([all]).collect()
 }
 
-/// Returns the definition of `kvorum migrate shadow`, for help and completions.
-pub(crate) fn shadow_command() -> Option<Command> {
-    let all = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>();
-    all.find_subcommand(SHADOW).cloned()
-}
-
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
 pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let args = ctl_args(args.collect())?;
-
-    // This command is kvorum's own, and only shares etcdctl's connection flags.
-    if args[0] == MIGRATE
-        && let Err(error) = kvorum_ctl::command::<ShadowCommand, SnapshotFileCommand>()
-            .bin_name(MIGRATE)
-            .try_get_matches_from(&args)
-    {
-        error.exit();
-    }
-
-    Some(kvorum_ctl::run::<ShadowCommand, SnapshotFileCommand>(
-        args,
-        |access| find_endpoints(access).map_err(|error| error_chain(&error).into()),
-    ))
+    Some(kvorum_ctl::run::<SnapshotFileCommand>(args, |access| {
+        find_endpoints(access).map_err(|error| error_chain(&error).into())
+    }))
 }
 
 /// Returns the arguments for etcdctl's parser, starting with the program name.
@@ -91,8 +70,6 @@ fn ctl_args(mut args: Vec<OsString>) -> Option<Vec<OsString>> {
     let command = args.get(1)?.to_str()?;
     if command == "ctl" {
         args.splice(..2, ["kvorum ctl".into()]);
-    } else if command == "migrate" && args.get(2)? == SHADOW {
-        args.splice(..2, [MIGRATE.into()]);
     } else if SHORTCUTS.iter().any(|(name, _)| *name == command)
         || UNLISTED_SHORTCUTS.contains(&command)
         || command == COMPACT
@@ -117,7 +94,6 @@ mod tests {
             ("kvorum get a", Some("kvorum|get|a")),
             ("kvorum user list", Some("kvorum|user|list")),
             ("kvorum compact 5", Some("kvorum|compact|5")),
-            ("kvorum migrate shadow", Some("kvorum migrate|shadow")),
             ("kvorum migrate import", None),
             ("kvorum member list", None),
             ("kvorum", None),

@@ -10,8 +10,7 @@ use clap::{
 };
 use clap_complete::Shell;
 use kvorum_backup::{RestoreOptions, StoreHash, file_hash, parse_initial_cluster, snapshot_status};
-use kvorum_ctl::extension::SnapshotExtension;
-use kvorum_ctl::{Failure, like_cobra, subcommands_first};
+use kvorum_ctl::{Failure, SnapshotExtension, like_cobra, subcommands_first};
 use kvorum_daemon::data_dir::etcd::EtcdDir;
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::exit::ProcessExit;

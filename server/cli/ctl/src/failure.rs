@@ -98,7 +98,7 @@ pub(crate) fn is_transient(status: &Status) -> bool {
 }
 
 /// Formats a gRPC status as etcdctl does, which omits the code for etcd's own errors.
-pub fn describe_status(status: &Status) -> String {
+pub(crate) fn describe_status(status: &Status) -> String {
     let text = status.message();
     if text.starts_with("etcdserver: ") {
         return text.to_owned();

@@ -13,13 +13,8 @@ use crate::cobra::like_cobra;
 use crate::failure::Failure;
 
 const PREFIX: &str = "ETCDCTL_";
-/// Credentials for the other cluster of `shadow`. Unlike flags, variables do not show up in the process list.
-pub const OTHER_USER: &str = "ETCDCTL_OTHER_USER";
-pub const OTHER_PASSWORD: &str = "ETCDCTL_OTHER_PASSWORD";
 /// Known variables that do not correspond to a global option. `ETCDCTL_API` selected the API in old versions.
-const OTHER_VARIABLES: [&str; 5] = [
-    OTHER_USER,
-    OTHER_PASSWORD,
+const OTHER_VARIABLES: [&str; 3] = [
     "ETCDCTL_API",
     "ETCDCTL_WATCH_KEY",
     "ETCDCTL_WATCH_RANGE_END",
@@ -28,7 +23,7 @@ const OTHER_VARIABLES: [&str; 5] = [
 /// Options shared by all commands.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Global options")]
-pub struct GlobalFlags {
+pub(crate) struct GlobalFlags {
     /// Client URLs of members; the first reachable one is used [default: the member on this host]
     #[arg(long, global = true, value_name = "URLS", value_delimiter = ',', value_parser = parse_list_item)]
     pub(crate) endpoints: Vec<String>,
@@ -65,16 +60,16 @@ pub struct GlobalFlags {
     pub(crate) hex: bool,
     /// Connection timeout
     #[arg(long, global = true, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
-    pub dial_timeout: Duration,
+    pub(crate) dial_timeout: Duration,
     /// Request timeout
     #[arg(long, global = true, value_name = "DURATION", default_value = "5s", value_parser = parse_duration)]
     pub(crate) command_timeout: Duration,
     /// Keepalive ping interval; values below 10s are raised to 10s
     #[arg(long, global = true, value_name = "DURATION", default_value = "2s", value_parser = parse_duration)]
-    pub keepalive_time: Duration,
+    pub(crate) keepalive_time: Duration,
     /// Keepalive ping timeout
     #[arg(long, global = true, value_name = "DURATION", default_value = "6s", value_parser = parse_duration)]
-    pub keepalive_timeout: Duration,
+    pub(crate) keepalive_timeout: Duration,
     /// Maximum request size [default: 2 MiB]
     #[arg(
         long,

@@ -36,28 +36,17 @@ mod generated {
     }
 }
 
-/// Building blocks for implementing an [`Extension`](extension::Extension).
-pub mod extension {
-    pub use crate::commands::dispatch::Extension;
-    pub use crate::commands::keys::ZERO;
-    pub use crate::commands::maintenance::SnapshotExtension;
-    pub use crate::failure::describe_status;
-    pub use crate::flags::{GlobalFlags, OTHER_PASSWORD, OTHER_USER};
-    pub use crate::output::go_text::quote;
-    pub use crate::output::printer::print;
-    pub use crate::session::{Credentials, Session, credentials};
-}
-
 pub use client::endpoint::Endpoint;
 pub use client::error::{CallError, ConnectError, TlsConfigError};
 pub use client::http::HttpConnection;
 pub use cobra::{like_cobra, subcommands_first};
 pub use commands::dispatch::{command, run};
 pub use commands::endpoints::print_status;
+pub use commands::maintenance::SnapshotExtension;
 pub use commands::snapshot::save_snapshot;
 pub use failure::Failure;
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;
-pub use session::{Client, EndpointOptions, FindEndpoints};
+pub use session::{Client, Credentials, EndpointOptions, FindEndpoints, credentials};
 pub use tips::with_tip;
 pub use unary::{RpcResult, call};

@@ -165,9 +165,6 @@ fn command() -> clap::Command {
     let others = crate::ctl::commands().into_iter().chain([etcd]);
     examples::add(Cli::command(), &["kvorum"])
         .subcommands(others.map(|command| command.display_order(100)))
-        .mut_subcommand("migrate", |migrate| {
-            migrate.subcommands(crate::ctl::shadow_command())
-        })
 }
 
 #[cfg(test)]

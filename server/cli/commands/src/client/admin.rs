@@ -11,8 +11,9 @@ use http_body_util::{BodyExt as _, Full};
 use kvorum_admin_api::{
     Download, Empty, Endpoint as ApiEndpoint, ErrorBody, ErrorCode, Input, Route,
 };
-use kvorum_ctl::extension::Credentials;
-use kvorum_ctl::{CallError, Client, ConnectError, Endpoint, HttpConnection, RpcResult};
+use kvorum_ctl::{
+    CallError, Client, ConnectError, Credentials, Endpoint, HttpConnection, RpcResult,
+};
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
 use kvorum_storage::data_dir::Marker;

@@ -5,8 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Arg, Args};
-use kvorum_ctl::extension::{Credentials, credentials};
-use kvorum_ctl::{Endpoint, EndpointOptions};
+use kvorum_ctl::{Credentials, Endpoint, EndpointOptions, credentials};
 use kvorum_daemon::config::default_data_dir;
 use kvorum_daemon::data_dir::etcd::member_data_dir;
 use kvorum_storage::data_dir::PKI;

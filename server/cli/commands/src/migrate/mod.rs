@@ -6,7 +6,6 @@ mod import;
 use anyhow::Result;
 use clap::Subcommand;
 
-/// `shadow` is missing here because it shares etcdctl's parser: see [`crate::ctl`].
 #[derive(Debug, Subcommand)]
 pub(crate) enum MigrateCommand {
     /// Create a cluster from etcd's data, preserving revisions

@@ -41,23 +41,18 @@ Exit codes:
   5    watch canceled by the server, or snapshot interrupted
   128  missing or conflicting arguments";
 
-/// Subcommands beyond etcdctl's that share its global options and connections.
-pub trait Extension: Subcommand {
-    fn run(self, session: &Session) -> impl Future<Output = Result<(), Failure>>;
-}
-
 /// Manage keys, leases, users and members; compatible with etcdctl 3.6
 #[derive(Debug, Parser)]
 #[command(name = "ctl", after_help = HELP)]
-struct Ctl<E: Extension, S: SnapshotExtension> {
+struct Ctl<S: SnapshotExtension> {
     #[command(flatten)]
     flags: GlobalFlags,
     #[command(subcommand)]
-    verb: Verb<E, S>,
+    verb: Verb<S>,
 }
 
 #[derive(Debug, Subcommand)]
-enum Verb<E: Extension, S: SnapshotExtension> {
+enum Verb<S: SnapshotExtension> {
     /// Get a key or a range of keys
     Get(Get),
     /// Set the value of a key
@@ -110,8 +105,6 @@ enum Verb<E: Extension, S: SnapshotExtension> {
     Check(Check),
     /// Continuously mirror keys to another cluster
     MakeMirror(MakeMirror),
-    #[command(flatten)]
-    Extension(E),
     /// Manage a cluster downgrade
     #[command(
         subcommand,
@@ -129,17 +122,14 @@ enum Verb<E: Extension, S: SnapshotExtension> {
 
 /// Returns the command line definition, for help and completions.
 #[must_use]
-pub fn command<E: Extension, S: SnapshotExtension>() -> Command {
-    like_etcdctl(Ctl::<E, S>::command())
+pub fn command<S: SnapshotExtension>() -> Command {
+    like_etcdctl(Ctl::<S>::command())
 }
 
 /// Runs a command line. The first argument is the command name shown in help output.
 #[must_use]
-pub fn run<E: Extension, S: SnapshotExtension>(
-    args: Vec<OsString>,
-    find: FindEndpoints,
-) -> ExitCode {
-    let result = guard::run_stage(&args).unwrap_or_else(|| execute::<E, S>(args, find).map(|()| 0));
+pub fn run<S: SnapshotExtension>(args: Vec<OsString>, find: FindEndpoints) -> ExitCode {
+    let result = guard::run_stage(&args).unwrap_or_else(|| execute::<S>(args, find).map(|()| 0));
     let failure = match result {
         Ok(code) => return ExitCode::from(code),
         Err(failure) => failure,
@@ -150,15 +140,12 @@ pub fn run<E: Extension, S: SnapshotExtension>(
     ExitCode::from(failure.code)
 }
 
-fn execute<E: Extension, S: SnapshotExtension>(
-    args: Vec<OsString>,
-    find: FindEndpoints,
-) -> Result<(), Failure> {
+fn execute<S: SnapshotExtension>(args: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
     let name = args.first().map(|name| name.to_string_lossy().into_owned());
-    let mut command = command::<E, S>().bin_name(name.unwrap_or_default());
+    let mut command = command::<S>().bin_name(name.unwrap_or_default());
     let args = subcommands_first(&command, args);
     let parsed = command.try_get_matches_from_mut(&args).and_then(|matches| {
-        let ctl = Ctl::<E, S>::from_arg_matches(&matches)?;
+        let ctl = Ctl::<S>::from_arg_matches(&matches)?;
         Ok((ctl, matches))
     });
     let (ctl, matches) = match parsed {
@@ -171,7 +158,7 @@ fn execute<E: Extension, S: SnapshotExtension>(
         Verb::Version => return print(VERSION),
         Verb::Completion { shell } => {
             let mut script = Vec::new();
-            generate(shell, &mut self::command::<E, S>(), "etcdctl", &mut script);
+            generate(shell, &mut self::command::<S>(), "etcdctl", &mut script);
             return print(script);
         }
         _ => {}
@@ -184,10 +171,7 @@ fn execute<E: Extension, S: SnapshotExtension>(
     runtime?.block_on(dispatch(ctl.verb, session))
 }
 
-async fn dispatch<E: Extension, S: SnapshotExtension>(
-    verb: Verb<E, S>,
-    session: Session,
-) -> Result<(), Failure> {
+async fn dispatch<S: SnapshotExtension>(verb: Verb<S>, session: Session) -> Result<(), Failure> {
     let session = match verb {
         Verb::Watch(watch) => return watch.run(session).await,
         _ => &session,
@@ -212,7 +196,6 @@ async fn dispatch<E: Extension, S: SnapshotExtension>(
         Verb::Auth(auth) => auth.run(session).await,
         Verb::Check(check) => check.run(session).await,
         Verb::MakeMirror(mirror) => mirror.run(session).await,
-        Verb::Extension(extension) => extension.run(session).await,
         Verb::Downgrade(downgrade) => downgrade.run(session).await,
         Verb::Version | Verb::Completion { .. } | Verb::Watch(_) => Ok(()),
     }
@@ -259,12 +242,6 @@ mod tests {
     #[derive(Debug, Subcommand)]
     enum NoExtension {}
 
-    impl Extension for NoExtension {
-        async fn run(self, _: &Session) -> Result<(), Failure> {
-            match self {}
-        }
-    }
-
     impl SnapshotExtension for NoExtension {
         fn run(self, _: &str) -> Result<String, Failure> {
             match self {}
@@ -273,6 +250,6 @@ mod tests {
 
     #[test]
     fn command_line_is_well_formed() {
-        command::<NoExtension, NoExtension>().debug_assert();
+        command::<NoExtension>().debug_assert();
     }
 }

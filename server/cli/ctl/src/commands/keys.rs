@@ -20,7 +20,7 @@ use crate::output::printer::{Fields, Format, Printer, print};
 use crate::session::Session;
 
 /// etcd's wildcard: as a key it means the first key, and as a range end it means no upper bound.
-pub const ZERO: Bytes = Bytes::from_static(b"\0");
+pub(crate) const ZERO: Bytes = Bytes::from_static(b"\0");
 
 #[derive(Args, Debug)]
 pub(crate) struct Get {

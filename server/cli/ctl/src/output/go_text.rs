@@ -26,7 +26,7 @@ impl NumError {
 }
 
 /// Quotes bytes as `%q` does.
-pub fn quote(bytes: &[u8]) -> String {
+pub(crate) fn quote(bytes: &[u8]) -> String {
     let mut quoted = String::from("\"");
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {

@@ -59,8 +59,8 @@ pub type FindEndpoints = fn(&EndpointOptions) -> Result<Vec<Endpoint>, Box<dyn s
 pub type Credentials = (String, String);
 
 /// Context of a command.
-pub struct Session {
-    pub flags: GlobalFlags,
+pub(crate) struct Session {
+    pub(crate) flags: GlobalFlags,
     pub(crate) printer: Printer,
     find: FindEndpoints,
     /// Cached so that the password prompt appears at most once.
@@ -79,7 +79,7 @@ impl Session {
     }
 
     /// Resolves the endpoints. The result is never empty.
-    pub fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+    pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
         let flags = &self.flags;
         let options = EndpointOptions {
             endpoints: flags.endpoints.clone(),
@@ -119,7 +119,7 @@ impl Session {
     }
 
     /// Connects to the first member that responds, and authenticates.
-    pub async fn connect(&self) -> Result<Client, Failure> {
+    pub(crate) async fn connect(&self) -> Result<Client, Failure> {
         Ok(self.link().await?.client)
     }
 
@@ -143,7 +143,7 @@ impl Session {
     }
 
     /// Connects to a specific member and authenticates.
-    pub async fn connect_to(&self, endpoint: &Endpoint) -> Result<Client, Failure> {
+    pub(crate) async fn connect_to(&self, endpoint: &Endpoint) -> Result<Client, Failure> {
         let client = self.first_reachable(std::slice::from_ref(endpoint)).await?;
         client.log_in(self.user()?).await
     }
@@ -160,7 +160,7 @@ impl Session {
     }
 
     /// Connects to the first reachable of these endpoints, without authenticating.
-    pub async fn first_reachable(&self, endpoints: &[Endpoint]) -> Result<Client, Failure> {
+    pub(crate) async fn first_reachable(&self, endpoints: &[Endpoint]) -> Result<Client, Failure> {
         let (_, client) = self
             .dial(endpoints)
             .await
@@ -258,7 +258,7 @@ impl Client {
     }
 
     /// Removes the client-side request size limit.
-    pub fn without_request_limit(self) -> Self {
+    pub(crate) fn without_request_limit(self) -> Self {
         Self {
             max_request_bytes: usize::MAX,
             ..self

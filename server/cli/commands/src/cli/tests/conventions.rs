@@ -9,15 +9,7 @@ use crate::cli::{command, try_parse};
 use crate::ctl::UNLISTED_SHORTCUTS;
 
 /// Commands that keep etcd's interface.
-const FROM_ETCD: [&str; 7] = [
-    "ctl",
-    "get",
-    "put",
-    "del",
-    "watch",
-    "etcd",
-    "migrate shadow",
-];
+const FROM_ETCD: [&str; 6] = ["ctl", "get", "put", "del", "watch", "etcd"];
 
 /// Last words of the commands that do something, or print a file in a standard format. All others report something.
 const ACTIONS: &str = "add admit completions convert-to-etcd create crl demo download export finalize force-single import init \
@@ -129,9 +121,7 @@ fn unknown_word<'a>(root: &Command, line: &'a str) -> Option<&'a str> {
         .take_while(|word| !["|", "&&", "--"].contains(word))
     {
         let is_top = std::ptr::eq(command, root);
-        if is_top && (UNLISTED_SHORTCUTS.contains(&word) || FROM_ETCD.contains(&word))
-            || word == "shadow"
-        {
+        if is_top && (UNLISTED_SHORTCUTS.contains(&word) || FROM_ETCD.contains(&word)) {
             return None;
         }
 

@@ -29,8 +29,8 @@ fn every_etcdctl_command_works_without_prefix() {
     for name in ctl.get_subcommands().map(clap::Command::get_name) {
         let is_own = command.find_subcommand(name).is_some();
         let is_shortcut = crate::ctl::UNLISTED_SHORTCUTS.contains(&name);
-        // kvorum has `completions` and `migrate shadow`.
-        let is_renamed = ["completion", "shadow"].contains(&name);
+        // kvorum has `completions`.
+        let is_renamed = name == "completion";
         assert!(is_own != is_shortcut || is_renamed, "{name}");
     }
 }
