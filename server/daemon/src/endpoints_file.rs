@@ -86,7 +86,7 @@ fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<Stri
 }
 
 /// Returns this member's URLs that local commands can use, without duplicates.
-pub fn own_endpoints(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
+pub(crate) fn own_endpoints(settings: &HostSettings, urls: &AdvertisedUrls) -> Vec<String> {
     let any_tls = urls.clients.iter().any(|url| has_tls(url));
     let mut all = Vec::new();
 

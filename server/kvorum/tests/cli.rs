@@ -158,10 +158,10 @@ fn disables_core_dumps() {
 #[test]
 fn doctor_exits_with_1_on_failed_check() {
     let dir = TempDir::new();
-    let data_dir = dir.path().to_string_lossy().into_owned();
+    let data_dir = dir.path_of("missing");
     let url = "http://127.0.0.1:0";
     let settings = ["--data-dir", &data_dir, "--listen-client-urls", url];
-    let mut command = kvorum(&["doctor", "--cis", "--client-allow-plaintext", "true"]);
+    let mut command = kvorum(&["doctor", "--client-allow-plaintext", "true"]);
     let output = command.args(settings).output().expect("the binary starts");
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     assert_eq!(output.status.code(), Some(1), "{text}");
@@ -169,11 +169,10 @@ fn doctor_exits_with_1_on_failed_check() {
         text.starts_with("checked with the settings passed to this command"),
         "{text}"
     );
-    assert_eq!(text.lines().count(), 13, "{text}");
-    assert!(text.contains("FAIL 2.1 "), "{text}");
-    assert!(text.contains("SKIP 2.3 "), "{text}");
+    assert!(text.contains("FAIL disk: "), "{text}");
+    assert!(text.contains("SKIP encryption: "), "{text}");
 
-    let (code, text) = run(kvorum(&["doctor", "--cis", "--max-txn-ops", "x"]));
+    let (code, text) = run(kvorum(&["doctor", "--max-txn-ops", "x"]));
     assert_eq!(code, Some(2), "{text}");
 }
 

@@ -38,8 +38,8 @@ mod traces;
 mod url;
 mod user_dir;
 
+pub use certificates::tls::TlsFilePaths;
 pub(crate) use certificates::tls::names_in;
-pub use certificates::tls::{TlsFilePaths, check_leaf};
 pub use error::ConfigError;
 pub(crate) use error::InvalidValue;
 pub use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};

@@ -1,20 +1,18 @@
-//! `kvorum doctor`: checks the host, the cluster and the certificates, and audits a member against the CIS benchmark.
+//! `kvorum doctor`: checks the host, the cluster, the certificates and the file permissions.
 //! It is read-only and works without a running member.
 
 mod bundle;
-mod cis;
-mod config_match;
 mod encryption;
 mod expiry;
 mod finding;
 mod host;
+mod permissions;
 #[cfg(test)]
 mod tests;
 
 use std::path::PathBuf;
 
 use anyhow::Result;
-use cis::CheckInput;
 use clap::Args;
 use finding::{Finding, Outcome};
 use kvorum_daemon::exit::ProcessExit;
@@ -34,12 +32,12 @@ const HEADER: &str = "checked with the settings passed to this command (flags, K
                       match the member's";
 
 const AFTER_HELP: &str = "\
-Checks the disk and its encryption, clock, ports or cluster health, certificates and CIS benchmark,
+Checks the disk and its encryption, clock, ports or cluster health, certificates and permissions,
 and prints one line per check. Nothing is modified. As root, it checks the installed service;
 otherwise, pass the member's settings (flags, environment variables or --config).
 
 A check that does not apply or cannot run is marked SKIP, and advice is marked NOTE.
-Of the CIS benchmark, only failures are listed, unless you pass --cis, --json or --bundle.
+Of the file permissions, only failures are listed, unless you pass --json or --bundle.
 
 A support bundle contains the version, host facts, these findings, cluster status, health checks,
 settings, metrics and recent log messages. It includes member names, addresses and file paths, but no
@@ -50,22 +48,12 @@ Exit code: 0 if no check fails, 1 if any fails, 2 if the settings are invalid.";
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
 pub(crate) struct DoctorArgs {
-    /// Run only the etcd checks of the CIS Kubernetes Benchmark (1.1.7, 1.1.8, 1.1.11, 1.1.12, 2.1-2.7)
-    #[arg(long)]
-    cis: bool,
     /// Check only certificate expiry; a certificate fails with less than a sixth of its lifetime left
     #[arg(long)]
     certificates: bool,
     /// Also write a support archive (.tar.gz) without keys, values or secrets to this new file
     #[arg(long, value_name = "FILE", conflicts_with = "json")]
     bundle: Option<PathBuf>,
-    /// Kubernetes CA certificates (PEM)
-    #[arg(
-        long,
-        value_name = "FILE",
-        default_value = "/etc/kubernetes/pki/ca.crt"
-    )]
-    kubernetes_ca: PathBuf,
     #[command(flatten)]
     json: JsonFlag,
     #[command(flatten)]
@@ -88,14 +76,10 @@ impl DoctorArgs {
             .iter()
             .find(|(name, _)| *name == CONFIG.name)
             .map(|(_, path)| PathBuf::from(path))
-            .or_else(|| std::env::var_os(CONFIG.variable()).map(PathBuf::from));
-        let input = CheckInput {
-            settings: &settings,
-            config: config_file.filter(|path| !path.as_os_str().is_empty()),
-            kubernetes_ca: self.kubernetes_ca,
-        };
+            .or_else(|| std::env::var_os(CONFIG.variable()).map(PathBuf::from))
+            .filter(|path| !path.as_os_str().is_empty());
 
-        let all = !self.cis && !self.certificates;
+        let all = !self.certificates;
         let has_member = settings.data_dir.join(IDENTITY).exists();
         let host = if all {
             host::check(&settings)
@@ -105,17 +89,17 @@ impl DoctorArgs {
 
         // Checks of local files, whose details are only paths, modes and dates.
         let mut files = Vec::new();
-        if all && has_member || self.certificates {
+        if has_member || self.certificates {
             for finding in expiry::check(&settings, Timestamp::now()) {
                 files.push((finding.to_string(), Outcome::of(&finding.verdict)));
             }
         }
-        if all && has_member || self.cis {
-            let lists_passed = self.cis || self.json.is_set || self.bundle.is_some();
-            for result in cis::check(&input) {
-                let outcome = Outcome::of(&result.verdict);
-                if lists_passed || !matches!(outcome, Outcome::Pass | Outcome::Skip) {
-                    files.push((result.to_string(), outcome));
+        if all && has_member {
+            let lists_passed = self.json.is_set || self.bundle.is_some();
+            for finding in permissions::check(&settings, config_file.as_deref()) {
+                let outcome = Outcome::of(&finding.verdict);
+                if lists_passed || outcome != Outcome::Pass {
+                    files.push((finding.to_string(), outcome));
                 }
             }
         }

@@ -11,10 +11,9 @@ use kvorum_test_support::TempDir;
 use kvorum_tests::skip::{NOT_PERMITTED, skip};
 use kvorum_types::Timestamp;
 
-use super::cis::{CheckInput, check};
 use super::encryption::{self, Encryption};
-use super::expiry;
-use super::finding::{Outcome, Skipped};
+use super::finding::Outcome;
+use super::{expiry, permissions};
 
 /// Creates a directory with a private data directory in it.
 fn host_dir() -> TempDir {
@@ -46,7 +45,6 @@ fn certificates(dir: &TempDir, name: &str) {
 /// Returns settings that pass every check.
 fn secure(dir: &TempDir) -> Vec<(&'static str, String)> {
     certificates(dir, "own");
-    certificates(dir, "kubernetes");
     let https = || "https://127.0.0.1:0".to_owned();
     vec![
         ("data-dir", dir.path_of("data")),
@@ -61,42 +59,19 @@ fn secure(dir: &TempDir) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// Returns the number and error message of each failed check.
-fn failures(dir: &TempDir, flags: &[(&'static str, String)]) -> Vec<(&'static str, String)> {
+/// Returns the error message of each failed check of the permissions.
+fn failures(dir: &TempDir, flags: &[(&'static str, String)]) -> Vec<String> {
     let settings = config::read(flags.to_vec(), std::iter::empty()).expect("valid settings");
-    let config = dir.join("kvorum.toml");
-    let input = CheckInput {
-        settings: &settings,
-        config: config.exists().then_some(config),
-        kubernetes_ca: dir.join("kubernetes-ca.crt"),
-    };
-    let lines = check(&input);
-    assert_eq!(lines.len(), 11);
+    let findings = permissions::check(&settings, Some(&dir.join("kvorum.toml")));
+    assert_eq!(findings.len(), 5);
 
-    let failed = lines.into_iter().filter_map(|line| {
-        let number = line.number;
-        line.verdict
-            .err()
-            .filter(|reason| !reason.is::<Skipped>())
-            .map(|reason| (number, error_chain(&reason)))
-    });
-
-    // When the tests run as root, the directory is owned by root.
-    failed
-        .filter(|(number, reason)| *number != "1.1.12" || !reason.contains("is owned by root;"))
+    findings
+        .into_iter()
+        .filter_map(|finding| finding.verdict.err())
+        .map(|reason| error_chain(&reason))
+        // When the tests run as root, the directory is owned by root.
+        .filter(|reason| !reason.contains("is owned by root;"))
         .collect()
-}
-
-fn replace_flags(
-    flags: &[(&'static str, String)],
-    names: &[&str],
-    extra: &[(&'static str, &str)],
-) -> Vec<(&'static str, String)> {
-    let kept = flags.iter().filter(|(name, _)| !names.contains(name));
-    let extra = extra
-        .iter()
-        .map(|(name, value)| (*name, (*value).to_owned()));
-    kept.cloned().chain(extra).collect()
 }
 
 #[test]
@@ -104,7 +79,7 @@ fn secure_member_passes() {
     let dir = host_dir();
     let flags = secure(&dir);
     dir.write("kvorum.toml", "");
-    assert_eq!(failures(&dir, &flags), []);
+    assert_eq!(failures(&dir, &flags), [""; 0]);
 }
 
 #[test]
@@ -117,10 +92,8 @@ fn loose_permissions_fail() {
     dir.set_mode("own.key", 0o640);
 
     let failed = failures(&dir, &flags);
-    let numbers: Vec<_> = failed.iter().map(|(number, _)| *number).collect();
-    assert_eq!(numbers, ["1.1.7", "1.1.11", "2.1", "2.2", "2.4", "2.5"]);
-
-    for ((_, reason), part) in failed.iter().zip(["chmod 600", "chmod 700", "chmod 600"]) {
+    assert_eq!(failed.len(), 3, "{failed:?}");
+    for (reason, part) in failed.iter().zip(["chmod 600", "chmod 700", "chmod 600"]) {
         assert!(reason.contains(part), "{reason}");
     }
 }
@@ -138,96 +111,24 @@ fn mixed_ownership_fails() {
     }
 
     let failed = failures(&dir, &flags);
-    assert_eq!(failed[0].0, "1.1.12", "{failed:?}");
-    assert!(failed[0].1.contains("chown -R"), "{failed:?}");
+    assert!(failed[0].contains("chown -R"), "{failed:?}");
     assert!(set_owner(&file, 65_534));
-    assert_eq!(failures(&dir, &flags), []);
+    assert_eq!(failures(&dir, &flags), [""; 0]);
 
     // The member reads root's file through its own group, even if its directory is in root's.
     chown(dir.path_of("data"), None, Some(0)).expect("is root");
     dir.set_mode("kvorum.toml", 0o644);
     let failed = failures(&dir, &flags);
-    assert!(failed[0].1.contains("chmod 640"), "{failed:?}");
+    assert!(failed[0].contains("chmod 640"), "{failed:?}");
     chown(dir.path_of("kvorum.toml"), None, Some(65_534)).expect("is root");
     dir.set_mode("kvorum.toml", 0o640);
-    assert_eq!(failures(&dir, &flags), []);
+    assert_eq!(failures(&dir, &flags), [""; 0]);
 
     dir.set_mode("kvorum.toml", 0o600);
     assert!(set_owner(&dir.path_of("kvorum.toml"), 1));
 
     let failed = failures(&dir, &flags);
-    assert_eq!(failed[0].0, "1.1.8", "{failed:?}");
-}
-
-#[test]
-fn plain_listeners_and_anonymous_clients_fail() {
-    let dir = host_dir();
-    let flags = secure(&dir);
-    let numbers = |flags: &[(&'static str, String)]| {
-        let failed = failures(&dir, flags).into_iter();
-        failed.map(|(number, _)| number).collect::<Vec<_>>()
-    };
-    let plain = replace_flags(
-        &flags,
-        &["listen-client-urls"],
-        &[
-            ("listen-client-urls", "http://127.0.0.1:0"),
-            ("client-allow-plaintext", "true"),
-        ],
-    );
-    assert_eq!(numbers(&plain), ["2.1", "2.2"]);
-
-    let anonymous = replace_flags(&flags, &["trusted-ca-file"], &[]);
-    assert_eq!(numbers(&anonymous), ["2.2", "2.7"]);
-    let plain_peers = replace_flags(
-        &flags,
-        &["listen-peer-urls"],
-        &[
-            ("listen-peer-urls", "http://127.0.0.1:0"),
-            ("peer-allow-plaintext", "true"),
-        ],
-    );
-    assert_eq!(numbers(&plain_peers), ["2.4", "2.5"]);
-
-    let both = replace_flags(&flags, &[], &[("peer-allow-plaintext", "true")]);
-    assert_eq!(numbers(&both), ["2.5"]);
-}
-
-#[test]
-fn missing_or_mismatched_member_fails() {
-    let dir = host_dir();
-    let numbers = |flags: &[(&'static str, String)]| {
-        let failed = failures(&dir, flags).into_iter();
-        failed.map(|(number, _)| number).collect::<Vec<_>>()
-    };
-    let missing = [("data-dir", dir.path_of("nonexistent"))];
-    let all = ["1.1.11", "1.1.12", "2.1", "2.2", "2.4", "2.5", "2.7"];
-    assert_eq!(numbers(&missing), all);
-
-    // The member serves clients at a different address than the settings specify.
-    fs::create_dir(dir.join("data/pki")).expect("create dir");
-    dir.set_mode("data/pki", 0o700);
-    let here = [("data-dir", dir.path_of("data"))];
-    dir.write("data/pki/endpoints", "https://10.0.0.1:2379\n");
-
-    let failed = failures(&dir, &here);
-    let find = |number| failed.iter().find(|(other, _)| *other == number);
-    for number in ["2.1", "2.4", "2.5"] {
-        let (_, reason) = find(number).expect("fails");
-        assert!(reason.contains("https://10.0.0.1:2379"), "{reason}");
-    }
-}
-
-#[test]
-fn shared_kubernetes_ca_fails() {
-    let dir = host_dir();
-    let flags = secure(&dir);
-    fs::copy(dir.path_of("own-ca.crt"), dir.path_of("kubernetes-ca.crt")).expect("copies");
-    let failed = failures(&dir, &flags);
-    assert_eq!(failed.len(), 1, "{failed:?}");
-    assert_eq!(failed[0].0, "2.7");
-
-    assert!(failed[0].1.contains("the same CA"), "{failed:?}");
+    assert!(failed[0].contains("chown root:"), "{failed:?}");
 }
 
 #[test]
@@ -279,9 +180,9 @@ fn expiring_certificate_fails() {
 #[test]
 fn report_has_header_and_summary() {
     let lines = [
-        ("PASS 2.1".to_owned(), Outcome::Pass),
-        ("FAIL 2.2".to_owned(), Outcome::Fail),
-        ("SKIP 2.3".to_owned(), Outcome::Skip),
+        ("PASS disk".to_owned(), Outcome::Pass),
+        ("FAIL ports".to_owned(), Outcome::Fail),
+        ("SKIP clock".to_owned(), Outcome::Skip),
     ];
     let report = super::report(&lines);
     let mut output = report.lines();
@@ -293,38 +194,13 @@ fn report_has_header_and_summary() {
     assert_eq!(
         output.collect::<Vec<_>>(),
         [
-            "PASS 2.1",
-            "FAIL 2.2",
-            "SKIP 2.3",
+            "PASS disk",
+            "FAIL ports",
+            "SKIP clock",
             "1 of 2 checks failed, 1 skipped"
         ]
     );
     assert!(super::report(&lines[..1]).ends_with("\nall 1 checks passed\n"));
-}
-
-#[test]
-fn wildcard_and_named_addresses_match_saved_endpoints() {
-    let dir = host_dir();
-    fs::create_dir(dir.join("data/pki")).expect("write");
-    dir.set_mode("data/pki", 0o700);
-    let endpoints = "https://127.0.0.1:2379\nhttps://node1.example:2379\n";
-    dir.write("data/pki/endpoints", endpoints);
-
-    let differs = |extra: &[(&'static str, &str)]| {
-        let data_dir = [("data-dir", dir.path_of("data"))];
-        let failed = failures(&dir, &replace_flags(&data_dir, &[], extra));
-        let mut reasons = failed.iter().map(|(_, reason)| reason);
-        reasons.any(|reason| reason.contains("pass the member's actual settings"))
-    };
-    assert!(!differs(&[]));
-    assert!(!differs(&[("advertise", "node1.example")]));
-
-    let all = [
-        ("listen-client-urls", "https://0.0.0.0:2379"),
-        ("advertise-client-urls", "https://node1.example:2379"),
-    ];
-    assert!(!differs(&all));
-    assert!(differs(&[("listen-client-urls", "https://127.0.0.1:2389")]));
 }
 
 #[test]

@@ -274,14 +274,6 @@ fn contains(text: &[u8], needle: &[u8]) -> bool {
     text.windows(needle.len()).any(|window| window == needle)
 }
 
-/// Checks a certificate for problems that would make the remote side reject it. A peer certificate must also be valid
-/// for client authentication.
-pub fn check_leaf(pem: &[u8], is_peer: bool) -> Result<(), InvalidValue> {
-    with_leaf(pem, |leaf| {
-        check_validity(leaf).and_then(|()| check_purpose(leaf, is_peer))
-    })
-}
-
 fn with_leaf(
     pem: &[u8],
     check: impl FnOnce(&X509Certificate<'_>) -> Result<(), InvalidValue>,
