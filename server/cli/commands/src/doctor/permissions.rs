@@ -9,7 +9,7 @@ use anyhow::{Context as _, Result, bail};
 use kvorum_daemon::config::HostSettings;
 use kvorum_daemon::host::file_owner::{OTHERS, group, ids, mode, user};
 use kvorum_pki::shell_quote;
-use kvorum_storage::data_dir::PKI;
+use kvorum_storage::data_dir::{FILE_SYSTEM_ENTRIES, PKI};
 
 use super::finding::{Finding, Verdict};
 
@@ -130,9 +130,17 @@ fn data_owner(dir: &Path) -> Verdict {
 }
 
 /// Returns a file in a directory that belongs to another user, if there is one.
-fn find_foreign_file(dir: &Path, uid: u32) -> std::io::Result<Option<PathBuf>> {
+pub(super) fn find_foreign_file(dir: &Path, uid: u32) -> std::io::Result<Option<PathBuf>> {
     for entry in fs::read_dir(dir)? {
         let entry = entry?;
+        // On a dedicated volume, these belong to root.
+        if FILE_SYSTEM_ENTRIES
+            .iter()
+            .any(|name| entry.file_name() == *name)
+        {
+            continue;
+        }
+
         let metadata = entry.metadata()?;
         if metadata.uid() != uid {
             return Ok(Some(entry.path()));

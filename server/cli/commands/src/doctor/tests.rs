@@ -1,7 +1,7 @@
 //! Passing and failing cases of each check.
 
 use std::fs::{self};
-use std::os::unix::fs::{chown, symlink};
+use std::os::unix::fs::{MetadataExt as _, chown, symlink};
 use std::path::Path;
 use std::time::Duration;
 
@@ -129,6 +129,20 @@ fn mixed_ownership_fails() {
 
     let failed = failures(&dir, &flags);
     assert!(failed[0].contains("chown root:"), "{failed:?}");
+}
+
+#[test]
+fn lost_and_found_may_belong_to_another_user() {
+    let dir = host_dir();
+    let data = dir.join("data");
+    let other_uid = data.metadata().expect("exists").uid() + 1;
+    let foreign_file = || permissions::find_foreign_file(&data, other_uid).expect("readable");
+
+    fs::create_dir(data.join("lost+found")).expect("create dir");
+    assert_eq!(foreign_file(), None);
+
+    fs::create_dir(data.join("log")).expect("create dir");
+    assert_eq!(foreign_file(), Some(data.join("log")));
 }
 
 #[test]

@@ -42,7 +42,7 @@ const EARLY_ENTRIES: [&str; 11] = [
     "state.redb.new",
 ];
 /// Entries that file systems create at the root of a volume.
-const FILE_SYSTEM_ENTRIES: [&str; 2] = ["lost+found", ".snapshot"];
+pub const FILE_SYSTEM_ENTRIES: [&str; 2] = ["lost+found", ".snapshot"];
 
 /// Returns `true` if kvorum creates an entry with this name in a data directory. Others may belong to an installer.
 #[must_use]
