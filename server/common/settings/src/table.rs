@@ -280,9 +280,6 @@ settings! {
             .default("65536");
         MEMORY_LIMIT "memory-limit" bytes(32 * MIB, PIB) "Memory that this member may use; sizes all caches and buffers"
             .defaults_to("the limit of the cgroup, or the memory of the host").example("256MiB").per_member();
-        LARGE_REQUEST_MEMORY "large-request-memory" bytes(MIB, PIB)
-            "Deprecated and without effect: large requests use what `memory-limit` leaves free"
-            .defaults_to("none").example("64MiB").hidden();
         IO_THREADS "io-threads" integer(1, IO_THREADS_MAX) "Number of threads that serve clients"
             .defaults_to("based on the CPU count and the memory limit").example("2");
     }

@@ -519,12 +519,6 @@ fn limits(parser: &mut ConfigParser) -> Option<ServerLimits> {
     } else {
         None
     };
-    if parser.is_set(catalog::LARGE_REQUEST_MEMORY) {
-        parser.bytes(catalog::LARGE_REQUEST_MEMORY)?;
-        let reason =
-            "this setting has no effect, because large requests use what memory-limit leaves free";
-        parser.add_warning(catalog::LARGE_REQUEST_MEMORY, reason);
-    }
 
     Some(ServerLimits {
         quota_backend_bytes: quota?,
