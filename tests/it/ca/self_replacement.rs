@@ -90,8 +90,8 @@ async fn rebuilt_member_gets_new_certificates() {
     });
 
     // The files that were moved aside are a data directory of their own.
-    let quarantine = cluster.members[2].data_dir.join("corrupt");
-    let salvaged = run_cli(&quarantine, &["recover", "force-single", "--sole-survivor"]);
+    let old_files = cluster.members[2].data_dir.join("replaced/last");
+    let salvaged = run_cli(&old_files, &["recover", "force-single", "--sole-survivor"]);
     assert!(salvaged.status.success(), "{}", text(&salvaged));
 
     let local = own.connect(cluster.members[2].address()).await;

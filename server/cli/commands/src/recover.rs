@@ -27,8 +27,8 @@ Otherwise, run `kvorum recover inspect` on every member whose disk is still read
 `kvorum recover force-single` on the member with the most recent log (highest term, then highest
 index), passing the output of the others with --other-survivors.
 
-`force-single` also salvages a damaged data directory, or the files that a member has moved to its
-subdirectory `corrupt`: it keeps what is readable, and prints what is missing.";
+`force-single` also salvages a damaged data directory, or the files that a member has moved to a
+directory in `replaced`: it keeps what is readable, and prints what is missing.";
 
 #[derive(Debug, Subcommand)]
 #[command(after_help = AFTER_HELP)]

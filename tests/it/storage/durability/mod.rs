@@ -160,7 +160,7 @@ fn renamed_and_created_files_are_synced() {
         ("ctl", &["ctl.db"]),
         (
             "rebuild",
-            &["c/rebuild", "c/corrupt/state.redb", "c/state.redb"],
+            &["c/rebuild", "c/replaced/kept-1/state.redb", "c/state.redb"],
         ),
         ("recover", &["a/member.json"]),
         ("restore", &["restored/member.json", "restored/state.redb"]),

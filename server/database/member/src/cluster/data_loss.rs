@@ -4,10 +4,9 @@ use std::path::{Path, PathBuf};
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::formation::SuspectedLoss;
-use kvorum_core::start_decision::Fleet;
 use kvorum_pki::secret_files::DOMAIN;
 use kvorum_pki::shell_quote;
-use kvorum_storage::data_dir::{CORRUPT, LOG, Marker, PKI, REPLACED, kept_directories};
+use kvorum_storage::data_dir::{LOG, Marker, PKI, REPLACED, kept_directories};
 use kvorum_telemetry::Condition;
 
 use crate::options::MemberOptions;
@@ -50,14 +49,7 @@ pub(crate) fn report_divergence(options: &MemberOptions) {
     let report = format!(
         "This member's data differed from that of the majority, and is replaced with theirs. If the other members were \
          reverted to a snapshot, acknowledged writes are lost, and their only copy is in {}.",
-        options
-            .data_dir
-            .join(if options.fleet() == Fleet::Listed {
-                REPLACED
-            } else {
-                CORRUPT
-            })
-            .display()
+        options.data_dir.join(REPLACED).display()
     );
     save(&options.data_dir, &report);
 }

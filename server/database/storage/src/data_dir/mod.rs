@@ -24,14 +24,14 @@ use kvorum_host::durable;
 
 pub use identity::{MemberOrigin, StoredIdentity, StoredMember};
 pub use layout::{
-    ACME, BACKUP_SPOOL, CLOCK, CORRUPT, FILE_SYSTEM_ENTRIES, IDENTITY, LOCK, LOG, PEER_ADDRESSES,
-    PKI, REPLACED, STATE, is_host_entry, is_own_entry,
+    ACME, BACKUP_SPOOL, CLOCK, FILE_SYSTEM_ENTRIES, IDENTITY, LOCK, LOG, PEER_ADDRESSES, PKI,
+    REPLACED, STATE, is_host_entry, is_own_entry,
 };
 pub use marker::{Marker, may_exist};
 pub use member_files::{
     IndexLimits, MemberFiles, OpenError, OpenLog, OpenOptions, OpenState, build_index,
 };
-pub use replaced::{delete_expendable, kept_directories, replaced_directories};
+pub use replaced::{delete_expendable, kept_directories, last_directory, replaced_directories};
 use rustix::fs::OFlags;
 
 use kvorum_core::start_decision::{FileState, IdentityFile, StartEvidence};

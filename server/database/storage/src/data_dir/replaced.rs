@@ -10,8 +10,11 @@ use std::path::{Path, PathBuf};
 
 use kvorum_host::durable;
 
+use super::layout::CORRUPT;
 use super::marker::{Marker, may_exist};
-use super::{DIR_MODE, DataDir, DataDirError, IDENTITY, REPLACED, is_host_entry, is_own_entry};
+use super::{
+    DIR_MODE, DataDir, DataDirError, IDENTITY, LOG, REPLACED, STATE, is_host_entry, is_own_entry,
+};
 use crate::error::StorageError;
 
 const KEPT_PREFIX: &str = "kept-";
@@ -32,6 +35,41 @@ impl DataDir {
         let moved = move_member(&self.path, is_kept);
         let replaced = self.path.join(REPLACED);
         moved.map_err(|error| StorageError::io(&replaced, "move the member's files into", error))
+    }
+
+    /// Like [`set_aside`](Self::set_aside), for a member that needs its identity and its keys until it has new ones: moves
+    /// the log and the state store, and copies the identity. Returns `None` if there is nothing to move.
+    ///
+    /// After a crash, a second call completes the move, and the files are kept.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be moved.
+    pub fn set_data_aside(&self, is_kept: bool) -> io::Result<Option<PathBuf>> {
+        let dir = &self.path;
+        let names = data_entries(dir)?;
+        if names.is_empty() {
+            return Ok(None);
+        }
+
+        if let Some(kept) = interrupted_move(dir, &names) {
+            return move_entries(dir, &names, kept, true).map(Some);
+        }
+
+        let kept = create_kept(dir)?;
+        if may_exist(&dir.join(IDENTITY)) {
+            durable::copy(&dir.join(IDENTITY), &kept.join(IDENTITY))?;
+        }
+        move_entries(dir, &names, kept, is_kept).map(Some)
+    }
+
+    /// Copies the state store into a new `kept-N`, and returns that directory.
+    ///
+    /// # Errors
+    /// Fails if the disk has no space for the copy.
+    pub fn keep_state_copy(&self) -> io::Result<PathBuf> {
+        let kept = create_kept(&self.path)?;
+        durable::copy(&self.path.join(STATE), &kept.join(STATE))?;
+        Ok(kept)
     }
 
     /// Reverses [`set_aside`](Self::set_aside) for the directory `source`. The current member is set aside and kept.
@@ -84,7 +122,34 @@ fn member_entries(dir: &Path) -> io::Result<Vec<String>> {
     Ok(names)
 }
 
+/// Returns the log unless it is empty, and the state store if it exists. The log is first, because without it, the rest
+/// is never considered expendable.
+fn data_entries(dir: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    if may_exist(&dir.join(LOG)) && fs::read_dir(dir.join(LOG))?.next().is_some() {
+        names.push(LOG.to_owned());
+    }
+    if may_exist(&dir.join(STATE)) {
+        names.push(STATE.to_owned());
+    }
+    Ok(names)
+}
+
+/// Returns the directory that has a copy of this member's identity, but none of the entries `names` yet.
+fn interrupted_move(dir: &Path, names: &[String]) -> Option<PathBuf> {
+    let identity = fs::read(dir.join(IDENTITY)).ok()?;
+    kept_directories(dir).into_iter().find(|kept| {
+        fs::read(kept.join(IDENTITY)).is_ok_and(|copy| copy == identity)
+            && !names.iter().any(|name| may_exist(&kept.join(name)))
+    })
+}
+
 fn move_member(dir: &Path, is_kept: bool) -> io::Result<PathBuf> {
+    move_entries(dir, &member_entries(dir)?, create_kept(dir)?, is_kept)
+}
+
+/// Creates the first `kept-N` that does not exist.
+fn create_kept(dir: &Path) -> io::Result<PathBuf> {
     let replaced = dir.join(REPLACED);
     let mut numbered = (1..).map(|number: u64| replaced.join(format!("{KEPT_PREFIX}{number}")));
     let kept = numbered
@@ -96,15 +161,19 @@ fn move_member(dir: &Path, is_kept: bool) -> io::Result<PathBuf> {
         .create(&kept)?;
     durable::sync_dir(&replaced)?;
     durable::sync_dir(dir)?;
+    Ok(kept)
+}
 
-    for name in member_entries(dir)? {
-        durable::rename(&dir.join(&name), &kept.join(&name))?;
+/// Moves entries of `dir` into `kept`, which then becomes `last` unless `is_kept`. Returns where they are.
+fn move_entries(dir: &Path, names: &[String], kept: PathBuf, is_kept: bool) -> io::Result<PathBuf> {
+    for name in names {
+        durable::rename(&dir.join(name), &kept.join(name))?;
     }
     if is_kept {
         return Ok(kept);
     }
 
-    let last = replaced.join(LAST);
+    let last = dir.join(REPLACED).join(LAST);
     if may_exist(&last) {
         fs::remove_dir_all(&last)?;
     }
@@ -158,8 +227,14 @@ pub fn delete_expendable(data_dir: &Path) -> io::Result<Option<PathBuf>> {
 #[must_use]
 pub fn replaced_directories(data_dir: &Path) -> Vec<PathBuf> {
     let mut paths = kept_directories(data_dir);
-    paths.extend(Some(data_dir.join(REPLACED).join(LAST)).filter(|last| last.exists()));
+    paths.extend(last_directory(data_dir));
     paths
+}
+
+/// Returns the directory `last`, if it exists.
+#[must_use]
+pub fn last_directory(data_dir: &Path) -> Option<PathBuf> {
+    Some(data_dir.join(REPLACED).join(LAST)).filter(|last| last.exists())
 }
 
 /// Returns the directories with earlier files that only an administrator may remove, sorted by name.
@@ -171,6 +246,7 @@ pub fn kept_directories(data_dir: &Path) -> Vec<PathBuf> {
         .flatten();
     let kept = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(KEPT_PREFIX));
     let mut paths: Vec<_> = kept.map(|entry| entry.path()).collect();
+    paths.extend(Some(data_dir.join(CORRUPT)).filter(|corrupt| corrupt.is_dir()));
     paths.sort();
     paths
 }

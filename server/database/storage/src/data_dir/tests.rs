@@ -307,3 +307,46 @@ fn reinstating_keeps_the_current_member_and_can_be_resumed() {
     assert_eq!(content(&first), ["first"; 2]);
     assert!(!Marker::Restoring.is_set(&path));
 }
+
+#[test]
+fn setting_data_aside_overwrites_only_last() {
+    let temp = TempDir::new();
+    let path = temp.path().canonicalize().expect("exists");
+    fs::create_dir(path.join("corrupt")).expect("create");
+    fs::write(path.join("corrupt/state.redb"), "0.3.0").expect("write");
+    fill(&path, "rejoined").set_aside(false).expect("move");
+
+    for (content, is_kept) in [("a", true), ("b", false), ("c", true), ("d", false)] {
+        let dir = fill(&path, content);
+        dir.set_data_aside(is_kept).expect("move");
+        assert!(path.join("member.json").exists());
+
+        // A start after a crash creates an empty log, and repeats the call.
+        fs::create_dir_all(path.join("log")).expect("create");
+        assert_eq!(dir.set_data_aside(false).expect("move"), None);
+    }
+
+    let contents: Vec<_> = replaced_directories(&path)
+        .iter()
+        .map(|dir| fs::read_to_string(dir.join("state.redb")).expect("read"))
+        .collect();
+    assert_eq!(contents, ["0.3.0", "a", "c", "d"]);
+}
+
+#[test]
+fn interrupted_move_of_the_data_is_completed_and_kept() {
+    let temp = TempDir::new();
+    let path = temp.path().canonicalize().expect("exists");
+    let dir = fill(&path, "old");
+    fs::create_dir(path.join("log")).expect("create");
+    fs::write(path.join("log/1.seg"), "old").expect("write");
+
+    // Undo the last step.
+    let kept = dir.set_data_aside(true).expect("move").expect("has data");
+    fs::rename(kept.join("state.redb"), path.join("state.redb")).expect("move");
+
+    assert_eq!(dir.set_data_aside(false).expect("move"), Some(kept.clone()));
+    for name in ["member.json", "log/1.seg", "state.redb"] {
+        assert_eq!(fs::read_to_string(kept.join(name)).expect("read"), "old");
+    }
+}

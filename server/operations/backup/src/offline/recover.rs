@@ -22,7 +22,7 @@ use kvorum_member::internals::known_member;
 use kvorum_proto::kvorumpb::console_op::Op;
 use kvorum_proto::kvorumpb::{AuditEvent, ConsoleOp, RecordPut};
 use kvorum_proto::{AuditOperation, etcdserverpb as pb};
-use kvorum_storage::data_dir::{CORRUPT, IDENTITY, Marker, STATE};
+use kvorum_storage::data_dir::{IDENTITY, Marker, STATE};
 use kvorum_storage::{
     DataDir, DataDirError, LostRecords, MayLose, MemberOrigin, RealDisk, StateStore,
     StateStoreOptions, StoredIdentity, catch_panic, salvage,
@@ -138,7 +138,7 @@ fn salvage_identity(path: &Path) -> Result<(), OfflineError> {
     })?)
 }
 
-/// If the state store is corrupt, replaces it with its readable part, and keeps the original in `corrupt/`.
+/// If the state store is corrupt, replaces it with its readable part, and keeps the original in `replaced/`.
 fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, OfflineError> {
     let path = &options.data_dir;
     if !path.join(STATE).exists() {
@@ -161,17 +161,9 @@ fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, Offlin
         scanned => return Ok(scanned.map(|()| LostRecords::default())?),
     }
 
-    let (kept, staging) = (path.join(CORRUPT), path.join(CORRUPT).join("salvaged"));
     let failed = |error| rejected(format!("failed to replace the corrupt {STATE}: {error}"));
-
-    // Left by an interrupted attempt, or by an earlier corruption.
-    for stale in [staging.join(STATE), kept.join(STATE)] {
-        if stale.exists() {
-            fs::remove_file(stale).map_err(failed)?;
-        }
-    }
-    fs::create_dir_all(&staging).map_err(failed)?;
-    durable::copy(&path.join(STATE), &kept.join(STATE)).map_err(failed)?;
+    let staging = dir.keep_state_copy().map_err(failed)?.join("salvaged");
+    fs::create_dir(&staging).map_err(failed)?;
 
     let lost = salvage(dir.state_disk(), Arc::new(RealDisk::new(&staging)))?;
 

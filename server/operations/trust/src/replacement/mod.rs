@@ -1,4 +1,4 @@
-//! Automatic replacement of a member with corrupt data: requests a new member ID from a peer, quarantines the files,
+//! Automatic replacement of a member with corrupt data: requests a new member ID from a peer, sets the data aside,
 //! and rejoins.
 //!
 //! The member must not return under its old ID, because the lost files may contain entries that it acknowledged. A

@@ -1,28 +1,28 @@
 //! The steps of a member that replaces itself, and the marker file that records their progress.
 
+use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use std::{fs, io};
 
+use kvorum_core::formation::{Disposal, OldMember};
 use kvorum_core::membership::peer_urls;
+use kvorum_core::start_decision::Fleet;
 use kvorum_core::{ClusterId, MemberId};
-use kvorum_host::durable;
 use kvorum_member::internals::{known_member, other_peer_urls, random};
 use kvorum_member::{MemberOptions, StartError};
 use kvorum_peer::{LocalMember, PeerIdentity, PeerRequestError, Peers};
 use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
 use kvorum_proto::kvorumpb::{
-    PeerMembersRequest, PeerMembersResponse, PeerReplaceRequest, PeerReplaceResponse, PeerRequest,
+    JoinAccepted, PeerMembersRequest, PeerMembersResponse, PeerReplaceRequest, PeerReplaceResponse,
+    PeerRequest,
 };
-use kvorum_storage::data_dir::{CORRUPT, IDENTITY, LOG, Marker, PKI, STATE};
+use kvorum_storage::data_dir::{Marker, PKI, last_directory};
 use kvorum_storage::{DataDir, DataDirError, MemberOrigin, StorageError, StoredIdentity};
 
 use crate::certificates::member_certificate::{ReplacementCert, has_certificate_for};
 use crate::key_store::MemberCertError;
 
-/// Files of the log and the state store.
-const FILES: [&str; 2] = [LOG, STATE];
 /// Timeout for one round of requests.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -161,22 +161,21 @@ pub fn reason(data_dir: &Path) -> Option<String> {
     Some(RebuildMarker::load(data_dir).ok()??.reason)
 }
 
-/// Returns a notice for as long as the files from before a replacement are kept.
+/// Returns a notice for as long as the corrupt files from before a replacement are in `last`. Kept files have a notice of
+/// their own, and a fleet reports its replacements from the audit log.
 #[must_use]
-pub fn notice(data_dir: &Path) -> Option<String> {
-    let quarantine = data_dir.join(CORRUPT);
+pub fn notice(data_dir: &Path, fleet: Fleet) -> Option<String> {
+    let last = last_directory(data_dir).filter(|_| fleet != Fleet::Listed)?;
     let certificates = if data_dir.join(PKI).exists() {
         " Its previous pki/admin.crt is revoked, so replace any copies of it."
     } else {
         ""
     };
-    quarantine.is_dir().then(|| {
-        format!(
-            "This member's files were corrupt, and it was rebuilt under a new ID.{certificates} Check the disk, and \
-             then remove {}.",
-            quarantine.display()
-        )
-    })
+    Some(format!(
+        "This member's files were corrupt, and it was replaced under a new ID.{certificates} Check the disk, and then \
+         remove {}.",
+        last.display()
+    ))
 }
 
 /// Marks the directory as corrupt, and rebuilds this member. The directory must not be open.
@@ -198,7 +197,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
         return Ok(());
     };
 
-    let mut data_dir = open_or_quarantine(dir)?;
+    let mut data_dir = lock(dir)?;
     let dir = data_dir.path().to_path_buf();
     let stored = data_dir.identity().cloned();
     let urls = other_peer_urls(options, stored.as_ref());
@@ -244,7 +243,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
     )?;
 
     // Until a quorum has granted the replacement, these files may be the best that the cluster has.
-    quarantine_member(&dir, old, data_dir.identity()).map_err(|e| prepare_error(&dir, e))?;
+    set_data_aside(&data_dir, &mut marker, &response).map_err(|e| prepare_error(&dir, e))?;
     let member_id = MemberId(response.member.map_or(0, |member| member.id));
     data_dir
         .replace_identity(StoredIdentity {
@@ -317,51 +316,58 @@ fn is_done(
         && has_certificate_for(dir, stored.member_id)?)
 }
 
-/// Opens the directory, quarantining its files if the identity file is corrupt.
-fn open_or_quarantine(path: &Path) -> Result<DataDir, StartError> {
+/// Locks the directory, even if its identity file is corrupt.
+fn lock(path: &Path) -> Result<DataDir, StartError> {
     match DataDir::open(path) {
         Err(DataDirError::Storage(StorageError::Corrupt { .. })) => {
-            let all = [FILES[0], FILES[1], IDENTITY];
-            quarantine_files(path, &all).map_err(|e| prepare_error(path, e))?;
-            Ok(DataDir::open(path)?)
+            Ok(DataDir::open_without_identity(path)?)
         }
         opened => Ok(opened?),
     }
 }
 
-/// Moves the files of member `old` aside. A copy of its identity makes them a data directory for `kvorum recover`.
-fn quarantine_member(dir: &Path, old: MemberId, stored: Option<&StoredIdentity>) -> io::Result<()> {
-    quarantine_files(dir, &FILES)?;
-    if stored.is_some_and(|stored| stored.member_id == old) {
-        durable::copy(&dir.join(IDENTITY), &dir.join(CORRUPT).join(IDENTITY))?;
+/// Moves the data of the replaced member to `replaced/`.
+fn set_data_aside(
+    dir: &DataDir,
+    marker: &mut RebuildMarker,
+    response: &PeerReplaceResponse,
+) -> io::Result<()> {
+    // The old member is removed, so a start after a crash must not take what is left of its files for repaired ones.
+    if marker.is_found_at_start {
+        marker.is_found_at_start = false;
+        marker.save(dir.path())?;
+    }
+
+    let is_kept = disposal(dir, response) != Disposal::Bounded;
+    if let Some(old) = dir.set_data_aside(is_kept)? {
+        tracing::warn!(directory = %old.display(), "moved the files of the earlier member aside");
     }
     Ok(())
 }
 
-/// Moves files into the quarantine directory, replacing older ones. Skips missing files and empty directories.
-fn quarantine_files(dir: &Path, names: &[&str]) -> io::Result<()> {
-    let quarantine = dir.join(CORRUPT);
-    fs::create_dir_all(&quarantine)?;
-    for name in names {
-        let from = dir.join(name);
-        let to = quarantine.join(name);
-        let is_empty = from.is_dir() && fs::read_dir(&from)?.next().is_none();
-        if !from.exists() || is_empty {
-            continue;
-        }
-
-        match fs::symlink_metadata(&to) {
-            Err(_) => {}
-            Ok(found) if found.is_dir() => fs::remove_dir_all(&to)?,
-            Ok(_) => fs::remove_file(&to)?,
-        }
-
-        durable::rename(&from, &to)?;
+/// Decides on the data by the same rule as a fleet host that rejoins.
+fn disposal(dir: &DataDir, response: &PeerReplaceResponse) -> Disposal {
+    // A member of 0.3.0 sends no index to compare the log with.
+    if response.applied_index == 0 {
+        return Disposal::Kept;
     }
 
-    // An earlier attempt may have been killed between its last rename and the sync.
-    durable::sync_dir(&quarantine)?;
-    durable::sync_dir(dir)
+    let cluster = JoinAccepted {
+        cluster_id: response.cluster_id,
+        applied_index: response.applied_index,
+        ..JoinAccepted::default()
+    };
+    let member = OldMember {
+        cluster_id: dir.identity().map(|identity| identity.cluster_id.0),
+        // The cluster has accepted this member as its peer, so both have the same CA, if any.
+        domain: Some(cluster.domain.clone()),
+        last_index: dir.last_log_index(),
+        has_data: true,
+        was_alone: dir.identity().is_some_and(StoredIdentity::is_alone),
+        has_reported_loss: Marker::DataLoss.is_set(dir.path()),
+        ..OldMember::default()
+    };
+    member.disposal(&cluster)
 }
 
 /// Retries a request until a peer returns a response that `parse` accepts. Repeated errors are logged once.
@@ -463,6 +469,7 @@ fn request_replacement(
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::path::PathBuf;
 
     use super::*;
@@ -509,28 +516,6 @@ mod tests {
             assert_eq!((corrupt.attempt, corrupt.old), (0, None));
         }
 
-        fs::remove_dir_all(&dir).expect("removes");
-    }
-
-    #[test]
-    fn quarantine_keeps_latest_files() {
-        let dir = temp_dir("aside");
-        for content in ["first", "second"] {
-            fs::create_dir_all(dir.join("log")).expect("creates");
-            fs::write(dir.join("log/1.seg"), content).expect("writes");
-            fs::write(dir.join("state.redb"), content).expect("writes");
-            quarantine_files(&dir, &FILES).expect("moves");
-            assert!(!dir.join("log").exists() && !dir.join("state.redb").exists());
-            for name in ["log/1.seg", "state.redb"] {
-                let kept = fs::read_to_string(dir.join(CORRUPT).join(name)).expect("is kept");
-                assert_eq!(kept, content);
-            }
-        }
-
-        // An empty log must not replace the quarantined one.
-        fs::create_dir(dir.join("log")).expect("creates");
-        quarantine_files(&dir, &FILES).expect("moves");
-        assert!(dir.join(CORRUPT).join("log/1.seg").exists());
         fs::remove_dir_all(&dir).expect("removes");
     }
 }

@@ -87,6 +87,8 @@ async fn replace(
         "member requested its replacement"
     );
 
+    // Read first, so that the entries of the replacement do not hide a longer log of the old member.
+    let applied_index = handle.status().applied;
     let replacement = Replacement {
         old,
         peer_urls: request.peer_urls.clone(),
@@ -123,5 +125,6 @@ async fn replace(
         member: Some(added.member),
         members: added.members,
         chain_der,
+        applied_index,
     }))
 }
