@@ -41,10 +41,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 const DATA_LOSS: Condition =
     Condition::new(CheckName::DataLoss, CheckSeverity::Warning, "Data loss");
-const REBUILT: Condition = Condition::new(
+const REPLACED: Condition = Condition::new(
     CheckName::MemberRebuilt,
     CheckSeverity::Advice,
-    "Member rebuilt",
+    "Corrupt member replaced",
 );
 const KEPT_FILES: Condition = Condition::new(
     CheckName::MemberRebuilt,
@@ -449,7 +449,7 @@ impl RunningServer<'_> {
                         handle.set_server_certificate(validity);
                     }
                     handle.local_checks().set(DATA_LOSS, data_loss::report(&settings.data_dir));
-                    handle.local_checks().set(REBUILT, replacement::notice(&settings.data_dir, settings.fleet()));
+                    handle.local_checks().set(REPLACED, replacement::notice(&settings.data_dir, settings.fleet()));
                     handle.local_checks().set(KEPT_FILES, data_loss::kept_files_notice(&settings.data_dir));
                     handle.local_checks().set(UNRESOLVED_NAMES, describe_unresolved_names(&handle));
 

@@ -25,7 +25,7 @@ fn line_of(cluster: &Cluster, name: &str) -> String {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow tier: long"]
-async fn rebuilt_member_gets_new_certificates() {
+async fn replaced_member_gets_new_certificates() {
     let dir = TestDir::new("healed-tls");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);
     let admin = cluster.members[0].admin_files();

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
 use kvorum_core::formation::RejoinCause;
-use kvorum_member::{can_rebuild_from_peers, panic_as_corruption};
+use kvorum_member::{can_be_replaced, panic_as_corruption};
 use kvorum_trust::replacement;
 use rustix::process::{
     DumpableBehavior, Resource, Rlimit, getrlimit, set_dumpable_behavior, setrlimit,
@@ -105,8 +105,8 @@ pub(crate) fn abort_on_panic() {
 
 /// Handles a corrupt state store that was detected by a panic, and returns the exit code.
 fn exit_for_corruption(corruption: &dyn std::fmt::Display) -> ProcessExit {
-    if OPENED.load(Ordering::SeqCst) && can_rebuild_from_peers() {
-        restart_for_rebuild(&corruption.to_string())
+    if OPENED.load(Ordering::SeqCst) && can_be_replaced() {
+        restart_for_replacement(&corruption.to_string())
     } else if OPENED.load(Ordering::SeqCst) {
         error!(
             reason = %corruption,
@@ -175,16 +175,16 @@ pub(crate) fn connections_max(io_threads: usize) -> Result<usize> {
     }
 }
 
-/// Restarts this process to rebuild its state from peers. Returns only if that fails.
-pub(crate) fn restart_for_rebuild(reason: &str) -> ProcessExit {
-    error!(reason, "local state is unreliable; rebuilding from peers");
+/// Restarts this process to replace its member. Returns only if that fails.
+pub(crate) fn restart_for_replacement(reason: &str) -> ProcessExit {
+    error!(reason, "local state is unreliable; replacing this member");
 
     let data_dir = DATA_DIR
         .get()
         .map(PathBuf::as_path)
         .unwrap_or(Path::new(""));
-    if let Err(error) = replacement::write_rebuild_marker(data_dir, reason) {
-        error!(%error, "failed to mark the data directory for a rebuild; stopping");
+    if let Err(error) = replacement::write_marker(data_dir, reason) {
+        error!(%error, "failed to mark the data directory for a replacement; stopping");
         return ProcessExit::DiskFailed;
     }
 

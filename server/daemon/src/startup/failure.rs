@@ -7,7 +7,7 @@ use std::fmt::Display;
 use kvorum_core::formation::RejoinCause;
 use kvorum_core::start_decision::Fleet;
 use kvorum_member::{BootstrapError, ExitReason, StartError};
-use kvorum_trust::replacement::RebuildError;
+use kvorum_trust::replacement::ReplacementError;
 use sd_notify::NotifyState;
 use tracing::error;
 
@@ -51,11 +51,11 @@ pub(super) fn inaccessible(
 }
 
 /// Handles a member that cannot start.
-pub(super) fn not_started(error: &RebuildError, settings: &HostSettings) -> ProcessExit {
+pub(super) fn not_started(error: &ReplacementError, settings: &HostSettings) -> ProcessExit {
     let error = match error {
-        RebuildError::RestartRequired => return process::restart(),
-        RebuildError::Certificate(error) => return inaccessible(settings, error, false),
-        RebuildError::Start(error) => error,
+        ReplacementError::RestartRequired => return process::restart(),
+        ReplacementError::Certificate(error) => return inaccessible(settings, error, false),
+        ReplacementError::Start(error) => error,
     };
     if error.is_corruption() || matches!(error, StartError::Unusable(_)) {
         rejoin_if_listed(settings, RejoinCause::Corrupt, error);
@@ -146,7 +146,7 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             error!(%reason, "this version is incompatible with the cluster; stopping");
             ProcessExit::DataDirError
         }
-        ExitReason::RebuildRequired(reason) => process::restart_for_rebuild(&reason),
+        ExitReason::ReplacementRequired(reason) => process::restart_for_replacement(&reason),
     }
 }
 

@@ -41,7 +41,7 @@ fn prepare_as_etcd(settings: &HostSettings, etcd: &EtcdSettings) -> Result<()> {
         |stopped| takeover_checks::check(stopped, settings),
     )?;
 
-    // The process restarts itself with the same flags for an upgrade or a rebuild. Applying `force-new-cluster` again
+    // The process restarts itself with the same flags for an upgrade or a replacement. Applying `force-new-cluster` again
     // would then remove the members that were added since the recovery.
     let should_force = etcd.force_new_cluster && !process::has_restarted();
     if should_force && settings.data_dir.join(IDENTITY).exists() {

@@ -104,7 +104,7 @@ pub enum StartDecision {
     /// Run on these files.
     Run,
     /// Request a replacement under a new ID, and get the state from the peers.
-    Rebuild,
+    Replace,
     /// Wait for the other fleet hosts, and then join or create their cluster.
     Apply,
     /// Wait until a cluster of the fleet's hosts admits this one, and only then set the files aside.
@@ -142,9 +142,9 @@ impl StartEvidence {
         }
 
         match self.decide_alone() {
-            // The other fleet hosts can admit this one again, so it needs neither a rebuild nor an administrator:
+            // The other fleet hosts can admit this one again, so it needs neither its old identity nor an administrator:
             // whatever is wrong with its files, it rejoins.
-            StartDecision::Rebuild | StartDecision::Refuse(_) if self.fleet == Fleet::Listed => {
+            StartDecision::Replace | StartDecision::Refuse(_) if self.fleet == Fleet::Listed => {
                 StartDecision::Rejoin
             }
             decision => decision,
@@ -159,7 +159,7 @@ impl StartEvidence {
             return StartDecision::Refuse(Refusal::Fenced);
         }
         if self.is_marked_unusable && self.has_peers {
-            return StartDecision::Rebuild;
+            return StartDecision::Replace;
         }
 
         match (self.identity, self.state, self.log) {
@@ -171,7 +171,7 @@ impl StartEvidence {
             | (_, File::Corrupt, _)
             | (_, _, File::Corrupt) => {
                 if self.has_peers {
-                    StartDecision::Rebuild
+                    StartDecision::Replace
                 } else {
                     StartDecision::Refuse(Refusal::Corrupt)
                 }
@@ -277,7 +277,7 @@ mod tests {
                     is_intact && !found.has_irrecoverable_entries && !found.is_fenced
                 }
                 // Automation discards no intact state.
-                StartDecision::Rebuild => {
+                StartDecision::Replace => {
                     (!is_intact || found.is_marked_unusable) && found.has_peers && !found.is_fenced
                 }
                 StartDecision::Rejoin => {

@@ -12,11 +12,11 @@ static HAS_OTHER_VOTERS: AtomicBool = AtomicBool::new(false);
 
 /// Returns `true` if the peers can restore the state of the member that runs in this process.
 #[must_use]
-pub fn can_rebuild_from_peers() -> bool {
+pub fn can_be_replaced() -> bool {
     HAS_OTHER_VOTERS.load(Ordering::SeqCst)
 }
 
-/// Updates the result of [`can_rebuild_from_peers`].
+/// Updates the result of [`can_be_replaced`].
 pub(crate) fn note_members(own: MemberId, members: &[pb::Member]) {
     let mut others = members.iter().filter(|m| m.id != own.0);
     HAS_OTHER_VOTERS.store(others.any(|m| !m.is_learner), Ordering::SeqCst);
@@ -37,17 +37,19 @@ pub enum ExitReason {
     Outvoted,
     /// The log is corrupt. The next start repairs it.
     LogCorrupt(String),
-    /// The state of this member is unreliable and must be rebuilt from the peers.
-    RebuildRequired(String),
+    /// The state of this member is unreliable, so it must be replaced under a new ID.
+    ReplacementRequired(String),
     /// The cluster uses a feature that this build does not support. The files are intact.
     Unsupported(Unsupported),
 }
 
 impl ExitReason {
     /// Returns the reason for a failed read or write. Peers can replace corrupt data, but not a failing disk.
-    pub(crate) fn from_storage_error(error: BackendError, can_rebuild: bool) -> Self {
+    pub(crate) fn from_storage_error(error: BackendError, can_be_replaced: bool) -> Self {
         match error.kind {
-            BackendErrorKind::Corrupt if can_rebuild => Self::RebuildRequired(error.message),
+            BackendErrorKind::Corrupt if can_be_replaced => {
+                Self::ReplacementRequired(error.message)
+            }
             BackendErrorKind::Corrupt => Self::StateCorrupt(error.message),
             BackendErrorKind::Io => Self::DiskFailed(error.message),
         }
@@ -105,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn rebuilds_only_on_corruption_with_peers() {
+    fn is_replaced_only_on_corruption_with_peers() {
         let corrupt = corrupt_record_error();
         let failed = StorageError::Io {
             path: PathBuf::from(STATE),
@@ -119,7 +121,7 @@ mod tests {
         let failure = failed.message.clone();
         assert_eq!(
             reason(&corrupt, true),
-            ExitReason::RebuildRequired(corruption.clone())
+            ExitReason::ReplacementRequired(corruption.clone())
         );
         assert_eq!(
             reason(&corrupt, false),

@@ -43,7 +43,7 @@ pub use cluster::planned_identity::{PlannedIdentity, planned_identity};
 pub use cluster_key::ClusterKeySource;
 pub use console::actor::Actor;
 pub use console::tables as console_tables;
-pub use exit_reason::{ExitReason, can_rebuild_from_peers};
+pub use exit_reason::{ExitReason, can_be_replaced};
 pub use handle::liveness::Liveness;
 pub use handle::{AuthHandle, ClusterHandle, MaintenanceHandle, MemberHandle};
 pub use identity::MemberIdentity as Identity;

@@ -21,7 +21,7 @@ pub enum StartError {
     /// The settings or the cluster do not permit this start.
     #[error(transparent)]
     Bootstrap(#[from] BootstrapError),
-    /// The files are corrupt, for this reason, and the member must be rebuilt from its peers under a new ID.
+    /// The files are corrupt, for this reason, and the member must be replaced under a new ID.
     #[error("{0}")]
     NeedsReplacement(String),
     /// This fleet host cannot run on its files, for this reason, and must rejoin its cluster.

@@ -90,7 +90,7 @@ async fn follower_syncs_before_acknowledging() {
     assert!(checked > 0, "the follower has acknowledged no put");
 }
 
-/// Follows one host through a join, backups, a rebuild and a recovery, and the commands that write files.
+/// Follows one host through a join, backups, a replacement and a recovery, and the commands that write files.
 #[test]
 #[ignore = "slow tier: long"]
 fn renamed_and_created_files_are_synced() {
@@ -117,7 +117,7 @@ fn renamed_and_created_files_are_synced() {
     run("save", first, &["snapshot", "save", &path("saved.db")]);
     run("ctl", first, &["ctl", "snapshot", "save", &path("ctl.db")]);
 
-    // Before the rebuild, because a rebuilt member that leads at once can start a timeline and be stopped without a snapshot.
+    // Before the replacement, because a replaced member that leads at once can start a timeline and be stopped without a snapshot.
     let restored = Member::with_ca(&dir, "restored");
     run(
         "restore",
@@ -127,7 +127,7 @@ fn renamed_and_created_files_are_synced() {
 
     cluster.stop(2);
     fs::write(cluster.members[2].data_dir.join("state.redb"), "garbage").expect("writes");
-    cluster.members[2].wrapper = tracer.wrapper("rebuild");
+    cluster.members[2].wrapper = tracer.wrapper("replacement");
     cluster.restart(2);
     cluster.wait_output(2, &["member", "list"], |list| {
         list.matches(" voter").count() == 3
@@ -159,7 +159,7 @@ fn renamed_and_created_files_are_synced() {
         ("save", &["saved.db"]),
         ("ctl", &["ctl.db"]),
         (
-            "rebuild",
+            "replacement",
             &["c/rebuild", "c/replaced/kept-1/state.redb", "c/state.redb"],
         ),
         ("recover", &["a/member.json"]),

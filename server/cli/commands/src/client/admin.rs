@@ -311,8 +311,8 @@ impl AdminClient {
                     return Err(ClientError::PermissionDenied { data_dir });
                 }
                 Err(source) => {
-                    let rebuild = replacement::reason(&data_dir);
-                    local_error = Some(match (Marker::Fenced.describe(&data_dir), rebuild) {
+                    let corruption = replacement::reason(&data_dir);
+                    local_error = Some(match (Marker::Fenced.describe(&data_dir), corruption) {
                         (Some(reason), _) => ClientError::Fenced(reason),
                         (_, Some(reason)) => ClientError::AwaitingReplacement(reason),
                         _ if source.kind() == io::ErrorKind::NotFound

@@ -8,7 +8,7 @@ use kvorum_storage::StoredIdentity;
 
 use crate::options::MemberOptions;
 
-/// Returns `true` if there is another member from which this one could be rebuilt.
+/// Returns `true` if there is another member that could grant the replacement of this one.
 pub(crate) fn has_peers(
     options: &MemberOptions,
     peers: &Peers,

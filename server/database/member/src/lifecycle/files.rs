@@ -115,7 +115,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
             (StartDecision::Run, Some(dir), Some(state), Some(log)) => {
                 return finish(dir, state, log, last_log_write, options);
             }
-            (StartDecision::Rebuild, ..) => {
+            (StartDecision::Replace, ..) => {
                 return Err(StartError::NeedsReplacement(corruption.to_string()));
             }
             (StartDecision::Rejoin, ..) => {

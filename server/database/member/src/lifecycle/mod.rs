@@ -55,7 +55,7 @@ impl Member {
     /// The first half of [`start`](Self::start): locks and opens the data directory, and bootstraps an empty one.
     ///
     /// # Errors
-    /// Returns [`StartError::NeedsReplacement`] if the files are corrupt and there are peers to rebuild them from. The
+    /// Returns [`StartError::NeedsReplacement`] if the files are corrupt and there are peers with a copy. The
     /// directory is then unlocked again.
     pub fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
         files::open(options, peers)

@@ -459,7 +459,7 @@ impl ReplicaThread {
         match self.out.divergence.take() {
             Some(Divergence::MinorityDiffers { index }) => {
                 data_loss::report_divergence(&self.shared.options);
-                self.shared.end(ExitReason::RebuildRequired(format!(
+                self.shared.end(ExitReason::ReplacementRequired(format!(
                     "at entry {index} the state of this member differs from that of the majority"
                 )))
             }

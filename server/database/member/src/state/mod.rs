@@ -37,7 +37,7 @@ use kvorum_telemetry::history::availability::Moment;
 use kvorum_types::Timestamp;
 use tokio::sync::mpsc;
 
-use crate::exit_reason::{ExitReason, can_rebuild_from_peers};
+use crate::exit_reason::{ExitReason, can_be_replaced};
 use crate::identity::MemberIdentity;
 use crate::options::MemberOptions;
 use auth::authenticator::Authenticator;
@@ -184,8 +184,11 @@ impl MemberState {
 
     /// Stops the member after a failed read or write. Nothing more is acknowledged.
     pub(crate) fn fail(&self, error: impl Into<BackendError>) {
-        let can_rebuild = can_rebuild_from_peers();
-        self.end(ExitReason::from_storage_error(error.into(), can_rebuild));
+        let can_be_replaced = can_be_replaced();
+        self.end(ExitReason::from_storage_error(
+            error.into(),
+            can_be_replaced,
+        ));
     }
 
     /// Stops the member, keeping only the first reason.

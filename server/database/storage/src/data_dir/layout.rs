@@ -30,7 +30,7 @@ const HOST_ENTRIES: [&str; 6] = [ACME, "admin.sock", "client.sock", CORRUPT, LOC
 /// started yet.
 const EARLY_ENTRIES: [&str; 10] = [
     Marker::Arbiter.name(),
-    Marker::Rebuild.name(),
+    Marker::Replacement.name(),
     Marker::Restoring.name(),
     CLOCK[0],
     CLOCK[1],

@@ -23,7 +23,7 @@ pub enum Marker {
     /// The member was restored into etcd's layout, and has not started since.
     NotStarted,
     /// Why the files are unreliable, and the progress of their replacement.
-    Rebuild,
+    Replacement,
     /// ID of the cluster that a restore into etcd's layout has created.
     RestoredAs,
     /// A restore is running, or was interrupted.
@@ -39,7 +39,7 @@ impl Marker {
         Self::DataLoss,
         Self::Fenced,
         Self::NotStarted,
-        Self::Rebuild,
+        Self::Replacement,
         Self::RestoredAs,
         Self::Restoring,
         Self::TakenOverAt,
@@ -54,7 +54,7 @@ impl Marker {
             Self::DataLoss => "data-loss",
             Self::Fenced => "fenced",
             Self::NotStarted => "not-started",
-            Self::Rebuild => "rebuild",
+            Self::Replacement => "rebuild",
             Self::RestoredAs => "restored-as",
             Self::Restoring => "restoring",
             Self::TakenOverAt => "taken-over-at",

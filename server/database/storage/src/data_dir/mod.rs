@@ -189,7 +189,7 @@ impl DataDir {
             state: presence(may_exist(&path.join(STATE))),
             log: presence(has_log),
             is_fenced: Marker::Fenced.is_set(path),
-            is_marked_unusable: Marker::Rebuild.is_set(path),
+            is_marked_unusable: Marker::Replacement.is_set(path),
             is_restoring: Marker::Restoring.is_set(path),
             ..StartEvidence::default()
         };

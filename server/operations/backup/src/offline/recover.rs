@@ -90,7 +90,7 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
     let forced = make_sole_member(files, ClusterId(random()?.max(1)), options.bump_revision)?;
     Marker::Fenced
         .clear(&options.data_dir)
-        .and_then(|()| Marker::Rebuild.clear(&options.data_dir))
+        .and_then(|()| Marker::Replacement.clear(&options.data_dir))
         .map_err(|error| rejected(format!("failed to lift the fence: {error}")))?;
     Ok(ForcedCluster {
         records_lost,

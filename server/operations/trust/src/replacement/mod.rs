@@ -7,39 +7,39 @@
 //!
 //! Start reading at [`start_member`], on the member that needs the replacement. [`serve`] runs on its peers.
 
-mod rebuild;
+mod client;
 mod server;
 
 use kvorum_member::{Member, MemberOptions, StartError};
 use kvorum_peer::Peers;
 use kvorum_storage::data_dir::Marker;
 
-pub use rebuild::{RebuildError, notice, reason, write_rebuild_marker};
+pub use client::{ReplacementError, notice, reason, write_marker};
 pub use server::serve;
 
 /// Starts a member. If its files are corrupt and it has peers, first replaces it, which blocks until a quorum has agreed.
 ///
 /// # Errors
-/// Returns [`RebuildError::RestartRequired`] if the replacement has changed the member's certificate.
-pub fn start_member(options: MemberOptions, peers: Peers) -> Result<Member, RebuildError> {
+/// Returns [`ReplacementError::RestartRequired`] if the replacement has changed the member's certificate.
+pub fn start_member(options: MemberOptions, peers: Peers) -> Result<Member, ReplacementError> {
     // An administrator may have repaired the files since the start that found them corrupt, so those are opened again
     // first. A fenced member keeps its files untouched, and opening them reports the fence.
     let is_fenced = Marker::Fenced.is_set(&options.data_dir);
-    let is_reexamined = !is_fenced && rebuild::may_be_obsolete(&options.data_dir);
+    let is_reexamined = !is_fenced && client::may_be_obsolete(&options.data_dir);
     if !is_fenced && !is_reexamined {
-        rebuild::resume_rebuild(&options, &peers)?;
+        client::resume(&options, &peers)?;
     }
 
     let files = loop {
         match Member::open(&options, &peers) {
             Err(StartError::NeedsReplacement(reason)) => {
-                rebuild::rebuild(&options, &peers, &reason)?
+                client::replace(&options, &peers, &reason)?
             }
             opened => break opened?,
         }
     };
     if is_reexamined {
-        rebuild::remove_marker(&options.data_dir)?;
+        client::remove_marker(&options.data_dir)?;
     }
 
     Ok(Member::run(files, options, peers)?)

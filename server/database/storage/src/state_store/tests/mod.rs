@@ -465,7 +465,7 @@ fn catch_panic_location<T>(work: impl FnOnce() -> T + UnwindSafe) -> Result<T, S
     panic::catch_unwind(work).map_err(|_| LOCATION.take())
 }
 
-/// A flipped bit must be harmless or be reported as corruption, because only that makes a member rebuild itself. redb
+/// A flipped bit must be harmless or be reported as corruption, because only that makes a member replace itself. redb
 /// does not verify the pages that it reads and panics on some, which a member reports in the same way. Our own code
 /// must not panic.
 #[test]

@@ -29,7 +29,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Reason why [`start_member`](super::start_member) has returned no member.
 #[derive(Debug, thiserror::Error)]
-pub enum RebuildError {
+pub enum ReplacementError {
     /// The member cannot start.
     #[error(transparent)]
     Start(#[from] StartError),
@@ -54,7 +54,7 @@ enum ResponseError {
 
 /// Contents of the marker file: a line of numbers, the same line again to detect corruption, and the reason.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct RebuildMarker {
+struct ReplacementMarker {
     /// Idempotency key shared by all retries of the request.
     attempt: u64,
     /// Old identity of this member, if it was readable.
@@ -64,7 +64,7 @@ struct RebuildMarker {
     reason: String,
 }
 
-impl RebuildMarker {
+impl ReplacementMarker {
     fn parse(text: &str) -> Option<Self> {
         let (numbers, rest) = text.split_once('\n')?;
         let reason = rest.strip_prefix(numbers)?.strip_prefix('\n')?;
@@ -85,7 +85,7 @@ impl RebuildMarker {
 
     /// Loads the marker. A corrupt marker still counts as present.
     fn load(data_dir: &Path) -> io::Result<Option<Self>> {
-        let Some(text) = Marker::Rebuild.read(data_dir)? else {
+        let Some(text) = Marker::Replacement.read(data_dir)? else {
             return Ok(None);
         };
         let marker = Self::parse(&text);
@@ -93,7 +93,7 @@ impl RebuildMarker {
             attempt: 0,
             is_found_at_start: false,
             old: None,
-            reason: "the rebuild marker is corrupt".into(),
+            reason: "the replacement marker is corrupt".into(),
         })))
     }
 
@@ -105,32 +105,32 @@ impl RebuildMarker {
             u8::from(self.is_found_at_start)
         );
         let text = format!("{numbers}\n{numbers}\n{}\n", self.reason);
-        Marker::Rebuild.set(data_dir, &text)
+        Marker::Replacement.set(data_dir, &text)
     }
 }
 
 /// Removes the marker once the member no longer needs it.
 pub(crate) fn remove_marker(dir: &Path) -> Result<(), StartError> {
-    Marker::Rebuild
+    Marker::Replacement
         .clear(dir)
         .map_err(|e| prepare_error(dir, e))
 }
 
 fn prepare_error(path: &Path, error: io::Error) -> StartError {
     StartError::System {
-        context: "failed to prepare the data directory for a rebuild",
+        context: "failed to prepare the data directory for a replacement",
         source: io::Error::new(error.kind(), format!("{}: {error}", path.display())),
     }
 }
 
-/// Marks the files in a directory as corrupt, so that the next start rebuilds them.
-pub fn write_rebuild_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
+/// Marks the files in a directory as corrupt, so that the next start replaces their member.
+pub fn write_marker(data_dir: &Path, reason: &str) -> io::Result<()> {
     mark(data_dir, reason, false)
 }
 
-/// Returns `true` if the rebuild has changed nothing yet, and is unnecessary if the files are intact now.
+/// Returns `true` if the replacement has changed nothing yet, and is unnecessary if the files are intact now.
 pub(crate) fn may_be_obsolete(data_dir: &Path) -> bool {
-    let marker = RebuildMarker::load(data_dir).ok().flatten();
+    let marker = ReplacementMarker::load(data_dir).ok().flatten();
     marker
         .filter(|marker| marker.is_found_at_start)
         .is_some_and(|marker| {
@@ -141,12 +141,12 @@ pub(crate) fn may_be_obsolete(data_dir: &Path) -> bool {
 }
 
 fn mark(data_dir: &Path, reason: &str, is_found_at_start: bool) -> io::Result<()> {
-    if Marker::Rebuild.is_set(data_dir) {
+    if Marker::Replacement.is_set(data_dir) {
         return Ok(());
     }
 
     let attempt = random().map_err(io::Error::other)?;
-    let marker = RebuildMarker {
+    let marker = ReplacementMarker {
         attempt: attempt.max(1),
         old: None,
         is_found_at_start,
@@ -158,7 +158,7 @@ fn mark(data_dir: &Path, reason: &str, is_found_at_start: bool) -> io::Result<()
 /// Returns why the member in a data directory waits for its replacement, or `None` if it does not.
 #[must_use]
 pub fn reason(data_dir: &Path) -> Option<String> {
-    Some(RebuildMarker::load(data_dir).ok()??.reason)
+    Some(ReplacementMarker::load(data_dir).ok()??.reason)
 }
 
 /// Returns a notice for as long as the corrupt files from before a replacement are in `last`. Kept files have a notice of
@@ -178,21 +178,21 @@ pub fn notice(data_dir: &Path, fleet: Fleet) -> Option<String> {
     ))
 }
 
-/// Marks the directory as corrupt, and rebuilds this member. The directory must not be open.
-pub(crate) fn rebuild(
+/// Marks the directory as corrupt, and replaces this member. The directory must not be open.
+pub(crate) fn replace(
     options: &MemberOptions,
     peers: &Peers,
     reason: &str,
-) -> Result<(), RebuildError> {
+) -> Result<(), ReplacementError> {
     let dir = &options.data_dir;
     mark(dir, reason, true).map_err(|e| prepare_error(dir, e))?;
-    resume_rebuild(options, peers)
+    resume(options, peers)
 }
 
-/// Rebuilds this member if its directory is marked. Afterward, the directory holds only a joining member's identity.
-pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(), RebuildError> {
+/// Replaces this member if its directory is marked. Afterward, the directory holds only a joining member's identity.
+pub(crate) fn resume(options: &MemberOptions, peers: &Peers) -> Result<(), ReplacementError> {
     let dir = &options.data_dir;
-    let marker = RebuildMarker::load(dir).map_err(|e| prepare_error(dir, e))?;
+    let marker = ReplacementMarker::load(dir).map_err(|e| prepare_error(dir, e))?;
     let Some(mut marker) = marker.filter(|_| peers.has_listener()) else {
         return Ok(());
     };
@@ -267,7 +267,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
     );
 
     if has_own_tls {
-        Err(RebuildError::RestartRequired)
+        Err(ReplacementError::RestartRequired)
     } else {
         Ok(())
     }
@@ -275,7 +275,7 @@ pub(crate) fn resume_rebuild(options: &MemberOptions, peers: &Peers) -> Result<(
 
 /// Records this member's old identity in the marker. `find` queries the cluster for it.
 fn add_identity(
-    marker: &mut RebuildMarker,
+    marker: &mut ReplacementMarker,
     dir: &Path,
     stored: Option<StoredIdentity>,
     has_own_tls: bool,
@@ -305,7 +305,7 @@ fn add_identity(
 fn is_done(
     dir: &Path,
     peers: &Peers,
-    marker: &RebuildMarker,
+    marker: &ReplacementMarker,
     stored: Option<&StoredIdentity>,
 ) -> Result<bool, MemberCertError> {
     let (Some(stored), Some((_, old))) = (stored, marker.old) else {
@@ -329,7 +329,7 @@ fn lock(path: &Path) -> Result<DataDir, StartError> {
 /// Moves the data of the replaced member to `replaced/`.
 fn set_data_aside(
     dir: &DataDir,
-    marker: &mut RebuildMarker,
+    marker: &mut ReplacementMarker,
     response: &PeerReplaceResponse,
 ) -> io::Result<()> {
     // The old member is removed, so a start after a crash must not take what is left of its files for repaired ones.
@@ -484,33 +484,35 @@ mod tests {
     #[test]
     fn marker_round_trips_and_is_not_overwritten() {
         let dir = temp_dir("marker");
-        assert_eq!(RebuildMarker::load(&dir).expect("reads"), None);
-        write_rebuild_marker(&dir, "state.redb:\nthe checksum is wrong").expect("writes");
-        let first = RebuildMarker::load(&dir).expect("reads").expect("is there");
+        assert_eq!(ReplacementMarker::load(&dir).expect("reads"), None);
+        write_marker(&dir, "state.redb:\nthe checksum is wrong").expect("writes");
+        let first = ReplacementMarker::load(&dir)
+            .expect("reads")
+            .expect("is there");
         assert_eq!(first.reason, "state.redb: the checksum is wrong");
         assert!(first.attempt > 0 && first.old.is_none());
 
-        write_rebuild_marker(&dir, "something else").expect("writes");
+        write_marker(&dir, "something else").expect("writes");
         assert_eq!(
-            RebuildMarker::load(&dir).expect("reads"),
+            ReplacementMarker::load(&dir).expect("reads"),
             Some(first.clone())
         );
 
-        let stored = RebuildMarker {
+        let stored = ReplacementMarker {
             old: Some((ClusterId(7), MemberId(u64::MAX))),
             ..first
         };
         stored.save(&dir).expect("writes");
         assert_eq!(
-            RebuildMarker::load(&dir).expect("reads"),
+            ReplacementMarker::load(&dir).expect("reads"),
             Some(stored.clone())
         );
 
         let numbers = format!("{:x} 7 {:x} 0", stored.attempt, u64::MAX);
         let flipped = format!("{numbers}\n{}\nreason", numbers.replace(" 7 ", " 5 "));
         for corrupt in [flipped.as_bytes(), &[0xff, 0, 7]] {
-            fs::write(dir.join(Marker::Rebuild.name()), corrupt).expect("writes");
-            let corrupt = RebuildMarker::load(&dir)
+            fs::write(dir.join(Marker::Replacement.name()), corrupt).expect("writes");
+            let corrupt = ReplacementMarker::load(&dir)
                 .expect("reads")
                 .expect("still a marker");
             assert_eq!((corrupt.attempt, corrupt.old), (0, None));
