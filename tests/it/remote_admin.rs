@@ -274,7 +274,7 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
         snapshot.expect(&list)
     ));
     assert!(session.ok("backup browse").contains("motd"));
-    session.ok("keys restore motd --revision 2 --yes");
+    session.ok("keys rollback motd --revision 2 --yes");
     assert!(session.ok("keys export motd").contains("hello"));
     assert!(session.ok("keys history motd").contains("hello"));
     assert!(session.ok("keys list").contains("motd"));

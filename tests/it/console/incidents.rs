@@ -97,6 +97,7 @@ fn large_deletions_are_events_that_can_be_undone() {
         let deletion = &event["deletion"];
         assert_eq!(deletion["prefix"]["text"], prefix);
 
+        // The earlier name of `rollback` still works.
         member.run_ok(&["keys", "restore", prefix, "--prefix", "--yes"]);
     }
     assert_eq!(member.run_ok(&["keys", "export"]), before);
@@ -148,7 +149,7 @@ fn edited_export_overwrites_only_on_request() {
     run("put app/limit 30");
     run(&format!("keys import {file} --exclude app/limit"));
     assert_eq!(
-        run("keys restore app/ --prefix --revision 2 --overwrite --yes"),
+        run("keys rollback app/ --prefix --revision 2 --overwrite --yes"),
         "Overwrite      app/limit\n\
          From revision 2: 0 to create, 1 to overwrite, 0 unchanged, 0 skipped (leased).\n\
          Restored: 0 created, 1 overwritten.\n"
@@ -172,7 +173,7 @@ fn edited_export_overwrites_only_on_request() {
     );
 
     let too_early = member.run_cli(&[
-        "keys", "restore", "app/", "--prefix", "--at", "1d", "--prune", "--yes",
+        "keys", "rollback", "app/", "--prefix", "--at", "1d", "--prune", "--yes",
     ]);
     assert!(!too_early.status.success(), "{too_early:?}");
     let changes = run("keys changes app/ --since 10m");

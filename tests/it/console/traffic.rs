@@ -69,7 +69,14 @@ fn restore_from_the_history_counts_under_its_prefix() {
     member.run_ok(&["put", "shop/prices", "other"]);
     member.run_ok(&["del", "shop/", "--prefix"]);
 
-    let restore = ["keys", "restore", "shop/price", "--revision", "3", "--json"];
+    let restore = [
+        "keys",
+        "rollback",
+        "shop/price",
+        "--revision",
+        "3",
+        "--json",
+    ];
     let unconfirmed = member.run_cli(&restore);
     assert_eq!(unconfirmed.status.code(), Some(7), "{unconfirmed:?}");
 
@@ -82,7 +89,7 @@ fn restore_from_the_history_counts_under_its_prefix() {
     );
     member.run_ok(&[
         "keys",
-        "restore",
+        "rollback",
         "shop/",
         "--prefix",
         "--revision",

@@ -46,7 +46,7 @@ fn nothing_beside_the_folder_or_in_an_exclusion_is_deleted() {
 
     for command in [
         "keys import file --prune",
-        "keys restore --revision 2 --prune",
+        "keys rollback --revision 2 --prune",
     ] {
         assert_rejected(
             &member,
@@ -103,7 +103,7 @@ fn plan_that_does_not_fit_keeps_its_source() {
 
     assert_rejected(
         &member,
-        &format!("keys restore --prefix /shop/ --revision {good} --prune"),
+        &format!("keys rollback --prefix /shop/ --revision {good} --prune"),
         "keys export",
     );
     write_file(
@@ -128,12 +128,12 @@ fn undoing_a_rename_keeps_the_values_and_other_keys() {
 
     let changes = member.run_ok(&["keys", "changes", "/new/"]);
     assert!(
-        changes.contains("/old/a") && !changes.contains("keys restore"),
+        changes.contains("/old/a") && !changes.contains("keys rollback"),
         "{changes}"
     );
     assert_rejected(
         &member,
-        "keys restore --prefix /new/ --undo 3",
+        "keys rollback --prefix /new/ --undo 3",
         "could lose values",
     );
 
@@ -163,7 +163,7 @@ fn key_with_the_name_of_a_folder_does_not_expose_that_folder() {
     member.run_ok(&["put", "/shop/orders", "marker"]);
     member.run_ok(&["put", "/shop/orders/1", "paid"]);
 
-    let line = "keys restore --prefix /shop/ --revision 2 --prune --exclude /shop/orders";
+    let line = "keys rollback --prefix /shop/ --revision 2 --prune --exclude /shop/orders";
 
     assert_rejected(&member, line, "final slash");
 }
@@ -173,7 +173,7 @@ fn undo_does_not_silently_include_a_later_change() {
     let member = Member::plain(&TestDir::new("keys-later")).started();
     member.run_ok(&["put", "/shop/mode", "first"]);
     member.run_ok(&["put", "/shop/mode", "later"]);
-    let undo = "keys restore --prefix /shop/ --undo 2";
+    let undo = "keys rollback --prefix /shop/ --undo 2";
 
     assert_rejected(&member, undo, "--exclude=/shop/mode");
 
@@ -188,7 +188,7 @@ fn undo_finds_later_changes_beyond_the_first_page_of_keys() {
     write_file(&member, &file);
     run(&member, "keys import file --yes").expect("imports");
     let undo = format!(
-        "keys restore --prefix /shop/ --undo 2-{}",
+        "keys rollback --prefix /shop/ --undo 2-{}",
         revision(&member)
     );
     member.run_ok(&["put", "/shop/399", "later"]);

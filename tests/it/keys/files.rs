@@ -207,7 +207,7 @@ fn pipeline_deploys_with_the_certificate_of_an_application() {
         "keys list /shop/",
         "keys changes /shop/",
         "keys history /shop/app.yaml",
-        "keys restore --prefix /shop/ --revision 2 --prune --yes",
+        "keys rollback --prefix /shop/ --revision 2 --prune --yes",
     ] {
         let (is_ok, result) = remote(&deploy, line);
         assert!(is_ok, "{line}: {result}");

@@ -213,7 +213,7 @@ impl Site {
             format!("--revision={}", mark.revision)
         };
         let mut args = vec![
-            "keys", "restore", "--prefix", FOLDER, &point, "--prune", "--yes",
+            "keys", "rollback", "--prefix", FOLDER, &point, "--prune", "--yes",
         ];
         let keeps_orders = self.rng.bool();
         if keeps_orders {

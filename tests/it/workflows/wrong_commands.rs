@@ -13,13 +13,13 @@ fn errors_name_the_right_command() {
         ("put a b --ttl 10", "kvorum lease grant"),
         ("put a -5", "'-- -5'"),
         ("del a --force", "unknown flag"),
-        ("keys rollback /shop/", "kvorum keys changes"),
-        ("restore /shop/ --at 10m", "kvorum keys restore"),
+        ("keys revert /shop/", "kvorum keys changes"),
+        ("restore /shop/ --at 10m", "kvorum keys rollback"),
         ("app create web", "named 'add'"),
         ("user rm ada", "named 'delete'"),
         ("--data-dir d status", "options after the command"),
         ("--endpoints e get a", "options after the command"),
-        ("keys restore a --rev 2", "--revision"),
+        ("keys rollback a --rev 2", "--revision"),
     ] {
         let result = output(std::process::Command::new(kvorum_bin()).args(line.split(' ')));
         let text = text(&result);

@@ -31,7 +31,7 @@ const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvoru
                                  with an empty data directory\n";
 
 const AFTER_HELP: &str = "\
-Creates a new cluster; to restore keys into a running one, use `kvorum keys restore`.
+Creates a new cluster; to restore keys into a running one, use `kvorum keys rollback`.
 
 Run this command on one host. As root on a host with the kvorum package, it also starts the
 service; otherwise, pass the settings that the member will use. To add more members, run

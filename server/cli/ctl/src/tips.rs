@@ -24,7 +24,7 @@ const TIPS: &[(&str, &str, &str)] = &[
     ("logs", "-n --tail", "for the last lines, run `kvorum logs | tail`"),
     ("cert", "renew", "run `kvorum app renew` or `kvorum admin renew`; members renew their own certificates"),
     ("upgrade", "*", "install the new package on every host, and then run `kvorum upgrade` without a version"),
-    ("restore", "* --prefix --prune", "to restore a cluster, use --from SOURCE; to roll back keys, run `kvorum keys restore`"),
+    ("restore", "* --prefix --prune", "to restore a cluster, use --from SOURCE; to roll back keys, run `kvorum keys rollback`"),
     ("status top logs events", "--config", "to select a member, use --data-dir DIR"),
     ("get del watch", "-r --recursive", "for all keys in a folder, use --prefix"),
     ("del", "--dry-run -y --yes", "this deletes without a confirmation; `kvorum get` with the same arguments shows the keys"),

@@ -129,7 +129,7 @@ fn describe(list: &ChangeList, prefix: &[u8], newest: Option<ChangeDetail>) -> R
                 writeln!(notes, "To roll back the newest entry:")?;
                 writeln!(
                     notes,
-                    "  kvorum keys restore --prefix {prefix} --undo {revisions}"
+                    "  kvorum keys rollback --prefix {prefix} --undo {revisions}"
                 )?;
             }
         }

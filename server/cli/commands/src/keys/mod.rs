@@ -8,8 +8,8 @@ mod history;
 mod import;
 mod list;
 mod plan;
-mod restore;
 mod revision_at;
+mod rollback;
 mod unified_diff;
 
 use anyhow::Result;
@@ -32,10 +32,11 @@ pub(crate) enum KeysCommand {
     List(list::ListArgs),
     /// Rename a key or a prefix
     Rename(copy::CopyArgs),
-    /// Roll back a key or a prefix, from the history or the backups
-    Restore(restore::RestoreArgs),
     /// Print the revision that the store had at a time, for use with `get --rev`
     RevisionAt(revision_at::RevisionAtArgs),
+    /// Roll back a key or a prefix, from the history or the backups
+    #[command(alias = "restore")]
+    Rollback(rollback::RollbackArgs),
 }
 
 impl KeysCommand {
@@ -48,7 +49,7 @@ impl KeysCommand {
             Self::Import(args) => args.run(),
             Self::List(args) => args.run(),
             Self::Rename(args) => args.run(KeySource::Rename),
-            Self::Restore(args) => args.run(),
+            Self::Rollback(args) => args.run(),
             Self::RevisionAt(args) => args.run(),
         }
     }

@@ -1,4 +1,4 @@
-//! What `restore`, `import`, `copy` and `rename` share: the preview, the confirmation, and following the writes.
+//! What `rollback`, `import`, `copy` and `rename` share: the preview, the confirmation, and following the writes.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;

@@ -13,12 +13,11 @@ const FROM_ETCD: [&str; 6] = ["ctl", "get", "put", "del", "watch", "etcd"];
 
 /// Last words of the commands that do something, or print a file in a standard format. All others report something.
 const ACTIONS: &str = "add admit completions convert-to-etcd create crl demo download export finalize force-single import init \
-    join man now promote reinstate rejoin relocate remove renew replace reset restore revoke rotate save serve set set-groups setup \
+    join man now promote reinstate rejoin relocate remove renew replace reset restore revoke rollback rotate save serve set set-groups setup \
     test unrevoke unset update upgrade version";
 
 /// Words that would make a flag select another operation.
-const VERBS: &str =
-    "add create delete finalize force-single list plan reissue remove renew restore revoke show";
+const VERBS: &str = "add create delete finalize force-single list plan reissue remove renew restore revoke rollback show";
 
 fn contains(words: &str, word: &str) -> bool {
     words.split(' ').any(|listed| listed == word)

@@ -1,4 +1,4 @@
-//! `kvorum keys restore`: brings back keys from the history or the backups.
+//! `kvorum keys rollback`: brings back keys from the history or the backups.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
@@ -29,7 +29,7 @@ are left alone. Only --prune and --undo delete keys.";
 
 #[derive(Debug, Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct RestoreArgs {
+pub(crate) struct RollbackArgs {
     /// Key, or prefix with --prefix
     // The ID `key` belongs to the flag `--key`.
     #[arg(id = "name", value_name = "KEY")]
@@ -56,9 +56,9 @@ pub(crate) struct RestoreArgs {
     point: PointArgs,
 }
 
-/// Output of `kvorum keys restore --json`.
+/// Output of `kvorum keys rollback --json`.
 #[derive(Serialize)]
-struct RestoreReport<'a> {
+struct RollbackReport<'a> {
     /// Revision that the keys were read from.
     revision: i64,
     created: u64,
@@ -74,7 +74,7 @@ enum Location {
     Backups(String),
 }
 
-impl RestoreArgs {
+impl RollbackArgs {
     pub(super) fn run(mut self) -> Result<String> {
         let client = self.point.cluster.client()?;
         self.choose_default_point(&client)?;
@@ -121,7 +121,7 @@ impl RestoreArgs {
         let is_script = self.plan.is_plain_script() && !self.deletes() && self.include.is_empty();
         self.show_preview(&client, &plan, revision, is_script)?;
 
-        let mut report = RestoreReport {
+        let mut report = RollbackReport {
             revision,
             created: 0,
             overwritten: 0,
