@@ -31,11 +31,11 @@ mod start_error;
 mod state;
 
 pub use crate::cluster::{arbiter, data_loss, earlier_files, fence};
-pub use auth::admission::Admission;
 pub use auth::authentication::AuthenticateError;
 pub use auth::connection_info::{AdminIdentity, Administrator, ConnectionInfo, VerifiedUser};
 pub use auth::identity::{CallerIdentity, Credential};
 pub use auth::permissions::ReadPermit;
+pub use auth::request_credentials::Admission;
 pub use cluster::address_change::RelocateError;
 pub use cluster::membership::{AddedMember, MembershipError, Replacement};
 pub use cluster::online::Offline;

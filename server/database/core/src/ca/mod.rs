@@ -6,12 +6,12 @@
 //!
 //! [`CaState`] holds the tables. Start reading at `CaState::apply` in `apply.rs`.
 
-mod admission;
 mod apply;
 mod client_keys;
 mod cluster_key;
 mod ended_access;
 mod garbage_collection;
+mod join_limits;
 mod join_tokens;
 mod key_hosts;
 mod lockout;
@@ -35,10 +35,10 @@ use crate::backend::MetadataWrite;
 use crate::types::MemberId;
 
 pub use crate::ca_error::CaError;
-pub use admission::REPLACEMENTS_FREE;
 pub use client_keys::{APPLICATION_LIFETIME_S, RENEWAL_GRACE_S, RenewalError, access_end, serials};
 pub use cluster_key::KeyStep;
 pub use ended_access::{KeyRejection, revocation};
+pub use join_limits::REPLACEMENTS_FREE;
 pub use join_tokens::TOKEN_LIFETIME_MAX_S;
 pub use key_hosts::{due_host_add, is_lost_with, may_be_stolen, was_on_host};
 pub use kvorum_proto::kvorumpb::RotationStage;

@@ -7,17 +7,17 @@
 //! such a host contacts, and [`superior_rival`] between two clusters that an administrator has created. [`OldMember`] decides
 //! for a host whose files are unusable.
 
-mod admission;
 mod applicant;
 mod host_list;
 mod host_state;
+mod join_plan;
 mod rejoin;
 mod rival;
 
-pub(crate) use admission::audit_op;
-pub use admission::{ADMISSION_ACTOR, plan_admission};
 pub use applicant::{Applicant, Step, WaitReason};
 pub use host_list::{FleetHost, HostList, HostListError};
 pub use host_state::HostState;
+pub(crate) use join_plan::audit_op;
+pub use join_plan::{ADMISSION_ACTOR, plan_admission};
 pub use rejoin::{Disposal, OldMember, RejoinCause, SuspectedLoss};
 pub use rival::{MajorityRejection, rejection_by_majority, superior_rival};

@@ -13,7 +13,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::member_op::Op;
 use kvorum_proto::kvorumpb::{MemberChange, MemberOp, MemberUpdate, NewMember, command};
 
-use crate::auth::admission::Admission;
+use crate::auth::request_credentials::Admission;
 use crate::handle::{ClusterHandle, MemberHandle};
 use crate::identity::added_member_id;
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};

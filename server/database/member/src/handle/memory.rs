@@ -6,7 +6,7 @@ use kvorum_core::Error;
 use kvorum_telemetry::ClientOrigin;
 
 use super::MemberHandle;
-use crate::state::memory::admission;
+use crate::state::memory::capacity_check;
 use crate::state::memory::pool::{MemoryClient, MemoryPool, StandingMemory};
 use crate::state::memory::usage::MemoryUsage;
 
@@ -43,7 +43,7 @@ impl MemberHandle {
         bytes: usize,
     ) -> Result<StandingMemory, Error> {
         let mut memory = client.standing();
-        admission::admit_standing(self.local_checks(), &mut memory, (bytes, None), origin)?;
+        capacity_check::admit_standing(self.local_checks(), &mut memory, (bytes, None), origin)?;
         Ok(memory)
     }
 

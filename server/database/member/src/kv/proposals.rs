@@ -15,7 +15,7 @@ use kvorum_telemetry::ClientOrigin;
 use pb::alarm_request::AlarmAction;
 use prost::Message;
 
-use crate::auth::admission::Admission;
+use crate::auth::request_credentials::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};

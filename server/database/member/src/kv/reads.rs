@@ -11,7 +11,7 @@ use kvorum_core::command_result::RangeResult;
 use kvorum_core::mvcc::{RangeScan, ReadError, validate};
 use kvorum_proto::etcdserverpb as pb;
 
-use crate::auth::admission::Admission;
+use crate::auth::request_credentials::Admission;
 use crate::handle::MemberHandle;
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 

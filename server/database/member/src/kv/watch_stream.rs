@@ -12,7 +12,7 @@ use kvorum_telemetry::ClientOrigin;
 use tokio::sync::Notify;
 
 use crate::handle::MemberHandle;
-use crate::state::memory::admission;
+use crate::state::memory::capacity_check;
 use crate::state::memory::pool::{MemoryClient, StandingMemory};
 
 /// A client's watch stream: accepts requests and returns encoded responses.
@@ -98,7 +98,7 @@ impl WatchStream {
 
         let bytes = watcher_bytes(&create.key, &create.range_end);
         let checks = self.handle.local_checks();
-        admission::admit_standing(checks, &mut self.memory, (bytes, Some(watchers)), &client)
+        capacity_check::admit_standing(checks, &mut self.memory, (bytes, Some(watchers)), &client)
     }
 
     /// Handles a request whose credentials were rejected. No watcher is created, and the stream stays open.

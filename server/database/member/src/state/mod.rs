@@ -49,7 +49,7 @@ use inputs::{ReplicaInput, StoreInput};
 use io_threads::IoThreads;
 use keys::MemberKeys;
 use log::SharedLog;
-use memory::admission::MemberMemory;
+use memory::capacity_check::MemberMemory;
 use published::PublishedStatus;
 use replicated::ReplicatedState;
 use request_queue::RequestQueue;

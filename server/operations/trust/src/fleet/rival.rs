@@ -11,7 +11,7 @@ use kvorum_core::formation::{
 use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_proto::kvorumpb::FormationRequest;
 
-use super::admission::own_state;
+use super::join_server::own_state;
 use super::waiting_host::query;
 use crate::handle::MemberCa as _;
 

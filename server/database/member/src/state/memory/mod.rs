@@ -1,9 +1,9 @@
 //! The memory pool: one account for everything that clients make a member hold.
 //!
 //! [`usage`] and [`ledger`] are the rules, without threads or time. [`pool`] shares them between threads, [`meter`] builds
-//! responses of unknown size under them, and [`admission`] reports rejections. `server/decisions/memory-pool.md` has the design.
+//! responses of unknown size under them, and [`capacity_check`] reports rejections. `server/decisions/memory-pool.md` has the design.
 
-pub(crate) mod admission;
+pub(crate) mod capacity_check;
 mod ledger;
 pub(crate) mod meter;
 pub(crate) mod pool;
