@@ -19,7 +19,7 @@ pub(super) enum Next {
     /// Open the files, and decide again based on their content.
     Open,
     /// Wait for the other fleet hosts, without data.
-    Apply,
+    WaitForFleet,
     /// Wait for the other fleet hosts, with files that are unusable for this reason.
     Rejoin(String),
 }
@@ -31,7 +31,7 @@ pub(super) fn run(settings: &HostSettings, requires_existing: bool) -> Result<Ne
         .map_err(|error| failure::inaccessible(settings, &error, error.is_permission_denied()))?;
 
     let (error, message) = match evidence.decide() {
-        StartDecision::Apply => return Ok(Next::Apply),
+        StartDecision::WaitForFleet => return Ok(Next::WaitForFleet),
         StartDecision::Rejoin => {
             let reason = Marker::Fenced
                 .describe(dir)
@@ -78,7 +78,7 @@ pub fn must_wait(settings: &HostSettings) -> bool {
             is_restoring: false,
             ..evidence
         };
-        without_restore.decide() == StartDecision::Apply
+        without_restore.decide() == StartDecision::WaitForFleet
     })
 }
 

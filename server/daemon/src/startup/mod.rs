@@ -83,7 +83,7 @@ pub(crate) fn start(
 
     match next {
         Next::Open => {}
-        Next::Apply => return Err(waiting::run(&settings, read, None)),
+        Next::WaitForFleet => return Err(waiting::run(&settings, read, None)),
         Next::Rejoin(reason) => return Err(waiting::run(&settings, read, Some(&reason))),
     }
 

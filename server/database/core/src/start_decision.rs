@@ -106,7 +106,7 @@ pub enum StartDecision {
     /// Request a replacement under a new ID, and get the state from the peers.
     Replace,
     /// Wait for the other fleet hosts, and then join or create their cluster.
-    Apply,
+    WaitForFleet,
     /// Wait until a cluster of the fleet's hosts admits this one, and only then set the files aside.
     Rejoin,
     /// Exit, and leave the files as they are.
@@ -190,7 +190,7 @@ impl StartEvidence {
                 StartDecision::Refuse(Refusal::OnlyCertificates)
             }
             Certificates::Cluster | Certificates::Pending => StartDecision::Bootstrap,
-            _ if self.fleet != Fleet::None => StartDecision::Apply,
+            _ if self.fleet != Fleet::None => StartDecision::WaitForFleet,
             Certificates::Joining => StartDecision::Refuse(Refusal::InterruptedJoin),
             Certificates::Missing if self.requires_existing => {
                 StartDecision::Refuse(Refusal::Uninitialized)
@@ -266,7 +266,7 @@ mod tests {
                         && !found.is_restoring
                         && (found.is_join_requested || !was_member)
                 }
-                StartDecision::Apply => {
+                StartDecision::WaitForFleet => {
                     is_empty && !was_member && !found.is_restoring && found.fleet != Fleet::None
                 }
                 StartDecision::WriteInitialState => {

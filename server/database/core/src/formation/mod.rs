@@ -4,7 +4,7 @@
 //! the same list on all hosts, no sequence of boots, wipes and partitions gives two clusters.
 //!
 //! Start reading at [`Applicant`], which decides for a host without data. [`plan_admission`] decides for the member that
-//! such a host contacts, and [`superior_rival`] between two clusters that an administrator has created. [`OldMember`] decides
+//! such a host contacts, and [`split_brain_winner`] between two clusters that an administrator has created. [`OldMember`] decides
 //! for a host whose files are unusable.
 
 mod applicant;
@@ -12,7 +12,7 @@ mod host_list;
 mod host_state;
 mod join_plan;
 mod rejoin;
-mod rival;
+mod split_brain;
 
 pub use applicant::{Applicant, Step, WaitReason};
 pub use host_list::{FleetHost, HostList, HostListError};
@@ -20,4 +20,4 @@ pub use host_state::HostState;
 pub(crate) use join_plan::audit_op;
 pub use join_plan::{ADMISSION_ACTOR, plan_admission};
 pub use rejoin::{Disposal, OldMember, RejoinCause, SuspectedLoss};
-pub use rival::{MajorityRejection, rejection_by_majority, superior_rival};
+pub use split_brain::{MajorityRejection, rejection_by_majority, split_brain_winner};

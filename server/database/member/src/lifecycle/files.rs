@@ -125,7 +125,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
             (StartDecision::Refuse(Refusal::OnlyCertificates), ..) => {
                 return Err(only_certificates_error(options));
             }
-            (StartDecision::Apply | StartDecision::Refuse(Refusal::InterruptedJoin), ..) => {
+            (StartDecision::WaitForFleet | StartDecision::Refuse(Refusal::InterruptedJoin), ..) => {
                 return Err(StartError::Recovery(
                     "this host has not completed its join".to_owned(),
                 ));

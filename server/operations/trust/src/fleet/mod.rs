@@ -1,13 +1,13 @@
 //! Carries out the decisions of [`kvorum_core::formation`]: `waiting_host` and `old_files` on a host without a member, and `join_server`,
-//! `absent_host` and `rival` on a member.
+//! `absent_host` and `split_brain` on a member.
 
 mod absent_host;
 mod join_server;
 mod old_files;
-mod rival;
+mod split_brain;
 mod waiting_host;
 
 pub(crate) use join_server::respond;
 pub use old_files::{OldFiles, reinstate};
-pub(crate) use rival::watch_for_rival;
+pub(crate) use split_brain::watch_for_split_brain;
 pub use waiting_host::{FormationProgress, WaitingHost};

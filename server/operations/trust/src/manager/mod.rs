@@ -153,7 +153,7 @@ impl CertificateManager {
         ));
         // Separate from the loop below, in which each reconciliation waits for a quorum.
         tokio::spawn(serve_hosts(handle.clone(), join_requests));
-        tokio::spawn(fleet::watch_for_rival(handle.clone()));
+        tokio::spawn(fleet::watch_for_split_brain(handle.clone()));
 
         let mut member_task = tokio::spawn(handle.run());
         let mut changes = handle.watch_ca_state();

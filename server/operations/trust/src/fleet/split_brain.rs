@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use kvorum_core::MemberId;
 use kvorum_core::formation::{
-    HostList, HostState, MajorityRejection, rejection_by_majority, superior_rival,
+    HostList, HostState, MajorityRejection, rejection_by_majority, split_brain_winner,
 };
 use kvorum_member::{ExitReason, MemberHandle, fence};
 use kvorum_proto::kvorumpb::FormationRequest;
@@ -20,7 +20,7 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
 
 /// Runs until this member must stop. Sends nothing while all fleet hosts are connected.
-pub(crate) async fn watch_for_rival(handle: MemberHandle) {
+pub(crate) async fn watch_for_split_brain(handle: MemberHandle) {
     let mut untrusted_rounds = 0;
     loop {
         tokio::time::sleep(QUERY_INTERVAL).await;
@@ -99,11 +99,11 @@ async fn give_way(handle: &MemberHandle, is_untrusted: bool) -> Option<ExitReaso
         None => {}
     }
 
-    let rival = superior_rival(&own, &states)?;
-    let is_rival = |state: &HostState| matches!(state, HostState::Member(member) if member.cluster_id == rival);
+    let winner = split_brain_winner(&own, &states)?;
+    let is_winner = |state: &HostState| matches!(state, HostState::Member(member) if member.cluster_id == winner);
     let hosts = options.hosts.iter().zip(&states);
     let names: Vec<_> = hosts
-        .filter(|(_, state)| is_rival(state))
+        .filter(|(_, state)| is_winner(state))
         .map(|(host, _)| &*host.name)
         .collect();
     fenced(&format!(

@@ -15,7 +15,7 @@ use super::host_state::{HostState, is_same_cluster};
 ///
 /// `hosts` has the state of every fleet host, including this one.
 #[must_use]
-pub fn superior_rival(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
+pub fn split_brain_winner(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     let members = hosts.iter().filter_map(|state| match state {
         HostState::Member(member) if member.domain == own.domain => Some(member),
         _ => None,
@@ -71,7 +71,7 @@ pub fn rejection_by_majority(
     if majority.domain != own.domain {
         Some(MajorityRejection::OtherCa)
     } else if majority.cluster_id != own.cluster_id {
-        // A different cluster with the same CA is a rival, and `superior_rival` decides which of the two stops.
+        // A different cluster with the same CA is a split brain, and `split_brain_winner` decides which of the two stops.
         None
     } else if members_of(majority).any(|member| member.has_removed_sender) {
         Some(MajorityRejection::Removed)
@@ -105,7 +105,7 @@ mod tests {
 
             let count = |id| ids.iter().filter(|found| **found == id).count();
             let serves = |id| count(id) > 0 && member(id).is_serving;
-            let stops = |id| count(id) > 0 && superior_rival(&member(id), &hosts).is_some();
+            let stops = |id| count(id) > 0 && split_brain_winner(&member(id), &hosts).is_some();
 
             assert!(!stops(3), "{hosts:?}");
             for own in (1..=3).filter(|own| count(*own) > 0) {
