@@ -2,18 +2,18 @@
 //!
 //! Nothing here needs a quorum or changes the cluster. Start reading at [`plan()`].
 
+mod cluster_view;
 mod plan;
 mod shell;
-mod situation;
 mod steps;
 #[cfg(test)]
 mod tests;
 
+use cluster_view::{ClusterView, Participant};
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_settings::BACKUP_TARGET;
 use kvorum_trust::MemberCa as _;
 use kvorum_types::Timestamp;
-use situation::{Participant, Situation};
 
 use crate::context::Admin;
 use crate::queries::MemberQuery;
@@ -34,7 +34,7 @@ pub async fn plan(admin: &Admin) -> RecoveryPlan {
             status,
         }
     });
-    plan::plan(&Situation {
+    plan::plan(&ClusterView {
         cluster_id: overview.identity.cluster_id,
         now: Timestamp::from_unsigned_ms(overview.now.unix_ms),
         has_ca: admin.member.ca_state().is_initialized(),

@@ -8,7 +8,7 @@ use kvorum_admin_api::recovery::{RecoveryAction, RecoveryMember, RecoveryOption,
 use kvorum_admin_api::{BackupReport, format};
 use kvorum_types::Timestamp;
 
-use super::situation::{Participant, Situation, Survivor, names};
+use super::cluster_view::{ClusterView, Participant, Survivor, names};
 use super::steps;
 use crate::rejection::Rejection;
 
@@ -18,17 +18,17 @@ const RESTART_MINUTES: u64 = 10;
 const NEW_CLUSTER_EFFECTS: &str = "The revision increases by 1,000,000,000 and the history is compacted, so clients \
                                    must restart their watches.";
 
-pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
-    let quorum = situation.quorum();
-    let members = situation.members.iter();
+pub(super) fn plan(cluster: &ClusterView) -> RecoveryPlan {
+    let quorum = cluster.quorum();
+    let members = cluster.members.iter();
     let mut plan = RecoveryPlan {
-        cluster_id: situation.cluster_id,
-        members: members.map(|member| row(situation, member)).collect(),
-        backup: describe_backup(situation),
+        cluster_id: cluster.cluster_id,
+        members: members.map(|member| row(cluster, member)).collect(),
+        backup: describe_backup(cluster),
         ..RecoveryPlan::default()
     };
 
-    if has_leader(situation) {
+    if has_leader(cluster) {
         plan.title = "Nothing needs recovery".to_owned();
         plan.advice = if quorum.is_met() {
             format!(
@@ -44,7 +44,7 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
         return plan;
     }
 
-    let Some(lost) = situation.quorum_lost_at() else {
+    let Some(lost) = cluster.quorum_lost_at() else {
         plan.title = format!("No leader: {}", quorum.describe());
         plan.advice = "Wait: a majority is online and should elect a leader within seconds. If it does not, check the \
                        members' logs for stalled disks and network errors. Do not recover or restore."
@@ -56,7 +56,7 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
 
     // The hosts that reject this member are running. They may be serving the site, and this one may be a spare with the
     // data of another site.
-    if let Some(rejection) = situation.rejection() {
+    if let Some(rejection) = cluster.rejection() {
         plan.advice = format!(
             "Do not recover or restore: other hosts are running, and may be serving this site. {}",
             rejection.cause
@@ -65,27 +65,27 @@ pub(super) fn plan(situation: &Situation) -> RecoveryPlan {
         return plan;
     }
 
-    plan.warnings = warnings(situation);
+    plan.warnings = warnings(cluster);
     plan.options
-        .extend(situation.can_resume().then(|| wait(situation)));
-    plan.options.extend(recover(situation));
-    plan.options.extend(restore(situation));
+        .extend(cluster.can_resume().then(|| wait(cluster)));
+    plan.options.extend(recover(cluster));
+    plan.options.extend(restore(cluster));
 
-    let is_recent = situation.now.since(lost) < Duration::from_mins(RESTART_MINUTES);
-    let (action, advice) = recommend(situation, is_recent);
+    let is_recent = cluster.now.since(lost) < Duration::from_mins(RESTART_MINUTES);
+    let (action, advice) = recommend(cluster, is_recent);
     plan.advice = advice;
     plan.options.sort_by_key(|option| option.action != action);
     plan
 }
 
-fn has_leader(situation: &Situation) -> bool {
-    let mut survivors = situation.survivors();
+fn has_leader(cluster: &ClusterView) -> bool {
+    let mut survivors = cluster.survivors();
     survivors.any(|survivor| survivor.report.has_leader)
 }
 
-fn row(situation: &Situation, member: &Participant) -> RecoveryMember {
-    let is_best = situation.best().is_some_and(|best| best.member.is(member));
-    let is_compared = !has_leader(situation) && situation.rejection().is_none();
+fn row(cluster: &ClusterView, member: &Participant) -> RecoveryMember {
+    let is_best = cluster.best().is_some_and(|best| best.member.is(member));
+    let is_compared = !has_leader(cluster) && cluster.rejection().is_none();
     let state = match &member.report {
         None if member.status.is_awaiting_replacement => "corrupt, waiting for replacement",
         None if member.is_reachable() => "no report",
@@ -112,22 +112,22 @@ fn row(situation: &Situation, member: &Participant) -> RecoveryMember {
     }
 }
 
-fn describe_backup(situation: &Situation) -> String {
-    if let Some((_, backup)) = situation.newest_backup() {
+fn describe_backup(cluster: &ClusterView) -> String {
+    if let Some((_, backup)) = cluster.newest_backup() {
         return format!("{}, in {}.", restore_point(backup), backup.target);
     }
 
-    let Some(target) = &situation.backup_target else {
+    let Some(target) = &cluster.backup_target else {
         return "Backups are not configured.".to_owned();
     };
-    if situation
+    if cluster
         .survivors()
         .all(|survivor| survivor.member.status.is_arbiter)
     {
         return format!("Unknown, because an arbiter does not read the backups in {target}.");
     }
 
-    let mut survivors = situation.survivors();
+    let mut survivors = cluster.survivors();
     let problem =
         survivors.find_map(|survivor| survivor.report.backup.as_ref()?.last_error.as_ref());
     let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
@@ -145,11 +145,11 @@ fn restore_point(backup: &BackupReport) -> String {
 }
 
 /// Returns the recommended action and the reason for it.
-fn recommend(situation: &Situation, is_recent: bool) -> (RecoveryAction, String) {
-    let missing = names(situation.missing());
-    let backup = situation.newest_backup();
+fn recommend(cluster: &ClusterView, is_recent: bool) -> (RecoveryAction, String) {
+    let missing = names(cluster.missing());
+    let backup = cluster.newest_backup();
     let backup_revision = backup.map_or(0, |(_, backup)| backup.archived_revision);
-    let (action, last_resort) = match situation.best() {
+    let (action, last_resort) = match cluster.best() {
         Some(best) if best.report.log.revision >= backup_revision => (
             RecoveryAction::Recover,
             format!(
@@ -167,7 +167,7 @@ fn recommend(situation: &Situation, is_recent: bool) -> (RecoveryAction, String)
         }
     };
 
-    if !situation.can_resume() {
+    if !cluster.can_resume() {
         let advice = format!(
             "Too many members have corrupt files, and only a quorum could replace them. Repair those files, or {last_resort}."
         );
@@ -187,15 +187,15 @@ fn recommend(situation: &Situation, is_recent: bool) -> (RecoveryAction, String)
     }
 }
 
-fn warnings(situation: &Situation) -> Vec<String> {
+fn warnings(cluster: &ClusterView) -> Vec<String> {
     let mut warnings = vec![format!(
         "Split brain: recovering or restoring creates a new cluster, and clients could write to both the old and the new \
          one. This member cannot tell a failure from a network partition, so first confirm on the hosts that {} cannot \
          run. Never recover or restore on more than one host.",
-        names(situation.missing())
+        names(cluster.missing())
     )];
 
-    if situation.is_in_fleet {
+    if cluster.is_in_fleet {
         warnings.push(
             "A host that has lost its data counts as unreachable, and cannot join without a quorum. If `kvorum status` on \
              the missing hosts says that they have no data, waiting does not help."
@@ -208,7 +208,7 @@ fn warnings(situation: &Situation) -> Vec<String> {
         );
     }
 
-    let unreported = names(situation.missing().filter(|member| member.is_reachable()));
+    let unreported = names(cluster.missing().filter(|member| member.is_reachable()));
     if !unreported.is_empty() {
         warnings.push(format!(
             "No log position from {unreported}, which may be stalled. Compare it with `kvorum \
@@ -216,7 +216,7 @@ fn warnings(situation: &Situation) -> Vec<String> {
         ));
     }
 
-    for survivor in situation.survivors() {
+    for survivor in cluster.survivors() {
         let omitted = &survivor.report.launch.omitted_settings;
         if !omitted.is_empty() {
             warnings.push(format!(
@@ -230,12 +230,12 @@ fn warnings(situation: &Situation) -> Vec<String> {
     warnings
 }
 
-fn wait(situation: &Situation) -> RecoveryOption {
+fn wait(cluster: &ClusterView) -> RecoveryOption {
     RecoveryOption {
         action: RecoveryAction::Wait,
-        title: format!("Wait for {}", names(situation.missing())),
+        title: format!("Wait for {}", names(cluster.missing())),
         loss: "Nothing. Writes and linearizable reads fail until the quorum is back.".to_owned(),
-        steps: steps::wait(situation),
+        steps: steps::wait(cluster),
     }
 }
 
@@ -248,19 +248,19 @@ fn authenticate(rejection: Rejection) -> RecoveryOption {
     }
 }
 
-fn recover(situation: &Situation) -> Option<RecoveryOption> {
-    let best = situation.best()?;
+fn recover(cluster: &ClusterView) -> Option<RecoveryOption> {
+    let best = cluster.best()?;
     Some(RecoveryOption {
         action: RecoveryAction::Recover,
         title: format!("Recover from {}", best.member.name()),
-        loss: format!("{} {NEW_CLUSTER_EFFECTS}", recovery_loss(situation, best)),
-        steps: steps::recover(situation, best),
+        loss: format!("{} {NEW_CLUSTER_EFFECTS}", recovery_loss(cluster, best)),
+        steps: steps::recover(cluster, best),
     })
 }
 
-fn recovery_loss(situation: &Situation, best: Survivor<'_>) -> String {
+fn recovery_loss(cluster: &ClusterView, best: Survivor<'_>) -> String {
     // Every acknowledged write is on a majority of the voters.
-    if situation.uncompared_voters().count() < situation.quorum().needed() {
+    if cluster.uncompared_voters().count() < cluster.quorum().needed() {
         return "No acknowledged write, because each one is on a reachable member.".to_owned();
     }
 
@@ -274,14 +274,14 @@ fn recovery_loss(situation: &Situation, best: Survivor<'_>) -> String {
     };
     format!(
         "Any writes that reached only {}; their number is unknown. Keeps everything up to revision {}{uncommitted}.",
-        names(situation.uncompared_voters()),
+        names(cluster.uncompared_voters()),
         format::signed(log.revision)
     )
 }
 
-fn restore(situation: &Situation) -> Option<RecoveryOption> {
-    let (host, backup) = situation.newest_backup()?;
-    let revisions = situation
+fn restore(cluster: &ClusterView) -> Option<RecoveryOption> {
+    let (host, backup) = cluster.newest_backup()?;
+    let revisions = cluster
         .intact()
         .map(|survivor| survivor.report.log.revision);
     let behind = revisions.max().unwrap_or_default() - backup.archived_revision;
@@ -301,6 +301,6 @@ fn restore(situation: &Situation) -> Option<RecoveryOption> {
              {NEW_CLUSTER_EFFECTS}",
             format::signed(backup.archived_revision)
         ),
-        steps: steps::restore(situation, host, backup),
+        steps: steps::restore(cluster, host, backup),
     })
 }

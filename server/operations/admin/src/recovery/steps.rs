@@ -4,8 +4,8 @@ use kvorum_admin_api::recovery::RecoveryStep;
 use kvorum_admin_api::{BackupReport, format};
 use kvorum_pki::shell_quote;
 
+use super::cluster_view::{ClusterView, Participant, Survivor, names};
 use super::shell::HostShell;
-use super::situation::{Participant, Situation, Survivor, names};
 
 /// Variables from which `kvorum restore` reads its access to S3.
 const S3_VARIABLES: [&str; 5] = [
@@ -39,8 +39,8 @@ fn manual_step(host: impl Into<String>, text: impl Into<String>) -> RecoveryStep
     }
 }
 
-pub(super) fn wait(situation: &Situation) -> Vec<RecoveryStep> {
-    let quorum = situation.quorum();
+pub(super) fn wait(cluster: &ClusterView) -> Vec<RecoveryStep> {
+    let quorum = cluster.quorum();
     let needed = quorum.needed().saturating_sub(quorum.online);
     let text = format!(
         "Check power, network and free disk space, and start the member with its existing data directory. With the \
@@ -48,7 +48,7 @@ pub(super) fn wait(situation: &Situation) -> Vec<RecoveryStep> {
          resumes by itself with {}.",
         format::plural(needed as u64, "more voter", "more voters")
     );
-    vec![manual_step(names(situation.missing()), text)]
+    vec![manual_step(names(cluster.missing()), text)]
 }
 
 /// Returns the steps that end a failure to authenticate, for which there is this `advice`.
@@ -68,8 +68,8 @@ pub(super) fn authenticate(advice: String) -> Vec<RecoveryStep> {
     ]
 }
 
-pub(super) fn recover(situation: &Situation, best: Survivor<'_>) -> Vec<RecoveryStep> {
-    let others = situation
+pub(super) fn recover(cluster: &ClusterView, best: Survivor<'_>) -> Vec<RecoveryStep> {
+    let others = cluster
         .intact()
         .filter(|other| !other.member.is(best.member));
     let positions: Vec<String> = others
@@ -98,24 +98,24 @@ pub(super) fn recover(situation: &Situation, best: Survivor<'_>) -> Vec<Recovery
         shell.data_dir()
     ));
 
-    let mut steps = stop_all(situation, best);
+    let mut steps = stop_all(cluster, best);
     steps.push(best.step(text, vec![command]));
-    steps.extend(start_and_grow(situation, best));
+    steps.extend(start_and_grow(cluster, best));
     steps
 }
 
 pub(super) fn restore(
-    situation: &Situation,
+    cluster: &ClusterView,
     host: Survivor<'_>,
     backup: &BackupReport,
 ) -> Vec<RecoveryStep> {
-    let mut steps = stop_all(situation, host);
-    steps.push(restore_step(situation, host, backup));
-    steps.extend(start_and_grow(situation, host));
+    let mut steps = stop_all(cluster, host);
+    steps.push(restore_step(cluster, host, backup));
+    steps.extend(start_and_grow(cluster, host));
     steps
 }
 
-fn restore_step(situation: &Situation, host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
+fn restore_step(cluster: &ClusterView, host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
     let shell = host.shell();
     let source = shell_quote(backup.folder.as_ref().unwrap_or(&backup.target));
     let args =
@@ -139,7 +139,7 @@ fn restore_step(situation: &Situation, host: Survivor<'_>, backup: &BackupReport
         return host.step(text, Vec::new());
     };
 
-    let old_dir = shell.old_dir(situation.cluster_id);
+    let old_dir = shell.old_dir(cluster.cluster_id);
     let variables: &[&str] = if is_s3 { &S3_VARIABLES } else { &[] };
     let mut commands = shell.move_data(&old_dir);
     commands.push(shell.kvorum_with(variables, &format!("{args} {flags}")));
@@ -150,14 +150,14 @@ fn restore_step(situation: &Situation, host: Survivor<'_>, backup: &BackupReport
 }
 
 /// Returns the steps that stop the old cluster, ending with the future first member.
-fn stop_all(situation: &Situation, first: Survivor<'_>) -> Vec<RecoveryStep> {
+fn stop_all(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoveryStep> {
     let mut steps = vec![manual_step(
-        names(situation.missing()),
+        names(cluster.missing()),
         "Make sure that the member is stopped and cannot start with its old data: power off or disconnect the host, or \
          run `sudo systemctl disable --now kvorum`. If its disk is still readable, start it instead: that loses nothing.",
     )];
 
-    let others = situation
+    let others = cluster
         .survivors()
         .filter(|other| !other.member.is(first.member));
     for survivor in others.chain([first]) {
@@ -169,7 +169,7 @@ fn stop_all(situation: &Situation, first: Survivor<'_>) -> Vec<RecoveryStep> {
 }
 
 /// Returns the steps that start the first member of the new cluster and add the others to it.
-fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoveryStep> {
+fn start_and_grow(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoveryStep> {
     let shell = first.shell();
     let (text, mut commands) = shell.start();
     let health = shell.kvorum(&format!(
@@ -179,8 +179,8 @@ fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoverySte
     let wait = format!("until {health}; do sleep 1; done");
 
     // A restored cluster of fleet hosts serves no client until they have joined.
-    if situation.is_in_fleet {
-        let others = situation
+    if cluster.is_in_fleet {
+        let others = cluster
             .members
             .iter()
             .filter(|other| !other.is(first.member));
@@ -200,12 +200,12 @@ fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoverySte
     )];
 
     // Survivors come first, because they are ready, and an arbiter last, because it is useful only as the third vote.
-    let mut others: Vec<&Participant> = situation.members.iter().collect();
+    let mut others: Vec<&Participant> = cluster.members.iter().collect();
     others.retain(|other| !other.is(first.member));
     others.sort_by_key(|other| (other.status.is_arbiter, other.report.is_none()));
     for other in others {
-        if situation.has_ca {
-            steps.extend(join_with_token(situation, first, other));
+        if cluster.has_ca {
+            steps.extend(join_with_token(cluster, first, other));
         } else {
             steps.extend(join_without_ca(first, other));
         }
@@ -215,7 +215,7 @@ fn start_and_grow(situation: &Situation, first: Survivor<'_>) -> Vec<RecoverySte
 }
 
 fn join_with_token(
-    situation: &Situation,
+    cluster: &ClusterView,
     first: Survivor<'_>,
     member: &Participant,
 ) -> [RecoveryStep; 2] {
@@ -247,7 +247,7 @@ fn join_with_token(
     };
 
     let shell = survivor.shell();
-    let mut commands = shell.move_data(&shell.old_dir(situation.cluster_id));
+    let mut commands = shell.move_data(&shell.old_dir(cluster.cluster_id));
     commands.push(shell.kvorum(&format!("join TOKEN {flags}")));
     for command in shell.start().1 {
         if !commands.contains(&command) {

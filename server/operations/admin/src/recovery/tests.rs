@@ -3,8 +3,8 @@ use kvorum_admin_api::recovery::{LogStatus, RecoveryPlan};
 use kvorum_admin_api::{BackupReport, ClusterId, MemberId, MemberStatus};
 use kvorum_types::Timestamp;
 
+use super::cluster_view::{ClusterView, Participant};
 use super::plan::plan;
-use super::situation::{Participant, Situation};
 use crate::process::host::{Launch, Supervisor};
 use crate::queries::recovery::RecoveryReport;
 
@@ -65,7 +65,7 @@ fn with_backup(member: Participant, archived_revision: i64) -> Participant {
 }
 
 fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
-    plan(&Situation {
+    plan(&ClusterView {
         cluster_id: ClusterId(0xc1),
         now: Timestamp::from_unsigned_ms(HOUR_MS),
         has_ca: true,
@@ -163,13 +163,13 @@ fn offers_no_recovery_while_a_running_host_rejects_this_one() {
 
 #[test]
 fn fleet_hosts_rejoin_without_tokens() {
-    let situation = Situation {
+    let cluster = ClusterView {
         has_ca: true,
         is_in_fleet: true,
         members: vec![alive("a", 2, 50), lost("b", 0), lost("c", 0)],
-        ..Situation::default()
+        ..ClusterView::default()
     };
-    let text = plan(&situation).to_text();
+    let text = plan(&cluster).to_text();
     assert!(
         text.contains("joins by itself") && !text.contains("token"),
         "{text}"

@@ -9,7 +9,7 @@ use crate::rejection::Rejection;
 
 /// State of the cluster as seen by the responding member.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Situation {
+pub(super) struct ClusterView {
     pub(super) cluster_id: ClusterId,
     pub(super) now: Timestamp,
     /// Members join with tokens of the cluster CA.
@@ -55,7 +55,7 @@ impl Participant {
     }
 }
 
-impl Situation {
+impl ClusterView {
     pub(super) fn quorum(&self) -> Quorum {
         let voters = self.members.iter().filter(|member| member.is_voter());
         Quorum {
