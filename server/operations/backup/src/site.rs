@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kvorum_member::StateRows;
 use kvorum_pki::recovery_key::BackupKey;
 
-use crate::catalog::{Catalog, Outline, RestorablePoint, Timeline};
+use crate::catalog::{Catalog, CatalogSummary, RestorablePoint, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, TimelineId,
     decode_rows, decrypt, encode_rows,
@@ -43,25 +43,25 @@ impl Site {
         Ok(site)
     }
 
-    /// Lists only the files that are newer than `outline`, unless they do not fit it. The result serves the writer and
+    /// Lists only the files that are newer tha `summary`, unless they do not fit it. The result serves the writer and
     /// the inventory, but no restore.
     pub(crate) async fn open_recent(
         folder: BackupTarget,
         key: &BackupKey,
         readers: DecryptionKeys,
-        outline: Option<&Outline>,
+        summary: Option<&CatalogSummary>,
     ) -> Result<Self, TargetError> {
-        if let Some(outline) = outline {
+        if let Some(summary) = summary {
             let mut site = Self::unlisted(folder.clone(), readers.clone());
-            let range = NameRange::starting_at(outline.recent_from);
-            if let Some(catalog) = outline.complete(site.list(key, &range, false).await?) {
+            let range = NameRange::starting_at(summary.recent_from);
+            if let Some(catalog) = summary.complete(site.list(key, &range, false).await?) {
                 return Ok(Self { catalog, ..site });
             }
         }
         Self::open(folder, key, readers).await
     }
 
-    /// Replaces the landmarks with these orders by the files that are there.
+    /// Replaces the summary entries with these orders by the files that are there.
     pub(crate) async fn expand(
         &mut self,
         key: &BackupKey,

@@ -329,8 +329,8 @@ pub async fn delete_prefix(
     }
 
     let auth_info = requester.actor.auth_info.clone();
-    let outline = store.outline(auth_info, &prefix, b"", 0).await?;
-    if revision > outline.current {
+    let summary = store.summarize(auth_info, &prefix, b"", 0).await?;
+    if revision > summary.current {
         return Err(StoreError::FutureRevision);
     }
 
@@ -341,14 +341,14 @@ pub async fn delete_prefix(
         requester,
         BulkChangeKind::Delete,
         &prefix,
-        outline.revision,
-        outline.entries,
+        summary.revision,
+        summary.entries,
     )
     .await?;
     let detail = format!(
         "{} at revision {}: started",
         quote(&prefix),
-        outline.revision
+        summary.revision
     );
     permit.record_start(detail).await;
 

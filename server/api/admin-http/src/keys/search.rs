@@ -26,11 +26,11 @@ pub(crate) async fn search(
     request.mask = mask.clone();
     let mut total = None;
     if request.from.is_empty() {
-        let outline = store
-            .outline(auth_info.clone(), &request.prefix, b"", request.revision)
+        let summary = store
+            .summarize(auth_info.clone(), &request.prefix, b"", request.revision)
             .await?;
-        total = Some(outline.entries);
-        request.revision = outline.revision;
+        total = Some(summary.entries);
+        request.revision = summary.revision;
     }
 
     let page = store.search(auth_info, request).await?;
@@ -48,8 +48,8 @@ pub(crate) async fn outline(
     let store = &console.store;
     let auth_info = caller.auth_info();
     let request = query.validate()?;
-    let outline = store
-        .outline(
+    let summary = store
+        .summarize(
             auth_info.clone(),
             &request.prefix,
             &request.delimiter,
@@ -57,8 +57,8 @@ pub(crate) async fn outline(
         )
         .await?;
     let has_kubernetes =
-        has_kubernetes(store, auth_info, &request.prefix, outline.revision).await?;
-    Ok(views::outline(outline, has_kubernetes))
+        has_kubernetes(store, auth_info, &request.prefix, summary.revision).await?;
+    Ok(views::outline(summary, has_kubernetes))
 }
 
 /// Returns `true` if any key under `prefix` belongs to kube-apiserver.
@@ -72,8 +72,8 @@ async fn has_kubernetes(
         return Ok(false);
     }
 
-    let outline = store
-        .outline(auth_info, prefix.max(KUBERNETES_PREFIX), b"/", revision)
+    let summary = store
+        .summarize(auth_info, prefix.max(KUBERNETES_PREFIX), b"/", revision)
         .await?;
-    Ok(outline.entries > 0)
+    Ok(summary.entries > 0)
 }

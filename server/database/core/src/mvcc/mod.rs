@@ -16,7 +16,7 @@ mod key_counts;
 pub mod key_index;
 mod key_map;
 pub mod key_scan;
-pub mod listing_outline;
+pub mod listing_summary;
 pub mod logical_size;
 pub mod op_counts;
 pub mod prefix_listing;

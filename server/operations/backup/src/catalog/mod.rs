@@ -1,11 +1,11 @@
 //! The authenticated files of one site, and all decisions about them that need no I/O.
 //!
 //! Each entry names its predecessor, so the entries form chains. Start reading at [`Catalog::timelines`]. `plan` selects
-//! the files of a restore, and `retention` those that are no longer needed. `outline` condenses the older entries.
+//! the files of a restore, and `retention` those that are no longer needed. `summary` condenses the older entries.
 
-mod outline;
 mod plan;
 mod retention;
+mod summary;
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
@@ -15,8 +15,8 @@ use kvorum_admin_api::backups::{BackupInventory, BackupSnapshot, RestorableRange
 use kvorum_types::Timestamp;
 
 use crate::format::{BackupFile, Entry, EntryKind, SnapshotFile, TimelineId};
-pub(crate) use outline::Outline;
 pub use plan::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
+pub(crate) use summary::CatalogSummary;
 
 /// Maximum number of snapshots and of ranges in an inventory.
 const LISTED_MAX: usize = 200;
@@ -29,8 +29,8 @@ pub struct Catalog {
     entries: BTreeSet<Entry>,
     /// Snapshot files with their sizes in bytes. They are authenticated only by their entries.
     snapshots: BTreeMap<SnapshotFile, u64>,
-    /// Orders for which `entries` has only landmarks; see `outline`. Empty after a full listing.
-    outlined: Range<i64>,
+    /// Orders for which `entries` has only summary entries; see `summary`. Empty after a full listing.
+    summarized: Range<i64>,
 }
 
 /// Unbroken chain of entries, all from one history of the cluster.

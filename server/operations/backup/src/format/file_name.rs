@@ -125,7 +125,7 @@ impl Entry {
     }
 
     /// Returns the entry as a child of `parent`, without the random bits that only reading the file needs.
-    pub(crate) fn as_landmark(&self, parent: u64) -> Self {
+    pub(crate) fn as_summary_entry(&self, parent: u64) -> Self {
         Self {
             parent,
             digest: 0,

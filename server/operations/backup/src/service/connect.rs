@@ -183,12 +183,12 @@ impl BackupTask {
         }
 
         let new_timeline = TimelineId((random()? >> 32) as u32);
-        let outline = self.latest_outline();
+        let summary = self.latest_summary();
         let mut writer = Writer::open(
             folder,
             &*self.archive,
             self.own_head,
-            outline.as_ref(),
+            summary.as_ref(),
             previous_key,
             new_timeline,
         )
@@ -324,8 +324,8 @@ impl BackupTask {
             .set_files(Some(site.folder.clone()), inventory.clone());
 
         let writer = &mut timeline.writer;
-        self.outline = writer.site.catalog.condense(writer.head);
-        self.replicate_outline().await;
+        self.summary = writer.site.catalog.condense(writer.head);
+        self.replicate_summary().await;
 
         inventory.is_last_known = true;
         inventory.timeline = None;

@@ -9,7 +9,7 @@
 //! | `config`, `settings`, `error` | the configuration, its derivation from the settings, and errors |
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
-//! | `outline_record` | replicates what a member needs to list only the recent files |
+//! | `summary_record` | replicates what a member needs to list only the recent files |
 //! | `paused` | status reporting while no member can save backups |
 //! | `pruning` | deletes expired backups, and keeps track of a failure to do so |
 //! | `saved_snapshot` | uploads a snapshot, reads it back and compares its hash with the store's |
@@ -24,13 +24,13 @@ mod connect;
 mod error;
 mod handle;
 mod lifecycle;
-mod outline_record;
 mod paused;
 mod pruning;
 mod saved_snapshot;
 mod settings;
 mod site_folder;
 mod status;
+mod summary_record;
 mod writer;
 
 use std::sync::Arc;
@@ -43,7 +43,7 @@ use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
-use crate::catalog::Outline;
+use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, Entry};
 use crate::target::{BackupTarget, TargetError};
 use archive::Archive;
@@ -105,8 +105,8 @@ struct BackupTask {
     timeline: Option<OpenTimeline>,
     /// Last entry that this member has written. It outlives a failure of the target.
     own_head: Option<Entry>,
-    /// Outline of the files that this member has listed last.
-    outline: Option<Outline>,
+    /// Summary of the files that this member has listed last.
+    summary: Option<CatalogSummary>,
     /// Folder with the backups of an earlier cluster, while this member warns of it.
     earlier_folder: Option<BackupTarget>,
     /// Whether the cluster key has been replaced for this task's recovery key.
@@ -150,7 +150,7 @@ impl BackupTask {
             key,
             timeline: None,
             own_head: None,
-            outline: None,
+            summary: None,
             earlier_folder: None,
             has_own_generation: false,
             target_backoff: Backoff::default(),

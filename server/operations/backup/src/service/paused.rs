@@ -59,7 +59,7 @@ impl BackupTask {
                     let listed = site
                         .catalog
                         .inventory(site.folder.to_string(), self.archive.now());
-                    self.outline = site.catalog.condense(None);
+                    self.summary = site.catalog.condense(None);
                     match last_known.filter(|_| listed.ranges.is_empty()) {
                         Some(inventory) => self.status.set_files(None, inventory),
                         None => self.status.set_files(Some(site.folder), listed),
@@ -79,12 +79,12 @@ impl BackupTask {
     pub(super) async fn list_target(&self) -> Result<Site, BackupError> {
         let name = site_name(&self.handle).ok_or(BackupError::UnknownFolder)?;
         let target = open_target(self.config.target_config()).await?;
-        let outline = self.latest_outline();
+        let summary = self.latest_summary();
         Ok(Site::open_recent(
             target.folder(&name),
             &self.key,
             self.archive.keys()?.readers(),
-            outline.as_ref(),
+            summary.as_ref(),
         )
         .await?)
     }

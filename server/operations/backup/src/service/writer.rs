@@ -15,7 +15,7 @@ use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
-use crate::catalog::{Catalog, Outline, Timeline};
+use crate::catalog::{Catalog, CatalogSummary, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, SnapshotFile,
     TimelineId, encode_rows, encrypt,
@@ -112,7 +112,7 @@ fn salted(position: HistoryPosition, history: &impl History) -> HistoryPosition 
 
 /// Returns the longest branch of the chain that has `own_head`, or else of the newest one.
 fn branch_to_continue(catalog: &Catalog, own_head: Option<Entry>) -> Option<Timeline> {
-    // The head may have become a landmark, which keeps only its link.
+    // The head may have become a summary entry, which keeps only its link.
     let timelines = catalog.timelines();
     let own = timelines
         .iter()
@@ -131,20 +131,20 @@ fn branch_to_continue(catalog: &Catalog, own_head: Option<Entry>) -> Option<Time
 
 impl Writer {
     /// Continues the longest branch of the chain that has `own_head`, or else of the newest one. If this history does not
-    /// pass through its end, starts `new_timeline`. With an `outline`, usually only the recent files are listed.
+    /// pass through its end, starts `new_timeline`. With a `summary`, usually only the recent files are listed.
     ///
     /// If the last backups were written with `previous_key`, a new timeline starts with a handover of those files.
     pub(super) async fn open(
         folder: BackupTarget,
         history: &impl History,
         own_head: Option<Entry>,
-        outline: Option<&Outline>,
+        summary: Option<&CatalogSummary>,
         previous_key: Option<&BackupKey>,
         new_timeline: TimelineId,
     ) -> Result<Self, BackupError> {
         let keys = history.keys()?;
-        let outline = outline.filter(|_| previous_key.is_none());
-        let site = Site::open_recent(folder.clone(), &keys.backup_key, keys.readers(), outline);
+        let summary = summary.filter(|_| previous_key.is_none());
+        let site = Site::open_recent(folder.clone(), &keys.backup_key, keys.readers(), summary);
         let mut writer = Self {
             site: site.await?,
             timeline: new_timeline,
@@ -175,7 +175,7 @@ impl Writer {
             .as_ref()
             .is_some_and(|branch| !catalog.has_recent_entries_of(branch))
         {
-            // The outline was made for another timeline, or the last snapshot is gone.
+            // The summary was made for another timeline, or the last snapshot is gone.
             writer.site = Site::open(folder, &keys.backup_key, keys.readers()).await?;
             branch = branch_to_continue(&writer.site.catalog, own_head);
         }

@@ -1,4 +1,4 @@
-//! Time-limited text search in keys and values, and listing outlines.
+//! Time-limited text search in keys and values, and listing summaries.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::display::fold_case;
 use kvorum_core::auth::{AuthInfo, required_permissions};
 use kvorum_core::mvcc::key_scan::{KeyScan, ScanStep};
-use kvorum_core::mvcc::listing_outline::{ListingOutline, OutlineScan};
+use kvorum_core::mvcc::listing_summary::{ListingSummary, SummaryScan};
 use kvorum_core::{Error, Revision};
 use kvorum_member::StoreReader;
 use kvorum_proto::mvccpb::KeyValue;
@@ -181,26 +181,26 @@ impl Inspector {
         Ok(())
     }
 
-    /// Returns the outline of a listing, as applied by this member. Visits every key, a page at a time.
+    /// Returns the summary of a listing, as applied by this member. Visits every key, a page at a time.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the whole prefix, or the revision is compacted or in the future.
-    pub async fn outline_prefix(
+    pub async fn summarize_prefix(
         &self,
         caller: &AuthInfo,
         prefix: &[u8],
         delimiter: &[u8],
         revision: i64,
-    ) -> Result<ListingOutline, Error> {
+    ) -> Result<ListingSummary, Error> {
         let end = prefix_range_end(prefix);
         let required = || required_permissions::prefix_listing(prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
-        let mut outline = OutlineScan::new(&self.store().index(), prefix, delimiter, revision)?;
-        while outline.page(&self.store().index())? {
+        let mut summary = SummaryScan::new(&self.store().index(), prefix, delimiter, revision)?;
+        while summary.page(&self.store().index())? {
             tokio::task::yield_now().await;
         }
         self.handle.finish_read(caller, permit, required)?;
-        Ok(outline.finish())
+        Ok(summary.finish())
     }
 }
 

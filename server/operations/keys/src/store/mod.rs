@@ -16,7 +16,7 @@ use kvorum_admin_api::plan::TxnSize;
 use kvorum_core::auth::{AccessDecision, KeyAccess};
 use kvorum_core::mvcc::Interval;
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
-use kvorum_core::mvcc::listing_outline::ListingOutline;
+use kvorum_core::mvcc::listing_summary::ListingSummary;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::{Actor, AuthInfo, Error, MemberHandle, RequiredPermission};
 use kvorum_proto::authpb::permission::Type;
@@ -304,17 +304,17 @@ impl KeyStore {
     }
 
     /// Returns the size of a listing and cursors into it. Scans every key under `prefix`.
-    pub async fn outline(
+    pub async fn summarize(
         &self,
         auth_info: AuthInfo,
         prefix: &[u8],
         delimiter: &[u8],
         revision: i64,
-    ) -> Result<ListingOutline, StoreError> {
+    ) -> Result<ListingSummary, StoreError> {
         let auth_info = self.current(auth_info);
         let inspector = Inspector::new(&self.member);
         Ok(inspector
-            .outline_prefix(&auth_info, prefix, delimiter, revision)
+            .summarize_prefix(&auth_info, prefix, delimiter, revision)
             .await?)
     }
 

@@ -6,7 +6,7 @@ use kvorum_admin_api::{
     ByteString, ChangeKind, CommonPrefix, KeyDetail, KeyHistory, KeyListing, KeyMask, KeyOutline,
     KeySearchPage, KeySummary, KeyVersion, LeaseId, base64,
 };
-use kvorum_core::mvcc::listing_outline::ListingOutline;
+use kvorum_core::mvcc::listing_summary::ListingSummary;
 use kvorum_member::AuthInfo;
 use kvorum_proto::mvccpb::KeyValue;
 
@@ -178,17 +178,17 @@ pub fn matches(page: KeySearchResult, total: Option<u64>, mask: &KeyMask) -> Key
     }
 }
 
-pub fn outline(outline: ListingOutline, has_kubernetes: bool) -> KeyOutline {
+pub fn outline(summary: ListingSummary, has_kubernetes: bool) -> KeyOutline {
     let line = |key: Option<Vec<u8>>| key.as_deref().map(ByteString::new);
-    let cursors = outline.marks.iter().map(|key| base64::encode_url(key));
+    let cursors = summary.marks.iter().map(|key| base64::encode_url(key));
     KeyOutline {
-        revision: outline.revision,
-        lines: outline.entries,
-        leased: outline.leased,
+        revision: summary.revision,
+        lines: summary.entries,
+        leased: summary.leased,
         cursors: cursors.collect(),
-        lines_per_cursor: outline.distance,
-        first: line(outline.first),
-        last: line(outline.last),
+        lines_per_cursor: summary.distance,
+        first: line(summary.first),
+        last: line(summary.last),
         has_kubernetes,
     }
 }

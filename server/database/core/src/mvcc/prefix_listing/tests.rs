@@ -7,7 +7,7 @@ use kvorum_test_support::{Rng, scaled, seeded_rng};
 
 use super::*;
 use crate::backend::{BackendError, Record, RecordReader};
-use crate::mvcc::listing_outline::{ListingOutline, MARKS_MAX, OutlineScan};
+use crate::mvcc::listing_summary::{ListingSummary, MARKS_MAX, SummaryScan};
 
 /// State store that is never read, as a listing only needs the index.
 #[derive(Debug)]
@@ -93,28 +93,28 @@ fn all_pages(store: &MvccStore, mut request: PrefixListingRequest) -> Vec<Prefix
     }
 }
 
-/// Returns the outline, and the number of lock acquisitions.
-fn build_outline(store: &MvccStore, request: &PrefixListingRequest) -> (ListingOutline, usize) {
+/// Returns the summary, and the number of lock acquisitions.
+fn build_summary(store: &MvccStore, request: &PrefixListingRequest) -> (ListingSummary, usize) {
     let prefix = &request.prefix;
     let delimiter = &request.delimiter;
-    let outline = OutlineScan::new(store, prefix, delimiter, request.revision);
-    let mut outline = outline.expect("the revision is readable");
+    let summary = SummaryScan::new(store, prefix, delimiter, request.revision);
+    let mut summary = summary.expect("the revision is readable");
     let mut locks = 1;
-    while outline.page(store).expect("nothing is compacted") {
+    while summary.page(store).expect("nothing is compacted") {
         locks += 1;
     }
-    (outline.finish(), locks)
+    (summary.finish(), locks)
 }
 
 /// Returns the request for the page that starts with the entry at `position`.
 fn jump(
-    outline: &ListingOutline,
+    summary: &ListingSummary,
     request: &PrefixListingRequest,
     position: usize,
 ) -> PrefixListingRequest {
-    let distance = usize::try_from(outline.distance).expect("fits in usize");
+    let distance = usize::try_from(summary.distance).expect("fits in usize");
     PrefixListingRequest {
-        from: outline.marks[position / distance].clone(),
+        from: summary.marks[position / distance].clone(),
         skip: position % distance,
         ..request.clone()
     }
@@ -209,13 +209,13 @@ fn matches_naive_listing_on_random_keys() {
             let (page, _) = list_page(&store, &request);
             assert_eq!(page.count, keys.count() as u64);
 
-            let (outline, _) = build_outline(&store, &request);
-            assert_eq!(outline.entries, expected.len() as u64, "{request:?}");
-            assert_eq!(outline.first.as_deref(), names(&expected).first().copied());
-            assert_eq!(outline.last.as_deref(), names(&expected).last().copied());
+            let (summary, _) = build_summary(&store, &request);
+            assert_eq!(summary.entries, expected.len() as u64, "{request:?}");
+            assert_eq!(summary.first.as_deref(), names(&expected).first().copied());
+            assert_eq!(summary.last.as_deref(), names(&expected).last().copied());
 
             for position in 0..expected.len() {
-                let (page, _) = list_page(&store, &jump(&outline, &request, position));
+                let (page, _) = list_page(&store, &jump(&summary, &request, position));
                 assert_eq!(page.entries, expected[position..][..page.entries.len()]);
                 assert!(!page.entries.is_empty());
             }
@@ -306,24 +306,24 @@ fn jump_visits_bounded_number_of_keys() {
     }
 
     let flat = listing_request(b"", b"", 100);
-    let (outline, locks) = build_outline(&store, &flat);
-    assert_eq!(outline.entries, KEYS);
-    assert!(outline.marks.len() <= MARKS_MAX && outline.marks.len() > MARKS_MAX / 4);
+    let (summary, locks) = build_summary(&store, &flat);
+    assert_eq!(summary.entries, KEYS);
+    assert!(summary.marks.len() <= MARKS_MAX && summary.marks.len() > MARKS_MAX / 4);
     assert!(locks <= KEYS as usize / PAGE_KEYS, "{locks} locks");
 
     let mut rng = seeded_rng();
     for _ in 0..300 {
         let position = rng.usize(..KEYS as usize);
-        let (page, locks) = list_page(&store, &jump(&outline, &flat, position));
+        let (page, locks) = list_page(&store, &jump(&summary, &flat, position));
         let part = position / 100_000;
         let number = position % 100_000;
         let first = format!("k{part}/{number:07}");
         assert_eq!(names(&page.entries)[0], first.as_bytes());
-        let visited_max = outline.distance as usize + 100 + PAGE_KEYS;
+        let visited_max = summary.distance as usize + 100 + PAGE_KEYS;
         assert!(locks <= visited_max / PAGE_KEYS + 1, "{locks} locks");
     }
 
-    let (folders, locks) = build_outline(&store, &listing_request(b"", b"/", 100));
+    let (folders, locks) = build_summary(&store, &listing_request(b"", b"/", 100));
     assert_eq!(
         (folders.entries, locks),
         (10, 1),

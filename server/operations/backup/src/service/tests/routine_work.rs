@@ -19,7 +19,7 @@ use object_store::{
 use parking_lot::Mutex;
 
 use super::simulation::Store;
-use crate::catalog::Outline;
+use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, SnapshotFile, TimelineId};
 use crate::service::writer::{History as _, UploadedSnapshot, Writer};
 use crate::site::Site;
@@ -131,7 +131,7 @@ impl ObjectStore for CountingStore {
     }
 }
 
-/// A site whose members share nothing but the encoded outline.
+/// A site whose members share nothing but the encoded summary.
 struct BusySite {
     folder: BackupTarget,
     store: Store,
@@ -141,12 +141,12 @@ struct BusySite {
 
 impl BusySite {
     async fn take_over(&self) -> Writer {
-        let (folder, outline) = (self.folder.clone(), Outline::decode(&self.record));
+        let (folder, summary) = (self.folder.clone(), CatalogSummary::decode(&self.record));
         let opening = Writer::open(
             folder,
             &self.store,
             None,
-            outline.as_ref(),
+            summary.as_ref(),
             None,
             TimelineId(1),
         );
@@ -193,8 +193,8 @@ impl BusySite {
 
         let pruning = writer.prune(key, *now - self.retention, *now, Duration::MAX);
         assert!(pruning.await.expect("deletes"));
-        let outline = writer.site.catalog.condense(writer.head);
-        self.record = outline.expect("has entries").encode();
+        let summary = writer.site.catalog.condense(writer.head);
+        self.record = summary.expect("has entries").encode();
     }
 }
 
@@ -217,7 +217,7 @@ async fn measure(retention_days: u32) -> (Work, usize) {
     let entries = site.run_day().await;
     let day = *work.lock();
     eprintln!(
-        "{retention_days} days: {day:?}, {entries} entries in memory, outline of {} bytes",
+        "{retention_days} days: {day:?}, {entries} entries in memory, summary of {} bytes",
         site.record.len()
     );
 
@@ -226,8 +226,8 @@ async fn measure(retention_days: u32) -> (Work, usize) {
     let full = Site::open(site.folder.clone(), key, key.readers()).await;
     let full = full.expect("is in memory").catalog;
     let inventory = full.inventory(String::new(), *now);
-    let outlined = site.take_over().await.site.catalog;
-    assert_eq!(outlined.inventory(String::new(), *now), inventory);
+    let summarized = site.take_over().await.site.catalog;
+    assert_eq!(summarized.inventory(String::new(), *now), inventory);
     assert_eq!(inventory.snapshot_count, u64::from(retention_days) + 1);
     assert!(full.expired(*now - DAY - site.retention, *now).is_empty());
     (day, entries)
@@ -245,7 +245,7 @@ fn routine_work_does_not_grow_with_the_retention() {
     });
     assert_eq!(short.deletions, short.writes);
 
-    // Each retained snapshot adds its name to a listing, and three landmarks. Its change logs add nothing.
+    // Each retained snapshot adds its name to a listing, and three summary entries. Its change logs add nothing.
     let snapshots = (LONG_DAYS - SHORT_DAYS) as usize;
     assert!(long.listed_snapshots <= short.listed_snapshots + snapshots * short.listings);
     assert!(long_entries <= short_entries + 3 * snapshots);

@@ -17,7 +17,7 @@ use kvorum_test_support::{Rng, scaled, seed};
 use kvorum_types::Timestamp;
 use object_store::memory::InMemory;
 
-use crate::catalog::{Outline, RestorePlan, RestorePoint};
+use crate::catalog::{CatalogSummary, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, LeaseTable, SnapshotFile, TimelineId,
 };
@@ -182,8 +182,8 @@ struct World {
     now: Timestamp,
     folder: BackupTarget,
     recovery_key: RecoveryKey,
-    /// Outline of the process that has listed the target last, whichever history it has.
-    outline: Option<Outline>,
+    /// Summary of the process that has listed the target last, whichever history it has.
+    summary: Option<CatalogSummary>,
     /// The first process is the site's own. The others run on copies of its disk.
     processes: Vec<Process>,
     images: Vec<Store>,
@@ -205,7 +205,7 @@ impl World {
             is_mutant,
             now: Timestamp::from_unix_s(1_800_000_000),
             folder: BackupTarget::in_memory(InMemory::new()).folder("site-1"),
-            outline: None,
+            summary: None,
             recovery_key,
             images: vec![store.clone()],
             processes: vec![Process::new(store)],
@@ -263,19 +263,19 @@ impl World {
         let Process {
             store, own_head, ..
         } = &self.processes[index];
-        let outline = self.outline.as_ref();
+        let summary = self.summary.as_ref();
         if self.is_mutant {
             Writer::open(
                 folder,
                 &ComparesRevisions(store),
                 *own_head,
-                outline,
+                summary,
                 previous_key,
                 timeline,
             )
             .await
         } else {
-            Writer::open(folder, store, *own_head, outline, previous_key, timeline).await
+            Writer::open(folder, store, *own_head, summary, previous_key, timeline).await
         }
     }
 
@@ -310,7 +310,7 @@ impl World {
                 .prune(&store.key, store.now - RETENTION, store.now, Duration::MAX)
                 .await?;
         }
-        self.outline = writer.site.catalog.condense(writer.head);
+        self.summary = writer.site.catalog.condense(writer.head);
         process.own_head = writer.head;
         process.writer = Some(writer);
         Ok(())
@@ -463,11 +463,11 @@ impl World {
         Ok(())
     }
 
-    /// A writer that has only an outline must report and delete what one with all names would.
-    async fn check_outline(&mut self) -> Result<(), String> {
+    /// A writer that has only a summary must report and delete what one with all names would.
+    async fn check_summary(&mut self) -> Result<(), String> {
         let full = self.site().await.catalog;
-        let outline = full.clone().condense(None);
-        let outline = outline.and_then(|outline| Outline::decode(&outline.encode()));
+        let summary = full.clone().condense(None);
+        let summary = summary.and_then(|summary| CatalogSummary::decode(&summary.encode()));
 
         let copy = BackupTarget::in_memory(InMemory::new()).folder("site-1");
         let mut expected = self.files().await;
@@ -481,15 +481,15 @@ impl World {
             copy.clone(),
             &store,
             None,
-            outline.as_ref(),
+            summary.as_ref(),
             None,
             TimelineId(0),
         );
         let mut writer = opening.await.expect("is in memory");
-        let [listed, outlined] =
+        let [listed, summarized] =
             [&full, &writer.site.catalog].map(|catalog| catalog.inventory(String::new(), self.now));
-        if listed != outlined {
-            return Err(format!("the outline shows {outlined:?} for {listed:?}"));
+        if listed != summarized {
+            return Err(format!("the summary shows {summarized:?} for {listed:?}"));
         }
 
         let since = self.now - Duration::from_secs(self.random.u64(..RETENTION.as_secs()));
@@ -499,7 +499,7 @@ impl World {
             expected.remove(&file);
         }
         match files_in(&copy).await.symmetric_difference(&expected).next() {
-            Some(file) => Err(format!("the outline changes whether {file} is deleted")),
+            Some(file) => Err(format!("the summary changes whether {file} is deleted")),
             None => Ok(()),
         }
     }
@@ -538,7 +538,7 @@ fn simulate(seed: u64, is_mutant: bool) -> Result<usize, String> {
             world.step().await;
             if step % 20 == 0 {
                 world.check().await?;
-                world.check_outline().await?;
+                world.check_summary().await?;
             }
         }
         world.check_progress().await?;

@@ -1,4 +1,4 @@
-//! Outline of a prefix listing: the number of entries, and evenly spaced entries (*marks*) from which a client can
+//! Summary of a prefix listing: the number of entries, and evenly spaced entries (*marks*) from which a client can
 //! reach any position with a short skip.
 
 use super::key_scan::{KeyScan, LiveKey, ScanStep};
@@ -11,9 +11,9 @@ pub const MARKS_MAX: usize = 256;
 /// Number of keys in a group that are visited individually before the rest is skipped.
 const GROUP_KEYS: usize = 32;
 
-/// Outline of a listing.
+/// Summary of a listing.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ListingOutline {
+pub struct ListingSummary {
     /// Revision at which the keys were read.
     pub revision: i64,
     /// Latest revision at the start of the read.
@@ -32,19 +32,19 @@ pub struct ListingOutline {
     pub distance: u64,
 }
 
-/// Paged scan that builds a [`ListingOutline`].
+/// Paged scan that builds a [`ListingSummary`].
 #[derive(Debug)]
-pub struct OutlineScan {
+pub struct SummaryScan {
     scan: KeyScan,
     prefix_len: usize,
     delimiter: Vec<u8>,
     /// Common prefix of the last entry, and the number of its keys visited so far.
     group: Option<(Vec<u8>, usize)>,
-    outline: ListingOutline,
+    summary: ListingSummary,
 }
 
-impl OutlineScan {
-    /// Starts the outline of the listing of `prefix` with this delimiter; an empty delimiter disables grouping.
+impl SummaryScan {
+    /// Starts the summary of the listing of `prefix` with this delimiter; an empty delimiter disables grouping.
     ///
     /// # Errors
     /// Returns an error if the revision is compacted or in the future.
@@ -55,11 +55,11 @@ impl OutlineScan {
         revision: i64,
     ) -> Result<Self, Error> {
         let scan = KeyScan::new(store, prefix, &[], revision)?;
-        let outline = ListingOutline {
+        let summary = ListingSummary {
             revision: scan.revision(),
             current: scan.current(),
             distance: 1,
-            ..ListingOutline::default()
+            ..ListingSummary::default()
         };
 
         Ok(Self {
@@ -67,7 +67,7 @@ impl OutlineScan {
             prefix_len: prefix.len(),
             delimiter: delimiter.to_vec(),
             group: None,
-            outline,
+            summary,
         })
     }
 
@@ -76,7 +76,7 @@ impl OutlineScan {
     /// # Errors
     /// Returns `Compacted` if the revision was compacted since the start.
     pub fn page(&mut self, store: &MvccStore) -> Result<bool, Error> {
-        let outline = &mut self.outline;
+        let summary = &mut self.summary;
         let group = &mut self.group;
         self.scan.page(store, |live| {
             if let Some((prefix, visited)) = group
@@ -93,19 +93,19 @@ impl OutlineScan {
             let prefix_len = common_prefix_len(live.key, self.prefix_len, &self.delimiter);
             let entry = prefix_len.and_then(|len| live.key.get(..len));
             *group = entry.map(|prefix| (prefix.to_vec(), 1));
-            outline.add(entry, live);
+            summary.add(entry, live);
             ScanStep::NextKey
         })
     }
 
-    /// Returns the outline.
+    /// Returns the summary.
     #[must_use]
-    pub fn finish(self) -> ListingOutline {
-        self.outline
+    pub fn finish(self) -> ListingSummary {
+        self.summary
     }
 }
 
-impl ListingOutline {
+impl ListingSummary {
     /// Adds the next entry, a group with a common prefix or a single key.
     fn add(&mut self, prefix: Option<&[u8]>, live: LiveKey<'_>) {
         let entry = prefix.unwrap_or(live.key);

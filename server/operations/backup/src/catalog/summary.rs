@@ -1,8 +1,8 @@
 //! Condenses the part of a catalog that only restores need.
 //!
 //! A busy site writes thousands of files a day. The writer needs the names of those from its last snapshot on. Of the
-//! earlier ones, the inventory and the retention depend only on a few *landmarks*, such as snapshots and forks. The
-//! other entries are left out, and each landmark is linked to the one before it. The timelines then keep their IDs,
+//! earlier ones, the inventory and the retention depend only on a few *summary entries*, such as snapshots and forks. The
+//! other entries are left out, and each summary entry is linked to the one before it. The timelines then keep their IDs,
 //! their ranges and their snapshots.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -18,14 +18,14 @@ use crate::format::{BackupFile, Entry, EntryKind};
 
 /// What a member must know to list only the recent files.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Outline {
+pub(crate) struct CatalogSummary {
     /// Order of the first recent entry.
     pub(crate) recent_from: i64,
-    /// The landmarks, and the recent entries whose parents are not recent.
+    /// The summary entries, and the recent entries whose parents are not recent.
     entries: Vec<Entry>,
 }
 
-impl Outline {
+impl CatalogSummary {
     /// Returns `recent_from` and the names, one per line, compressed with gzip.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let mut lines = vec![self.recent_from.to_string()];
@@ -38,7 +38,7 @@ impl Outline {
             .expect("writes to memory")
     }
 
-    /// Returns `None` if the outline is incomplete or corrupt. Bytes after its end are ignored.
+    /// Returns `None` if the summary is incomplete or corrupt. Bytes after its end are ignored.
     pub(crate) fn decode(bytes: &[u8]) -> Option<Self> {
         let mut text = String::new();
         GzDecoder::new(bytes).read_to_string(&mut text).ok()?;
@@ -55,12 +55,12 @@ impl Outline {
         })
     }
 
-    /// Adds the landmarks to a catalog of the recent files.
+    /// Adds the summary entries to a catalog of the recent files.
     ///
-    /// Returns `None` if those files do not attach to the landmarks as they did: some have been deleted, the target is
+    /// Returns `None` if those files do not attach to the summary entries as they did: some have been deleted, the target is
     /// another one, or a writer has continued an earlier entry. Only a full listing then shows the timelines.
     pub(crate) fn complete(&self, mut recent: Catalog) -> Option<Catalog> {
-        let (landmarks, known): (Vec<Entry>, Vec<Entry>) = self
+        let (summary_entries, known): (Vec<Entry>, Vec<Entry>) = self
             .entries
             .iter()
             .copied()
@@ -72,8 +72,8 @@ impl Outline {
             return None;
         }
 
-        recent.entries.extend(landmarks);
-        recent.outlined = 0..self.recent_from;
+        recent.entries.extend(summary_entries);
+        recent.summarized = 0..self.recent_from;
         Some(recent)
     }
 }
@@ -86,12 +86,12 @@ impl Timeline {
     }
 
     /// Returns the entries that the range and the retention of this timeline depend on.
-    fn landmarks(&self) -> Vec<Entry> {
-        let mut landmarks = vec![self.entries[0], self.head()];
+    fn summary_entries(&self) -> Vec<Entry> {
+        let mut summary_entries = vec![self.entries[0], self.head()];
         for (index, entry) in self.entries.iter().enumerate() {
             if entry.kind == EntryKind::Snapshot {
                 let state = self.entries[index.saturating_sub(1)];
-                landmarks.extend([self.entries[self.first_needed(*entry)], state, *entry]);
+                summary_entries.extend([self.entries[self.first_needed(*entry)], state, *entry]);
             }
         }
 
@@ -100,31 +100,31 @@ impl Timeline {
         for entry in self.entries.iter().rev() {
             if entry.time > latest {
                 latest = entry.time;
-                landmarks.push(*entry);
+                summary_entries.push(*entry);
             }
         }
-        landmarks
+        summary_entries
     }
 }
 
 impl Catalog {
     /// Returns `true` if the catalog has every entry that a restore of the timeline's latest state needs.
     pub(crate) fn has_recent_entries_of(&self, timeline: &Timeline) -> bool {
-        timeline.first_recent().order >= self.outlined.end
+        timeline.first_recent().order >= self.summarized.end
     }
 
-    /// Keeps only the landmarks before the last snapshot of the timeline that ends at `head`, or else of the newest
+    /// Keeps only the summary entries before the last snapshot of the timeline that ends at `head`, or else of the newest
     /// one. Returns `None` if there is no entry.
     ///
-    /// Landmarks are not valid names of files, so the catalog can no longer plan a restore.
-    pub(crate) fn condense(&mut self, head: Option<Entry>) -> Option<Outline> {
+    /// Summary entries are not valid names of files, so the catalog can no longer plan a restore.
+    pub(crate) fn condense(&mut self, head: Option<Entry>) -> Option<CatalogSummary> {
         let timelines = self.timelines();
         let own = timelines
             .iter()
             .find(|timeline| Some(timeline.head()) == head);
         let first = own.or(timelines.first())?.first_recent().order;
         let first = head.map_or(first, |head| head.order.min(first));
-        let recent_from = first.max(self.outlined.end);
+        let recent_from = first.max(self.summarized.end);
 
         // A parent precedes its child, so its replacement is known by then.
         let omitted = self.omissible(&timelines, recent_from);
@@ -137,20 +137,20 @@ impl Catalog {
                 // A handover is still read, to authenticate earlier files before they are deleted.
                 self.entries.insert(entry);
             } else {
-                self.entries.insert(entry.as_landmark(parent));
+                self.entries.insert(entry.as_summary_entry(parent));
             }
         }
-        self.outlined = 0..recent_from;
+        self.summarized = 0..recent_from;
 
-        let mut entries: Vec<Entry> = self.outlined_entries().copied().collect();
+        let mut entries: Vec<Entry> = self.summarized_entries().copied().collect();
         entries.extend(self.chain_starts(recent_from));
-        Some(Outline {
+        Some(CatalogSummary {
             recent_from,
             entries,
         })
     }
 
-    /// Returns the entries that are neither recent nor landmarks. All entries of a hidden branch are landmarks.
+    /// Returns the entries that are neither recent nor summary entries. All entries of a hidden branch are summary entries.
     fn omissible(&self, timelines: &[Timeline], recent_from: i64) -> BTreeSet<Entry> {
         let mut children: HashMap<u64, Vec<&Entry>> = HashMap::new();
         for entry in &self.entries {
@@ -177,8 +177,8 @@ impl Catalog {
         };
         let listed = timelines.iter().flat_map(|timeline| &timeline.entries);
         let mut omissible: BTreeSet<Entry> = listed.copied().filter(is_omissible).collect();
-        for landmark in timelines.iter().flat_map(Timeline::landmarks) {
-            omissible.remove(&landmark);
+        for entry in timelines.iter().flat_map(Timeline::summary_entries) {
+            omissible.remove(&entry);
         }
         omissible
     }
@@ -191,19 +191,19 @@ impl Catalog {
         starts.copied().collect()
     }
 
-    fn outlined_entries(&self) -> impl Iterator<Item = &Entry> {
+    fn summarized_entries(&self) -> impl Iterator<Item = &Entry> {
         self.entries()
-            .filter(|entry| self.outlined.contains(&entry.order))
+            .filter(|entry| self.summarized.contains(&entry.order))
     }
 
-    /// Cuts `expired` off before the first file that is a landmark, or that omitted entries may follow. Returns the
+    /// Cuts `expired` off before the first file that is a summary entry, or that omitted entries may follow. Returns the
     /// orders to list before pruning can continue: those of the files that expire with the oldest snapshot.
     pub(crate) fn keep_listed(&self, expired: &mut Vec<BackupFile>) -> Option<Range<i64>> {
         // For each link, the order up to which the entry and its omitted successors reach.
         let mut reach: HashMap<u64, i64> = HashMap::new();
-        for landmark in self.outlined_entries() {
-            reach.insert(landmark.parent, landmark.order);
-            reach.insert(landmark.link(), landmark.order);
+        for entry in self.summarized_entries() {
+            reach.insert(entry.parent, entry.order);
+            reach.insert(entry.link(), entry.order);
         }
         let unlisted = |file: &BackupFile| match file {
             BackupFile::Entry(entry) => Some((entry.kind, *reach.get(&entry.link())?)),
@@ -211,7 +211,7 @@ impl Catalog {
         };
 
         let first = expired.iter().position(|file| unlisted(file).is_some())?;
-        let mut last = self.outlined.start;
+        let mut last = self.summarized.start;
         for (kind, order) in expired.split_off(first).iter().filter_map(unlisted) {
             last = last.max(order);
             if kind == EntryKind::Snapshot {
@@ -219,24 +219,24 @@ impl Catalog {
             }
         }
 
-        // A listing that ends between two landmarks of another branch would make that branch look forked.
+        // A listing that ends between two summary entries of another branch would make that branch look forked.
         let orders: HashMap<u64, i64> = self
             .entries()
             .map(|entry| (entry.link(), entry.order))
             .collect();
-        for landmark in self.outlined_entries() {
-            let parent = orders.get(&landmark.parent);
+        for entry in self.summarized_entries() {
+            let parent = orders.get(&entry.parent);
             if parent.is_some_and(|parent| *parent < last) {
-                last = last.max(landmark.order);
+                last = last.max(entry.order);
             }
         }
-        Some(self.outlined.start..last + 1)
+        Some(self.summarized.start..last + 1)
     }
 
-    /// Replaces the landmarks in a range from [`keep_listed`](Self::keep_listed) by the entries that were listed there.
+    /// Replaces the summary entries in a range from [`keep_listed`](Self::keep_listed) by the entries that were listed there.
     pub(crate) fn expand(&mut self, orders: &Range<i64>, listed: Self) {
         self.entries.retain(|entry| !orders.contains(&entry.order));
         self.entries.extend(listed.entries);
-        self.outlined.start = orders.end;
+        self.summarized.start = orders.end;
     }
 }
