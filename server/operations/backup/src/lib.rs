@@ -11,10 +11,11 @@
 //! | `etcd` | conversion of a member's files from and to etcd's |
 //! | `offline` | inspection of a stopped member, and recovery from quorum loss |
 //! | `site`, `keys` | the authenticated files of one site, and the keys of its members |
-//! | `target` | access to the directory or bucket, and the local spool |
+//! | `backup_target` | access to the directory or bucket, and the local spool |
 //! | `catalog` | timelines, restore planning and retention, without I/O |
 //! | `format` | file names, file formats and encryption |
 
+mod backup_target;
 mod browse;
 mod catalog;
 mod etcd;
@@ -24,10 +25,10 @@ mod offline;
 mod restore;
 mod service;
 mod site;
-mod target;
 
 pub use kvorum_member::{SnapshotStatus, StoreHash};
 
+pub use backup_target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};
 pub use browse::{BackedUpVersion, BackupView, ViewEntry, ViewError, ViewPlan, ViewSource};
 pub use catalog::{Catalog, PlanError, RestorablePoint, RestorePlan, RestorePoint};
 pub use etcd::{ConvertedMember, FIRST_WAL_FILE, StoppedEtcd, convert_to_etcd};
@@ -49,4 +50,3 @@ pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,
 };
 pub use site::{Site, find_backups};
-pub use target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use kvorum_member::StateRows;
 use kvorum_pki::recovery_key::BackupKey;
 
+use crate::backup_target::{BackupTarget, NameRange, SITE_PREFIX, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, RestorablePoint, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, EntryKind, PrivateKey, TimelineId,
     decode_rows, decrypt, encode_rows,
 };
-use crate::target::{BackupTarget, NameRange, SITE_PREFIX, TargetError};
 
 /// Rows of a handover: the digests of the listed names, and the keys that decrypt those files.
 const FILES_ROW: &str = "files";

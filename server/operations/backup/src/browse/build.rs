@@ -16,13 +16,13 @@ use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use super::{BackedUpVersion, BackupView, SUPERSEDED};
+use crate::backup_target::spool::check_free_space;
 use crate::catalog::{Catalog, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, ChangeLogError, DecryptionKeys, Digest, EncryptionError, Entry,
     EntryKind, decode_snapshot, decrypt,
 };
 use crate::offline::temp_file;
-use crate::target::spool::check_free_space;
 
 /// Bytes written between two checks of the free disk space.
 const SPACE_CHECK_BYTES: u64 = 16 << 20;

@@ -16,13 +16,13 @@ use super::options::RestoreOptions;
 use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
 use super::squashed_root;
+use crate::backup_target::{BackupTarget, SITE_PREFIX, TargetError};
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
     DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decode_snapshot,
 };
 use crate::offline::OfflineError;
 use crate::site::Site;
-use crate::target::{BackupTarget, SITE_PREFIX, TargetError};
 
 /// Error restoring from a backup target.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,7 @@ use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::target::SITE_PREFIX;
+use crate::backup_target::SITE_PREFIX;
 
 /// Returns a runtime whose blocking threads can read the backups at `location`. All reads of a directory target run on
 /// those threads.

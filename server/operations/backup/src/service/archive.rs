@@ -22,9 +22,9 @@ use tracing::{debug, warn};
 
 use super::error::BackupError;
 use super::writer::History;
+use crate::backup_target::spool::Spool;
 use crate::format::{ChangeLog, LeaseTable, Mark, full_lease};
 use crate::keys::MemberKeys;
-use crate::target::spool::Spool;
 
 /// Revision polling interval, and therefore the precision of a point-in-time restore.
 pub(super) const TICK: Duration = Duration::from_secs(1);

@@ -7,7 +7,7 @@ use kvorum_member::settings::SettingsView;
 use kvorum_pki::recovery_key::BackupKey;
 use kvorum_settings::BACKUP_TARGET;
 
-use crate::target::{AllowedPaths, S3Config, TargetConfig};
+use crate::backup_target::{AllowedPaths, S3Config, TargetConfig};
 
 /// Settings of the backup service.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -16,10 +16,10 @@ use super::writer::{History as _, Writer};
 use super::{
     BackupTask, InvalidSetting, LISTING_INTERVAL, LISTING_SPACING, OpenTimeline, settings,
 };
+use crate::backup_target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 use crate::format::{BackupFile, TimelineId};
 use crate::keys::{KEY_RECORD, MemberKeys};
 use crate::site::{find_backups, has_backups};
-use crate::target::{BackupTarget, SITE_PREFIX, STALL_TIMEOUT, TargetConfig, TargetError};
 
 /// Task record with the last known inventory, for members that cannot read the target.
 const INVENTORY_RECORD: &str = "backup-inventory";

@@ -5,9 +5,9 @@ use std::io;
 use kvorum_member::{SnapshotError, StoreHash};
 use tokio::task::JoinError;
 
+use crate::backup_target::TargetError;
 use crate::format::EncryptionError;
 use crate::offline::OfflineError;
-use crate::target::TargetError;
 
 /// Failure of a step of the backup service.
 #[derive(Debug, thiserror::Error)]

@@ -16,8 +16,8 @@ use super::config::HostConfig;
 use super::error::BackupError;
 use super::settings::{self, InvalidSetting};
 use super::site_folder::SiteFolder;
+use crate::backup_target::{BackupTarget, TargetConfig, TargetError};
 use crate::site::Site;
-use crate::target::{BackupTarget, TargetConfig, TargetError};
 
 /// Reason why this member cannot use backup settings.
 #[derive(Debug, thiserror::Error)]

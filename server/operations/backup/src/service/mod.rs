@@ -43,9 +43,9 @@ use kvorum_types::Timestamp;
 use tokio::task::JoinHandle;
 use tracing::{info, warn};
 
+use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, Entry};
-use crate::target::{BackupTarget, TargetError};
 use archive::Archive;
 use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};

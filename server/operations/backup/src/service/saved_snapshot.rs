@@ -9,9 +9,9 @@ use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
 use super::archive::Archive;
 use super::error::BackupError;
 use super::writer::{History as _, UploadedSnapshot};
+use crate::backup_target::{BackupTarget, Upload, spool};
 use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};
-use crate::target::{BackupTarget, Upload, spool};
 
 /// Uploads a snapshot, reads it back through `temp_dir`, and compares it with the store.
 pub(super) async fn save(

@@ -18,7 +18,7 @@ use kvorum_settings::{
 use url::Url;
 
 use super::config::{BackupConfig, HostConfig};
-use crate::target::{S3Account, S3Config};
+use crate::backup_target::{S3Account, S3Config};
 
 /// Maximum length of an S3 endpoint.
 const ENDPOINT_BYTES_MAX: usize = 1024;
@@ -55,7 +55,7 @@ pub(super) fn read(
         return Ok(None);
     };
 
-    let s3 = if target.starts_with(crate::target::S3) && !host.defines_s3(view) {
+    let s3 = if target.starts_with(crate::backup_target::S3) && !host.defines_s3(view) {
         Some(S3Config {
             region: view.get(BACKUP_S3_REGION),
             ca,

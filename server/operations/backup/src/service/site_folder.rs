@@ -14,7 +14,7 @@ use kvorum_member::{MemberHandle, SITE_RECORD};
 use kvorum_storage::data_dir::BACKUP_SPOOL;
 use tracing::warn;
 
-use crate::target::{S3, TargetError};
+use crate::backup_target::{S3, TargetError};
 
 /// File with the path of the last folder that this host has seen.
 const MEMORY: &str = "folder";

@@ -15,8 +15,8 @@ use tracing::error;
 
 use super::config::BackupConfig;
 use super::handle::{BackupService, Shared, SnapshotState};
+use crate::backup_target::BackupTarget;
 use crate::format::Entry;
-use crate::target::BackupTarget;
 
 /// Backups count as stale after two snapshot intervals plus this grace period.
 const GRACE: Duration = Duration::from_secs(600);

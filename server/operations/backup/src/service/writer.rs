@@ -15,6 +15,7 @@ use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
+use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, Timeline};
 use crate::format::{
     BackupFile, ChangeLog, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, SnapshotFile,
@@ -22,7 +23,6 @@ use crate::format::{
 };
 use crate::keys::MemberKeys;
 use crate::site::Site;
-use crate::target::{BackupTarget, TargetError};
 
 /// What the writer needs from its member.
 pub(super) trait History {

@@ -10,10 +10,10 @@ use kvorum_test_support::TempDir;
 use kvorum_types::Timestamp;
 
 use super::{start, target_in};
+use crate::backup_target::AllowedPaths;
 use crate::format::{BackupFile, SnapshotFile};
 use crate::service::status::BackupStep;
 use crate::service::{BackupConfig, BackupService, BackupTask, HostConfig};
-use crate::target::AllowedPaths;
 
 const DAY: Duration = Duration::from_hours(24);
 const VERIFIED: &str = "kvorum_backup_last_verified_timestamp_seconds";

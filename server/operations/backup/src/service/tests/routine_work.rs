@@ -19,11 +19,11 @@ use object_store::{
 use parking_lot::Mutex;
 
 use super::simulation::Store;
+use crate::backup_target::BackupTarget;
 use crate::catalog::CatalogSummary;
 use crate::format::{BackupFile, SnapshotFile, TimelineId};
 use crate::service::writer::{History as _, UploadedSnapshot, Writer};
 use crate::site::Site;
-use crate::target::BackupTarget;
 
 const DAY: Duration = Duration::from_hours(24);
 const FILES_PER_DAY: u32 = 24;

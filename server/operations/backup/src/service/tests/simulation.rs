@@ -17,6 +17,7 @@ use kvorum_test_support::{Rng, scaled, seed};
 use kvorum_types::Timestamp;
 use object_store::memory::InMemory;
 
+use crate::backup_target::{BackupTarget, NameRange};
 use crate::catalog::{CatalogSummary, RestorePlan, RestorePoint};
 use crate::format::{
     BackupFile, ChangeLog, DecryptionKeys, Digest, Entry, LeaseTable, SnapshotFile, TimelineId,
@@ -25,7 +26,6 @@ use crate::keys::MemberKeys;
 use crate::service::error::BackupError;
 use crate::service::writer::{History, UploadedSnapshot, Writer};
 use crate::site::Site;
-use crate::target::{BackupTarget, NameRange};
 
 const RETENTION: Duration = Duration::from_secs(600);
 /// Maximum error of a clock in either direction, in milliseconds: three times the retention.
