@@ -84,7 +84,7 @@ impl CaState {
             Op::LockoutAdvance(advance) => self.advance_lockout(advance, members, now_unix_s)?,
             Op::LockoutDismiss(_) => self.dismiss_lockout(),
             Op::HostAdmit(name) => self.admit_host(name),
-            Op::UserCutoff(user) => self.cut_off_user(user, now_unix_s)?,
+            Op::UserCutoff(user) => self.revoke_user_by_date(user, now_unix_s)?,
             Op::KeyHostAdd(key) => self.add_key_host(key)?,
             Op::RejectedKeysPurge(_) => self.purge_rejected(now_unix_s),
         }

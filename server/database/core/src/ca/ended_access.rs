@@ -4,8 +4,8 @@
 //! proposer also revokes each of the user's series, which is a form that every release enforces.
 //!
 //! A key can lack a record, because it was issued after the snapshot from which the cluster was restored. Its certificate is
-//! accepted by its dates, and no one knows its serial number. A *cutoff* ends that for the certificates that were issued
-//! before a time. Cutoffs need feature level 2.
+//! accepted by its dates, and no one knows its serial number. A *revocation by date* ends that for the certificates that
+//! were issued before a time. It needs feature level 2, and is stored as a [`KeyCutoff`].
 
 use std::collections::BTreeSet;
 
@@ -20,9 +20,9 @@ use super::persistence::CaTableKey;
 use super::{CaError, CaState};
 use crate::types::FeatureLevel;
 
-/// Name of the cutoff for all users.
+/// Name of the revocation by date for all users.
 const ALL_USERS: &str = "";
-/// Number of revoked keys and cutoffs above which they are purged.
+/// Number of revoked keys and revocations by date above which they are purged.
 const REJECTED_MAX: usize = ROWS_MAX / 4;
 
 /// Reason why a key that a listener has verified is not accepted.
@@ -34,7 +34,7 @@ pub enum KeyRejection {
     Revoked(Bytes),
     /// Its user is revoked.
     UserRevoked,
-    /// It has no record, and a cutoff or a lockout has ended the access of such keys.
+    /// It has no record, and a revocation by date or a lockout has ended the access of such keys.
     Unrecorded,
 }
 
@@ -55,7 +55,7 @@ impl CaState {
         let record = self.client_keys.get(&key.sha256);
         let serial = record.map_or(&key.serial, |record| &record.series);
         let needs_record = key.first_safe_root < self.first_safe_root()
-            || self.is_cut_off(&key.user, key.issued_unix_s);
+            || self.is_revoked_by_date(&key.user, key.issued_unix_s);
 
         if self.is_issued_by_removed_member(serial) {
             Some(KeyRejection::MemberRemoved(serial.clone()))
@@ -70,10 +70,10 @@ impl CaState {
 
     /// Returns `true` if a certificate of this user and time is accepted only with a record of its key.
     #[must_use]
-    pub fn is_cut_off(&self, user: &str, issued_unix_s: i64) -> bool {
-        let cutoffs = [user, ALL_USERS].map(|name| self.cutoffs.get(name));
-        let mut cutoffs = cutoffs.into_iter().flatten();
-        cutoffs.any(|cutoff| issued_unix_s < cutoff.issued_before_unix_s)
+    pub fn is_revoked_by_date(&self, user: &str, issued_unix_s: i64) -> bool {
+        let date_revocations = [user, ALL_USERS].map(|name| self.date_revocations.get(name));
+        let mut date_revocations = date_revocations.into_iter().flatten();
+        date_revocations.any(|revocation| issued_unix_s < revocation.issued_before_unix_s)
     }
 
     /// Returns the changes that revoke a user on behalf of the administrator `by`. The first one bars the name.
@@ -129,29 +129,35 @@ impl CaState {
         changes
     }
 
-    pub(super) fn cut_off_user(&mut self, user: &str, now_unix_s: i64) -> Result<(), CaError> {
+    pub(super) fn revoke_user_by_date(
+        &mut self,
+        user: &str,
+        now_unix_s: i64,
+    ) -> Result<(), CaError> {
         if !(1..=NAME_BYTES).contains(&user.len()) {
             return Err(CaError::Malformed);
         }
 
-        self.put_cutoff(user, now_unix_s);
+        self.put_date_revocation(user, now_unix_s);
         Ok(())
     }
 
-    fn put_cutoff(&mut self, user: &str, issued_before_unix_s: i64) {
-        self.adopt_cutoff(&KeyCutoff {
+    fn put_date_revocation(&mut self, user: &str, issued_before_unix_s: i64) {
+        self.adopt_date_revocation(&KeyCutoff {
             user: user.to_owned(),
             issued_before_unix_s,
         });
         self.writes
-            .push(CaTableKey::Cutoff(user).put(&self.cutoffs[user]));
+            .push(CaTableKey::DateRevocation(user).put(&self.date_revocations[user]));
     }
 
-    /// Adds a cutoff, unless its user has a later one.
-    pub(super) fn adopt_cutoff(&mut self, cutoff: &KeyCutoff) {
-        let known = self.cutoffs.entry(cutoff.user.clone());
-        let known = known.or_insert_with(|| cutoff.clone());
-        known.issued_before_unix_s = known.issued_before_unix_s.max(cutoff.issued_before_unix_s);
+    /// Adds a revocation by date, unless its user has a later one.
+    pub(super) fn adopt_date_revocation(&mut self, revocation: &KeyCutoff) {
+        let known = self.date_revocations.entry(revocation.user.clone());
+        let known = known.or_insert_with(|| revocation.clone());
+        known.issued_before_unix_s = known
+            .issued_before_unix_s
+            .max(revocation.issued_before_unix_s);
     }
 
     /// Returns the change that keeps rejected keys from filling the tables, if it is due. The record of a revoked key is
@@ -161,11 +167,12 @@ impl CaState {
         let keys = self.client_keys.values();
         let revoked = keys.filter(|key| self.is_serial_revoked(&key.series));
 
-        (level >= FeatureLevel::V0_2 && revoked.count() + self.cutoffs.len() > REJECTED_MAX)
+        (level >= FeatureLevel::V0_2
+            && revoked.count() + self.date_revocations.len() > REJECTED_MAX)
             .then_some(Op::RejectedKeysPurge(true))
     }
 
-    /// Replaces the revoked keys with their revocations, and all cutoffs, with one cutoff that rejects no less.
+    /// Replaces the revoked keys with their revocations, and all revocations by date, with one by date that rejects no less.
     pub(super) fn purge_rejected(&mut self, now_unix_s: i64) {
         let keys = self.client_keys.values();
         let revoked = keys.filter(|key| self.is_serial_revoked(&key.series));
@@ -183,14 +190,14 @@ impl CaState {
                     .push(CaTableKey::RevokedSerial(&key.series).delete());
             }
         }
-        for (user, cutoff) in std::mem::take(&mut self.cutoffs) {
-            issued_before_unix_s = issued_before_unix_s.max(cutoff.issued_before_unix_s);
+        for (user, revocation) in std::mem::take(&mut self.date_revocations) {
+            issued_before_unix_s = issued_before_unix_s.max(revocation.issued_before_unix_s);
             if user != ALL_USERS {
-                self.writes.push(CaTableKey::Cutoff(&user).delete());
+                self.writes.push(CaTableKey::DateRevocation(&user).delete());
             }
         }
 
-        self.put_cutoff(ALL_USERS, issued_before_unix_s);
+        self.put_date_revocation(ALL_USERS, issued_before_unix_s);
         self.update_removal_revocations();
     }
 }

@@ -78,8 +78,8 @@ pub struct CaState {
     pub revoked_users: BTreeMap<String, Revocation>,
     /// Keys of applications and administrators by their SHA-256, including those whose access has ended recently.
     pub client_keys: BTreeMap<Bytes, ClientKey>,
-    /// Cutoffs by user name; see `ended_access.rs`.
-    cutoffs: BTreeMap<String, KeyCutoff>,
+    /// Revocations by date by user name; see `ended_access.rs`.
+    date_revocations: BTreeMap<String, KeyCutoff>,
     /// Latest certificate status reported by each member.
     pub member_statuses: BTreeMap<MemberId, MemberCaStatus>,
     /// Copy of the removed member IDs in `ClusterMembership`; not stored with the CA state.

@@ -28,7 +28,7 @@ pub(super) enum CaTableKey<'a> {
     RevokedSerial(&'a Bytes),
     RevokedUser(&'a str),
     ClientKey(&'a Bytes),
-    Cutoff(&'a str),
+    DateRevocation(&'a str),
     MemberStatus(MemberId),
 }
 
@@ -43,7 +43,7 @@ impl CaTableKey<'_> {
             Self::RevokedSerial(serial) => format!("{PREFIX}revoked-serial/{serial:x}"),
             Self::RevokedUser(user) => format!("{PREFIX}revoked-user/{user}"),
             Self::ClientKey(digest) => format!("{PREFIX}client-key/{digest:x}"),
-            Self::Cutoff(user) => format!("{PREFIX}cutoff/{user}"),
+            Self::DateRevocation(user) => format!("{PREFIX}cutoff/{user}"),
             Self::MemberStatus(id) => format!("{PREFIX}member/{:016x}", id.0),
         }
     }
@@ -96,7 +96,7 @@ impl CaState {
             }
             "cutoff" => {
                 let row = KeyCutoff::decode(value)?;
-                self.cutoffs.insert(row.user.clone(), row);
+                self.date_revocations.insert(row.user.clone(), row);
             }
             "member" => {
                 let row = MemberCaStatus::decode(value)?;
@@ -144,8 +144,8 @@ impl CaState {
         writes.extend(serials.map(|(serial, row)| Key::RevokedSerial(serial).put(row)));
         writes.extend(users.map(|(user, row)| Key::RevokedUser(user).put(row)));
 
-        let cutoffs = self.cutoffs.iter();
-        writes.extend(cutoffs.map(|(user, row)| Key::Cutoff(user).put(row)));
+        let date_revocations = self.date_revocations.iter();
+        writes.extend(date_revocations.map(|(user, row)| Key::DateRevocation(user).put(row)));
         writes
     }
 

@@ -45,7 +45,10 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
         for revocation in other.revoked_serials().chain(other.revoked_users.values()) {
             has_added_revocations |= ca.adopt_revocation(revocation.clone());
         }
-        other.cutoffs.values().for_each(|row| ca.adopt_cutoff(row));
+        other
+            .date_revocations
+            .values()
+            .for_each(|row| ca.adopt_date_revocation(row));
     }
 
     // A key that one timeline has revoked can have been replaced in another. Without a record of the new key, its

@@ -50,7 +50,7 @@ impl VerifiedClient {
     }
 
     /// Returns an error if the replicated CA state rejects this client. The trust store of [`ClientCertAuthenticator`]
-    /// follows that state with a delay, and lacks its cutoffs, so both must be checked.
+    /// follows that state with a delay, and lacks its revocations by date, so both must be checked.
     #[must_use]
     pub fn revocation_error(&self, replicated: &CaState) -> Option<CertificateError> {
         Some(match replicated.key_rejection(&self.key)? {

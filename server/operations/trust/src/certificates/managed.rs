@@ -178,10 +178,11 @@ impl Managed {
             !ca_state.is_due_for_renewal(record, chain.serial.as_bytes(), now.unix_s())
         });
 
-        // If the cluster later loses the record, a certificate from before a cutoff looks like one whose access has ended.
-        let predates_cutoff = ca_state.is_cut_off(user, record.issued_unix_s)
-            && !ca_state.is_cut_off(user, now.unix_s());
-        Ok(if is_current && !predates_cutoff {
+        // If the cluster later loses the record, a certificate from before a revocation by date looks like one whose
+        // access has ended.
+        let predates_revocation = ca_state.is_revoked_by_date(user, record.issued_unix_s)
+            && !ca_state.is_revoked_by_date(user, now.unix_s());
+        Ok(if is_current && !predates_revocation {
             Due::Nothing
         } else {
             Due::Certificate
@@ -199,7 +200,7 @@ impl Managed {
         });
         let has_ended = last.is_revoked
             || ca_state.is_user_revoked(&self.0.user)
-            || ca_state.is_cut_off(&self.0.user, last.issued_unix_s);
+            || ca_state.is_revoked_by_date(&self.0.user, last.issued_unix_s);
 
         if has_ended || ca_state.is_locking_out() {
             Due::Nothing

@@ -41,7 +41,7 @@ impl CaHandle<'_> {
 
 /// Timestamps a CA operation.
 pub(crate) fn at(now: Timestamp, op: Op) -> CaOp {
-    // A cutoff covers the certificates from before its second, and one may have been issued earlier in this second.
+    // A revocation by date covers the certificates from before its second, and one may have been issued earlier in this second.
     let rounding_s = i64::from(matches!(op, Op::UserCutoff(_)));
 
     CaOp {
