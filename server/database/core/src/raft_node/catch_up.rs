@@ -43,7 +43,8 @@ impl RaftNode {
             .prs()
             .iter()
             .filter(|_| raft.state == StateRole::Leader);
-        let behind = peers.filter(|(id, p)| **id != raft.id && on_disk.contains(&p.next_idx));
+        let behind =
+            peers.filter(|(id, progress)| **id != raft.id && on_disk.contains(&progress.next_idx));
         let mut ids: Vec<u64> = behind.map(|(id, _)| *id).collect();
         ids.sort_unstable();
         ids
@@ -110,7 +111,8 @@ impl RaftNode {
         evicted.cached = entries.into_iter().map(convert::raft_entry).collect();
 
         let raft = &mut self.raw.raft;
-        let next_index = |raft: &raft::Raft<_>, peer| raft.prs().get(peer).map(|p| p.next_idx);
+        let next_index =
+            |raft: &raft::Raft<_>, peer| raft.prs().get(peer).map(|progress| progress.next_idx);
         for peer in peers {
             // Each call sends one message. Repeat until the peer's next index stops advancing.
             let mut before = None;

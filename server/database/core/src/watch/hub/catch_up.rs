@@ -36,15 +36,15 @@ impl WatchHub {
         if from > to {
             runnable
                 .into_iter()
-                .for_each(|(next, key)| self.advance(key, next));
+                .for_each(|(next, watcher_key)| self.advance(watcher_key, next));
             return Ok(self.has_unsynced());
         }
 
         let page = history.page(from, to, PAGE_RECORDS)?;
         let mut encoded = 0;
-        for (next, key) in runnable {
+        for (next, watcher_key) in runnable {
             if next <= page.complete_to && encoded < ENCODED_BYTES_MAX {
-                encoded += self.replay(key, next, &page, history)?;
+                encoded += self.replay(watcher_key, next, &page, history)?;
             }
         }
 
@@ -59,7 +59,7 @@ impl WatchHub {
             if runnable.len() == PAGE_WATCHERS {
                 break;
             }
-            let Some(id) = self.watchers.get(&position.1).map(|w| w.stream) else {
+            let Some(id) = self.watchers.get(&position.1).map(|watcher| watcher.stream) else {
                 continue;
             };
 
@@ -78,31 +78,36 @@ impl WatchHub {
         runnable
     }
 
-    fn advance(&mut self, key: WatcherKey, next: i64) {
-        if let Some(w) = self.watchers.get(&key) {
-            self.unsynced.remove(&(w.next_revision, key));
-            self.set_next_revision(key, next);
+    fn advance(&mut self, watcher_key: WatcherKey, next: i64) {
+        if let Some(watcher) = self.watchers.get(&watcher_key) {
+            self.unsynced.remove(&(watcher.next_revision, watcher_key));
+            self.set_next_revision(watcher_key, next);
         }
     }
 
     /// Queues the events of a page that match a watcher, and advances it. Returns their size in bytes.
     fn replay(
         &mut self,
-        key: WatcherKey,
+        watcher_key: WatcherKey,
         next: i64,
         page: &HistoryPage,
         history: &dyn HistoryReader,
     ) -> Result<usize, BackendError> {
-        let Some(w) = self.watchers.get(&key) else {
+        let Some(watcher) = self.watchers.get(&watcher_key) else {
             return Ok(0);
         };
 
-        let interval = w.selector.interval();
+        let interval = watcher.selector.interval();
         let mut encoded_events = EncodedEvents::default();
         let mut complete_to = page.complete_to;
-        for r in page.records.iter().filter(|r| r.revision.main >= next) {
-            let (k, main) = (key_of(&r.kv), r.revision.main);
-            if !interval.contains(k) || !w.selector.accepts(r.tombstone) {
+        for record in page
+            .records
+            .iter()
+            .filter(|record| record.revision.main >= next)
+        {
+            let key = key_of(&record.kv);
+            let main = record.revision.main;
+            if !interval.contains(key) || !watcher.selector.accepts(record.tombstone) {
                 continue;
             }
 
@@ -114,46 +119,47 @@ impl WatchHub {
                 break;
             }
             if encoded_events.previous_bytes() > self.previous_bytes_max {
-                self.cancel_with_reason(key, history.current(), PREVIOUS_TOO_LARGE);
+                self.cancel_with_reason(watcher_key, history.current(), PREVIOUS_TOO_LARGE);
                 return Ok(encoded_events.previous_bytes());
             }
 
-            let prev = if w.selector.prev_kv && has_previous(r) {
-                history.pair_at(k, main - 1)?
+            let prev = if watcher.selector.prev_kv && has_previous(record) {
+                history.pair_at(key, main - 1)?
             } else {
                 None
             };
-            encoded_events.push(main, r.tombstone, &r.kv, prev.as_deref());
+            encoded_events.push(main, record.tombstone, &record.kv, prev.as_deref());
         }
 
         let mut encoded = 0;
         if !encoded_events.is_empty() {
             let size = self
                 .streams
-                .get(&w.stream)
-                .map_or(usize::MAX, |s| s.fragment_bytes);
-            let fragments = encoded_events.split(w.fragment.then_some(size));
+                .get(&watcher.stream)
+                .map_or(usize::MAX, |stream| stream.fragment_bytes);
+            let fragments = encoded_events.split(watcher.fragment.then_some(size));
             encoded = fragments.iter().map(|fragment| fragment.bytes.len()).sum();
-            self.send(key, &fragments, Some(history.current()));
+            self.send(watcher_key, &fragments, Some(history.current()));
         }
 
-        self.advance(key, complete_to + 1);
+        self.advance(watcher_key, complete_to + 1);
         Ok(encoded)
     }
 
     /// Removes a watcher, and sends the reason to its client.
     pub(in crate::watch) fn cancel_with_reason(
         &mut self,
-        key: WatcherKey,
+        watcher_key: WatcherKey,
         revision: i64,
         reason: &str,
     ) {
-        let Some(w) = self.watchers.get(&key) else {
+        let Some(watcher) = self.watchers.get(&watcher_key) else {
             return;
         };
 
-        let (stream, id) = (w.stream, w.id);
-        self.remove(key);
+        let stream = watcher.stream;
+        let id = watcher.id;
+        self.remove(watcher_key);
         let response = ControlResponse {
             revision,
             id,
@@ -170,17 +176,17 @@ impl WatchHub {
         let canceled: Vec<_> = self
             .unsynced
             .iter()
-            .take_while(|(n, _)| *n < compacted)
+            .take_while(|(next, _)| *next < compacted)
             .copied()
             .collect();
-        for (_, key) in canceled {
-            let Some(w) = self.watchers.get(&key) else {
+        for (_, watcher_key) in canceled {
+            let Some(watcher) = self.watchers.get(&watcher_key) else {
                 continue;
             };
 
-            let stream = w.stream;
-            let id = w.id;
-            self.remove(key);
+            let stream = watcher.stream;
+            let id = watcher.id;
+            self.remove(watcher_key);
             self.push_control_response(
                 stream,
                 &ControlResponse {
