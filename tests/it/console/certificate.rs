@@ -1,6 +1,6 @@
 //! Administrators who sign in with a client certificate, and the effect of its revocation.
 
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -31,14 +31,14 @@ fn browser(member: &Member, certified: bool) -> Https {
     Https::new(&address(member), &member.pki("ca.pem"), identity)
 }
 
-/// Opens a session's event stream.
+/// Opens a session's event stream, on a connection that closes when the stream ends.
 fn follow(https: &Https, session: &str) -> Stream {
     let mut stream = https
         .connect("localhost")
         .expect("the certificate is accepted");
     let port = https.address.rsplit(':').next().expect("a port");
     let request = format!(
-        "GET /admin/v1/overview/stream HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\n\r\n"
+        "GET /admin/v1/overview/stream HTTP/1.1\r\nhost: localhost:{port}\r\ncookie: {session}\r\nconnection: close\r\n\r\n"
     );
     stream
         .write_all(request.as_bytes())
@@ -56,12 +56,14 @@ fn drain(stream: &mut Stream) {
     let limit = Some(STREAM_TIMEOUT);
     stream.sock.set_read_timeout(limit).expect("a socket");
     let mut buffer = [0; 4096];
-    while matches!(stream.read(&mut buffer), Ok(count) if count > 0) {
-        assert!(
-            started.elapsed() < STREAM_TIMEOUT,
-            "the stream is still open"
-        );
+    while started.elapsed() < STREAM_TIMEOUT {
+        match stream.read(&mut buffer).map_err(|error| error.kind()) {
+            Ok(0) | Err(ErrorKind::UnexpectedEof | ErrorKind::ConnectionReset) => return,
+            Ok(_) => {}
+            Err(kind) => panic!("the stream was not closed: {kind}"),
+        }
     }
+    panic!("the stream is still open");
 }
 
 fn post(https: &Https, path: &str, cookie: &str, body: &Value) -> super::Response {
