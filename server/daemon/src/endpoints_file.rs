@@ -116,7 +116,7 @@ pub(crate) fn own_endpoints(settings: &HostSettings, urls: &AdvertisedUrls) -> V
 }
 
 /// Returns the scheme and port if the URL has a wildcard address.
-fn parse_wildcard(url: &str) -> Option<(&str, u16)> {
+pub(crate) fn parse_wildcard(url: &str) -> Option<(&str, u16)> {
     let (scheme, authority) = url.split_once("://")?;
     let address: SocketAddr = authority.parse().ok()?;
     let is_any = address.ip().is_unspecified();

@@ -15,6 +15,7 @@ use tokio::task::JoinHandle;
 use tracing::warn;
 
 use crate::config::{HostSettings, Scheme};
+use crate::endpoints_file::parse_wildcard;
 use crate::exit::ProcessExit;
 use crate::exit::system_error;
 use crate::listeners::{AdvertisedUrls, BoundSocket};
@@ -177,11 +178,7 @@ pub(crate) fn console_url(
 
 /// Replaces a wildcard address in the URL with a host name that browsers can open.
 fn browser_url(url: &str, names: &[String]) -> String {
-    let split = url.split_once("://").and_then(|(scheme, authority)| {
-        let address: SocketAddr = authority.parse().ok()?;
-        Some((scheme, address))
-    });
-    let Some((scheme, address)) = split.filter(|(_, address)| address.ip().is_unspecified()) else {
+    let Some((scheme, port)) = parse_wildcard(url) else {
         return url.to_owned();
     };
 
@@ -192,7 +189,6 @@ fn browser_url(url: &str, names: &[String]) -> String {
     };
     let host = names.iter().find(is_remote);
     let host = host.map_or("localhost", String::as_str);
-    let port = address.port();
     if host.contains(':') {
         format!("{scheme}://[{host}]:{port}")
     } else {
