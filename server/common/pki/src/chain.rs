@@ -108,9 +108,11 @@ pub fn spki_sha256(certificate: &CertificateDer<'_>) -> Result<[u8; 32], PkiErro
 
 /// Encodes certificates as PEM, in the given order.
 #[must_use]
-pub fn certificates_to_pem(certificates: &[CertificateDer<'_>]) -> String {
-    let blocks = certificates.iter().map(|c| pem::encode("CERTIFICATE", c));
-    blocks.map(|block| block.to_string()).collect()
+pub fn certificates_to_pem(certificates: impl IntoIterator<Item: AsRef<[u8]>>) -> String {
+    certificates
+        .into_iter()
+        .map(|der| pem::encode("CERTIFICATE", der.as_ref()).to_string())
+        .collect()
 }
 
 /// Parses the certificates in a PEM text, at least one. Ignores other blocks.

@@ -22,7 +22,7 @@ pub fn self_signed(names: Vec<String>) -> Result<(String, Zeroizing<String>), Pk
     ];
 
     let key = rcgen::KeyPair::generate()?;
-    let certificate = certificates_to_pem(&[params.self_signed(&key)?.into()]);
+    let certificate = certificates_to_pem([params.self_signed(&key)?.der()]);
     Ok((
         certificate,
         KeyPair::from_pkcs8(key.serialized_der())?.to_pem(),

@@ -9,7 +9,6 @@ use kvorum_pki::{KeyPair, certificates_to_pem, csr};
 use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
 use kvorum_trust::{KeyOrigin, MemberCa as _};
-use rustls::pki_types::CertificateDer;
 
 use super::snippets::{self, Connection};
 use crate::error::AdminError;
@@ -31,13 +30,6 @@ fn file(name: impl Into<String>, content: String, is_private: bool) -> Credentia
         content: Secret(content),
         is_private,
     }
-}
-
-fn to_pem<'a>(certificates: impl IntoIterator<Item = &'a Bytes>) -> String {
-    let certificates = certificates
-        .into_iter()
-        .map(|der| CertificateDer::from(der.to_vec()));
-    certificates_to_pem(&certificates.collect::<Vec<_>>())
 }
 
 /// Generates a key and has the cluster CA certify it. The application's other keys stay valid.
@@ -65,7 +57,11 @@ pub(super) async fn issue_certificate(
     Ok(Issued {
         files: vec![
             file(format!("{name}.key"), key.to_pem().to_string(), true),
-            file(format!("{name}.crt"), to_pem(&issued.chain_der), false),
+            file(
+                format!("{name}.crt"),
+                certificates_to_pem(&issued.chain_der),
+                false,
+            ),
         ],
         renewal: format!(
             "The certificate is valid until {}, also through rotations of the root CA. `kvorum app renew` in the directory of \
@@ -105,7 +101,7 @@ impl Issued {
         let endpoints = connection.endpoints;
         if endpoints.has_tls() && endpoints.tls.uses_cluster_ca {
             let ca_state = member.ca_state();
-            let roots = to_pem(ca_state.root_bundle());
+            let roots = certificates_to_pem(ca_state.root_bundle());
             files.push(file("ca.crt", roots, false));
         }
 

@@ -10,7 +10,7 @@ use kvorum_admin_api::{
 };
 use kvorum_core::ca::CaError;
 use kvorum_member::Error;
-use kvorum_pki::{JoinToken, Serial};
+use kvorum_pki::{JoinToken, Serial, certificates_to_pem};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::client_key::IssuedBy;
 use kvorum_proto::kvorumpb::revocation::Subject;
@@ -187,8 +187,8 @@ pub async fn issue(
 
         let issued = issued?;
         Ok(IssuedCertificate {
-            chain_pem: status::to_pem(&issued.chain_der),
-            roots_pem: status::to_pem(&issued.bundle_der),
+            chain_pem: certificates_to_pem(&issued.chain_der),
+            roots_pem: certificates_to_pem(&issued.bundle_der),
         })
     })
     .await

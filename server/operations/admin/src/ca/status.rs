@@ -46,13 +46,6 @@ pub async fn status(admin: &Admin) -> Option<ClusterCaStatus> {
         .then(|| describe(handle, &ca_state, is_stale))
 }
 
-pub(super) fn to_pem(certificates: &[Bytes]) -> String {
-    let certificates = certificates
-        .iter()
-        .map(|der| CertificateDer::from(&der[..]));
-    certificates_to_pem(&certificates.collect::<Vec<_>>())
-}
-
 fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> ClusterCaStatus {
     let members = handle.members();
     let mut tokens: Vec<&JoinToken> = ca_state.tokens.values().collect();
@@ -98,7 +91,7 @@ fn roots(ca_state: &CaState) -> Vec<RootCertificate> {
         let der = CertificateDer::from(root.der.to_vec());
         RootCertificate {
             fingerprint: fingerprint(&der),
-            pem: to_pem(std::slice::from_ref(&root.der)),
+            pem: certificates_to_pem([&root.der]),
             added_unix_s: root.added_unix_s,
             not_after_unix_s: Validity::from_certificate(&der)
                 .map_or(0, |validity| validity.not_after.unix_s()),

@@ -408,7 +408,7 @@ impl CaHandle<'_> {
         let root = keys.root(&ca_state, issuer.root)?;
         let certificate = root.constrained_to(&keys.domain, &names, validity)?;
         Ok(BrowserCertificate {
-            pem: certificates_to_pem(&[certificate]),
+            pem: certificates_to_pem([certificate]),
             names: names.into_iter().collect(),
             not_after_unix_s: validity.not_after.unix_s(),
         })
