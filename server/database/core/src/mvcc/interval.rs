@@ -50,18 +50,4 @@ impl<'a> Interval<'a> {
             Self::Range(..) => None,
         }
     }
-
-    /// Returns bounds for the rest of the interval after `key`, to continue a paged read.
-    #[must_use]
-    pub fn bounds_after<'b>(&self, key: &'b [u8]) -> Option<KeyBounds<'b>>
-    where
-        'a: 'b,
-    {
-        match *self {
-            Self::Key(_) => None,
-            Self::FromKey(_) => Some((Bound::Excluded(key), Bound::Unbounded)),
-            Self::Range(_, end) if key < end => Some((Bound::Excluded(key), Bound::Excluded(end))),
-            Self::Range(..) => None,
-        }
-    }
 }
