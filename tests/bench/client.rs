@@ -57,8 +57,9 @@ impl Client {
     /// Connects, and spawns the task that drives the connection on the current runtime.
     pub(crate) async fn connect(endpoint: &ConnectOptions) -> Result<Self> {
         let address = endpoint.address;
-        let socket = TcpStream::connect(address).await;
-        let socket = socket.with_context(|| format!("failed to connect to {address}"))?;
+        let socket = TcpStream::connect(address)
+            .await
+            .with_context(|| format!("failed to connect to {address}"))?;
         socket.set_nodelay(true)?;
 
         let (scheme, connection) = match &endpoint.tls {

@@ -36,8 +36,10 @@ async fn keep_alive(mut client: Client, recorder: Recorder) -> Result<()> {
         .await?;
 
     loop {
-        let response = responses.message().await?;
-        let response = response.context("the server ended a keep-alive stream")?;
+        let response = responses
+            .message()
+            .await?
+            .context("the server ended a keep-alive stream")?;
         recorder.record(start_ns, response::lease_keep_alive(&response, id));
         if !recorder.should_continue() {
             return Ok(());

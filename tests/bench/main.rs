@@ -198,8 +198,7 @@ fn host() -> String {
     let text = fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let model = text
         .lines()
-        .find_map(|line| line.strip_prefix("model name"));
-    let model = model
+        .find_map(|line| line.strip_prefix("model name"))
         .and_then(|rest| rest.split_once(": "))
         .map_or("unknown CPU", |found| found.1);
     let kernel = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();

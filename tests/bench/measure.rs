@@ -92,12 +92,16 @@ pub(crate) fn measure(
     let start = |target| Run::start(target, row, options, putters);
     let mut runs: Vec<Run> = targets.iter().map(start).collect::<Result<_>>()?;
     take_turns(&mut runs, durations.warm_up)?;
-    let before = runs.iter_mut().map(|run| run.enter(Phase::Measure));
-    let before: Vec<Counters> = before.collect::<Result<_>>()?;
+    let before: Vec<Counters> = runs
+        .iter_mut()
+        .map(|run| run.enter(Phase::Measure))
+        .collect::<Result<_>>()?;
     take_turns(&mut runs, durations.measured)?;
 
-    let after = runs.iter_mut().map(|run| run.enter(Phase::Drain));
-    let after: Vec<Counters> = after.collect::<Result<_>>()?;
+    let after: Vec<Counters> = runs
+        .iter_mut()
+        .map(|run| run.enter(Phase::Drain))
+        .collect::<Result<_>>()?;
     let counters = before.iter().zip(&after);
     let cells = runs.into_iter().zip(counters);
     cells

@@ -86,9 +86,9 @@ fn read(pid: Pid, file: &str) -> Result<String> {
 /// be several percent of a short measurement.
 pub(crate) fn cpu_us(pid: Pid) -> Result<f64> {
     let clock = ClockId::pid_cpu_clock_id(nix::unistd::Pid::from_raw(pid.0.cast_signed()));
-    let spent = clock.and_then(ClockId::now);
-    let spent =
-        spent.with_context(|| format!("failed to read the CPU time of process {}", pid.0))?;
+    let spent = clock
+        .and_then(ClockId::now)
+        .with_context(|| format!("failed to read the CPU time of process {}", pid.0))?;
     Ok(Duration::from(spent).as_secs_f64() * 1e6)
 }
 

@@ -55,8 +55,8 @@ impl TestCertificates {
         write(&dir.join(KEY), &server_key.serialize_pem())?;
         write(&dir.join(CA), &ca.pem())?;
 
-        let key = PrivateKeyDer::try_from(client_key.serialize_der());
-        let key = key.map_err(|reason| anyhow::anyhow!("invalid client key: {reason}"))?;
+        let key = PrivateKeyDer::try_from(client_key.serialize_der())
+            .map_err(|reason| anyhow::anyhow!("invalid client key: {reason}"))?;
         Self::new(dir, vec![client_der], key)
     }
 
@@ -162,8 +162,9 @@ mod tests {
         let server = std::thread::spawn(move || echo(&server, listener));
 
         let socket = TcpStream::connect(address).await.expect("connect");
-        let stream = start_tls(socket, certificates.client.clone()).await;
-        let mut stream = stream.expect("handshake");
+        let mut stream = start_tls(socket, certificates.client.clone())
+            .await
+            .expect("handshake");
         stream.write_all(b"ping").await.expect("write");
         stream.flush().await.expect("flush");
 

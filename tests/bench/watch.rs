@@ -122,8 +122,10 @@ impl FanOut {
         let mut seen = Revision(0);
 
         loop {
-            let response = responses.message().await?;
-            let response = response.context("the server ended a watch stream")?;
+            let response = responses
+                .message()
+                .await?
+                .context("the server ended a watch stream")?;
             ensure!(
                 !response.canceled,
                 "the server canceled a watch: {}",
@@ -158,8 +160,10 @@ impl FanOut {
     fn count_delivery(&self, mut value: &[u8]) -> Result<u64> {
         let number = value.try_get_u64()?;
         let sequence = value.try_get_u64()?;
-        let put = self.puts.get(number as usize);
-        let put = put.with_context(|| format!("event from unknown putter {number}"))?;
+        let put = self
+            .puts
+            .get(number as usize)
+            .with_context(|| format!("event from unknown putter {number}"))?;
 
         let current = put.sequence.load(Ordering::SeqCst);
         ensure!(

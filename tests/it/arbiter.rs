@@ -89,8 +89,11 @@ async fn joins_by_token_and_is_recovered_as_data_member() {
     c.start();
     wait_listed(&c, "c", &format!("{} false voter", c.url()));
     let found = until_async(async || {
-        let admin = c.admin_files().connect(c.address()).await;
-        let admin = admin.map_err(|error| error.to_string())?;
+        let admin = c
+            .admin_files()
+            .connect(c.address())
+            .await
+            .map_err(|error| error.to_string())?;
         admin
             .call(get("k"))
             .await

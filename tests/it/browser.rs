@@ -278,8 +278,11 @@ impl Scripts {
 /// Returns the major version of a Node.js.
 fn node_version(node: &Path) -> u32 {
     let printed = text(&output(Command::new(node).arg("--version")));
-    let major = printed.trim_start_matches('v').split('.').next();
-    let major = major.and_then(|major| major.parse().ok());
+    let major = printed
+        .trim_start_matches('v')
+        .split('.')
+        .next()
+        .and_then(|major| major.parse().ok());
     major.unwrap_or_else(|| panic!("not a version of Node.js: {printed}"))
 }
 

@@ -84,8 +84,8 @@ fn manual_contains_tested_fencing_example() {
         .split_once("\n}\n")
         .expect("the function has a closing brace");
 
-    let page = std::fs::read_to_string(repo_path("assets/manual/clients.md"));
-    let page = page.expect("the page exists");
+    let page =
+        std::fs::read_to_string(repo_path("assets/manual/clients.md")).expect("the page exists");
     assert!(page.contains(example), "clients.md lacks:\n{example}");
 }
 

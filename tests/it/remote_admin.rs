@@ -73,8 +73,7 @@ impl Session {
     /// Returns the output of a command that must succeed.
     #[track_caller]
     fn ok(&mut self, line: &str) -> String {
-        let output = succeeded(&self.run(line));
-        let output = output.unwrap_or_else(|error| panic!("{line}: {error}"));
+        let output = succeeded(&self.run(line)).unwrap_or_else(|error| panic!("{line}: {error}"));
         self.check_report(line, &output);
         output
     }
@@ -119,12 +118,14 @@ fn commands(path: &[&str]) -> Vec<String> {
         .split("\n\n")
         .filter(|section| section.starts_with(|first: char| first.is_uppercase()));
     let rows = sections.flat_map(|section| section.lines().skip(1));
-    let names = rows.filter_map(|row| row.strip_prefix("  ")?.split_once("  "));
-    let names = names.map(|(name, _)| name).filter(|name| {
-        let is_word =
-            name.starts_with(|first: char| first.is_ascii_lowercase()) && !name.contains(' ');
-        is_word && *name != "help"
-    });
+    let names = rows
+        .filter_map(|row| row.strip_prefix("  ")?.split_once("  "))
+        .map(|(name, _)| name)
+        .filter(|name| {
+            let is_word =
+                name.starts_with(|first: char| first.is_ascii_lowercase()) && !name.contains(' ');
+            is_word && *name != "help"
+        });
 
     let children: Vec<_> = names.map(|name| [path, &[name]].concat()).collect();
     if children.is_empty() {

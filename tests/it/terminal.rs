@@ -22,10 +22,9 @@ struct Session {
 
 impl Session {
     fn start(script: &Path, command: &Command, variables: &[(&str, &str)]) -> Self {
-        let words = [command.get_program()]
+        let words: Vec<_> = [command.get_program()]
             .into_iter()
-            .chain(command.get_args());
-        let words: Vec<_> = words
+            .chain(command.get_args())
             .map(|word| shell_quote(&word.to_string_lossy()))
             .collect();
         let line = format!("stty cols {COLUMNS} rows 24; exec {}", words.join(" "));

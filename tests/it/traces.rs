@@ -44,8 +44,9 @@ async fn spans_join_client_trace() {
     tokio::spawn(server.serve_with_incoming(TcpListenerStream::new(listener)));
 
     let dir = TestDir::new("traces");
-    let member = Member::plain(&dir).flag(format!("--tracing-endpoint=http://127.0.0.1:{port}"));
-    let mut member = member.started();
+    let mut member = Member::plain(&dir)
+        .flag(format!("--tracing-endpoint=http://127.0.0.1:{port}"))
+        .started();
     let rpc = member.rpc().await;
     rpc.call(put("untraced", "1")).await.expect("put");
 

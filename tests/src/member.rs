@@ -238,8 +238,11 @@ impl Member {
 
     /// Returns the URL that peers connect to, which may be that of a proxy.
     pub fn peer_url(&self) -> String {
-        let advertised = self.flags.get("--initial-advertise-peer-urls");
-        let advertised = advertised.cloned().flatten();
+        let advertised = self
+            .flags
+            .get("--initial-advertise-peer-urls")
+            .cloned()
+            .flatten();
         advertised.unwrap_or_else(|| format!("{}://{}", self.scheme, self.peer_address()))
     }
 
@@ -256,8 +259,10 @@ impl Member {
     fn logged_url(&self, pointer: &str) -> String {
         let line = self.wait_log(|line| line.contains(READY));
         let fields: Value = serde_json::from_str(&line).expect("every log line is JSON");
-        let url = fields.pointer(pointer).and_then(Value::as_str);
-        let url = url.unwrap_or_else(|| panic!("no {pointer} in {line}"));
+        let url = fields
+            .pointer(pointer)
+            .and_then(Value::as_str)
+            .unwrap_or_else(|| panic!("no {pointer} in {line}"));
         url.to_owned()
     }
 }

@@ -76,8 +76,8 @@ pub fn lock_tool_dir(name: &str) -> (PathBuf, File) {
     fs::create_dir_all(&dir).expect("the target directory is writable");
 
     // A file lock, because each test has its own process.
-    let lock = File::create(dir.with_added_extension("lock"));
-    let lock = lock.expect("the target directory is writable");
+    let lock =
+        File::create(dir.with_added_extension("lock")).expect("the target directory is writable");
     lock.lock().expect("the file system supports locks");
     (dir, lock)
 }

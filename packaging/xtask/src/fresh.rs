@@ -32,8 +32,10 @@ pub(crate) fn run(repo: &Workspace) -> Result<()> {
     let mut script = repo.command("unshare");
     script.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
     script.args(["bash", "packaging/xtask/src/fresh/newcomer.sh"]);
-    let status = script.arg(&root).status();
-    let status = status.context("failed to start unshare")?;
+    let status = script
+        .arg(&root)
+        .status()
+        .context("failed to start unshare")?;
     ensure!(status.success(), "a command failed in {}", root.display());
 
     remove_dir(&root)

@@ -129,8 +129,11 @@ impl<'a> CargoFuzz<'a> {
     }
 
     fn list(&self) -> Result<Vec<String>> {
-        let output = self.subcommand("list").stderr(Stdio::inherit()).output();
-        let output = output.context("failed to start cargo-fuzz")?;
+        let output = self
+            .subcommand("list")
+            .stderr(Stdio::inherit())
+            .output()
+            .context("failed to start cargo-fuzz")?;
         ensure!(output.status.success(), "failed to list the fuzz targets");
 
         let names = String::from_utf8(output.stdout)?;

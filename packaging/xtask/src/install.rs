@@ -108,8 +108,11 @@ impl Tool {
 
 /// Fails with the names of the missing tools, and installs nothing.
 pub(crate) fn check(repo: &Workspace, tools: &[Tool]) -> Result<()> {
-    let missing = tools.iter().filter(|tool| !tool.is_installed(repo));
-    let missing: Vec<_> = missing.map(Tool::missing_message).collect();
+    let missing: Vec<_> = tools
+        .iter()
+        .filter(|tool| !tool.is_installed(repo))
+        .map(Tool::missing_message)
+        .collect();
     ensure!(missing.is_empty(), missing.join("\n"));
     Ok(())
 }

@@ -209,8 +209,9 @@ fn table(messages: &Messages, version: &str) -> Result<String> {
     let mut pending: Vec<&String> = objects.map(|(name, _)| name).collect();
     let mut used = BTreeSet::new();
     while let Some(name) = pending.pop() {
-        let fields = messages.get(name);
-        let fields = fields.with_context(|| format!("unknown message {name}"))?;
+        let fields = messages
+            .get(name)
+            .with_context(|| format!("unknown message {name}"))?;
         if used.insert(name) {
             let types = fields.iter().map(|field| &field.type_name);
             pending.extend(types.filter(|name| name.contains('.')));

@@ -79,16 +79,19 @@ impl Scenario {
                 return Ok(());
             };
 
-            let path = fs::canonicalize(previous);
-            let path = path.with_context(|| format!("failed to find {}", previous.display()))?;
+            let path = fs::canonicalize(previous)
+                .with_context(|| format!("failed to find {}", previous.display()))?;
             install::required(repo, &[install::GO])?;
             script.env("PREVIOUS_PACKAGE", path);
             script.env("ETCDCTL", install::etcd(repo)?.with_file_name("etcdctl"));
         }
 
         script.args(["--net", "sh", "-c", &steps.concat(), "machines"]);
-        let status = script.arg(package).arg(machines).status();
-        let status = status.context("failed to start unshare")?;
+        let status = script
+            .arg(package)
+            .arg(machines)
+            .status()
+            .context("failed to start unshare")?;
         ensure!(status.success(), "the scenario {self:?} failed ({status})");
         Ok(())
     }

@@ -30,12 +30,16 @@ pub(crate) struct Workspace {
 
 impl Workspace {
     pub(crate) fn find() -> Result<Self> {
-        let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
-        let root = root.context("failed to find the repository")?;
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"))
+            .ancestors()
+            .nth(2)
+            .context("failed to find the repository")?;
 
         let own = env::current_exe().context("failed to find the path of xtask")?;
-        let artifacts = own.ancestors().nth(2);
-        let artifacts = artifacts.context("xtask is not in a target directory")?;
+        let artifacts = own
+            .ancestors()
+            .nth(2)
+            .context("xtask is not in a target directory")?;
 
         Ok(Self {
             root: root.to_owned(),
@@ -70,9 +74,10 @@ impl Workspace {
 
     /// Returns the compiler flags that keep the paths of this host out of a shipped binary's panic messages.
     pub(crate) fn path_remapping(&self) -> Result<[String; 2]> {
-        let cargo_home = env::var_os("CARGO_HOME").map(PathBuf::from);
-        let cargo_home = cargo_home.or_else(|| Some(env::home_dir()?.join(".cargo")));
-        let cargo_home = cargo_home.context("neither CARGO_HOME nor HOME is set")?;
+        let cargo_home = env::var_os("CARGO_HOME")
+            .map(PathBuf::from)
+            .or_else(|| Some(env::home_dir()?.join(".cargo")))
+            .context("neither CARGO_HOME nor HOME is set")?;
 
         let prefixes = [(&self.root, "/kvorum"), (&cargo_home, "/cargo")];
         Ok(prefixes.map(|(from, to)| format!("--remap-path-prefix={}={to}", from.display())))
@@ -119,8 +124,9 @@ impl Workspace {
 /// Runs a command to completion. Fails unless it exits with status 0.
 pub(crate) fn execute(command: &mut Command) -> Result<()> {
     let line = command_line(command);
-    let status = command.status();
-    let status = status.with_context(|| format!("failed to start `{line}`"))?;
+    let status = command
+        .status()
+        .with_context(|| format!("failed to start `{line}`"))?;
     ensure!(status.success(), "`{line}` failed ({status})");
     Ok(())
 }
@@ -128,8 +134,10 @@ pub(crate) fn execute(command: &mut Command) -> Result<()> {
 /// Like [`execute`], but returns the standard output.
 pub(crate) fn stdout(command: &mut Command) -> Result<String> {
     let line = command_line(command);
-    let output = command.stderr(Stdio::inherit()).output();
-    let output = output.with_context(|| format!("failed to start `{line}`"))?;
+    let output = command
+        .stderr(Stdio::inherit())
+        .output()
+        .with_context(|| format!("failed to start `{line}`"))?;
     ensure!(
         output.status.success(),
         "`{line}` failed ({})",
@@ -145,8 +153,11 @@ pub(crate) fn exec(command: &mut Command) -> Result<()> {
 
 fn command_line(command: &Command) -> String {
     let program = Path::new(command.get_program()).file_name();
-    let words = program.into_iter().chain(command.get_args());
-    let words: Vec<_> = words.map(OsStr::to_string_lossy).collect();
+    let words: Vec<_> = program
+        .into_iter()
+        .chain(command.get_args())
+        .map(OsStr::to_string_lossy)
+        .collect();
     words.join(" ")
 }
 

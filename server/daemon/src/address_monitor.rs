@@ -28,8 +28,10 @@ pub fn save_address(settings: &HostSettings) {
     let current = || Some(HostNetwork::read().interface_of(single?.ip)?.to_owned());
 
     // Only an explicit address changes the home interface.
-    let home = advertise.and_then(|advertise| advertise.followed());
-    let home = home.and_then(|_| saved_interface(dir)).or_else(current);
+    let home = advertise
+        .and_then(|advertise| advertise.followed())
+        .and_then(|_| saved_interface(dir))
+        .or_else(current);
 
     // A restored or imported member creates its CA only at its first start.
     let created = if dir.is_dir() {

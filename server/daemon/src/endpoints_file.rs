@@ -80,8 +80,11 @@ fn has_tls(url: &str) -> bool {
 fn with_others(own: &[String], others: impl Iterator<Item = String>) -> Vec<String> {
     // An arbiter has no URLs of its own.
     let own_tls = own.is_empty() || own.iter().any(|url| has_tls(url));
-    let others: BTreeSet<String> = others.filter(|url| has_tls(url) == own_tls).collect();
-    let others = others.into_iter().filter(|url| !own.contains(url));
+    let others = others
+        .filter(|url| has_tls(url) == own_tls)
+        .collect::<BTreeSet<String>>()
+        .into_iter()
+        .filter(|url| !own.contains(url));
     own.iter().cloned().chain(others).collect()
 }
 

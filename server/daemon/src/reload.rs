@@ -229,8 +229,9 @@ fn required_certificate(settings: &HostSettings) -> Option<Validity> {
 type FileVersion = Option<(u64, i64, i64)>;
 
 fn certificate_files(settings: &HostSettings) -> Vec<FileVersion> {
-    let files = [&settings.tls_files, &settings.peers.tls_files];
-    let files = files.into_iter().flatten();
+    let files = [&settings.tls_files, &settings.peers.tls_files]
+        .into_iter()
+        .flatten();
     let paths = files.flat_map(|files| {
         let optional = files.trusted_ca.iter().chain(&files.others);
         [&files.cert, &files.key].into_iter().chain(optional)

@@ -167,8 +167,10 @@ fn start_clients(
     settings: &HostSettings,
     urls: &AdvertisedUrls,
 ) -> Result<ClientServer, EarlyExit> {
-    let handles: Result<Vec<_>, _> = (0..member.io_threads()).map(|_| member.handle()).collect();
-    let handles = handles.map_err(|error| system_error("start an I/O thread", &error))?;
+    let handles = (0..member.io_threads())
+        .map(|_| member.handle())
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| system_error("start an I/O thread", &error))?;
     if let Some(handle) = handles.first() {
         warn_of_unused_initial_cluster(settings, handle.members().len());
     }
@@ -180,8 +182,10 @@ fn start_clients(
 }
 
 fn start_traces(settings: &HostSettings) -> Result<Option<Traces>, EarlyExit> {
-    let started = settings.traces.as_ref();
-    let started = started.map(|config| Traces::start(config, &settings.name));
+    let started = settings
+        .traces
+        .as_ref()
+        .map(|config| Traces::start(config, &settings.name));
     started
         .transpose()
         .map_err(|error| system_error("start the trace exporter", &error))

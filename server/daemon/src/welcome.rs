@@ -178,8 +178,9 @@ fn tunnel(console: &str, host: Option<&str>) -> Option<String> {
         address.to_string()
     };
 
-    let user = sudo::user().or_else(|| env::var("USER").ok());
-    let user = user.unwrap_or_else(|| "root".to_owned());
+    let user = sudo::user()
+        .or_else(|| env::var("USER").ok())
+        .unwrap_or_else(|| "root".to_owned());
     Some(format!(
         "ssh -L {local_bind}:{address} {}@{}",
         shell_quote(&user),

@@ -32,8 +32,9 @@ pub(super) struct ServerOnDisks {
 
 impl ServerOnDisks {
     pub(super) fn start(trial: &Trial, members: usize) -> Result<Self> {
-        let disks = server::data_dirs(trial.dir, members).map(Disk::mount);
-        let disks = disks.collect::<Result<_>>()?;
+        let disks = server::data_dirs(trial.dir, members)
+            .map(Disk::mount)
+            .collect::<Result<_>>()?;
         let server = Server::start(trial.binary.clone(), trial.dir, members, false)?;
         Ok(Self { server, disks })
     }
@@ -110,10 +111,12 @@ impl Disk {
 
     /// Runs a command. The cleanup waits for it, so that it cannot freeze or mount the disk afterward.
     fn execute(&self, command: &mut Command) -> Result<()> {
-        let output = command.stdin(self.cleanup.postpone()?).output();
-        let output = output.with_context(|| {
-            format!("failed to run {command:?}; install e2fsprogs and util-linux")
-        })?;
+        let output = command
+            .stdin(self.cleanup.postpone()?)
+            .output()
+            .with_context(|| {
+                format!("failed to run {command:?}; install e2fsprogs and util-linux")
+            })?;
         ensure!(
             output.status.success(),
             "{command:?} failed: {}",

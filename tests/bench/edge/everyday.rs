@@ -189,8 +189,9 @@ pub(super) fn idle(trial: &Trial) -> Result<Vec<f64>> {
     let before = peer_bytes(&server)?;
     let start = Instant::now();
     thread::sleep(IDLE_TIME);
-    let bytes = peer_bytes(&server)?.checked_sub(before);
-    let bytes = bytes.context("a connection between the members was closed")?;
+    let bytes = peer_bytes(&server)?
+        .checked_sub(before)
+        .context("a connection between the members was closed")?;
     Ok(vec![bytes as f64 / 1e3 / start.elapsed().as_secs_f64()])
 }
 
@@ -199,8 +200,10 @@ fn peer_bytes(server: &Server) -> Result<u64> {
     let mut bytes = 0;
     for port in server.peer_ports() {
         let filter = format!("sport = :{port} or dport = :{port}");
-        let output = Command::new("ss").args(["-tin", &filter]).output();
-        let output = output.context("failed to run ss; install iproute2")?;
+        let output = Command::new("ss")
+            .args(["-tin", &filter])
+            .output()
+            .context("failed to run ss; install iproute2")?;
         ensure!(output.status.success(), "ss failed: {}", output.status);
 
         for field in String::from_utf8_lossy(&output.stdout).split_whitespace() {

@@ -125,13 +125,16 @@ fn plan(seed: u64, duration: Duration) -> Vec<Round> {
 /// Returns once all disks work again.
 fn stall_disks(disks: &[Disk], round: &Round) -> Result<()> {
     thread::scope(|scope| {
-        let threads = disks.iter().zip(round.stalls).map(|(disk, stall)| {
-            scope.spawn(move || {
-                thread::sleep(stall.delay);
-                disk.stall(stall.length)
+        let threads: Vec<_> = disks
+            .iter()
+            .zip(round.stalls)
+            .map(|(disk, stall)| {
+                scope.spawn(move || {
+                    thread::sleep(stall.delay);
+                    disk.stall(stall.length)
+                })
             })
-        });
-        let threads: Vec<_> = threads.collect();
+            .collect();
         threads.into_iter().try_for_each(|thread| join(thread)?)
     })
 }

@@ -51,8 +51,8 @@ impl Probe {
         let runtime = new_runtime()?;
         let clients = endpoints
             .iter()
-            .map(|endpoint| runtime.block_on(Client::connect(endpoint)));
-        let clients = clients.collect::<Result<Vec<_>>>()?;
+            .map(|endpoint| runtime.block_on(Client::connect(endpoint)))
+            .collect::<Result<Vec<_>>>()?;
 
         thread::scope(|scope| {
             let (stop, stopped) = oneshot::channel();

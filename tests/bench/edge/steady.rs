@@ -174,11 +174,11 @@ async fn replay(
     client: &mut Client,
 ) -> Result<Vec<Sample>> {
     let mut random = Rng::with_seed(trial.args.seed);
-    let values = pattern
+    let values: Vec<_> = pattern
         .writers
         .iter()
-        .map(|writer| Values::new(writer.value_bytes, &mut random));
-    let values: Vec<_> = values.collect();
+        .map(|writer| Values::new(writer.value_bytes, &mut random))
+        .collect();
     let mut previous_revision = current_revision(client).await?;
     let mut samples = Vec::new();
 

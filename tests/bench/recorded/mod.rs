@@ -177,8 +177,10 @@ pub(crate) fn record(
         return Ok(());
     };
 
-    let date = Command::new("date").args(["-u", "+%F"]).output();
-    let date = date.context("failed to run date")?;
+    let date = Command::new("date")
+        .args(["-u", "+%F"])
+        .output()
+        .context("failed to run date")?;
     ensure!(date.status.success(), "date failed: {}", date.status);
     let run = Run {
         command: portable_command(std::env::args().skip(1)),

@@ -141,8 +141,9 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         Ok(comparison(&rows))
     };
     let mebibytes = |selection: Selection| -> Result<String> {
-        let rows = select(runs, selection)?.into_iter();
-        let rows = rows.map(|(label, value)| vec![label.to_owned(), number(value.kvorum)]);
+        let rows = select(runs, selection)?
+            .into_iter()
+            .map(|(label, value)| vec![label.to_owned(), number(value.kvorum)]);
         Ok(table(&["Workload", "MiB per member"], rows))
     };
 

@@ -73,8 +73,9 @@ impl Server {
         }
         let hosts = slots
             .iter()
-            .map(|slot| format!("{}={}", slot.name, slot.client.ip()));
-        let hosts = hosts.collect::<Vec<_>>().join(",");
+            .map(|slot| format!("{}={}", slot.name, slot.client.ip()))
+            .collect::<Vec<_>>()
+            .join(",");
         slots
             .iter_mut()
             .for_each(|slot| slot.cluster.clone_from(&hosts));

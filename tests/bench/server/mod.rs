@@ -173,8 +173,11 @@ impl ServerBinary {
             }
         }
 
-        let files = slot.certificates.iter().flat_map(TestCertificates::flags);
-        let files = files.flat_map(|(flag, value)| [flag.to_owned(), value]);
+        let files = slot
+            .certificates
+            .iter()
+            .flat_map(TestCertificates::flags)
+            .flat_map(|(flag, value)| [flag.to_owned(), value]);
         let command = match self.flags {
             ServerKind::Etcd => None,
             ServerKind::Kvorum => Some("serve".to_owned()),

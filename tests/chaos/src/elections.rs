@@ -45,8 +45,9 @@ pub(crate) fn firewall(site: &mut Site, _: HostId) -> Outcome {
     let table = format!(
         "table ip chaos {{ chain input {{ type filter hook input priority 0; {rule}; }}; }}"
     );
-    let closed = site.shell(leader, &format!("nft '{table}' && {RESET}"));
-    let closed = closed.expect("nftables and iproute2 are installed");
+    let closed = site
+        .shell(leader, &format!("nft '{table}' && {RESET}"))
+        .expect("nftables and iproute2 are installed");
     assert!(
         closed.contains(":2380"),
         "the kernel lacks CONFIG_INET_DIAG_DESTROY"

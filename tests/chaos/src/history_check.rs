@@ -169,8 +169,10 @@ async fn check_logs_equal(cluster: &Cluster) -> Result<Log, String> {
 /// Reads all events up to the current revision through a watch.
 pub async fn read_log(rpc: &Rpc) -> Result<Log, String> {
     let response = rpc.call(range("\0", "")).await;
-    let now = response.map_err(|status| status.to_string())?;
-    let now = now.header.map_or(0, |header| header.revision);
+    let now = response
+        .map_err(|status| status.to_string())?
+        .header
+        .map_or(0, |header| header.revision);
     let mut log = BTreeMap::<i64, Vec<Event>>::new();
     let mut stream = rpc.open::<pb::WatchRequest>();
     let everything = pb::WatchCreateRequest {
@@ -208,8 +210,8 @@ pub async fn check_hashes_equal(cluster: &Cluster) -> Result<(), String> {
         same_compaction
             .then_some(hashes)
             .ok_or("the compacted revisions never matched".to_owned())
-    });
-    let hashes = hashes.await?;
+    })
+    .await?;
     if hashes.windows(2).all(|pair| pair[0].1 == pair[1].1) {
         return Ok(());
     }
@@ -284,8 +286,10 @@ pub fn check_lease_lifetimes(history: &History, log: &Log) -> Result<(), String>
             continue;
         };
 
-        let known = seen.range(revision..).next();
-        let known = known.map_or(u64::MAX, |(_, first)| *first);
+        let known = seen
+            .range(revision..)
+            .next()
+            .map_or(u64::MAX, |(_, first)| *first);
         if known < lease.alive_until {
             let early = Duration::from_nanos(lease.alive_until - known);
             return Err(format!(

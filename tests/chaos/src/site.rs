@@ -464,9 +464,9 @@ impl Site {
             let connected = self.endpoints.connect(&client_url(host)).await;
             client(connected.map_err(|error| format!("{error:?}"))?).await
         };
-        let result =
-            Handle::current().block_on(async { tokio::time::timeout(timeout, session).await });
-        let result = result.unwrap_or_else(|_| Err("timed out".to_owned()));
+        let result = Handle::current()
+            .block_on(async { tokio::time::timeout(timeout, session).await })
+            .unwrap_or_else(|_| Err("timed out".to_owned()));
         result.map_err(|error| format!("m{host}: {error}"))
     }
 

@@ -70,8 +70,8 @@ fn address() -> SocketAddr {
             listeners: vec![PeerListener { socket, tls: false }],
             election_timeout: Duration::from_millis(100),
             ..PeerOptions::default()
-        });
-        let peers = peers.expect("starts");
+        })
+        .expect("starts");
 
         let identity = PeerIdentity {
             cluster_id: ClusterId(1),

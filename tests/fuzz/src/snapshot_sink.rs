@@ -89,8 +89,7 @@ pub(crate) fn run(bytes: &[u8]) {
 /// Writes chunks until one is rejected, and installs the snapshot if it is complete.
 fn receive(all: &Chunks, original: Option<&Chunks>) {
     let (disk, store) = store();
-    let writer = SnapshotWriter::new(Arc::new(disk));
-    let mut writer = writer.expect("in-memory I/O");
+    let mut writer = SnapshotWriter::new(Arc::new(disk)).expect("in-memory I/O");
     for chunk in all {
         match writer.write_chunk(chunk) {
             Ok(_) => {}

@@ -47,8 +47,13 @@ impl Watchers {
         while let Some(frame) = self.hub.take_response(self.stream) {
             let encoded = [frame.head.as_ref(), frame.body.as_ref()].concat();
             let response = WatchResponse::decode(encoded.as_slice()).expect("valid response");
-            let last = response.events.iter().filter_map(|event| event.kv.as_ref());
-            let last = last.map(|kv| kv.mod_revision).max().unwrap_or(0);
+            let last = response
+                .events
+                .iter()
+                .filter_map(|event| event.kv.as_ref())
+                .map(|kv| kv.mod_revision)
+                .max()
+                .unwrap_or(0);
             assert!(last <= store.current(), "an event of revision {last}");
         }
     }

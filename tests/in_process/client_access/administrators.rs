@@ -175,8 +175,10 @@ async fn rate_limits_wrong_passwords_per_address() {
     let mut failures = 0;
 
     let error = loop {
-        let error = anonymous.with(&no_metadata, request("guess")).await;
-        let error = error.expect_err("a guess");
+        let error = anonymous
+            .with(&no_metadata, request("guess"))
+            .await
+            .expect_err("a guess");
         if error.code() != Code::InvalidArgument {
             break error;
         }
@@ -217,8 +219,8 @@ async fn audits_alarm_changes_but_not_listings() {
         admin.call(request).await.expect("an administrator");
     }
 
-    let records = events(&cluster).into_iter();
-    let records: Vec<_> = records
+    let records: Vec<_> = events(&cluster)
+        .into_iter()
         .map(|event| format!("{}: {}, {}", event.actor, event.operation, event.detail))
         .collect();
     assert_eq!(

@@ -95,8 +95,7 @@ impl InProcessMember {
         };
         create_ca(&options, "a").expect("a CA");
 
-        let manager = CertificateManager::open(options);
-        let manager = manager.expect("the CA files are valid");
+        let manager = CertificateManager::open(options).expect("the CA files are valid");
         let mut addresses = Vec::new();
         let listeners = [
             ListenerScope::Client,
@@ -160,8 +159,8 @@ impl InProcessMember {
             .handle
             .ca()
             .issue_certificate(by, KeyOrigin::ThisHost, &request)
-            .await;
-        let issued = issued.expect("signed");
+            .await
+            .expect("signed");
         let key = PrivateKeyDer::try_from(key.pkcs8().to_vec()).expect("a key");
 
         ClientCredentials {

@@ -91,8 +91,9 @@ async fn revoked_user_is_rejected_by_token_and_password() {
     assert_eq!(error.code(), Code::PermissionDenied);
     assert!(error.message().contains("this user was revoked"), "{error}");
 
-    let error = expect_end("a watch", ann_watch.next()).await;
-    let error = error.expect_err("ended");
+    let error = expect_end("a watch", ann_watch.next())
+        .await
+        .expect_err("ended");
     assert_eq!(error.code(), Code::PermissionDenied);
     assert!(error.message().contains("this user was revoked"), "{error}");
 
@@ -105,8 +106,10 @@ async fn revoked_user_is_rejected_by_token_and_password() {
         name: "ann".into(),
         password: "wrong".into(),
     };
-    let error = rpc.with(&MetadataMap::new(), wrong).await;
-    let error = error.expect_err("wrong");
+    let error = rpc
+        .with(&MetadataMap::new(), wrong)
+        .await
+        .expect_err("wrong");
     assert!(error.message().contains("authentication failed"), "{error}");
 
     let put = pb::PutRequest::new("k", "");

@@ -144,8 +144,7 @@ impl TestHost {
 
     /// Starts the member in the data directory.
     pub(crate) async fn start(&mut self) {
-        let manager = CertificateManager::open(self.ca_options());
-        let manager = manager.expect("the files are in order");
+        let manager = CertificateManager::open(self.ca_options()).expect("the files are in order");
         let start = Instant::now();
         let socket = loop {
             match TcpListener::bind(("127.0.0.1", self.port)) {
@@ -211,8 +210,13 @@ impl TestHost {
             ttl_s,
             ..TokenCreateRequest::default()
         });
-        let created = self.handle().ca().change("test", change).await;
-        let created = created.expect("allowed").expect("a token");
+        let created = self
+            .handle()
+            .ca()
+            .change("test", change)
+            .await
+            .expect("allowed")
+            .expect("a token");
         JoinToken::parse(&created.token).expect("well formed")
     }
 
@@ -230,8 +234,10 @@ impl TestHost {
     pub(crate) async fn join(&mut self, token: &JoinToken) -> Result<StoredIdentity, JoinError> {
         let token = token.clone();
         let options = self.join_options();
-        let joined = tokio::task::spawn_blocking(move || join(&token, &options));
-        let joined = joined.await.expect("no panic")?.identity;
+        let joined = tokio::task::spawn_blocking(move || join(&token, &options))
+            .await
+            .expect("no panic")?
+            .identity;
         self.member_id = joined.member_id;
         Ok(joined)
     }

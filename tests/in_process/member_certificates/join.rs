@@ -156,8 +156,10 @@ async fn audits_join_and_token_reuse_once() {
         .expect("it joins");
 
     for _ in 0..3 {
-        let error = TestHost::new("c", LIFETIME).join(&token).await;
-        let error = error.expect_err("the second one");
+        let error = TestHost::new("c", LIFETIME)
+            .join(&token)
+            .await
+            .expect_err("the second one");
         assert!(
             matches!(error, JoinError::Rejected(JoinErrorCode::TokenUsed, _)),
             "{error:?}"

@@ -50,8 +50,8 @@ fn impersonate(
         tls: Some(manager.listeners.peer),
         election_timeout: Duration::from_millis(600),
         ..PeerOptions::default()
-    });
-    let peers = peers.expect("the transport starts");
+    })
+    .expect("the transport starts");
 
     let identity = PeerIdentity {
         cluster_id: handle.identity().cluster_id,

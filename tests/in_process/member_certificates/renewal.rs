@@ -109,12 +109,16 @@ async fn rejoin(from: &TestHost, target: &TestHost) {
         member_id: target.member_id.0,
         ..TokenCreateRequest::default()
     });
-    let created = from.handle().ca().change("test", requested).await;
-    let created = created.expect("allowed").expect("a token");
+    let created = from
+        .handle()
+        .ca()
+        .change("test", requested)
+        .await
+        .expect("allowed")
+        .expect("a token");
     let token = kvorum_pki::JoinToken::parse(&created.token).expect("well formed");
     let options = target.join_options();
-    let joined = tokio::task::spawn_blocking(move || kvorum_trust::rejoin(&token, &options));
-    let joined = joined
+    let joined = tokio::task::spawn_blocking(move || kvorum_trust::rejoin(&token, &options))
         .await
         .expect("no panic")
         .expect("another certificate");

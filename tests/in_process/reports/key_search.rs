@@ -11,8 +11,9 @@ async fn search(running: &Running, mut request: KeySearchRequest) -> (Vec<Vec<u8
     let mut keys = Vec::new();
     let mut searched = 0;
     loop {
-        let page = Inspector::new(&running.handle).search_keys(&AuthInfo::internal(), &request);
-        let page = page.expect("the revision is readable");
+        let page = Inspector::new(&running.handle)
+            .search_keys(&AuthInfo::internal(), &request)
+            .expect("the revision is readable");
         assert!(page.matches.len() <= request.limit);
 
         keys.extend(page.matches.iter().map(|found| found.pair.key.to_vec()));
@@ -104,8 +105,10 @@ async fn match_in_long_value_includes_context() {
         value_bytes: 60,
         ..KeySearchRequest::default()
     };
-    let found = Inspector::new(&running.handle).search_keys(&AuthInfo::internal(), &request);
-    let found = found.expect("the revision is readable").matches;
+    let found = Inspector::new(&running.handle)
+        .search_keys(&AuthInfo::internal(), &request)
+        .expect("the revision is readable")
+        .matches;
     let excerpt = String::from_utf8(found[0].pair.value.to_vec()).expect("no character is cut");
     assert_eq!(
         excerpt,

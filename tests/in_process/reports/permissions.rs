@@ -84,8 +84,11 @@ async fn lease_and_lock_reports_respect_key_permissions() {
         let report = Inspector::new(handle)
             .lock_report(&caller)
             .expect("it reads");
-        let names = report.locks.iter().map(|item| item.name.text.as_deref());
-        let names: Vec<_> = names.flatten().collect();
+        let names: Vec<_> = report
+            .locks
+            .iter()
+            .filter_map(|item| item.name.text.as_deref())
+            .collect();
         assert_eq!(names, locks);
 
         let place = &report.locks[0].queue[0];

@@ -21,10 +21,12 @@ async fn applied_write_says_so_without_response_memory() {
         ..Default::default()
     };
     let put = pb::PutRequest::new("k", vec![7; 100_000]);
-    let operations = [Request::RequestPut(put), Request::RequestRange(get.clone())];
-    let operations = operations.map(|request| pb::RequestOp {
-        request: Some(request),
-    });
+    let operations =
+        [Request::RequestPut(put), Request::RequestRange(get.clone())].map(|request| {
+            pb::RequestOp {
+                request: Some(request),
+            }
+        });
     let txn = pb::TxnRequest {
         success: operations.into(),
         ..Default::default()

@@ -65,8 +65,10 @@ async fn cve_2018_16886_gateway_ignores_common_name() {
     // An external gateway has its own certificate and identifies itself with this header.
     let mut marked = MetadataMap::new();
     marked.insert("grpcgateway-accept", "*/*".parse().expect("a value"));
-    let rejected = root.with(&marked, pb::AuthUserListRequest {}).await;
-    let rejected = rejected.expect_err("the caller is anonymous");
+    let rejected = root
+        .with(&marked, pb::AuthUserListRequest {})
+        .await
+        .expect_err("the caller is anonymous");
     assert_eq!(rejected.message(), "etcdserver: user name is empty");
 
     // Like etcd, the built-in gateway reports that it would ignore the common name.
@@ -114,8 +116,8 @@ async fn cve_2018_16886_common_name_does_not_extend_token() {
     let token = response
         .split("\"token\":\"")
         .nth(1)
-        .and_then(|rest| rest.split('"').next());
-    let token = token.unwrap_or_else(|| panic!("no token: {response}"));
+        .and_then(|rest| rest.split('"').next())
+        .unwrap_or_else(|| panic!("no token: {response}"));
     let range = |token: &str| format!("POST /v3/kv/range HTTP/1.1\r\nAuthorization: {token}");
 
     // The user can read `k`; only root can read `z`.
@@ -395,8 +397,10 @@ async fn use_secrets(rpc: &Rpc) -> LeakCheck {
         "canary.to.ken",
         "e30.canary-body.e30",
     ] {
-        let rejected = rpc.with(&with_token(token), pb::AuthStatusRequest {}).await;
-        let rejected = rejected.expect_err("the token is invalid");
+        let rejected = rpc
+            .with(&with_token(token), pb::AuthStatusRequest {})
+            .await
+            .expect_err("the token is invalid");
         assert_eq!(rejected.message(), "etcdserver: invalid auth token");
         canaries.push(token.to_owned());
     }

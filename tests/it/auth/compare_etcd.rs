@@ -224,8 +224,9 @@ impl Pair {
             }
             6 => {
                 // An anonymous caller may query the empty user name and gets "not found", so avoid that name.
-                let name = Some(name).filter(|name| !name.is_empty());
-                let name = name.unwrap_or_else(|| "nobody".to_owned());
+                let name = Some(name)
+                    .filter(|name| !name.is_empty())
+                    .unwrap_or_else(|| "nobody".to_owned());
                 self.call(caller, pb::AuthUserGetRequest { name }).await;
             }
             7 => self.call(caller, pb::AuthUserListRequest {}).await,

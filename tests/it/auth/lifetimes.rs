@@ -95,8 +95,7 @@ async fn watch(rpc: &Rpc, metadata: MetadataMap) -> Duplex<pb::WatchRequest> {
 
 /// Asserts that the server cancels the watch, without any event on its keys.
 async fn assert_canceled(mut watch: Duplex<pb::WatchRequest>, reason: &str) {
-    let response = tokio::time::timeout(WAIT_TIMEOUT, watch.next());
-    let response = response
+    let response = tokio::time::timeout(WAIT_TIMEOUT, watch.next())
         .await
         .expect("the watch is canceled")
         .expect("a response");

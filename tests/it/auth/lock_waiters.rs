@@ -91,10 +91,14 @@ async fn waiters_fail_on_permission_loss() {
     };
     rpc.with(&root, revoke).await.expect("root has permission");
 
-    let locked = tokio::time::timeout(WAIT_TIMEOUT, waiter).await;
-    let locked = locked.expect("the call returns").expect("no panic");
+    let locked = tokio::time::timeout(WAIT_TIMEOUT, waiter)
+        .await
+        .expect("the call returns")
+        .expect("no panic");
     assert_denied(&locked.expect_err("permission is denied"));
-    let observed = tokio::time::timeout(WAIT_TIMEOUT, observer).await;
-    let observed = observed.expect("the call returns").expect("no panic");
+    let observed = tokio::time::timeout(WAIT_TIMEOUT, observer)
+        .await
+        .expect("the call returns")
+        .expect("no panic");
     assert_denied(&observed.expect_err("permission is denied"));
 }

@@ -58,8 +58,11 @@ fn join_tolerates_clock_skew() {
         let pin = RootPin::from_certificate(&known.root.certificate).expect("a root");
         let token = JoinToken::generate(pin, &[address]).expect("random");
 
-        let mut joining = Member::with_ca(&dir, "b").cli_with_settings(&["join", &token.to_text()]);
-        let mut joining = joining.stderr(Stdio::null()).spawn().expect("starts");
+        let mut joining = Member::with_ca(&dir, "b")
+            .cli_with_settings(&["join", &token.to_text()])
+            .stderr(Stdio::null())
+            .spawn()
+            .expect("starts");
         let (socket, _) = listener.accept().expect("the host connects");
         let mut stream = StreamOwned::new(ServerConnection::new(config).expect("valid"), socket);
 

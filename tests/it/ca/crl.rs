@@ -62,8 +62,11 @@ fn crl_is_signed_and_complete() {
     };
 
     let mut command = Command::new(openssl);
-    let output = command.args(["crl", "-noout", "-text", "-in"]).arg(&file);
-    let output = output.output().expect("openssl starts");
+    let output = command
+        .args(["crl", "-noout", "-text", "-in"])
+        .arg(&file)
+        .output()
+        .expect("openssl starts");
     assert!(output.status.success(), "{}", text(&output));
 
     let output = text(&output).to_lowercase().replace(':', "");

@@ -148,8 +148,8 @@ fn id(member: &Member, name: &str) -> String {
     let list = text(&run_cli(&member.data_dir, &["member", "list"]));
     let line = list
         .lines()
-        .find(|line| line.contains(&format!(" {name} ")));
-    let line = line.unwrap_or_else(|| panic!("{name} is not in {list}"));
+        .find(|line| line.contains(&format!(" {name} ")))
+        .unwrap_or_else(|| panic!("{name} is not in {list}"));
     line.split(' ').next().expect("a member ID").to_owned()
 }
 

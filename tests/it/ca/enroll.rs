@@ -108,8 +108,10 @@ async fn token_writes_all_client_files() {
 
     let list = crate::support::single_spaced(&member.run_ok(&["cert", "list"]));
     let id = token.split('.').nth(1).expect("kv1.ID.…");
-    let line = list.lines().find(|line| line.contains(" client app "));
-    let line = line.unwrap_or_else(|| panic!("not listed: {list}"));
+    let line = list
+        .lines()
+        .find(|line| line.contains(" client app "))
+        .unwrap_or_else(|| panic!("not listed: {list}"));
     assert!(line.ends_with(&format!("token {id}")), "{line}");
 
     let other = dir.path().join("other");

@@ -135,9 +135,11 @@ fn join_after_data_loss_suggests_member_remove() {
     assert!(!run_failing.status.success(), "{}", text(&run_failing));
 
     let output = text(&run_failing);
-    let id = output.split("`kvorum member remove ").nth(1);
-    let id = id.and_then(|rest| rest.split('`').next());
-    let id = id.unwrap_or_else(|| panic!("no advice in: {output}"));
+    let id = output
+        .split("`kvorum member remove ")
+        .nth(1)
+        .and_then(|rest| rest.split('`').next())
+        .unwrap_or_else(|| panic!("no advice in: {output}"));
     member.run_ok(&["member", "remove", id]);
 
     // Retry with the same token and directory.

@@ -354,8 +354,9 @@ fn concurrent_joins_with_one_token_admit_one() {
             command.stdout(Stdio::piped()).stderr(Stdio::piped());
             command.spawn().expect("starts")
         };
-        let both = ["left", "right"].map(|name| start(format!("{name}-{round}")));
-        let both = both.map(|child| child.wait_with_output().expect("the process exits"));
+        let both = ["left", "right"]
+            .map(|name| start(format!("{name}-{round}")))
+            .map(|child| child.wait_with_output().expect("the process exits"));
         let successes = both.iter().filter(|output| output.status.success()).count();
         let message: Vec<String> = both.iter().map(text).collect();
         assert_eq!(successes, 1, "{message:#?}");
@@ -399,8 +400,9 @@ fn wrong_secret_does_not_consume_token() {
             let config = token.pin.client_config();
             let connector = TlsConnector::from(Arc::new(config.expect("TLS")));
             let name = ServerName::from(std::net::Ipv4Addr::UNSPECIFIED);
-            let socket = tokio::net::TcpStream::connect(setup.peer).await;
-            let socket = socket.expect("the member listens");
+            let socket = tokio::net::TcpStream::connect(setup.peer)
+                .await
+                .expect("the member listens");
             let stream = connector.connect(name, socket).await.expect("a handshake");
             let request = JoinRequest {
                 token_id: token.id.clone(),

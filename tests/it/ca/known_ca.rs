@@ -32,8 +32,9 @@ impl KnownCa {
     pub(crate) fn generate() -> Self {
         let domain = TrustDomain::generate().expect("random");
         let root = RootCa::generate(&domain, Validity::UNLIMITED).expect("a root");
-        let issuer = root.new_issuing_ca(&domain, Validity::UNLIMITED);
-        let issuer = issuer.expect("an issuer");
+        let issuer = root
+            .new_issuing_ca(&domain, Validity::UNLIMITED)
+            .expect("an issuer");
 
         Self {
             domain,

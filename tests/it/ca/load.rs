@@ -249,8 +249,9 @@ impl Worker {
                 found => Err(format!("{key} is {found:?}, not {value}")),
             }
         };
-        let result = timeout(CALL_TIMEOUT, request).await;
-        let result = result.unwrap_or_else(|_| Err(format!("no response within {CALL_TIMEOUT:?}")));
+        let result = timeout(CALL_TIMEOUT, request)
+            .await
+            .unwrap_or_else(|_| Err(format!("no response within {CALL_TIMEOUT:?}")));
         if result.is_err() {
             *connection = None;
         }
@@ -272,8 +273,9 @@ impl Worker {
         }
 
         let config = self.files.load_config(&self.seen[index]);
-        let rpc = Rpc::connect_tls(self.members[index], config).await;
-        let rpc = rpc.map_err(|error| error_chain(&error))?;
+        let rpc = Rpc::connect_tls(self.members[index], config)
+            .await
+            .map_err(|error| error_chain(&error))?;
         *connection = Some(WorkerConnection {
             rpc: rpc.clone(),
             since: Instant::now(),

@@ -98,10 +98,10 @@ fn plaintext_listeners(network: &Network, host: usize) -> Vec<String> {
     assert!(listed.status.success(), "{}", text(&listed));
 
     let listed = String::from_utf8_lossy(&listed.stdout).into_owned();
-    let addresses = listed
+    let addresses: Vec<&str> = listed
         .lines()
-        .filter_map(|line| line.split_whitespace().nth(3));
-    let addresses: Vec<&str> = addresses.collect();
+        .filter_map(|line| line.split_whitespace().nth(3))
+        .collect();
 
     // Two client addresses, plus peer, metrics and console.
     assert!(addresses.len() >= 5, "{listed}");

@@ -114,8 +114,10 @@ async fn remove_third(cluster: &Cluster) {
 /// Asserts that the certificate is listed as revoked and cannot be unrevoked.
 fn assert_permanently_revoked(cluster: &Cluster, serial: &str) {
     let list = cluster.members[1].run_ok(&["cert", "list"]);
-    let line = list.lines().find(|line| line.starts_with(serial));
-    let line = line.unwrap_or_else(|| panic!("{list}"));
+    let line = list
+        .lines()
+        .find(|line| line.starts_with(serial))
+        .unwrap_or_else(|| panic!("{list}"));
     assert!(line.contains("its member was removed"), "{line}");
     assert!(line.contains("the member"), "{list}");
 
@@ -149,13 +151,16 @@ async fn removal_revokes_admin_certificate() {
     ]);
     cluster.members[0].restart();
     let copy = copy_admin_files(&cluster.members[2], &dir.path().join("stolen"));
-    let serial = Serial::from_certificate(&certificates(&copy.cert)[0]).expect("a certificate");
-    let serial = serial.to_string();
+    let serial = Serial::from_certificate(&certificates(&copy.cert)[0])
+        .expect("a certificate")
+        .to_string();
     wait_until_listed(&cluster, &serial);
 
     let valid = cluster.members[1].admin_files();
-    let root = valid.connect(cluster.members[1].address()).await;
-    let root = root.expect("accepted");
+    let root = valid
+        .connect(cluster.members[1].address())
+        .await
+        .expect("accepted");
     root.call(put("k", "before")).await.expect("served");
     add_user(&root).await;
 

@@ -75,8 +75,10 @@ async fn renewal_under_load_fails_no_request() {
 }
 
 async fn term(files: &Files, cluster: &Cluster) -> u64 {
-    let rpc = files.connect(cluster.members[0].address()).await;
-    let rpc = rpc.expect("the TLS handshake succeeds");
+    let rpc = files
+        .connect(cluster.members[0].address())
+        .await
+        .expect("the TLS handshake succeeds");
     let status = rpc.call(pb::StatusRequest {}).await;
     status.expect("the member serves").raft_term
 }

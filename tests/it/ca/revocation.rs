@@ -290,8 +290,11 @@ async fn revoking_serial_spares_other_certificates() {
     member.run_ok(&["cert", "revoke", &serial.to_string()]);
 
     let revoked = Instant::now();
-    let ended = tokio::time::timeout(WAIT_TIMEOUT, watched).await;
-    let ended = ended.expect("the watch ends").expect("no panic").ended;
+    let ended = tokio::time::timeout(WAIT_TIMEOUT, watched)
+        .await
+        .expect("the watch ends")
+        .expect("no panic")
+        .ended;
     wait_until_rejected(member.address(), &stolen).await;
     println!(
         "revoked by its serial: the watch ended after {:.3} s",
@@ -390,8 +393,9 @@ fn revocation_names_its_certificates_and_spares_a_renewal_unless_confirmed() {
     let crl = member.run_ok(&["ca", "crl"]);
     let (_, crl) = x509_parser::pem::parse_x509_pem(crl.as_bytes()).expect("PEM");
     let (_, crl) = x509_parser::parse_x509_crl(&crl.contents).expect("a CRL");
-    let listed = crl.iter_revoked_certificates();
-    let listed = listed.map(|entry| kvorum_pki::Serial::from_bytes(entry.raw_serial()).to_string());
+    let listed = crl
+        .iter_revoked_certificates()
+        .map(|entry| kvorum_pki::Serial::from_bytes(entry.raw_serial()).to_string());
     assert_eq!(BTreeSet::from_iter(listed), [first, second, third].into());
 
     // The key may have been stolen, so not even an administrator's renewal certifies it again.

@@ -191,8 +191,9 @@ fn use_pages(member: &Member, outputs: &mut Outputs) {
         "/debug/requests",
         "/nothing",
     ] {
-        let response = files.request(member.address(), &format!("GET {path}"), &[], "");
-        let response = response.unwrap_or_else(|error| panic!("{path}: {error}"));
+        let response = files
+            .request(member.address(), &format!("GET {path}"), &[], "")
+            .unwrap_or_else(|error| panic!("{path}: {error}"));
         outputs.add(path, response.head + &response.text);
     }
 }
@@ -256,10 +257,12 @@ fn use_process(member: &Member, canaries: &mut LeakCheck, outputs: &mut Outputs)
     );
 
     let limits = fs::read_to_string(format!("{proc}/limits")).expect("the process is running");
-    let core = limits
+    let core: Vec<&str> = limits
         .lines()
-        .find(|line| line.starts_with("Max core file size"));
-    let core: Vec<&str> = core.expect("a limit").split_whitespace().collect();
+        .find(|line| line.starts_with("Max core file size"))
+        .expect("a limit")
+        .split_whitespace()
+        .collect();
     assert_eq!(core[4..6], ["0", "0"], "core dumps are enabled: {limits}");
 }
 
@@ -350,8 +353,8 @@ fn use_console(member: &Member, canaries: &mut LeakCheck) {
         let request = format!("POST /admin/v1/{path}");
         let response = member
             .admin_files()
-            .request(address, &request, &headers, &body.to_string());
-        let response = response.expect("the console responds");
+            .request(address, &request, &headers, &body.to_string())
+            .expect("the console responds");
         assert_eq!(response.status, status, "{response:?}");
 
         let cookie = response

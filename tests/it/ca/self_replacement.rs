@@ -29,8 +29,10 @@ async fn replaced_member_gets_new_certificates() {
     let dir = TestDir::new("healed-tls");
     let mut cluster = Cluster::with_ca(&dir, 3, &[]);
     let admin = cluster.members[0].admin_files();
-    let root = admin.connect(cluster.members[0].address()).await;
-    let root = root.expect("accepted");
+    let root = admin
+        .connect(cluster.members[0].address())
+        .await
+        .expect("accepted");
     root.call(put("k", "before")).await.expect("served");
 
     let before = line_of(&cluster, "c");

@@ -344,8 +344,9 @@ fn stolen_disk_opens_nothing_after_a_lockout() {
 
     loot.token = new_token();
     let list = first.run_ok(&["cert", "list"]);
-    let planted = list.lines().filter(|line| line.contains("mallory"));
-    let planted: Vec<_> = planted
+    let planted: Vec<_> = list
+        .lines()
+        .filter(|line| line.contains("mallory"))
         .filter_map(|line| Some(format!("certificate/{}", line.split_once(' ')?.0)))
         .collect();
     let report = lock_out(first, &planted);
@@ -473,8 +474,8 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     });
     assert!(!report.contains("shop ("), "{report}");
 
-    let served = [&ada, &root_role, &kept, &elsewhere, &billing];
-    let served = served.map(|files| is_served(first.address(), files, "/version"));
+    let served = [&ada, &root_role, &kept, &elsewhere, &billing]
+        .map(|files| is_served(first.address(), files, "/version"));
     assert_eq!(served, [false, false, true, true, true]);
 
     renew("app", "billing");

@@ -27,8 +27,8 @@ async fn detects_split_brain() {
     let history = load.stop().await;
     let log = history_check::read_log(&cluster.rpc(0).await).await;
     let error =
-        history_check::check_log(&history, &log.expect("the first server's log is readable"));
-    let error = error.expect_err("each server accepted different writes");
+        history_check::check_log(&history, &log.expect("the first server's log is readable"))
+            .expect_err("each server accepted different writes");
     let first: String = error.chars().take(120).collect();
     println!("three independent servers: {first} …");
 }

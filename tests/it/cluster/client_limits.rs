@@ -111,8 +111,8 @@ async fn queues_then_rejects_excess_calls() {
     for _ in 0..12 {
         let rejected = timeout(WAIT_TIMEOUT, results_rx.recv())
             .await
-            .expect("no timeout");
-        let rejected = rejected.expect("142 calls");
+            .expect("no timeout")
+            .expect("142 calls");
         assert!(
             is_limit_error(&rejected, "--max-client-requests"),
             "{rejected:?}"
@@ -125,8 +125,8 @@ async fn queues_then_rejects_excess_calls() {
 
     let failed = timeout(WAIT_TIMEOUT, results_rx.recv())
         .await
-        .expect("no timeout");
-    let failed = failed.expect("142 calls");
+        .expect("no timeout")
+        .expect("142 calls");
     assert_eq!(failed.code(), Code::Unavailable, "the call times out");
 
     calls.shutdown().await;

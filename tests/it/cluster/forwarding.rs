@@ -75,8 +75,10 @@ async fn followers_forward_requests() {
         let writer = &all[number % 3];
         let written = writer.call(put("k", &value)).await.expect("put");
         let revision = written.header.expect("header").revision;
-        let read = all[(number + 1 + number / 3 % 2) % 3].call(get("k")).await;
-        let read = read.expect("a linearizable read");
+        let read = all[(number + 1 + number / 3 % 2) % 3]
+            .call(get("k"))
+            .await
+            .expect("a linearizable read");
         assert_eq!(read.kvs[0].value, value);
         assert_eq!(read.kvs[0].mod_revision, revision);
     }

@@ -33,8 +33,10 @@ async fn stopping_leader_transfers_leadership() {
             views.push(cluster.status(index).await);
         }
 
-        let view = views.iter().find(|view| view.leader == view.id);
-        let view = view.unwrap_or_else(|| panic!("{before:?}, {views:?}"));
+        let view = views
+            .iter()
+            .find(|view| view.leader == view.id)
+            .unwrap_or_else(|| panic!("{before:?}, {views:?}"));
         assert_eq!(
             view.term,
             before.term + 1,

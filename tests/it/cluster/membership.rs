@@ -66,8 +66,10 @@ async fn grow(cluster: &mut Cluster, load: &Load, count: usize) {
 /// A learner that is promoted by hand rejects applications, and `kvorum ctl` uses the next endpoint instead.
 async fn check_learner_is_skipped(cluster: &Cluster, learner: MemberIndex, voter: MemberIndex) {
     cluster.members[learner].wait_ready();
-    let rejected = cluster.call(learner, get("key")).await;
-    let rejected = rejected.expect_err("a learner serves no linearizable read");
+    let rejected = cluster
+        .call(learner, get("key"))
+        .await
+        .expect_err("a learner serves no linearizable read");
     assert!(rejected.message().contains("learner"), "{rejected:?}");
 
     let endpoints = [learner, voter].map(|index| cluster.members[index].url());
@@ -190,8 +192,8 @@ async fn early_requests_wait_for_first_leader() {
             // On a host that stalls for seconds, the request may legitimately time out.
             Err(status) if started.elapsed() > Duration::from_secs(5) => Err(status),
             response => Ok(response),
-        });
-        let response = response.await;
+        })
+        .await;
         response.expect("served once there is a leader");
     }
 }

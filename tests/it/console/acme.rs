@@ -154,14 +154,15 @@ fn serves_public_certificate_for_its_name_only() {
 
     let https = Https::new(&console, &local.ca, None);
     let setup = json!({"code": setup_code(&server), "password": PASSWORD});
-    let response = https.send(
-        "POST",
-        "/admin/v1/setup",
-        "localhost",
-        "",
-        &setup.to_string(),
-    );
-    let response = response.expect("the server responds");
+    let response = https
+        .send(
+            "POST",
+            "/admin/v1/setup",
+            "localhost",
+            "",
+            &setup.to_string(),
+        )
+        .expect("the server responds");
     let cookie = response.cookie().expect("a session").to_owned();
 
     // HSTS is sent only for the public name.
@@ -171,8 +172,10 @@ fn serves_public_certificate_for_its_name_only() {
         response.head
     );
 
-    let status = https.send("GET", "/admin/v1/ca", "localhost", &cookie, "");
-    let status = status.expect("the server responds").body;
+    let status = https
+        .send("GET", "/admin/v1/ca", "localhost", &cookie, "")
+        .expect("the server responds")
+        .body;
     assert_eq!(status["public"]["names"], json!([NAME]), "{status}");
     assert_eq!(status["public"]["failures"], 0, "{status}");
     assert!(status["public"]["not_after_unix_s"].is_i64(), "{status}");

@@ -80,10 +80,14 @@ fn session(response: &super::Response) -> String {
 /// Returns the console's CA status once it lists the admin certificate.
 fn authority(https: &Https, cookie: &str) -> Value {
     until(|| {
-        let body = https.send("GET", "/admin/v1/ca", "localhost", cookie, "");
-        let body = body.expect("the server responds").body;
-        let rows = body["cluster_ca"]["certificates"].as_array().cloned();
-        let rows = rows.unwrap_or_default();
+        let body = https
+            .send("GET", "/admin/v1/ca", "localhost", cookie, "")
+            .expect("the server responds")
+            .body;
+        let rows = body["cluster_ca"]["certificates"]
+            .as_array()
+            .cloned()
+            .unwrap_or_default();
         let kinds = ["member", "admin"];
         let has_both = kinds
             .iter()
@@ -105,8 +109,10 @@ fn admin_certificate_logs_in_until_revoked() {
     let rejected = post(&plain, "/admin/v1/login/certificate", "", &json!({}));
     assert_eq!(rejected.status, 401, "{}", rejected.body);
 
-    let body = certified.send("GET", "/admin/v1/session", "localhost", "", "");
-    let body = body.expect("the server responds").body;
+    let body = certified
+        .send("GET", "/admin/v1/session", "localhost", "", "")
+        .expect("the server responds")
+        .body;
     assert_eq!(body["signed_out"]["certificate"], "root", "{body}");
 
     let root = session(&post(
@@ -153,8 +159,11 @@ fn admin_certificate_logs_in_until_revoked() {
     assert_eq!(revocations[0]["target"]["serial"], serial, "{revocations}");
     assert_eq!(revocations[0]["revoked_by"], "root", "{revocations}");
 
-    let events = plain.send("GET", "/admin/v1/audit", "localhost", &cookie, "");
-    let events = events.expect("the server responds").body.to_string();
+    let events = plain
+        .send("GET", "/admin/v1/audit", "localhost", &cookie, "")
+        .expect("the server responds")
+        .body
+        .to_string();
     for body in ["certificate revoked", "user signed in", "root"] {
         assert!(events.contains(body), "{body:?} is not in {events}");
     }
@@ -273,8 +282,10 @@ fn console_tokens_enroll_clients() {
         assert!(!chain.is_empty());
         let ca = authority(&plain, &cookie);
         let listed = ca["certificates"].as_array().expect("a list");
-        let row = listed.iter().find(|row| row["subject"] == user);
-        let row = row.unwrap_or_else(|| panic!("{user} is not listed: {ca}"));
+        let row = listed
+            .iter()
+            .find(|row| row["subject"] == user)
+            .unwrap_or_else(|| panic!("{user} is not listed: {ca}"));
         assert_eq!(row["kind"], kind, "{row}");
     }
 

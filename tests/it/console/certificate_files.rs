@@ -34,10 +34,10 @@ fn accepts_only_hosts_in_certificate() {
     );
     let server = member_with_files(&dir, &files).started();
     let https = Https::new(&address(&server), &files.ca, None);
-    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
-    let setup = setup.to_string();
-    let response = https.send("POST", "/admin/v1/setup", "node1.example", "", &setup);
-    let response = response.expect("the server responds");
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD}).to_string();
+    let response = https
+        .send("POST", "/admin/v1/setup", "node1.example", "", &setup)
+        .expect("the server responds");
     assert_eq!(response.status, 200, "{}", response.body);
 
     let cookie = response.cookie().expect("a session").to_owned();
@@ -45,8 +45,8 @@ fn accepts_only_hosts_in_certificate() {
     let set = response
         .head
         .lines()
-        .find(|line| line.starts_with("Set-Cookie: "));
-    let set = set.expect("a session");
+        .find(|line| line.starts_with("Set-Cookie: "))
+        .expect("a session");
     assert!(
         set.ends_with("; Path=/; Secure; HttpOnly; SameSite=Strict"),
         "{set}"
@@ -57,8 +57,9 @@ fn accepts_only_hosts_in_certificate() {
         ("localhost", 200),
         ("any.wild.example", 200),
     ] {
-        let read = https.send("GET", "/admin/v1/overview", host, &cookie, "");
-        let read = read.expect("the server responds");
+        let read = https
+            .send("GET", "/admin/v1/overview", host, &cookie, "")
+            .expect("the server responds");
         assert_eq!(read.status, status, "{host}: {}", read.body);
         // No HSTS for a private CA: it would lock out browsers that do not trust the CA.
         assert!(

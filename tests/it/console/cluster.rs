@@ -226,8 +226,9 @@ fn shows_settings_and_logs_of_all_members() {
     });
     let find = |index: usize, name: &str| {
         let mut all = settings[index]["report"].as_array().into_iter().flatten();
-        let found = all.find(|setting| setting["name"] == name);
-        let found = found.unwrap_or_else(|| panic!("{name} is not in {settings}"));
+        let found = all
+            .find(|setting| setting["name"] == name)
+            .unwrap_or_else(|| panic!("{name} is not in {settings}"));
         (found["value"].clone(), found["source"].clone())
     };
 

@@ -14,15 +14,17 @@ use crate::support::compare::put;
 fn wait_points(browser: &mut Browser, matches: impl Fn(&Value) -> bool) -> Vec<Value> {
     until(|| {
         let response = browser.get("/admin/v1/metrics/history?span_s=600").body;
-        let points = response["members"][0]["report"].as_array().cloned();
-        let points = points.filter(|points| points.iter().any(&matches));
+        let points = response["members"][0]["report"]
+            .as_array()
+            .cloned()
+            .filter(|points| points.iter().any(&matches));
         points.ok_or(response)
     })
 }
 
 fn terms(browser: &mut Browser) -> Vec<Value> {
-    let changes = browser.get("/admin/v1/leader-changes").body;
-    let changes = changes.as_array().expect("a list").iter();
+    let response = browser.get("/admin/v1/leader-changes");
+    let changes = response.body.as_array().expect("a list").iter();
     changes.map(|change| change["term"].clone()).collect()
 }
 
@@ -47,8 +49,10 @@ async fn history_survives_restart_and_tolerates_corruption() {
     writer.call(put("a", "1")).await.expect("written");
 
     let is_busy = |point: &Value| point["puts_per_s"].as_f64() > Some(0.0);
-    let busy = wait_points(&mut browser, is_busy);
-    let busy = busy.into_iter().find(is_busy).expect("a matching point");
+    let busy = wait_points(&mut browser, is_busy)
+        .into_iter()
+        .find(is_busy)
+        .expect("a matching point");
     let key = browser.get("/admin/v1/key/history?key=a").body;
     assert!(key["versions"][0]["unix_ms"].is_u64(), "{key}");
 
@@ -66,8 +70,10 @@ async fn history_survives_restart_and_tolerates_corruption() {
 
     server.stop();
     let path = dir.path().join("member/metrics-history");
-    let file = std::fs::File::options().write(true).open(path);
-    let file = file.expect("the history file exists");
+    let file = std::fs::File::options()
+        .write(true)
+        .open(path)
+        .expect("the history file exists");
     file.write_all_at(b"?", 3).expect("the file is writable");
 
     let server = member_with_login(&dir).started();

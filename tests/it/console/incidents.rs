@@ -193,8 +193,11 @@ fn interrupted_export_cannot_be_imported() {
     fill(&member, "app/", 400, 10_000);
 
     // The export cannot finish while its output is not read.
-    let mut export = member.cli(&["keys", "export"]);
-    let mut export = export.stdout(Stdio::piped()).spawn().expect("starts");
+    let mut export = member
+        .cli(&["keys", "export"])
+        .stdout(Stdio::piped())
+        .spawn()
+        .expect("starts");
     let mut output = export.stdout.take().expect("a pipe");
     let mut exported = vec![0];
     output.read_exact(&mut exported).expect("the export begins");

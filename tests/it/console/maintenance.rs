@@ -68,8 +68,8 @@ async fn compaction_recovers_full_store() {
     let audit = browser.get("/admin/v1/audit").body;
     let recorded = audit["events"].as_array().expect("events").iter();
     // A periodic task records the alarm itself, at any point in this sequence.
-    let recorded = recorded.map(|event| &event["operation"]);
     let recorded: Vec<&Value> = recorded
+        .map(|event| &event["operation"])
         .filter(|name| *name != "alarm raised")
         .take(2)
         .collect();

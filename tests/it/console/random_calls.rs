@@ -80,14 +80,18 @@ fn generate_value(document: &Value, schema: &Value, rng: &mut Rng) -> Value {
         _ if rng.usize(..40) == 0 => Value::Null,
         Some("object") => {
             let is_grant = schema["properties"]["ttl_s"].is_object();
-            let fields = schema["properties"].as_object().into_iter().flatten();
-            let fields = fields.map(|(name, schema)| match &**name {
-                // A lease must not expire during the test, since the two members would see that at different times.
-                "ttl_s" => (name.clone(), json!(99_999)),
-                // Without an ID, each member would choose a different one for a new lease.
-                "id" if is_grant => (name.clone(), json!(choose(rng, &[LEASE, "1"]))),
-                _ => (name.clone(), generate_value(document, schema, rng)),
-            });
+            let fields =
+                schema["properties"]
+                    .as_object()
+                    .into_iter()
+                    .flatten()
+                    .map(|(name, schema)| match &**name {
+                        // A lease must not expire during the test, since the two members would see that at different times.
+                        "ttl_s" => (name.clone(), json!(99_999)),
+                        // Without an ID, each member would choose a different one for a new lease.
+                        "id" if is_grant => (name.clone(), json!(choose(rng, &[LEASE, "1"]))),
+                        _ => (name.clone(), generate_value(document, schema, rng)),
+                    });
             fields.collect::<Map<_, _>>().into()
         }
         Some("array") => (0..rng.usize(..3))
@@ -286,9 +290,12 @@ impl SeededConsole {
 
     /// Returns the state that only root may change: everything except leases and the keys under `app/`.
     fn state(&mut self) -> [Value; 3] {
-        let keys = self.root.get("/admin/v1/keys/export").text;
-        let keys = keys.lines().filter(|line| line.starts_with("{\"key\""));
-        let keys = keys.filter(|line| !line.contains("\"YXBwL"));
+        let export = self.root.get("/admin/v1/keys/export");
+        let keys = export
+            .text
+            .lines()
+            .filter(|line| line.starts_with("{\"key\""))
+            .filter(|line| !line.contains("\"YXBwL"));
         let overview = self.root.get("/admin/v1/overview").body;
         let store = &overview["now"]["store"];
         let raft = &overview["raft"];
@@ -308,8 +315,10 @@ fn find_difference(
     rng: &mut Rng,
     writes: bool,
 ) -> Option<String> {
-    let calls = std::env::var("KVORUM_RANDOM_CALLS").ok();
-    let calls = calls.and_then(|calls| calls.parse().ok()).unwrap_or(CALLS);
+    let calls = std::env::var("KVORUM_RANDOM_CALLS")
+        .ok()
+        .and_then(|calls| calls.parse().ok())
+        .unwrap_or(CALLS);
     (0..calls).find_map(|_| {
         let call = generate_call(document, rng);
         let first = send(first_browser, &call, writes);

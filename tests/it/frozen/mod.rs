@@ -9,7 +9,7 @@ use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::succeeded;
 use kvorum_tests::golden::assert_frozen;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, repo_path};
+use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
 use prost_reflect::DescriptorPool;
 use serde_json::Value;

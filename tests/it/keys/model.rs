@@ -83,8 +83,11 @@ impl Site {
 
     async fn read(&self) -> (i64, State) {
         let rpc = self.users[0].connect(self.member.address()).await;
-        let response = rpc.expect("connects").call(range("/", "0")).await;
-        let response = response.expect("the range succeeds");
+        let response = rpc
+            .expect("connects")
+            .call(range("/", "0"))
+            .await
+            .expect("the range succeeds");
         let pairs = response
             .kvs
             .into_iter()
@@ -270,10 +273,10 @@ async fn write(rpc: &Rpc, key: &str, value: Option<Bytes>) -> i64 {
 
 /// Checks that the preview has one row for a key if it differs, and that the row shows two different texts.
 fn check_row(preview: &str, name: &str, before: Option<&Bytes>, after: Option<&Bytes>) {
-    let rows = preview
+    let rows: Vec<_> = preview
         .lines()
-        .filter(|row| row.split_whitespace().nth(1) == Some(name));
-    let rows: Vec<_> = rows.collect();
+        .filter(|row| row.split_whitespace().nth(1) == Some(name))
+        .collect();
     assert_eq!(
         rows.len(),
         usize::from(before != after),

@@ -9,8 +9,10 @@ pub(crate) const FIXED_THREADS: &str = "--io-threads=2";
 /// Returns a field of /proc/PID/status in bytes, such as `VmHWM` (peak resident size) or `VmPeak` (peak virtual size).
 pub(crate) fn status_bytes(pid: u32, name: &str) -> u64 {
     let status = fs::read_to_string(format!("/proc/{pid}/status")).expect("the process is running");
-    let line = status.lines().find(|line| line.starts_with(name));
-    let line = line.unwrap_or_else(|| panic!("{name} is not in {status}"));
+    let line = status
+        .lines()
+        .find(|line| line.starts_with(name))
+        .unwrap_or_else(|| panic!("{name} is not in {status}"));
     let kib = line.split_whitespace().nth(1).expect("a number");
     kib.parse::<u64>().expect("a number") * 1024
 }

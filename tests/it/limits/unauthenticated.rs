@@ -85,8 +85,10 @@ fn idle_connections_block_neither_probes_nor_the_console() {
 #[test]
 fn connections_leave_file_descriptors_to_a_member_with_many_threads() {
     let dir = TestDir::new("open-files");
-    let member = Member::plain(&dir).flag("--io-threads=64");
-    let member = member.under(["prlimit", "--nofile=512"]).started();
+    let member = Member::plain(&dir)
+        .flag("--io-threads=64")
+        .under(["prlimit", "--nofile=512"])
+        .started();
 
     let connect = |_| TcpStream::connect(member.address()).expect("listening");
     let flood: Vec<TcpStream> = (0..400).map(connect).collect();

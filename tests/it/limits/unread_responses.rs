@@ -144,8 +144,10 @@ async fn unread_keep_alive_holds_no_call_permit() {
     until_async(async || {
         let metrics = fetch(server.address(), "/metrics");
         let mut lines = metrics.lines();
-        let renewed = lines.find(|line| line.starts_with("etcd_debugging_lease_renewed_total "));
-        let renewed = renewed.expect("exported").to_owned();
+        let renewed = lines
+            .find(|line| line.starts_with("etcd_debugging_lease_renewed_total "))
+            .expect("exported")
+            .to_owned();
         (std::mem::replace(&mut before, renewed.clone()) == renewed)
             .then_some(())
             .ok_or(renewed)

@@ -379,8 +379,9 @@ async fn values_track_workload_in_etcd_format() {
     let id = before
         .samples
         .keys()
-        .find_map(|series| series.strip_prefix("etcd_server_id"));
-    let id = id.expect("a member ID").to_owned();
+        .find_map(|series| series.strip_prefix("etcd_server_id"))
+        .expect("a member ID")
+        .to_owned();
     let text = scrape_until(server.address(), |text| text.contains(CANCELED)).await;
 
     for line in [

@@ -130,8 +130,10 @@ impl Scrape {
     /// The family that a sample's name belongs to.
     fn family(&mut self, name: &str) -> &mut Family {
         let ends = ["_bucket", "_sum", "_count"];
-        let stem = ends.iter().find_map(|end| name.strip_suffix(end));
-        let stem = stem.filter(|stem| self.families.contains_key(*stem));
+        let stem = ends
+            .iter()
+            .find_map(|end| name.strip_suffix(end))
+            .filter(|stem| self.families.contains_key(*stem));
         let name = stem.unwrap_or(name);
         self.families
             .get_mut(name)

@@ -79,11 +79,11 @@ fn serve_proxy(port: u16) -> String {
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     thread::spawn(move || {
         for mut client in listener.incoming().flatten() {
-            let head = BufReader::new(&client)
+            let head: String = BufReader::new(&client)
                 .lines()
                 .map_while(Result::ok)
-                .take_while(|line| !line.is_empty());
-            let head: String = head.collect();
+                .take_while(|line| !line.is_empty())
+                .collect();
             assert!(head.starts_with("CONNECT ") && head.contains(".invalid:443 "));
             client
                 .write_all(b"HTTP/1.1 200 OK\r\n\r\n")

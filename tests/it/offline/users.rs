@@ -64,8 +64,10 @@ async fn dump_auth(rpc: &Rpc, root: &MetadataMap) -> Vec<String> {
         all.push(format!("role {role} {:?}", response.perm));
     }
 
-    let status = rpc.with(root, pb::AuthStatusRequest {}).await;
-    let status = status.expect("root has permission");
+    let status = rpc
+        .with(root, pb::AuthStatusRequest {})
+        .await
+        .expect("root has permission");
     all.push(format!(
         "status {} {}",
         status.enabled, status.auth_revision

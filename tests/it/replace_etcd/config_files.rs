@@ -95,8 +95,9 @@ fn command(program: &Path, text: &str, dir: &Path) -> Command {
             lines().filter_map(|line| line.strip_prefix("- --").map(|flag| format!("--{flag}"))),
         );
     } else if text.contains("ETCD_NAME=") {
-        let variables = lines().filter(|line| !line.starts_with('#'));
-        let variables = variables.filter_map(|line| line.split_once('='));
+        let variables = lines()
+            .filter(|line| !line.starts_with('#'))
+            .filter_map(|line| line.split_once('='));
         command.envs(variables.map(|(name, value)| (name, value.trim_matches('"'))));
     } else {
         let file = dir.join("config");

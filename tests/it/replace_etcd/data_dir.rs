@@ -65,7 +65,7 @@ async fn etcd_rejects_data_dir_until_converted() {
     run_once(&kvorum, &dir, "by kvorum").await;
     fail_to_start(&etcd, &data);
     let mut status = Command::new(etcdutl);
-    let status = status
+    status
         .args(["snapshot", "status"])
         .arg(data.join("member/snap/db"));
     assert!(!status.output().expect("the binary starts").status.success());
@@ -218,10 +218,10 @@ async fn migrates_native_layout_after_etcd_started_in_it() {
     assert_eq!(run_once(&etcd, &dir, "").await, "");
     assert_eq!(run_once(&kvorum, &dir, "").await, "own");
 
-    let left = fs::read_dir(&data)
+    let mut left: Vec<_> = fs::read_dir(&data)
         .expect("exists")
-        .map(|entry| entry.expect("readable").file_name());
-    let mut left: Vec<_> = left.collect();
+        .map(|entry| entry.expect("readable").file_name())
+        .collect();
     left.sort_unstable();
     assert_eq!(left, ["member", "name"]);
 

@@ -68,11 +68,13 @@ fn check(step: usize) {
     let names = flags(&etcd).into_keys().filter(is_tried);
     let pairs = names.flat_map(|name| VALUES.map(|value| format!("--{name}={value}")));
 
-    let differences = pairs.step_by(step).filter_map(|flag| {
-        let log = start(&kvorum, &flag).err()?;
-        start(&etcd, &flag).ok().map(|()| format!("{flag}: {log}"))
-    });
-    let differences: Vec<String> = differences.collect();
+    let differences: Vec<String> = pairs
+        .step_by(step)
+        .filter_map(|flag| {
+            let log = start(&kvorum, &flag).err()?;
+            start(&etcd, &flag).ok().map(|()| format!("{flag}: {log}"))
+        })
+        .collect();
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 

@@ -35,12 +35,16 @@ fn link_as_etcd(dir: &TestDir) -> PathBuf {
 
 /// Returns the flags in the help text with their default values.
 fn flags(program: &Path) -> BTreeMap<String, String> {
-    let output = Command::new(program).arg("--help").output();
-    let output = output.expect("the binary starts").stdout;
+    let output = Command::new(program)
+        .arg("--help")
+        .output()
+        .expect("the binary starts")
+        .stdout;
     let text = String::from_utf8(output).expect("UTF-8");
-    let lines = text.lines().filter_map(|line| line.strip_prefix("  --"));
-    let lines =
-        lines.filter(|line| !line.starts_with("config-file") && !line.starts_with("version"));
+    let lines = text
+        .lines()
+        .filter_map(|line| line.strip_prefix("  --"))
+        .filter(|line| !line.starts_with("config-file") && !line.starts_with("version"));
     lines
         .map(|line| {
             let (name, default) = line.split_once(' ').unwrap_or((line, ""));

@@ -61,8 +61,10 @@ pub(crate) fn etcdctl(program: &Path, args: &[&str]) -> String {
 
 /// Runs one of etcd's tools, which must succeed, and returns its standard output.
 pub(crate) fn run_tool(program: &Path, args: &[&str]) -> String {
-    let output = Command::new(program).args(args).output();
-    let output = output.expect("the tool starts");
+    let output = Command::new(program)
+        .args(args)
+        .output()
+        .expect("the tool starts");
     let printed = String::from_utf8_lossy(&output.stdout);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(

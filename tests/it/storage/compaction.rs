@@ -16,8 +16,13 @@ async fn periodic_compaction_keeps_recent_history() {
         .flag("--auto-compaction-retention=2s")
         .started();
     let rpc = member.rpc().await;
-    let old = rpc.call(put("k", "old")).await.expect("put").header;
-    let old = old.expect("header").revision;
+    let old = rpc
+        .call(put("k", "old"))
+        .await
+        .expect("put")
+        .header
+        .expect("header")
+        .revision;
     let mut latest = old;
 
     // Keep writing until the old revision is compacted.

@@ -94,8 +94,9 @@ async fn state_file_shrinks_after_compaction() {
         written += 1;
         let now = mib(&file);
         (now <= full / 3).then_some(now).ok_or(now)
-    });
-    let shrunk = shrunk.await.expect("the file shrinks");
+    })
+    .await
+    .expect("the file shrinks");
     println!(
         "{full} MiB became {shrunk} MiB {:?} after the compaction; slowest of {written} puts {slowest:?}",
         started.elapsed()

@@ -86,8 +86,8 @@ async fn write_until_rejected(rpc: &Rpc, mut number: usize) -> (usize, Status) {
             Err(status) => return Ok(status),
         }
         Err("writes are still accepted")
-    });
-    let status = status.await;
+    })
+    .await;
     (number, status)
 }
 

@@ -27,8 +27,9 @@ impl NameServer {
     pub(crate) fn start(other: OtherFamily) -> Self {
         // resolv.conf has no syntax for a port.
         let mut addresses = (1..=254).map(|last| Ipv4Addr::new(127, 53, 0, last));
-        let socket = addresses.find_map(|address| UdpSocket::bind((address, 53)).ok());
-        let socket = socket.expect("port 53 is free on a loopback address");
+        let socket = addresses
+            .find_map(|address| UdpSocket::bind((address, 53)).ok())
+            .expect("port 53 is free on a loopback address");
 
         let server = Self {
             address: socket.local_addr().expect("bound").ip(),

@@ -207,7 +207,7 @@ fn expired_server_certificate_fails_only_readiness() {
     assert!(site.member(1).run_ok(&["get", "k"]).contains("value"));
 
     let mut probe = site.member(1).host.command("curl");
-    let probe = probe.args([
+    probe.args([
         "-s",
         "--noproxy",
         "*",

@@ -27,10 +27,11 @@ pub(crate) fn receiver() -> (String, Receiver<Value>) {
             let head = (&mut request).lines().map_while(Result::ok);
             head.take_while(|line| !line.is_empty()).for_each(drop);
 
-            let body = serde_json::Deserializer::from_reader(request)
+            let body: Value = serde_json::Deserializer::from_reader(request)
                 .into_iter()
-                .next();
-            let body: Value = body.expect("a body").expect("the body is JSON");
+                .next()
+                .expect("a body")
+                .expect("the body is JSON");
             let _ = socket.write_all(b"HTTP/1.1 204 No Content\r\n\r\n");
             let _ = sender.send(body);
         }

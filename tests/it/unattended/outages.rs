@@ -41,8 +41,9 @@ fn power_failure_is_listed_explained_and_notified() {
     );
 
     let mut bodies = std::iter::from_fn(|| bodies.recv_timeout(WAIT_TIMEOUT).ok());
-    let notice = bodies.find(|body| body["checks"][0]["name"] == "outage");
-    let notice = notice.expect("a notification");
+    let notice = bodies
+        .find(|body| body["checks"][0]["name"] == "outage")
+        .expect("a notification");
     assert!(notice.to_string().contains(CAUSE), "{notice}");
 }
 

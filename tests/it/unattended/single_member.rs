@@ -45,9 +45,9 @@ fn corrupt_member_prints_the_command_that_restores_it() {
     assert_eq!(exit.code(), Some(3));
     let command = log
         .split('`')
-        .find(|quoted| quoted.contains(" restore --replace-files"));
-    let command = command.unwrap_or_else(|| panic!("no command in {log}"));
-    let command = command.replace("--recovery-key RECOVERY_KEY_FILE", &keys.recovery_flag());
+        .find(|quoted| quoted.contains(" restore --replace-files"))
+        .unwrap_or_else(|| panic!("no command in {log}"))
+        .replace("--recovery-key RECOVERY_KEY_FILE", &keys.recovery_flag());
     succeeded(&output(Command::new("sh").args(["-c", &command]))).expect("restores");
 
     member.start();

@@ -131,8 +131,10 @@ async fn check_events(
 
     let mut delivered = 0;
     for (watcher_indexes, expected, collected) in waiting {
-        let collected = collected.await.expect("a collector does not panic");
-        let collected = collected.unwrap_or_else(|error| panic!("{error}"));
+        let collected = collected
+            .await
+            .expect("a collector does not panic")
+            .unwrap_or_else(|error| panic!("{error}"));
         for (index, expected) in watcher_indexes.into_iter().zip(expected) {
             let seen = &collected[&(index as i64 + 1)];
             delivered += seen.len();

@@ -275,9 +275,13 @@ fn health_check_reports_unenforced_prefix() {
         .flag("--client-cert-auth=false")
         .started();
     let severity = |member: &Member| {
-        let checks = member.admin("GET /admin/v1/health", None).body;
-        let checks = checks.as_array().expect("a list").iter();
-        let mut checks = checks.filter(|check| check["name"] == "access-control");
+        let health = member.admin("GET /admin/v1/health", None);
+        let mut checks = health
+            .body
+            .as_array()
+            .expect("a list")
+            .iter()
+            .filter(|check| check["name"] == "access-control");
         checks.next().map(|check| check["severity"].to_string())
     };
     let wait_for = |member: &Member, expected: Option<&str>| {

@@ -208,8 +208,13 @@ impl CoreUnderTest {
             Revision::last_of(current),
             usize::MAX,
         );
-        let all = self.disk.all_records().into_iter().chain(recent);
-        let all: BTreeMap<Revision, Record> = all.map(|record| (record.revision, record)).collect();
+        let all: BTreeMap<Revision, Record> = self
+            .disk
+            .all_records()
+            .into_iter()
+            .chain(recent)
+            .map(|record| (record.revision, record))
+            .collect();
         let is_visible = |record: &Record, at| {
             self.store.revision_at(encoding::key_of(&record.kv), at) == Some(record.revision)
         };

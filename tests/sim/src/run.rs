@@ -236,8 +236,10 @@ impl Simulation {
         };
 
         let mut ids = self.member_ids();
-        let others = self.members.iter().filter(|(_, m)| m.running.is_some());
-        let others: Vec<u64> = others
+        let others: Vec<u64> = self
+            .members
+            .iter()
+            .filter(|(_, m)| m.running.is_some())
             .map(|(id, _)| *id)
             .filter(|id| !ids.contains(id))
             .collect();

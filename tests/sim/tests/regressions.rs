@@ -67,8 +67,9 @@ fn issue_15220_progress_never_overtakes_events() {
             if response.watch_id == -1 {
                 progress = Some(header.revision);
             }
-            let late = revisions(std::slice::from_ref(response));
-            let late = late.into_iter().find(|r| progress.is_some_and(|p| *r <= p));
+            let late = revisions(std::slice::from_ref(response))
+                .into_iter()
+                .find(|r| progress.is_some_and(|p| *r <= p));
             ensure(late.is_none(), || {
                 format!("an event at {late:?} after progress at {progress:?}")
             })?;

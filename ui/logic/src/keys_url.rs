@@ -116,8 +116,8 @@ impl KeysUrl {
                 .map(|cursor| format!("cursor={}", escape(cursor))),
         );
 
-        let counts = [("after", self.after), ("skip", self.skipped)];
-        let counts = counts.iter().filter(|(_, count)| *count > 0);
+        let all = [("after", self.after), ("skip", self.skipped)];
+        let counts = all.iter().filter(|(_, count)| *count > 0);
         query.extend(counts.map(|(name, count)| format!("{name}={count}")));
         query.extend(
             self.find

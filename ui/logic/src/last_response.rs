@@ -57,8 +57,8 @@ mod tests {
             request_id: None,
         };
         let first = replace(None, &'a', Ok(1), 100).expect("a response");
-        let outdated = replace(Some(('a', first.clone())), &'a', Err(failure.clone()), 200);
-        let outdated = outdated.expect("the first response");
+        let outdated = replace(Some(('a', first.clone())), &'a', Err(failure.clone()), 200)
+            .expect("the first response");
         assert_eq!(
             (*outdated.value, outdated.requested_ms, &outdated.failure),
             (1, 100, &Some(failure.clone()))

@@ -251,8 +251,8 @@ pub(crate) async fn get_filtered<E: Endpoint<Response: DeserializeOwned>>(
 
 /// Reads a file that the user has selected.
 pub(crate) async fn read_file(file: &File) -> Result<Vec<u8>, ApiError> {
-    let contents = JsFuture::from(file.array_buffer()).await;
-    let contents = contents
+    let contents = JsFuture::from(file.array_buffer())
+        .await
         .map_err(|_| ApiError::invalid_input("failed to read the file; select it again"))?;
     Ok(Uint8Array::new(&contents).to_vec())
 }

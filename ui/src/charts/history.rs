@@ -63,8 +63,10 @@ impl HistoryContext {
         let refresh = RwSignal::new(0);
         let cached = StoredValue::new(None::<SpanHistory>);
         let state = use_polled_value(span, refresh, move |span| async move {
-            let previous = cached.try_get_value().flatten();
-            let previous = previous.filter(|previous| previous.span == span);
+            let previous = cached
+                .try_get_value()
+                .flatten()
+                .filter(|previous| previous.span == span);
             let history = fetch_history(span, series, previous).await?;
             // No-op if the component has been unmounted.
             let _ = cached.try_set_value(Some(history.clone()));

@@ -24,8 +24,8 @@ pub(crate) fn PageHeader(
     #[prop(optional)] children: Option<Children>,
 ) -> impl IntoView {
     let location = use_location();
-    let path = location.pathname.get_untracked();
-    let path = path.trim_end_matches('/');
+    let pathname = location.pathname.get_untracked();
+    let path = pathname.trim_end_matches('/');
     let (group, page) = (page_list::group(path), page_list::find(path));
 
     let name = page.map_or("", |page| page.name);

@@ -53,8 +53,9 @@ fn Shortcuts() -> impl IntoView {
         view! { <div><dt>{first}<kbd>{key}</kbd></dt><dd>{description}</dd></div> }.into_any()
     };
     let rights = use_auth().rights().get_untracked();
-    let pages = page_list::menu().filter(|(page, ..)| page.is_open_to(rights));
-    let pages = pages.map(|(_, label, _, key)| line("g", key, format!("Go to {label}")));
+    let pages = page_list::menu()
+        .filter(|(page, ..)| page.is_open_to(rights))
+        .map(|(_, label, _, key)| line("g", key, format!("Go to {label}")));
     let enabled = settings().shortcuts;
 
     view! {

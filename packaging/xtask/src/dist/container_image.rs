@@ -142,8 +142,9 @@ fn root_file_system(staged: &Path, modified: u64) -> Result<Vec<u8>> {
         files.add_link(&format!("usr/local/bin/{name}"), "../../bin/kvorum")?;
     }
 
-    let licenses = fs::read_dir(staged.join("licenses")).context("failed to list the licenses")?;
-    let mut licenses = licenses.collect::<Result<Vec<_>, _>>()?;
+    let mut licenses = fs::read_dir(staged.join("licenses"))
+        .context("failed to list the licenses")?
+        .collect::<Result<Vec<_>, _>>()?;
     licenses.sort_by_key(fs::DirEntry::file_name);
     for license in licenses {
         let path = format!("{LICENSES}/{}", license.file_name().display());
@@ -184,8 +185,9 @@ pub(super) fn write(
         "os": "linux",
         "config": config,
         "rootfs": {"type": "layers", "diff_ids": [format!("sha256:{}", digest(&files))]},
-    });
-    let config = config.to_string().into_bytes();
+    })
+    .to_string()
+    .into_bytes();
 
     // Docker reads only this file, unless it uses containerd's image store.
     let tag = format!("localhost/{name}:{version}");

@@ -120,8 +120,11 @@ fn clean_commit(repo: &Workspace) -> Result<String> {
 
 /// Runs git and returns its output.
 fn git(repo: &Workspace, arguments: &[&str]) -> Result<String> {
-    let output = repo.command("git").args(arguments).output();
-    let output = output.context("failed to start git")?;
+    let output = repo
+        .command("git")
+        .args(arguments)
+        .output()
+        .context("failed to start git")?;
     ensure!(
         output.status.success(),
         "`git {}` failed: {}",

@@ -60,8 +60,10 @@ pub(super) fn run(repo: &Workspace, architecture: &Architecture, packages: &Path
     execute(&mut kvorum(&["put", KEY, VALUE])?)?;
 
     let mut get = kvorum(&["get", KEY, "--print-value-only"])?;
-    let output = get.stderr(Stdio::inherit()).output();
-    let output = output.context("failed to start `kvorum get`")?;
+    let output = get
+        .stderr(Stdio::inherit())
+        .output()
+        .context("failed to start `kvorum get`")?;
     let value = String::from_utf8_lossy(&output.stdout);
     ensure!(
         output.status.success() && value.trim_end() == VALUE,

@@ -46,9 +46,11 @@ pub(super) enum Group {
 /// Builds the tests, and with them the server. Returns the test binaries.
 pub(super) fn build(repo: &Workspace) -> Result<Vec<Binary>> {
     let format = "--message-format=json-render-diagnostics";
-    let mut cargo = repo.cargo(&["test", "--no-run", format]);
-    let cargo = cargo.stdout(Stdio::piped()).spawn();
-    let mut cargo = cargo.context("failed to start cargo")?;
+    let mut cargo = repo
+        .cargo(&["test", "--no-run", format])
+        .stdout(Stdio::piped())
+        .spawn()
+        .context("failed to start cargo")?;
     let messages = BufReader::new(cargo.stdout.take().expect("it is piped"));
 
     let mut binaries = Vec::new();

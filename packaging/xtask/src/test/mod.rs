@@ -314,8 +314,11 @@ impl<'a> Session<'a> {
             eprintln!("{MORE_TESTS}");
         }
 
-        let failed = self.steps.iter().filter(|(_, result, _)| result.is_err());
-        let failed = failed.count();
+        let failed = self
+            .steps
+            .iter()
+            .filter(|(_, result, _)| result.is_err())
+            .count();
         ensure!(failed == 0, "{failed} of {} steps failed", self.steps.len());
         if denies_skips {
             self.report.deny_skips()?;

@@ -156,8 +156,10 @@ impl Report {
 
     /// Returns the name and the reason of each skip, once per test.
     fn skips(&self) -> impl Iterator<Item = (&str, &str)> {
-        let of_tests = self.outcomes.iter();
-        let of_tests = of_tests.flat_map(|outcome| BTreeSet::from_iter(&outcome.skips));
+        let of_tests = self
+            .outcomes
+            .iter()
+            .flat_map(|outcome| BTreeSet::from_iter(&outcome.skips));
         of_tests.chain(&self.skipped_checks).map(|skip| split(skip))
     }
 

@@ -182,8 +182,8 @@ fn create_log(dir: &Path, label: &str) -> Result<(PathBuf, File)> {
     let mut paths = (1..).map(|number| dir.join(format!("{name}-{number}.log")));
     let path = paths.find(|path| !path.exists()).expect("an endless list");
 
-    let file = File::create(&path);
-    let file = file.with_context(|| format!("failed to create {}", path.display()))?;
+    let file =
+        File::create(&path).with_context(|| format!("failed to create {}", path.display()))?;
     Ok((path, file))
 }
 
@@ -252,8 +252,9 @@ mod tests {
         run(jobs, LIMITS, &dir, |outcome| outcomes.push(outcome)).expect("runs");
         outcomes.sort_by_key(|outcome| outcome.label.clone());
 
-        let summary = outcomes.iter();
-        let summary = summary.map(|outcome| (outcome.failure.is_some(), outcome.skips.join("")));
+        let summary = outcomes
+            .iter()
+            .map(|outcome| (outcome.failure.is_some(), outcome.skips.join("")));
         let expected = [(true, ""), (true, ""), (false, ""), (false, "age: missing")];
         assert!(summary.eq(expected.map(|(failed, skip)| (failed, skip.to_owned()))));
 

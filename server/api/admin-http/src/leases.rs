@@ -52,8 +52,10 @@ pub(crate) async fn locks(
     let inspector = Inspector::new(&console.member);
     let current = console.store.current(auth_info.clone());
     // The report scans every key.
-    let locks = tokio::task::spawn_blocking(move || inspector.lock_report(&current)).await;
-    let mut locks = locks.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
+    let mut locks = tokio::task::spawn_blocking(move || inspector.lock_report(&current))
+        .await
+        .unwrap_or(Err(Error::Stopped))
+        .map_err(api_error)?;
 
     let queue = locks.locks.iter().flat_map(|lock| &lock.queue);
     let ids = queue.map(|entry| entry.lease_id.0);
@@ -78,21 +80,28 @@ async fn report(
     auth_info: &AuthInfo,
     ids: Option<Vec<i64>>,
 ) -> Result<LeaseReport, ApiError> {
-    let leader = console.admin.overview().raft.leader_id;
-    let leader = leader.ok_or_else(|| api_error(Error::NoLeader))?;
+    let leader = console
+        .admin
+        .overview()
+        .raft
+        .leader_id
+        .ok_or_else(|| api_error(Error::NoLeader))?;
     let user = auth_info.user_name().unwrap_or_default();
     let query = MemberQuery::Leases {
         user: (!auth_info.is_internal()).then(|| user.to_owned()),
         ids,
     };
-    let response = console.admin.queries.query_one(leader, query).await;
-    let response: Result<LeaseReport, u32> = response.map_err(|reason| {
+    let response: Result<LeaseReport, u32> = console
+        .admin
+        .queries
+        .query_one(leader, query)
+        .await
+        .map_err(|reason| {
         let text = format!("failed to get leases from the leader: {reason}");
         ApiError::new(ErrorCode::Unavailable, text)
     })?;
     let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
-    let ids = report.leases.iter();
-    let ids = ids.map(|lease| lease.id.0).collect();
+    let ids = report.leases.iter().map(|lease| lease.id.0).collect();
 
     // Renewals and cluster-wide totals reveal other clients, so they require read access to all keys.
     let renewals = match console.store.check_read_all(auth_info.clone()) {

@@ -72,8 +72,8 @@ impl ClientServer {
 
         let (senders, receivers): (Vec<_>, Vec<_>) =
             handles.iter().map(|_| mpsc::unbounded_channel()).unzip();
-        let dispatcher = ConnectionDispatcher::new(senders, shared.options.connections_max);
-        let dispatcher = dispatcher.sized_for(pool_bytes);
+        let dispatcher = ConnectionDispatcher::new(senders, shared.options.connections_max)
+            .sized_for(pool_bytes);
         let mut server = Self {
             stop: stop_sender,
             threads: Vec::new(),
@@ -113,8 +113,9 @@ impl ClientServer {
 /// Computes the limits of one client. Its small messages and responses are not charged to the pool, so their total is kept
 /// to a small part of it.
 fn client_limits(options: &ServerOptions, pool_bytes: usize) -> ClientLimits {
-    let uncharged_bytes = (pool_bytes / 64).min(64 << 20);
-    let uncharged_bytes = uncharged_bytes.max(options.message_bytes_max());
+    let uncharged_bytes = (pool_bytes / 64)
+        .min(64 << 20)
+        .max(options.message_bytes_max());
     ClientLimits {
         calls: options.client_requests_max,
         queued_calls: options.client_requests_max.saturating_mul(QUEUED_PER_CALL),
@@ -194,8 +195,8 @@ pub fn serve_router(
     stop: watch::Receiver<bool>,
 ) -> LocalBoxFuture<'static, ()> {
     let (sender, accepted) = mpsc::unbounded_channel();
-    let dispatcher = ConnectionDispatcher::new(vec![sender], options.connections_max);
-    let dispatcher = dispatcher.without_address_limit();
+    let dispatcher =
+        ConnectionDispatcher::new(vec![sender], options.connections_max).without_address_limit();
     let context = ConnectionContext {
         cert_connections: Rc::new(CertConnections::new(&handle, &options)),
         options: Arc::new(options),
@@ -230,13 +231,13 @@ async fn serve_connections(
         .options
         .local_socket
         .as_ref()
-        .filter(|_| !listeners.is_empty());
-    let local = local.and_then(|socket| {
-        let registered = socket.try_clone().and_then(UnixListener::from_std);
-        registered
-            .inspect_err(|error| tracing::warn!(%error, "failed to serve the Unix socket"))
-            .ok()
-    });
+        .filter(|_| !listeners.is_empty())
+        .and_then(|socket| {
+            let registered = socket.try_clone().and_then(UnixListener::from_std);
+            registered
+                .inspect_err(|error| tracing::warn!(%error, "failed to serve the Unix socket"))
+                .ok()
+        });
 
     let mut acceptors = start_acceptors(listeners, &dispatcher, &stop);
     loop {

@@ -98,8 +98,8 @@ mod tests {
             ("kvorum member list", None),
             ("kvorum", None),
         ] {
-            let found = ctl_args(args.split(' ').map(OsString::from).collect());
-            let found = found.map(|args| args.join(OsStr::new("|")));
+            let found = ctl_args(args.split(' ').map(OsString::from).collect())
+                .map(|args| args.join(OsStr::new("|")));
             assert_eq!(found, expected.map(OsString::from), "{args}");
         }
     }

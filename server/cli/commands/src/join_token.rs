@@ -58,12 +58,14 @@ fn exec_without_token(token: &str) -> std::io::Result<std::io::Error> {
     writer.write_all(token.as_bytes())?;
     drop(writer);
 
-    let args = std::env::args_os().skip(1);
-    let args = args.map(|arg| match arg.to_string_lossy().strip_suffix(token) {
-        Some("") => STDIN.into(),
-        Some(flag @ "--token=") => format!("{flag}{STDIN}").into(),
-        _ => arg,
-    });
+    let args =
+        std::env::args_os()
+            .skip(1)
+            .map(|arg| match arg.to_string_lossy().strip_suffix(token) {
+                Some("") => STDIN.into(),
+                Some(flag @ "--token=") => format!("{flag}{STDIN}").into(),
+                _ => arg,
+            });
     let mut command = std::process::Command::new("/proc/self/exe");
     Ok(command.args(args).stdin(Stdio::from(reader)).exec())
 }

@@ -94,9 +94,11 @@ impl RestoreArgs {
             read_settings(flags)?
         };
         let configured = &current.backup.target;
-        let from = self.from.as_ref().or(configured.as_ref());
-        let from =
-            from.context("specify the backup directory, bucket or snapshot file with --from")?;
+        let from = self
+            .from
+            .as_ref()
+            .or(configured.as_ref())
+            .context("specify the backup directory, bucket or snapshot file with --from")?;
 
         let recovery_key = self
             .recovery_key

@@ -201,8 +201,9 @@ fn describe(report: &StatusReport) -> String {
 /// Returns one line for each check that needs attention, and the number of failures that are tolerated.
 fn describe_health(report: &StatusReport) -> String {
     let health = &report.health;
-    let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
-    let checks: Vec<_> = checks.collect();
+    let checks: Vec<_> = needing_attention(&report.overview.checks)
+        .filter(|check| !check.is_dismissed)
+        .collect();
 
     let mut text = String::new();
     let has_alert = checks
@@ -325,8 +326,10 @@ fn describe_backups(backups: &BackupReport) -> String {
         .verified_unix_ms
         .and_then(|unix_ms| i64::try_from(unix_ms).ok());
     let target = escape_for_terminal(&backups.target);
-    let problem = backups.last_error.as_deref().map(escape_for_terminal);
-    let problem = problem
+    let problem = backups
+        .last_error
+        .as_deref()
+        .map(escape_for_terminal)
         .map(|problem| format!("Last error: {problem}\n"))
         .unwrap_or_default();
     if verified.is_none() && (backups.is_paused || backups.folder.is_none()) {

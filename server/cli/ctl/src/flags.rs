@@ -152,8 +152,12 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
 
     if matches.get_flag("debug") {
         for (id, variable) in known.iter().filter(|(id, _)| *id != "password") {
-            let values = matches.get_raw(id).into_iter().flatten();
-            let values: Vec<_> = values.map(|value| value.to_string_lossy()).collect();
+            let values: Vec<_> = matches
+                .get_raw(id)
+                .into_iter()
+                .flatten()
+                .map(|value| value.to_string_lossy())
+                .collect();
             eprintln!("{variable}={}", values.join(","));
         }
     }

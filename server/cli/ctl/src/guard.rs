@@ -113,8 +113,10 @@ fn guard(parent: &OsStr, command: &[OsString]) -> io::Result<u8> {
 
 fn is_ignored(kind: SignalKind) -> io::Result<bool> {
     let status = fs::read_to_string("/proc/self/status")?;
-    let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let mask = mask.and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
+    let mask = status
+        .lines()
+        .find_map(|line| line.strip_prefix("SigIgn:"))
+        .and_then(|mask| u128::from_str_radix(mask.trim(), 16).ok());
     Ok(mask.is_some_and(|mask| mask >> (kind.as_raw_value() - 1) & 1 == 1))
 }
 

@@ -24,8 +24,9 @@ fn any_keys_survive_each_format_and_no_part_of_an_export_imports() {
     for _ in 0..scaled(2000) {
         let pairs = BTreeMap::from_iter(
             (0..3).map(|_| (hostile_text(&mut random), hostile_text(&mut random))),
-        );
-        let pairs = pairs.into_iter().filter(|(key, _)| !key.is_empty());
+        )
+        .into_iter()
+        .filter(|(key, _)| !key.is_empty());
         let keys = Vec::from_iter(pairs.map(|(key, value)| FileLine {
             key,
             value,

@@ -155,10 +155,10 @@ async fn open_tunnel(
     uri: &Uri,
 ) -> Result<TokioIo<hyper::upgrade::Upgraded>, RequestError> {
     let server = server(uri);
-    let request = Request::connect(&server)
+    let mut request = Request::connect(&server)
         .header(HOST, &server)
-        .body(String::new());
-    let mut request = request.map_err(|_| RequestError::InvalidUrl)?;
+        .body(String::new())
+        .map_err(|_| RequestError::InvalidUrl)?;
     authorize(&mut request, proxy);
 
     let response = exchange(socket, request).await?;

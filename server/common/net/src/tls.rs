@@ -38,8 +38,9 @@ pub fn tls_config(ca_pem: Option<&[u8]>) -> Result<Arc<ClientConfig>, RootsError
     }
 
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-    let chains = chains.build().map_err(|_| RootsError)?;
+    let chains = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone())
+        .build()
+        .map_err(|_| RootsError)?;
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("the provider supports the default versions")

@@ -201,8 +201,9 @@ mod tests {
         let mut roots = RootCertStore::empty();
         roots.add(root.clone()).expect("a root");
 
-        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider());
-        let verifier = verifier.build().expect("a verifier");
+        let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider())
+            .build()
+            .expect("a verifier");
         let now = UnixTime::since_unix_epoch(Duration::from_secs(1_000_000_000));
         let error = verifier.verify_client_cert(root, &[], now);
         let rustls::Error::InvalidCertificate(error) = error.expect_err("not a client certificate")

@@ -25,8 +25,10 @@ pub struct CertificateChain {
 impl CertificateChain {
     /// Creates a chain from DER certificates, leaf first. Fails if there is none, or one cannot be parsed.
     pub fn new(certificates: Vec<CertificateDer<'static>>) -> Result<Self, PkiError> {
-        let decoded = certificates.iter().map(parsed);
-        let decoded = decoded.collect::<Result<Vec<_>, _>>()?;
+        let decoded = certificates
+            .iter()
+            .map(parsed)
+            .collect::<Result<Vec<_>, _>>()?;
         let leaf = decoded.first().ok_or(PkiError::NoCertificate)?;
         Ok(Self {
             serial: Serial::from_bytes(leaf.raw_serial()),

@@ -100,8 +100,10 @@ impl CertificateIdentity {
     ) -> Result<Self, CertificateError> {
         let unreadable = |error: X509Error| CertificateError::Unreadable(error.to_string());
         let usages = leaf.extended_key_usage().map_err(unreadable)?;
-        let names = leaf.subject_alternative_name().map_err(unreadable)?;
-        let names = names.iter().flat_map(|names| &names.value.general_names);
+        let extension = leaf.subject_alternative_name().map_err(unreadable)?;
+        let names = extension
+            .iter()
+            .flat_map(|names| &names.value.general_names);
         let uris = names.filter_map(|name| match name {
             GeneralName::URI(uri) if uri.starts_with(SCHEME) => Some(IdentityKind::from_uri(uri)),
             _ => None,
@@ -182,8 +184,10 @@ pub fn claims_cluster_identity(certificate: &CertificateDer<'_>) -> bool {
         return false;
     };
 
-    let names = certificate.subject_alternative_name().ok().flatten();
-    let mut names = names.iter().flat_map(|names| &names.value.general_names);
+    let extension = certificate.subject_alternative_name().ok().flatten();
+    let mut names = extension
+        .iter()
+        .flat_map(|names| &names.value.general_names);
     names.any(|name| matches!(name, GeneralName::URI(uri) if uri.starts_with(SCHEME)))
 }
 

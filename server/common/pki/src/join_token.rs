@@ -190,12 +190,13 @@ mod tests {
     use super::*;
 
     fn token() -> JoinToken {
-        let addresses = [
+        let addresses: Vec<String> = [
             "node-1.example.net:2380",
             "10.1.2.3:2380",
             "[2001:db8::1]:2380",
-        ];
-        let addresses: Vec<String> = addresses.map(str::to_owned).to_vec();
+        ]
+        .map(str::to_owned)
+        .to_vec();
         JoinToken::generate(RootPin([0x5a; 20]), &addresses).expect("a token")
     }
 

@@ -87,8 +87,9 @@ pub fn seal(key: &ClusterKey, plain: &[u8], purpose: &[u8]) -> Result<Vec<u8>, P
     let unique_nonce = Nonce::assume_unique_for_key(nonce);
     let purpose = Aad::from(purpose);
     let newest = key.ciphers().next().expect("a key has a generation");
-    let tag = newest.seal_in_place_separate_tag(unique_nonce, purpose, &mut text);
-    let tag = tag.map_err(|_| PkiError::Key("too long to be sealed".to_owned()))?;
+    let tag = newest
+        .seal_in_place_separate_tag(unique_nonce, purpose, &mut text)
+        .map_err(|_| PkiError::Key("too long to be sealed".to_owned()))?;
     Ok([&[VERSION][..], &nonce, &text, tag.as_ref()].concat())
 }
 
@@ -158,8 +159,8 @@ mod tests {
         let old = ClusterKey::generate().expect("random");
         let envelope = old
             .with_new_generation()
-            .and_then(|new| new.to_envelope(&holder.public_key()));
-        let envelope = envelope.expect("encrypts");
+            .and_then(|new| new.to_envelope(&holder.public_key()))
+            .expect("encrypts");
         assert!(ClusterKey::from_envelope(&envelope, &other).is_none());
 
         let new = ClusterKey::from_envelope(&envelope, &holder).expect("decrypts");

@@ -70,8 +70,10 @@ impl CertificateSubject {
 
     /// Returns the URI of the holder, and the host names.
     pub(crate) fn alternative_names(&self, domain: &TrustDomain) -> Result<Vec<SanType>, PkiError> {
-        let uri = self.kind().uri(domain)?;
-        let uri = uri.map(|uri| uri.try_into().map(SanType::URI));
+        let uri = self
+            .kind()
+            .uri(domain)?
+            .map(|uri| uri.try_into().map(SanType::URI));
         let hosts = match self {
             Self::Member { names, .. } | Self::Console { names } => parse_host_names(names)?,
             Self::JoinServer => parse_host_names(&[domain.join_name()])?,
@@ -83,8 +85,8 @@ impl CertificateSubject {
     /// Returns `true` if a certificate has exactly the URI and host names of this subject.
     #[must_use]
     pub fn is_named(&self, certificate: &CertificateDer<'_>, domain: &TrustDomain) -> bool {
-        let expected = self.alternative_names(domain).unwrap_or_default();
-        let expected = expected.iter().map(|name| match name {
+        let expected_names = self.alternative_names(domain).unwrap_or_default();
+        let expected = expected_names.iter().map(|name| match name {
             SanType::DnsName(text) | SanType::URI(text) => text.as_str().into(),
             SanType::IpAddress(IpAddr::V4(ip)) => ip.octets().to_vec(),
             SanType::IpAddress(IpAddr::V6(ip)) => ip.octets().to_vec(),
@@ -94,13 +96,13 @@ impl CertificateSubject {
         let decoded = parsed(certificate);
         let actual = decoded
             .iter()
-            .filter_map(|c| c.subject_alternative_name().ok()?);
-        let actual = actual.flat_map(|names| &names.value.general_names);
-        let actual = actual.map(|name| match name {
-            GeneralName::DNSName(text) | GeneralName::URI(text) => text.as_bytes().to_vec(),
-            GeneralName::IPAddress(bytes) => bytes.to_vec(),
-            _ => Vec::new(),
-        });
+            .filter_map(|c| c.subject_alternative_name().ok()?)
+            .flat_map(|names| &names.value.general_names)
+            .map(|name| match name {
+                GeneralName::DNSName(text) | GeneralName::URI(text) => text.as_bytes().to_vec(),
+                GeneralName::IPAddress(bytes) => bytes.to_vec(),
+                _ => Vec::new(),
+            });
         expected.collect::<BTreeSet<_>>() == actual.collect()
     }
 

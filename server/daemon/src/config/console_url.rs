@@ -18,8 +18,10 @@ pub(crate) fn read(parser: &mut ConfigParser, login: Option<Login>) -> Option<St
 
 fn origin(text: &str) -> Option<String> {
     let text = text.trim_end_matches('/').to_ascii_lowercase();
-    let url = PeerUrl::parse(&text).or_else(|_| PeerUrl::parse(&format!("{text}:443")));
-    let url = url.ok().filter(|url| url.is_https && !url.is_unix)?;
+    let url = PeerUrl::parse(&text)
+        .or_else(|_| PeerUrl::parse(&format!("{text}:443")))
+        .ok()
+        .filter(|url| url.is_https && !url.is_unix)?;
     Some(url.to_string().trim_end_matches(":443").to_owned())
 }
 

@@ -117,8 +117,10 @@ impl HostSettings {
     }
 
     fn report(&self, option: &SettingDefinition) -> SettingReport {
-        let given = self.given.get(option.name);
-        let given = given.filter(|given| given.source != ConfigSource::Default);
+        let given = self
+            .given
+            .get(option.name)
+            .filter(|given| given.source != ConfigSource::Default);
         let default = option.default.map(|text| normalize(option, text));
         let value = match given {
             Some(given) => Some(normalize(option, &given.value)),

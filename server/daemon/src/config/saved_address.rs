@@ -110,8 +110,9 @@ impl std::fmt::Display for SingleAddress {
 
 /// Adds the saved address if none is configured, and resolves `auto`.
 pub(super) fn add(merged: &mut MergedConfig) {
-    let data_dir = merged.get(catalog::DATA_DIR);
-    let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
+    let data_dir = merged
+        .get(catalog::DATA_DIR)
+        .map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let pki = Path::new(data_dir).join(PKI);
 
     // An unreadable file is reported later, when the member's keys are opened.

@@ -17,8 +17,9 @@ pub(super) fn add(merged: &mut MergedConfig, is_etcd: bool) {
         return;
     }
 
-    let data_dir = merged.get(catalog::DATA_DIR);
-    let data_dir = data_dir.map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
+    let data_dir = merged
+        .get(catalog::DATA_DIR)
+        .map_or(DATA_DIR_DEFAULT, |given| given.value.as_str());
     let file = Path::new(data_dir).join(IDENTITY);
     let (value, source) = match saved(&file) {
         Some(name) => (name, ConfigSource::Saved(file)),

@@ -39,9 +39,8 @@ impl ConsoleCertificate {
         }
 
         if let (Some(config), Some(files)) = (&settings.tls, &settings.tls_files) {
-            let config = Self::config(settings, config);
-            let config =
-                config.map_err(|error| system_error("configure TLS for the console", &error))?;
+            let config = Self::config(settings, config)
+                .map_err(|error| system_error("configure TLS for the console", &error))?;
             return Ok(Some(Self {
                 live: ReloadableTls::new(config),
                 names: names_in(&files.cert),

@@ -2,7 +2,6 @@
 
 mod certificate;
 
-use std::net::SocketAddr;
 use std::time::Duration;
 
 use kvorum_admin::applications::reconcile_declared;
@@ -56,8 +55,8 @@ impl ConsoleServer {
             .map_err(|error| system_error("start a thread", &error))?;
         let names = certificate
             .as_ref()
-            .map(|certificate| certificate.names.clone());
-        let names = names.unwrap_or_default();
+            .map(|certificate| certificate.names.clone())
+            .unwrap_or_default();
         let url = program.login_url.clone();
 
         let admin = Admin::new(handle.clone(), program, settings.cluster.chosen_token());
@@ -187,8 +186,10 @@ fn browser_url(url: &str, names: &[String]) -> String {
         let is_local = ip.is_ok_and(|ip| ip.is_loopback()) || *name == "localhost";
         !is_local && !name.starts_with('*')
     };
-    let host = names.iter().find(is_remote);
-    let host = host.map_or("localhost", String::as_str);
+    let host = names
+        .iter()
+        .find(is_remote)
+        .map_or("localhost", String::as_str);
     if host.contains(':') {
         format!("{scheme}://[{host}]:{port}")
     } else {
@@ -218,8 +219,8 @@ mod tests {
 
     #[test]
     fn browser_url_replaces_wildcard() {
-        let names = ["127.0.0.1", "localhost", "*.wild.example", "node1.example"];
-        let names = names.map(str::to_owned);
+        let names =
+            ["127.0.0.1", "localhost", "*.wild.example", "node1.example"].map(str::to_owned);
         for (url, names, expected) in [
             ("https://10.0.0.1:2382", &names[..], "https://10.0.0.1:2382"),
             (

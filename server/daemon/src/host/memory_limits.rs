@@ -158,8 +158,8 @@ fn cgroup_limit(root: &Path, groups: &str) -> Option<u64> {
                 break;
             }
             for file in files {
-                let bytes = fs::read_to_string(dir.join(file)).unwrap_or_default();
-                let bytes = bytes.trim().parse().ok().filter(|b| *b < UNLIMITED_BYTES);
+                let text = fs::read_to_string(dir.join(file)).unwrap_or_default();
+                let bytes = text.trim().parse().ok().filter(|b| *b < UNLIMITED_BYTES);
                 limit = [limit, bytes].into_iter().flatten().min();
             }
         }

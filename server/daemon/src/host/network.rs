@@ -67,8 +67,12 @@ impl HostNetwork {
     ) -> Option<IpAddr> {
         let is_same_version = |address: &IpAddr| address.is_ipv4() == previous.is_ipv4();
         let on = |interface: &str| {
-            let own = self.addresses.iter().filter(|(name, _)| name == interface);
-            let own = own.map(|(_, address)| *address).filter(is_same_version);
+            let own = self
+                .addresses
+                .iter()
+                .filter(|(name, _)| name == interface)
+                .map(|(_, address)| *address)
+                .filter(is_same_version);
             own.min_by_key(|address| *address != previous)
         };
 

@@ -82,8 +82,8 @@ pub(crate) fn abort_on_panic() {
             .location()
             .map(ToString::to_string)
             .unwrap_or_default();
-        let thread = std::thread::current();
-        let thread = thread.name().unwrap_or("unnamed");
+        let current = std::thread::current();
+        let thread = current.name().unwrap_or("unnamed");
         let message = panic
             .payload_as_str()
             .unwrap_or("no message")

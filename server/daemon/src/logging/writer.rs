@@ -199,8 +199,10 @@ mod tests {
         // The number may be logged in several parts, as the writer runs concurrently.
         let accounted = |text: &str| {
             let kept = text.bytes().filter(|byte| *byte == b'x').count() / line.len();
-            let reports = text.split("lost ").skip(1);
-            let reports = reports.filter_map(|rest| rest.split_once('\n'));
+            let reports = text
+                .split("lost ")
+                .skip(1)
+                .filter_map(|rest| rest.split_once('\n'));
             let dropped = reports.map(|(count, _)| count.parse::<usize>().expect("a number"));
             kept + dropped.sum::<usize>()
         };

@@ -29,8 +29,8 @@ pub(crate) fn host_info(settings: &HostSettings) -> HostInfo {
 
 /// Returns a command line that runs a subcommand with the settings of this process.
 pub(super) fn command_line(settings: &HostSettings, arguments: &str) -> String {
-    let flags = words(settings.explicit_flags(), &mut Vec::new());
-    let flags: String = flags
+    let flag_words = words(settings.explicit_flags(), &mut Vec::new());
+    let flags: String = flag_words
         .iter()
         .map(|flag| format!(" {}", shell_quote(flag)))
         .collect();

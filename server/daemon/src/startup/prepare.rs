@@ -45,8 +45,8 @@ fn prepare_as_etcd(settings: &HostSettings, etcd: &EtcdSettings) -> Result<()> {
     // would then remove the members that were added since the recovery.
     let should_force = etcd.force_new_cluster && !process::has_restarted();
     if should_force && settings.data_dir.join(IDENTITY).exists() {
-        let forced = remove_other_members(&settings.data_dir);
-        let forced = forced.context("failed to force a new cluster")?;
+        let forced =
+            remove_other_members(&settings.data_dir).context("failed to force a new cluster")?;
         tracing::warn!(
             removed_members = forced.map_or(0, |forced| forced.removed.len()),
             "forced a single-member cluster; remove force-new-cluster before adding members"

@@ -17,8 +17,10 @@ pub(crate) fn report(handle: &MemberHandle, settings: &HostSettings, urls: &Adve
     let own_urls = &fixed_peer_urls(settings, urls);
     let own = handle.identity().member_id.0;
     let members = handle.members();
-    let listed = members.iter().find(|member| member.id == own);
-    let listed = listed.map(|member| member.peer_urls.clone());
+    let listed = members
+        .iter()
+        .find(|member| member.id == own)
+        .map(|member| member.peer_urls.clone());
     if let Some(listed) = listed.filter(|listed| has_moved(listed, own_urls)) {
         let old = listed.join(",");
         let new = own_urls.join(",");
@@ -43,8 +45,10 @@ pub(crate) fn report(handle: &MemberHandle, settings: &HostSettings, urls: &Adve
         return;
     }
 
-    let unreachable = handle.peers().into_iter().filter(|peer| !peer.is_connected);
-    let unreachable: Vec<String> = unreachable
+    let unreachable: Vec<String> = handle
+        .peers()
+        .into_iter()
+        .filter(|peer| !peer.is_connected)
         .map(|peer| match members.iter().find(|m| m.id == peer.id.0) {
             Some(member) if !member.name.is_empty() => member.name.clone(),
             _ => peer.id.to_string(),

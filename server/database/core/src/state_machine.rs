@@ -582,8 +582,7 @@ impl StateMachine {
 
         let mut writes = Vec::new();
         let ca = Arc::make_mut(&mut self.ca);
-        let response = ca.apply(r, &self.members, &mut writes);
-        let response = response.map_err(Error::Ca)?;
+        let response = ca.apply(r, &self.members, &mut writes).map_err(Error::Ca)?;
         if let Some(key) = session_key {
             let console = Arc::make_mut(&mut self.console);
             effects.auth = lockout::withdraw_unconfirmed(

@@ -217,8 +217,10 @@ pub(crate) fn is_refused(status: &Status) -> bool {
 
 /// Returns the handshake rejection in a status, or `Unspecified` for other errors.
 pub(crate) fn rejection(status: &Status) -> HandshakeRejection {
-    let number = status.metadata().get("kvorum-rejection");
-    let number = number.and_then(|number| number.to_str().ok()?.parse::<i32>().ok());
+    let number = status
+        .metadata()
+        .get("kvorum-rejection")
+        .and_then(|number| number.to_str().ok()?.parse::<i32>().ok());
     let known = number.and_then(|number| HandshakeRejection::try_from(number).ok());
     known.unwrap_or(HandshakeRejection::Unspecified)
 }
@@ -253,9 +255,10 @@ pub(crate) async fn send_formation_request(
     // The secret identifies the peer, so no server name is sent.
     let connector = TlsConnector::from(secret.client.clone());
     let connecting = connector.connect(std::net::Ipv4Addr::UNSPECIFIED.into(), socket);
-    let stream = timeout(state.handshake_timeout(), connecting).await;
-    let stream = stream.map_err(|_| TransportError::HandshakeTimeout)?;
-    let stream = stream.map_err(|error| formation_error(&error))?;
+    let stream = timeout(state.handshake_timeout(), connecting)
+        .await
+        .map_err(|_| TransportError::HandshakeTimeout)?
+        .map_err(|error| formation_error(&error))?;
 
     let (mut client, _connection) = start_http(Box::new(stream)).await?;
     Ok(client.formation(request).await?.into_inner())
@@ -366,7 +369,7 @@ pub(crate) async fn start_http(io: BoxedPeerIo) -> Result<(PeerClient, DropGuard
     let tasks = ConnectionTasks(CancellationToken::new());
     let guard = tasks.0.clone().drop_guard();
     let mut settings = http2::Builder::new(tasks.clone());
-    let settings = settings
+    settings
         .timer(TokioTimer::new())
         .keep_alive_interval(KEEP_ALIVE);
     let started = settings.handshake(TokioIo::new(io)).await;

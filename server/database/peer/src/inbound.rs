@@ -259,8 +259,9 @@ impl PeerService {
 
     /// Checks the handshake of a call, and returns the sender; `None` for a host without a cluster.
     fn check(&self, metadata: &MetadataMap, kind: CallKind) -> Result<Option<MemberId>, Status> {
-        let hello = metadata.get_bin("kvorum-handshake-bin");
-        let hello = hello.and_then(|hello| HandshakeRequest::decode(hello.to_bytes().ok()?).ok());
+        let hello = metadata
+            .get_bin("kvorum-handshake-bin")
+            .and_then(|hello| HandshakeRequest::decode(hello.to_bytes().ok()?).ok());
         // A missing handshake has protocol version 0, for which the check rejects it.
         let hello = hello.unwrap_or_default();
         let certified = self.certified_member();

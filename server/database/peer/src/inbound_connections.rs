@@ -45,9 +45,12 @@ impl InboundConnections {
     /// the most. Members make their call immediately, so a flood from another address does not affect them.
     pub(crate) fn open(&mut self, from: IpAddr, serve: impl FnOnce(u64) -> AbortHandle) {
         self.open.retain(|other| !other.task.is_finished());
-        let unauthenticated = self.open.iter().enumerate();
-        let unauthenticated = unauthenticated.filter(|(_, other)| other.is_unauthenticated());
-        let unauthenticated = unauthenticated.map(|(index, other)| (other.source, index));
+        let unauthenticated = self
+            .open
+            .iter()
+            .enumerate()
+            .filter(|(_, other)| other.is_unauthenticated())
+            .map(|(index, other)| (other.source, index));
         if unauthenticated.clone().count() >= PENDING_MAX
             && let Some(index) = select_victim(unauthenticated)
         {
@@ -66,8 +69,11 @@ impl InboundConnections {
     /// Accepts the call of a connection. A message stream replaces the member's previous one.
     pub(crate) fn accept(&mut self, number: u64, call: AcceptedCall) -> Result<(), Reason> {
         let is_same = |other: &&InboundConnection| other.call == Some(call);
-        let others = self.open.iter().filter(is_same);
-        let others = others.filter(|other| !other.task.is_finished());
+        let others = self
+            .open
+            .iter()
+            .filter(is_same)
+            .filter(|other| !other.task.is_finished());
         match call.1 {
             CallKind::Control | CallKind::Append => others.for_each(|other| other.task.abort()),
             // Already limited as unauthenticated connections. Rejecting the latest would let any client lock out all

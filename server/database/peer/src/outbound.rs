@@ -197,8 +197,8 @@ async fn send(
     let _open = state.streams.clone();
     let mut revoked = pin!(wait_revoked(call.certificate.as_ref()));
     let mut renewed = pin!(wait_renewed(call.certificate.as_ref()));
-    let round_trip = &state.metrics.round_trip;
-    let round_trip = round_trip.with_label_values(&label(peer.id));
+    let histograms = &state.metrics.round_trip;
+    let round_trip = histograms.with_label_values(&label(peer.id));
     let mut ticks = ping_ticks(state.stream_timeout(channel));
 
     // Count ticks instead of elapsed time, so that a pause of this process is not mistaken for an unresponsive peer.

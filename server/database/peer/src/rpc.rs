@@ -99,8 +99,10 @@ async fn forward<R>(
     state: &TransportState,
     request: impl FnOnce(oneshot::Sender<R>) -> HostRequest,
 ) -> Result<R, Status> {
-    let joins = state.joins.get();
-    let joins = joins.ok_or_else(|| Status::unavailable("the member is still starting"))?;
+    let joins = state
+        .joins
+        .get()
+        .ok_or_else(|| Status::unavailable("the member is still starting"))?;
     let (responder, receiver) = oneshot::channel();
     let incoming = request(responder);
 

@@ -141,9 +141,10 @@ impl SnapshotSender {
                 // The receiver may take a long time to make the snapshot durable.
                 Some(_) => Duration::MAX,
             };
-            let progress = timeout(limit, call.response.message()).await;
-            let progress = progress.unwrap_or_else(|_| Err(Status::aborted("no progress")))?;
-            let progress = progress.ok_or_else(|| Status::aborted("the connection was closed"))?;
+            let progress = timeout(limit, call.response.message())
+                .await
+                .unwrap_or_else(|_| Err(Status::aborted("no progress")))?
+                .ok_or_else(|| Status::aborted("the connection was closed"))?;
             if progress.is_complete {
                 return Ok(());
             }
@@ -218,8 +219,9 @@ fn handle(
         accept(state, &mut slot, id)?;
     }
 
-    let incoming = slot.take_if(|incoming| incoming.id == id);
-    let mut incoming = incoming.ok_or_else(|| Status::aborted("superseded by another snapshot"))?;
+    let mut incoming = slot
+        .take_if(|incoming| incoming.id == id)
+        .ok_or_else(|| Status::aborted("superseded by another snapshot"))?;
     let is_expected = part.number == incoming.sink.next_chunk_number();
     let failed = |error: BoxError| {
         state.record_snapshot(from, |transfers| {
@@ -277,8 +279,9 @@ fn accept(
         _ => *slot = None,
     }
 
-    let local = state.local();
-    let local = local.ok_or_else(|| Status::unavailable("the peer is still starting"))?;
+    let local = state
+        .local()
+        .ok_or_else(|| Status::unavailable("the peer is still starting"))?;
     let sink = (local.staging)().map_err(storage_failure)?;
     tracing::info!(peer = %id.0, "receiving a snapshot");
     *slot = Some(IncomingSnapshot {

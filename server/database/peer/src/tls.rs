@@ -151,10 +151,10 @@ impl PeerTls {
 
     /// Runs a handshake in memory, as a peer with the same files would that dials this member as `host`.
     pub fn connect_to_self(&self, host: &str) -> Result<(), TransportError> {
-        let config = self.config.borrow().clone();
-        let config = config.ok_or(TransportError::NoCertificate)?;
-        let name = ServerName::try_from(host.to_owned());
-        let name = name.map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
+        let current = self.config.borrow().clone();
+        let config = current.ok_or(TransportError::NoCertificate)?;
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
 
         let failed = |error| TransportError::Tls(describe_tls_error(&error));
         let mut sender: Connection = ClientConnection::new(config.client.clone(), name)
@@ -249,8 +249,10 @@ impl PeerTls {
             &config.server
         };
 
-        let stream = hello.into_stream(server.clone()).await;
-        let stream = stream.map_err(|error| TransportError::handshake(&error))?;
+        let stream = hello
+            .into_stream(server.clone())
+            .await
+            .map_err(|error| TransportError::handshake(&error))?;
 
         let chain = stream.get_ref().1.peer_certificates();
         let caller = if is_join {
@@ -268,10 +270,13 @@ impl PeerTls {
     ) -> Result<(client::TlsStream<TcpStream>, Option<PresentedCertificate>), TransportError> {
         let (config, changes) = self.subscribe()?;
         let ip = host.parse::<IpAddr>().map(ServerName::from);
-        let name = ip.or_else(|_| ServerName::try_from(host.to_owned()));
-        let name = name.map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
-        let stream = TlsConnector::from(config.client.clone()).connect(name, socket);
-        let stream = stream.await.map_err(|error| dial_error(&error))?;
+        let name = ip
+            .or_else(|_| ServerName::try_from(host.to_owned()))
+            .map_err(|_| TransportError::InvalidServerName(host.to_owned()))?;
+        let stream = TlsConnector::from(config.client.clone())
+            .connect(name, socket)
+            .await
+            .map_err(|error| dial_error(&error))?;
         let certificate = config.present(stream.get_ref().1.peer_certificates(), changes)?;
         Ok((stream, Some(certificate)))
     }
@@ -420,8 +425,9 @@ mod tests {
             member_name: "kv1".into(),
             names: Vec::new(),
         };
-        let own = issuer.and_then(|issuer| issuer.issue(&subject, &domain, Validity::UNLIMITED));
-        let own = own.expect("issued");
+        let own = issuer
+            .and_then(|issuer| issuer.issue(&subject, &domain, Validity::UNLIMITED))
+            .expect("issued");
 
         let tls = PeerTls::default();
         let reload = || {

@@ -414,8 +414,8 @@ impl TransportState {
             status.has_other_secret = false;
             let own = self
                 .identity()
-                .expect("peers are added only after the local member");
-            let own = own.member_id;
+                .expect("peers are added only after the local member")
+                .member_id;
             let labels = [label(own), label(peer.id)].concat();
             let active = self.metrics.active.with_label_values(&labels);
             active.set(f64::from(u8::from(is_connected)));

@@ -16,8 +16,10 @@ static NAMES: RwLock<BTreeMap<u64, String>> = RwLock::new(BTreeMap::new());
 
 /// Records the names of these members. A member that has never started may have none.
 pub fn record(members: &[Member]) {
-    let named = members.iter().filter(|member| !member.name.is_empty());
-    let named = named.map(|member| (member.id, member.name.clone()));
+    let named = members
+        .iter()
+        .filter(|member| !member.name.is_empty())
+        .map(|member| (member.id, member.name.clone()));
     NAMES.write().extend(named);
 }
 

@@ -140,8 +140,11 @@ pub async fn relocate(
     request: RelocateRequest,
 ) -> Result<Vec<MemberAddress>, AdminError> {
     let moves: Vec<_> = request.hosts.into_iter().collect();
-    let relocated = admin.member.cluster().relocate(&moves).await;
-    let relocated = relocated
+    let relocated = admin
+        .member
+        .cluster()
+        .relocate(&moves)
+        .await
         .map(|members| members.into_iter().map(address).collect())
         .map_err(|error| AdminError::unprocessable(error.to_string()));
 

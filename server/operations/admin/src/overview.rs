@@ -182,8 +182,7 @@ impl OverviewReader {
 }
 
 fn alarm(raised: &pb::AlarmMember) -> Alarm {
-    let kind = pb::AlarmType::try_from(raised.alarm);
-    let kind = kind.map_or_else(
+    let kind = pb::AlarmType::try_from(raised.alarm).map_or_else(
         |_| raised.alarm.to_string(),
         |kind| kind.as_str_name().to_owned(),
     );

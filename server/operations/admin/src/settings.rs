@@ -64,8 +64,7 @@ pub async fn update(
         // The state machine audits a successful change.
         let result = attempt(&admin, &author, &changes).await;
         if result.is_err() {
-            let names = changes.0.keys().filter_map(|name| catalog::cluster_setting(name));
-            let names: Vec<_> = names.map(|definition| definition.name).collect();
+            let names: Vec<_> = changes.0.keys().filter_map(|name| catalog::cluster_setting(name)).map(|definition| definition.name).collect();
             let attempt = AuditRecord {
                 operation: AuditOperation::SettingChanged,
                 detail: names.join(", "),

@@ -71,14 +71,18 @@ pub async fn restart(
 pub async fn finalize(admin: Admin, actor: Actor) -> Result<FinalizedUpgrade, AdminError> {
     run_to_completion(async move {
         let by = actor.auth_info.clone();
-        let raised = admin.member.cluster().raise_feature_level(&by).await;
-        let raised = raised.map_err(|error| match error {
-            Error::Unhealthy => AdminError::new(
-                ErrorCode::Conflict,
-                "a member is disconnected: start or remove it first",
-            ),
-            error => AdminError::new(ErrorCode::Unavailable, error.to_string()),
-        });
+        let raised = admin
+            .member
+            .cluster()
+            .raise_feature_level(&by)
+            .await
+            .map_err(|error| match error {
+                Error::Unhealthy => AdminError::new(
+                    ErrorCode::Conflict,
+                    "a member is disconnected: start or remove it first",
+                ),
+                error => AdminError::new(ErrorCode::Unavailable, error.to_string()),
+            });
 
         let attempt = AuditRecord {
             operation: AuditOperation::UpgradeFinalized,

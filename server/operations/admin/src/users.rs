@@ -210,8 +210,10 @@ async fn hash(member: &MemberHandle, Secret(password): Secret) -> Result<Bytes, 
 /// Decodes and validates a key range.
 fn interval(keys: &KeyRange) -> Result<(Bytes, Bytes), AdminError> {
     let key = not_empty(decode_bytes("key", &keys.key)?)?;
-    let end = keys.range_end.as_ref();
-    let end = end.map_or(Ok(Vec::new()), |end| decode_bytes("range_end", end))?;
+    let end = keys
+        .range_end
+        .as_ref()
+        .map_or(Ok(Vec::new()), |end| decode_bytes("range_end", end))?;
     match end[..] {
         [] | [0] => {}
         _ if key < end => {}

@@ -203,14 +203,15 @@ impl BulkPermit {
         let changed = self.operation.lock().changed.join(", ");
         let change = self.final_status(result);
 
-        let counts = [
+        let all = [
             (change.created, "created"),
             (change.replaced, "replaced"),
             (change.deleted, "deleted"),
             (change.skipped, "skipped"),
         ];
-        let counts = counts.iter().filter(|(keys, _)| *keys > 0);
-        let counts: Vec<String> = counts
+        let counts: Vec<String> = all
+            .iter()
+            .filter(|(keys, _)| *keys > 0)
             .map(|(keys, operation)| format!("{} {operation}", format::count(*keys)))
             .collect();
 
@@ -283,8 +284,8 @@ pub fn status(
     user: Option<&str>,
     is_root: bool,
 ) -> Option<BulkChange> {
-    let latest = store.bulk.get(number)?;
-    let latest = latest.lock();
+    let progress = store.bulk.get(number)?;
+    let latest = progress.lock();
     (is_root || user == Some(&latest.author)).then(|| latest.change.clone())
 }
 

@@ -154,8 +154,10 @@ impl Channels {
 
     /// Returns the credentials that were stored for the channel's current server.
     fn credentials(&self, channel: &NotificationChannel) -> Credentials {
-        let stored = self.credentials.get(&channel.name);
-        let stored = stored.filter(|stored| server(channel).is_ok_and(|now| now == stored.server));
+        let stored = self
+            .credentials
+            .get(&channel.name)
+            .filter(|stored| server(channel).is_ok_and(|now| now == stored.server));
         stored.cloned().unwrap_or_default()
     }
 

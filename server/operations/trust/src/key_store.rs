@@ -94,8 +94,10 @@ pub(crate) fn key_digest(chain: &CertificateChain) -> Bytes {
 /// Returns the retired roots with the keys of the members.
 fn retired_roots(ca_state: &CaState) -> RetiredRoots {
     // The record does not depend on the issuer's switch, which a restarted member may know only from its own chain.
-    let roots = ca_state.roots.values();
-    let roots = roots.filter(|root| ca_state.is_retired(root.id));
+    let roots = ca_state
+        .roots
+        .values()
+        .filter(|root| ca_state.is_retired(root.id));
     let statuses = ca_state.member_statuses.values();
     RetiredRoots {
         roots: roots.map(|root| der(&root.der)).collect(),
@@ -228,8 +230,9 @@ impl CaKeyStore {
 
     /// Returns the current issuing CA and the ID of its root.
     pub(crate) fn issuer(&self, ca_state: &CaState) -> Result<(IssuingCa, u64), MemberCertError> {
-        let record = ca_state.issuer();
-        let record = record.ok_or_else(|| MemberCertError::corrupt_state("no issuer"))?;
+        let record = ca_state
+            .issuer()
+            .ok_or_else(|| MemberCertError::corrupt_state("no issuer"))?;
         let key = self.open(
             ca_state,
             &record.sealed_key,
@@ -243,8 +246,10 @@ impl CaKeyStore {
 
     /// Returns a root CA with its decrypted key.
     pub(crate) fn root(&self, ca_state: &CaState, id: u64) -> Result<RootCa, MemberCertError> {
-        let root = ca_state.roots.get(&id);
-        let root = root.ok_or_else(|| MemberCertError::corrupt_state("a root is missing"))?;
+        let root = ca_state
+            .roots
+            .get(&id)
+            .ok_or_else(|| MemberCertError::corrupt_state("a root is missing"))?;
         let key = self.open(ca_state, &root.sealed_key, ROOT_KEY_AAD, "a root's key")?;
         Ok(RootCa::from_parts(der(&root.der), key)?)
     }
@@ -269,8 +274,10 @@ impl CaKeyStore {
         let revoked = ca_state
             .revoked_serials()
             .chain(ca_state.revoked_users.values());
-        let roots = ca_state.roots.values();
-        let roots = roots.filter(|root| !ca_state.is_retired(root.id));
+        let roots = ca_state
+            .roots
+            .values()
+            .filter(|root| !ca_state.is_retired(root.id));
         let mut store = TrustStore::new(self.domain, roots.map(|root| der(&root.der)).collect());
         store.retired = retired_roots(ca_state);
         store.first_safe_root = ca_state.first_safe_root();

@@ -165,8 +165,8 @@ fn run_scenario(scenario: Scenario, seed: u64, binary: &Path, parent: &Path) -> 
     let outcome = panic::catch_unwind(AssertUnwindSafe(|| {
         (scenario.perform)(&mut site)?;
         site.settle()
-    }));
-    let outcome = outcome.unwrap_or_else(|_| Err("the scenario has panicked".to_owned()));
+    }))
+    .unwrap_or_else(|_| Err("the scenario has panicked".to_owned()));
     site.check(Invariant::Setup, outcome);
 
     let shared = site.ledger.clone();

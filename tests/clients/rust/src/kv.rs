@@ -77,8 +77,12 @@ async fn delete(client: &mut Client) -> Outcome {
 
 async fn compaction(client: &mut Client) -> Outcome {
     client.put("rs/compact", "1", None).await?;
-    let last = client.put("rs/compact", "2", None).await?;
-    let last = last.header().ok_or("no header")?.revision();
+    let last = client
+        .put("rs/compact", "2", None)
+        .await?
+        .header()
+        .ok_or("no header")?
+        .revision();
     client.compact(last, None).await?;
     let options = GetOptions::new().with_revision(last - 1);
     let text = "etcdserver: mvcc: required revision has been compacted";

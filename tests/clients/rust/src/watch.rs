@@ -16,8 +16,11 @@ pub(crate) const CHECKS: &[Check] = &[
 async fn events(stream: &mut WatchStream, count: usize) -> Result<Vec<Event>, String> {
     let mut events = Vec::new();
     while events.len() < count {
-        let response = stream.message().await.map_err(|error| error.to_string())?;
-        let response = response.ok_or("the stream ended")?;
+        let response = stream
+            .message()
+            .await
+            .map_err(|error| error.to_string())?
+            .ok_or("the stream ended")?;
         if response.canceled() {
             return Err(format!("canceled: {response:?}"));
         }
@@ -62,8 +65,12 @@ async fn changes(client: &mut Client) -> Outcome {
 }
 
 async fn history(client: &mut Client) -> Outcome {
-    let first = client.put("rs/history", "0", None).await?;
-    let first = first.header().ok_or("no header")?.revision();
+    let first = client
+        .put("rs/history", "0", None)
+        .await?
+        .header()
+        .ok_or("no header")?
+        .revision();
     for number in 1..1500 {
         client.put("rs/history", number.to_string(), None).await?;
     }
@@ -92,8 +99,12 @@ async fn filters(client: &mut Client) -> Outcome {
 
 async fn compacted(client: &mut Client) -> Outcome {
     client.put("rs/compacted", "1", None).await?;
-    let last = client.put("rs/compacted", "2", None).await?;
-    let last = last.header().ok_or("no header")?.revision();
+    let last = client
+        .put("rs/compacted", "2", None)
+        .await?
+        .header()
+        .ok_or("no header")?
+        .revision();
     client.compact(last, None).await?;
 
     // With several endpoints, the selected one may not have applied the compaction yet.

@@ -110,8 +110,11 @@ impl Fixture {
             .started();
         member.wait_for_ca();
 
-        let administrator = member.admin_files().connect(member.address()).await;
-        let administrator = administrator.expect("the certificate is valid");
+        let administrator = member
+            .admin_files()
+            .connect(member.address())
+            .await
+            .expect("the certificate is valid");
         add_user(&administrator, &MetadataMap::new(), "eve", &[("k", "l")]).await;
         member.run_ok(&["user", "grant-role", "eve", ROOT]);
         enable_auth(&administrator).await;

@@ -223,8 +223,10 @@ async fn read_history(rpc: &Rpc, start: i64) -> Result<BTreeMap<i64, Write>, Str
     let now = rpc
         .call(range("\0", ""))
         .await
-        .map_err(|status| status.to_string())?;
-    let now = now.header.expect("header").revision;
+        .map_err(|status| status.to_string())?
+        .header
+        .expect("header")
+        .revision;
     let mut history = BTreeMap::<i64, Write>::new();
     if start > now {
         return Ok(history);

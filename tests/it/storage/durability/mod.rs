@@ -85,8 +85,8 @@ async fn follower_syncs_before_acknowledging() {
 
     let calls = tracer.calls("follower");
     let data_dir = cluster.members[2].data_dir.display().to_string();
-    let checked = order::check_acknowledgments(&calls, &data_dir, &names);
-    let checked = checked.unwrap_or_else(|error| panic!("{error}"));
+    let checked = order::check_acknowledgments(&calls, &data_dir, &names)
+        .unwrap_or_else(|error| panic!("{error}"));
     assert!(checked > 0, "the follower has acknowledged no put");
 }
 
@@ -165,8 +165,8 @@ fn renamed_and_created_files_are_synced() {
         ("recover", &["a/member.json"]),
         ("restore", &["restored/member.json", "restored/state.redb"]),
     ] {
-        let renamed = renames::check(&tracer.calls(name));
-        let renamed = renamed.unwrap_or_else(|error| panic!("trace {name}, {error}"));
+        let renamed = renames::check(&tracer.calls(name))
+            .unwrap_or_else(|error| panic!("trace {name}, {error}"));
         for file in expected {
             let is_renamed = renamed.iter().any(|new| new.starts_with(path(file)));
             assert!(is_renamed, "{name} has not renamed {file}: {renamed:?}");

@@ -46,14 +46,15 @@ fn each_operation_syncs_content_and_name() {
     succeeded(&output(traced.env(DIR_VARIABLE, dir.path()))).expect("the traced copy passes");
 
     let prefix = format!("{}/", dir.path().display());
-    let steps = tracer
+    let steps: Vec<String> = tracer
         .calls("operations")
         .into_iter()
         .map(|call| match call.paths.last() {
             Some(to) => format!("rename to {}", to.display()),
             None => format!("sync {}", call.file),
-        });
-    let steps: Vec<String> = steps.map(|step| step.replace(&prefix, "")).collect();
+        })
+        .map(|step| step.replace(&prefix, ""))
+        .collect();
 
     let expected: [&[&str]; 6] = [
         &["sync a/written", "sync a"],

@@ -63,8 +63,10 @@ impl Unsynced {
             }
             "fsync" | "fdatasync" => self.sync(file, call.thread),
             "exit" | "exit_group" => {
-                let mut created = self.creations.iter();
-                let created = created.find(|(_, thread)| **thread == Some(call.thread));
+                let created = self
+                    .creations
+                    .iter()
+                    .find(|(_, thread)| **thread == Some(call.thread));
                 if let Some(path) = renames.first().or(created.map(|(path, _)| path)) {
                     return Err(format!("the directory of {path:?} is never synced"));
                 }

@@ -233,8 +233,10 @@ fn unescape(text: &str) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(text.len() / 4);
     let mut rest = text.as_bytes();
     while let Some((first, tail)) = rest.split_first() {
-        let digits = tail.strip_prefix(b"x").and_then(|tail| tail.get(..2));
-        let digits = digits.and_then(|digits| std::str::from_utf8(digits).ok());
+        let digits = tail
+            .strip_prefix(b"x")
+            .and_then(|tail| tail.get(..2))
+            .and_then(|digits| std::str::from_utf8(digits).ok());
         let byte = digits.and_then(|digits| u8::from_str_radix(digits, 16).ok());
         match (first, byte) {
             (b'\\', Some(byte)) => {

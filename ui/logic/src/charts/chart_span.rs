@@ -105,9 +105,10 @@ pub fn label(span_ms: u64) -> String {
 
 /// Returns the URL of `page`, carrying over the range from the query string `search` if that page has charts.
 pub fn keep_span(page: &str, search: &str) -> String {
-    let range = parameters(search)
-        .filter(|(name, _)| PAGES.contains(&page) && [PRESET, FROM, TO].contains(name));
-    let range: Vec<_> = range.map(|(name, value)| (name, Some(value))).collect();
+    let range: Vec<_> = parameters(search)
+        .filter(|(name, _)| PAGES.contains(&page) && [PRESET, FROM, TO].contains(name))
+        .map(|(name, value)| (name, Some(value)))
+        .collect();
     let (path, query) = page.split_once('?').unwrap_or((page, ""));
     replace_parameters(path, query, &range)
 }

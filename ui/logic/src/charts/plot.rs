@@ -96,8 +96,9 @@ impl Unit {
             Self::Rate | Self::Count | Self::Percent => round_top(peak, 2.0),
             Self::Frequency => {
                 let mut periods_s = [1.0_f64, 60.0, 3600.0].into_iter();
-                let period_s = periods_s.find(|period_s| peak * period_s >= 1.0);
-                let period_s = period_s.unwrap_or(60.0);
+                let period_s = periods_s
+                    .find(|period_s| peak * period_s >= 1.0)
+                    .unwrap_or(60.0);
                 round_top(peak * period_s, 2.0) / period_s
             }
             Self::Millis => round_top(peak, 0.1),

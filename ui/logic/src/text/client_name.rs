@@ -6,8 +6,7 @@ use crate::text::bytes;
 
 /// Returns a client's primary name and its remaining details.
 pub fn describe_client(client: &ClientOrigin) -> (String, String) {
-    let known = [&client.user, &client.address, &client.user_agent];
-    let mut known = known
+    let mut known = [&client.user, &client.address, &client.user_agent]
         .into_iter()
         .filter(|text| !text.is_empty())
         .map(|text| bytes::escaped(text.as_bytes()));

@@ -153,8 +153,9 @@ fn parse_digits(text: &str) -> Result<Vec<u8>, InvalidHex> {
         let digits: Vec<char> = words.chars().filter(|c| !c.is_whitespace()).collect();
         for pair in digits.chunks(2) {
             let word: String = pair.iter().collect();
-            let byte = u8::from_str_radix(&word, 16).ok();
-            let byte = byte.filter(|_| pair.len() == 2 && pair[0] != '+');
+            let byte = u8::from_str_radix(&word, 16)
+                .ok()
+                .filter(|_| pair.len() == 2 && pair[0] != '+');
             value.push(byte.ok_or(InvalidHex {
                 line: line + 1,
                 digits: word,

@@ -141,8 +141,8 @@ view! { <span class="legend"><i class="threshold"></i>{text}{move || limit().is_
 
     let values = move || {
         let value = |line: &Line| {
-            let value = plot::value_at(&line.points, group.selected_ms());
-            let value = value.map_or_else(|| "–".to_owned(), |value| unit.show(value));
+            let value = plot::value_at(&line.points, group.selected_ms())
+                .map_or_else(|| "–".to_owned(), |value| unit.show(value));
             view! { <p class="legend"><i data-tone=line.tone></i>{line.name.clone()}<b>{value}</b></p> }
         };
         lines.with(|lines| lines.iter().map(value).collect_view())
@@ -343,8 +343,8 @@ fn summarize(title: &str, lines: &[Line], time: TimeRange, unit: Unit) -> String
             continue;
         }
 
-        let now = plot::value_at(&line.points, time.end_ms);
-        let now = now.map_or_else(|| "none".to_owned(), |now| unit.show(now));
+        let now = plot::value_at(&line.points, time.end_ms)
+            .map_or_else(|| "none".to_owned(), |now| unit.show(now));
         let peak = unit.show(plot::peak([&line.points], time));
         text += &format!(" {}: latest {now}, max {peak}.", line.name);
     }

@@ -74,11 +74,11 @@ fn RangeForm(open: RwSignal<bool>) -> impl IntoView {
         .latest
         .get_untracked()
         .as_deref()
-        .map(SpanHistory::time);
-    let shown = shown.unwrap_or(TimeRange {
-        end_ms: now_ms,
-        span_ms: 0,
-    });
+        .map(SpanHistory::time)
+        .unwrap_or(TimeRange {
+            end_ms: now_ms,
+            span_ms: 0,
+        });
     let [from, to] = [shown.start_ms(), shown.end_ms]
         .map(|unix_ms| RwSignal::new(time_zone::moment(unix_ms.cast_signed())));
 

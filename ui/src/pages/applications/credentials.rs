@@ -29,9 +29,12 @@ fn view(credentials: Arc<ApplicationCredentials>) -> AnyView {
     let contents = format!("{}. They cannot be downloaded later.", files.join(", "));
     let renewal = credentials.renewal.clone();
 
-    let warnings = credentials.warnings.iter().cloned();
-    let warnings = warnings.map(|text| view! { <p class="inline-notice"><span>{text}</span></p> });
-    let warnings = warnings.collect_view();
+    let warnings = credentials
+        .warnings
+        .iter()
+        .cloned()
+        .map(|text| view! { <p class="inline-notice"><span>{text}</span></p> })
+        .collect_view();
 
     let selected = RwSignal::new(0);
     let tab = |(index, snippet): (usize, &Snippet)| {

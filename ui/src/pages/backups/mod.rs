@@ -143,8 +143,9 @@ fn summary(overview: Overview, confirm: ConfirmContext) -> AnyView {
     // Changes when a snapshot is added or deleted.
     let params = select(overview, |overview| {
         let inventory = status::inventory(overview);
-        let newest = inventory.and_then(|inventory| inventory.snapshots.first());
-        let newest = newest.map(|snapshot| snapshot.name.clone());
+        let newest = inventory
+            .and_then(|inventory| inventory.snapshots.first())
+            .map(|snapshot| snapshot.name.clone());
         format!(
             "{} {}",
             inventory.map_or(0, |inventory| inventory.snapshot_count),

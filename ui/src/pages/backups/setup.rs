@@ -25,8 +25,12 @@ pub(super) fn form(overview: Arc<BackupOverview>) -> Form {
     let mut fields = target_fields(&overview);
     fields.extend(policy_fields(&overview));
 
-    let locked = overview.settings.iter().filter(|setting| setting.is_locked);
-    let locked: Vec<&str> = locked.map(|setting| setting.name.as_str()).collect();
+    let locked: Vec<&str> = overview
+        .settings
+        .iter()
+        .filter(|setting| setting.is_locked)
+        .map(|setting| setting.name.as_str())
+        .collect();
     if !locked.is_empty() {
         let note = format!(
             "Locked by this member's file, environment or flags: {}.",

@@ -77,8 +77,10 @@ fn take_file(event: &Event) -> Option<File> {
 
 async fn verify(file: File) -> Result<SnapshotSummary, ApiError> {
     let disks = api::get(endpoints::ListDisks).await?;
-    let local = disks.iter().find(|member| member.is_self);
-    let local = local.and_then(|member| member.report());
+    let local = disks
+        .iter()
+        .find(|member| member.is_self)
+        .and_then(|member| member.report());
 
     // Check the size first, because browsers upload the whole file before they report a rejection.
     let blocker = local.and_then(|disk| upload_blocker(file.size() as u64, disk.disk_free_bytes));

@@ -190,8 +190,10 @@ fn Progress(number: i64, bulk: Bulk) -> impl IntoView {
 #[component]
 fn Outcome(change: BulkChange) -> impl IntoView {
     let key_list = (change.kind != BulkChangeKind::Compare && !change.keys.is_empty()).then(|| {
-        let keys = change.keys.iter();
-        let keys = keys.map(|key| view! { <li><code>{bytes::escaped(&key.bytes())}</code></li> });
+        let keys = change
+            .keys
+            .iter()
+            .map(|key| view! { <li><code>{bytes::escaped(&key.bytes())}</code></li> });
         view! {
             <details>
                 <summary>"Skipped keys"</summary>

@@ -106,8 +106,9 @@ pub(super) fn LeaseField(choice: RwSignal<LeaseChoice>, current: Option<LeaseId>
 
     let is_new = Memo::new(move |_| matches!(choice.get(), LeaseChoice::New(_)));
     let hint = move || {
-        let failure = leases.with(|leases| leases.failure.clone());
-        let failure = failure.map(|failure| sentence(&failure.message));
+        let failure = leases
+            .with(|leases| leases.failure.clone())
+            .map(|failure| sentence(&failure.message));
         choice.with(LeaseChoice::describe).or(failure)
     };
 

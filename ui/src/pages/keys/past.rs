@@ -111,9 +111,8 @@ pub(super) fn parse_point(values: &FormValues) -> Result<OpenBackupRequest, ApiE
     let mut point = OpenBackupRequest::default();
     match values.get("by") {
         "time" => {
-            let time = time_zone::parse(values.get("time"));
-            let time =
-                time.map_err(|error| ApiError::invalid_input(&format!("invalid time: {error}")))?;
+            let time = time_zone::parse(values.get("time"))
+                .map_err(|error| ApiError::invalid_input(&format!("invalid time: {error}")))?;
             point.unix_ms = Some(time.unix_ms());
         }
         "revision" => {

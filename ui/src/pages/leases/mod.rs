@@ -110,9 +110,10 @@ fn grant_form() -> Form {
             .optional(),
     ];
     let grant = |values: FormValues| async move {
-        let ttl_s = values.get("ttl").trim().parse();
-        let ttl_s = ttl_s
-            .map_err(|_| ApiError::invalid_input("the TTL must be a whole number of seconds"))?;
+        let ttl_s =
+            values.get("ttl").trim().parse().map_err(|_| {
+                ApiError::invalid_input("the TTL must be a whole number of seconds")
+            })?;
         api::grant_lease(ttl_s, values.get("id")).await?;
         Ok(FormOutcome::Close)
     };

@@ -69,11 +69,14 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
     let context = use_live();
     Memo::new(move |_| {
         context.live.with(|live| {
-            let members = live.overview.iter().flat_map(|overview| &overview.members);
-            let members = members.map(|member| MemberStatus {
-                entries_behind: None,
-                ..member.clone()
-            });
+            let members = live
+                .overview
+                .iter()
+                .flat_map(|overview| &overview.members)
+                .map(|member| MemberStatus {
+                    entries_behind: None,
+                    ..member.clone()
+                });
             members.collect()
         })
     })

@@ -73,8 +73,10 @@ fn table(slow: &SlowRequestList) -> AnyView {
 }
 
 fn row((member, request): &(String, SlowRequest)) -> impl IntoView + use<> {
-    let error = request.error.clone();
-    let error = error.map(|error| view! { <span class="failed">"failed: "{error}</span> });
+    let error = request
+        .error
+        .clone()
+        .map(|error| view! { <span class="failed">"failed: "{error}</span> });
     let (client, user_agent) = describe_client(&request.client);
     view! {
         <tr>

@@ -47,8 +47,8 @@ impl Attention {
     fn keys(self, is_dismissed: bool) -> Memo<Vec<(CheckName, String)>> {
         Memo::new(move |_| {
             self.checks.with(|checks| {
-                let listed = needing_attention(checks);
-                let listed = listed.filter(|check| check.is_dismissed == is_dismissed);
+                let listed =
+                    needing_attention(checks).filter(|check| check.is_dismissed == is_dismissed);
                 listed
                     .map(|check| (check.name, check.subject.clone()))
                     .collect()
@@ -271,8 +271,8 @@ fn UnknownNote(checks: Memo<Vec<HealthCheck>>) -> impl IntoView {
                 .filter(|check| check.known_severity().is_none());
             // Without a quorum, these are part of its check.
             let passed = passed
-                .filter(|check| !matches!(check.name, CheckName::NoLeader | CheckName::MemberDown));
-            let passed = passed.filter(|check| check.evaluated_unix_ms.is_some());
+                .filter(|check| !matches!(check.name, CheckName::NoLeader | CheckName::MemberDown))
+                .filter(|check| check.evaluated_unix_ms.is_some());
             Some((
                 format::plural(passed.clone().count() as u64, "other check", "other checks"),
                 passed.filter_map(|check| check.evaluated_unix_ms).min()?,

@@ -103,17 +103,18 @@ pub(super) fn compact_form() -> Form {
 }
 
 async fn preview_compaction(values: FormValues) -> Result<FormOutcome, ApiError> {
-    let keep = values.get("keep").trim().parse();
-    let keep = keep
-        .map_err(|_| ApiError::invalid_input("the number of revisions must be a whole number"))?;
+    let keep =
+        values.get("keep").trim().parse().map_err(|_| {
+            ApiError::invalid_input("the number of revisions must be a whole number")
+        })?;
 
     let plans = api::compactions(keep).await?;
     let plan = plans
         .iter()
-        .find(|plan| plan.retention == HistoryRetention::Revisions(keep));
-    let plan = plan.ok_or_else(|| {
-        ApiError::invalid_input("nothing to compact: the history has no older revisions")
-    })?;
+        .find(|plan| plan.retention == HistoryRetention::Revisions(keep))
+        .ok_or_else(|| {
+            ApiError::invalid_input("nothing to compact: the history has no older revisions")
+        })?;
 
     let overview = api::get(endpoints::GetOverview).await?;
     let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);

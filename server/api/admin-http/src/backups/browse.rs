@@ -139,8 +139,9 @@ async fn download(
 ) -> Result<(), ApiError> {
     // Spawned, so that their timeouts do not expire while a large file is being sent.
     let opener = source.clone();
-    let opened = stream::iter(files).map(move |file| run_to_completion(opener.clone().open(file)));
-    let mut opened = opened.buffered(FILES_IN_FLIGHT);
+    let mut opened = stream::iter(files)
+        .map(move |file| run_to_completion(opener.clone().open(file)))
+        .buffered(FILES_IN_FLIGHT);
 
     while let Some(file) = opened.next().await {
         let mut parts = pin!(source.clone().parts(file?));
@@ -166,10 +167,12 @@ struct Download {
 
 impl ViewSource for Download {
     fn next_part(&mut self) -> io::Result<Option<Bytes>> {
-        let part = self.receiver.blocking_recv();
-        let part = part.filter(|_| !self.is_canceled());
-        let part = part.ok_or_else(|| io::Error::other("canceled"))?;
-        let part = part.map_err(|error| io::Error::other(error.message))?;
+        let part = self
+            .receiver
+            .blocking_recv()
+            .filter(|_| !self.is_canceled())
+            .ok_or_else(|| io::Error::other("canceled"))?
+            .map_err(|error| io::Error::other(error.message))?;
 
         let bytes = part.as_ref().map_or(0, |part| part.len() as u64);
         self.view.read_bytes.fetch_add(bytes, Ordering::Relaxed);
@@ -238,8 +241,9 @@ fn list_page(
 
     for entry in entries {
         let shown = entry.version.filter(|_| !mask.is_masked(&entry.key));
-        let start = shown.map(|version| view.value(version, PREVIEW_BYTES + 1));
-        let start = start.transpose()?;
+        let start = shown
+            .map(|version| view.value(version, PREVIEW_BYTES + 1))
+            .transpose()?;
 
         listing.entries.push(BackupEntry {
             key: ByteString::new(&entry.key),

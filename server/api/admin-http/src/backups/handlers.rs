@@ -37,8 +37,8 @@ pub(crate) async fn overview(
     _: Empty,
 ) -> Result<BackupOverview, ApiError> {
     let view = console.member.settings().view();
-    let definitions = cluster_settings();
-    let definitions = definitions.filter(|definition| definition.topic == SettingTopic::Backups);
+    let definitions =
+        cluster_settings().filter(|definition| definition.topic == SettingTopic::Backups);
     let settings = definitions.filter_map(|definition| {
         let value = view.get_or_default(definition.name)?;
         Some(BackupSetting {
@@ -129,14 +129,16 @@ async fn run_test(
     changes: &SettingChanges,
 ) -> Result<(String, Vec<BackupTestResult>), ApiError> {
     let settings = console.member.settings();
-    let update = (!changes.0.is_empty()).then(|| settings.prepare(changes));
-    let update = update.transpose()?;
+    let update = (!changes.0.is_empty())
+        .then(|| settings.prepare(changes))
+        .transpose()?;
     let view = update
         .as_ref()
         .map_or_else(|| settings.view(), |update| settings.preview(update));
 
-    let target = view.get(catalog::BACKUP_TARGET);
-    let target = target.ok_or_else(|| ApiError::unprocessable("no backup target is set"))?;
+    let target = view
+        .get(catalog::BACKUP_TARGET)
+        .ok_or_else(|| ApiError::unprocessable("no backup target is set"))?;
     let checked = console
         .admin
         .process
@@ -151,8 +153,8 @@ async fn run_test(
             .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?,
     };
     let chosen = view.get(catalog::BACKUP_MEMBER);
-    let members = candidates(console);
-    let members = members.filter(|member| chosen.as_ref().is_none_or(|name| *name == member.name));
+    let members = candidates(console)
+        .filter(|member| chosen.as_ref().is_none_or(|name| *name == member.name));
 
     let description = match view.get(catalog::BACKUP_S3_ENDPOINT) {
         Some(endpoint) => format!("{target} at {endpoint}"),

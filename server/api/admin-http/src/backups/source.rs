@@ -81,8 +81,11 @@ impl BackupSource {
                 Ok(source)
             }
             Some((_, state)) => {
-                let problem = state.report.last_error;
-                let problem = problem.as_deref().unwrap_or("not connected yet; try again");
+                let problem = state
+                    .report
+                    .last_error
+                    .as_deref()
+                    .unwrap_or("not connected yet; try again");
                 let message = format!("failed to read the backup target: {problem}");
                 Err(ApiError::new(ErrorCode::Unavailable, message))
             }
@@ -173,12 +176,14 @@ impl BackupSource {
             ));
         }
         let is_own = timeline == self.own_timeline;
-        let planned = self.request(BackupRequest::Plan {
-            unix_ms: Some(unix_ms),
-            revision: None,
-            timeline,
-        });
-        let planned: PlannedFiles = planned.await.map_err(unknown)?;
+        let planned: PlannedFiles = self
+            .request(BackupRequest::Plan {
+                unix_ms: Some(unix_ms),
+                revision: None,
+                timeline,
+            })
+            .await
+            .map_err(unknown)?;
 
         // The time is after the last file. Only the history can show that no key has changed in between.
         let Some(last) = planned.revision else {
@@ -237,10 +242,13 @@ impl BackupSource {
         };
         let file = file.to_string();
 
-        let part = self.request(BackupRequest::Read { file, offset }).await;
-        let part: FilePart = part.map_err(|reason| failed(&reason))?;
-        let content = base64::decode(&part.base64).filter(|content| !content.is_empty());
-        let content = content.ok_or_else(|| failed("invalid response"))?;
+        let part: FilePart = self
+            .request(BackupRequest::Read { file, offset })
+            .await
+            .map_err(|reason| failed(&reason))?;
+        let content = base64::decode(&part.base64)
+            .filter(|content| !content.is_empty())
+            .ok_or_else(|| failed("invalid response"))?;
         Ok((content.into(), part.file_bytes))
     }
 }

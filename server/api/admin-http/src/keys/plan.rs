@@ -31,8 +31,10 @@ pub(crate) async fn import(call: Call, query: ImportQuery) -> Result<Option<Bulk
     let request = query.validate()?;
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
 
-    let size = call.headers.get(header::CONTENT_LENGTH);
-    let size = size.and_then(|size| size.to_str().ok()?.parse().ok());
+    let size = call
+        .headers
+        .get(header::CONTENT_LENGTH)
+        .and_then(|size| size.to_str().ok()?.parse().ok());
     let upload = Upload::new(call.body.into_data_stream().map_err(io::Error::other), size);
 
     run_to_completion(async move {

@@ -249,15 +249,16 @@ impl Gate {
         let link = console.link(&digest(code.0.as_bytes()), &users, self.now().unix_ms());
 
         // A link that is valid for longer was created while the clock was ahead.
-        let link = link.and_then(|link| {
-            let remaining = Timestamp::from_unix_ms(link.expires_unix_ms).since(self.now());
-            if remaining <= LINK_REMAINING_MAX {
-                Ok(link)
-            } else {
-                Err(ConsoleError::LinkExpired)
-            }
-        });
-        let link = link.map_err(|error| api_error(error.into()))?;
+        let link = link
+            .and_then(|link| {
+                let remaining = Timestamp::from_unix_ms(link.expires_unix_ms).since(self.now());
+                if remaining <= LINK_REMAINING_MAX {
+                    Ok(link)
+                } else {
+                    Err(ConsoleError::LinkExpired)
+                }
+            })
+            .map_err(|error| api_error(error.into()))?;
         self.require_accepted(&link.user)?;
 
         Ok(SetupLinkCheckResponse {
@@ -277,8 +278,12 @@ impl Gate {
         let user = self.link(&setup.code)?.user;
         let password = Zeroizing::new(setup.password.0);
         password::check(&password)?;
-        let hash = self.member.auth().hash_password(password).await;
-        let hash = hash.map_err(hashing_failed)?;
+        let hash = self
+            .member
+            .auth()
+            .hash_password(password)
+            .await
+            .map_err(hashing_failed)?;
         let redeem = SetupLinkRedeem {
             code: digest(setup.code.0.as_bytes()),
             user: user.clone(),
@@ -305,8 +310,12 @@ impl Gate {
         let old_hash = self
             .check_password(user, current, peer, error_message)
             .await?;
-        let hash = self.member.auth().hash_password(new).await;
-        let hash = hash.map_err(hashing_failed)?;
+        let hash = self
+            .member
+            .auth()
+            .hash_password(new)
+            .await
+            .map_err(hashing_failed)?;
         self.change(Op::Password(PasswordChange {
             user: user.to_owned(),
             old_hash,

@@ -166,14 +166,15 @@ mod tests {
     #[test]
     fn rejects_tampered_or_foreign_cookie() {
         let signer = SessionSigner::new(&[1; 32]);
-        let session = signer.open(
-            "ada".into(),
-            b"$2a$",
-            LoginMethod::Password,
-            0,
-            Timestamp::from_unix_s(1),
-        );
-        let session = session.expect("random numbers");
+        let session = signer
+            .open(
+                "ada".into(),
+                b"$2a$",
+                LoginMethod::Password,
+                0,
+                Timestamp::from_unix_s(1),
+            )
+            .expect("random numbers");
         let cookie = signer.sign(&session).expect("it is JSON");
         assert_eq!(signer.verify(&cookie), Some(session.clone()));
         assert_eq!(SessionSigner::new(&[2; 32]).verify(&cookie), None);

@@ -42,8 +42,10 @@ pub(crate) async fn plans(
     let inspector = Inspector::new(&console.member);
 
     // Planning scans all keys and reads some values from disk.
-    let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&retention)).await;
-    let plans = plans.unwrap_or(Err(Error::Stopped)).map_err(api_error)?;
+    let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&retention))
+        .await
+        .unwrap_or(Err(Error::Stopped))
+        .map_err(api_error)?;
     Ok(plans)
 }
 
@@ -62,8 +64,11 @@ pub(crate) async fn compact(
             revision: request.revision,
             physical: false,
         };
-        let compacted = console.member.compact(&auth_info, compaction).await;
-        let compacted = compacted.map_err(api_error);
+        let compacted = console
+            .member
+            .compact(&auth_info, compaction)
+            .await
+            .map_err(api_error);
         let attempt = AuditRecord {
             operation: AuditOperation::HistoryCompacted,
             detail: format!("at revision {}", format::signed(request.revision)),
@@ -90,12 +95,12 @@ pub(crate) async fn clear_alarm(
     alarm: Alarm,
 ) -> Result<(), ApiError> {
     run_to_completion(async move {
-        let obstacle = if alarm.kind == AlarmType::Nospace.as_str_name() {
+        let blocker = if alarm.kind == AlarmType::Nospace.as_str_name() {
             alarm_clear_blocker(&disks(&console).await)
         } else {
             None
         };
-        let obstacle = obstacle.map(|reason| ApiError::new(ErrorCode::Conflict, reason));
+        let obstacle = blocker.map(|reason| ApiError::new(ErrorCode::Conflict, reason));
         clear(&console, &caller, &peer, &alarm, obstacle).await
     })
     .await?;
@@ -154,8 +159,9 @@ async fn clear(
     alarm: &Alarm,
     obstacle: Option<ApiError>,
 ) -> Result<(), ApiError> {
-    let kind = AlarmType::from_str_name(&alarm.kind).filter(|kind| *kind != AlarmType::None);
-    let kind = kind.ok_or_else(|| ApiError::invalid("kind is not NOSPACE or CORRUPT"))?;
+    let kind = AlarmType::from_str_name(&alarm.kind)
+        .filter(|kind| *kind != AlarmType::None)
+        .ok_or_else(|| ApiError::invalid("kind is not NOSPACE or CORRUPT"))?;
     let member_id = alarm.member_id;
     let request = AlarmRequest {
         action: AlarmAction::Deactivate.into(),

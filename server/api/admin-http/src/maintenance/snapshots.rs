@@ -163,8 +163,9 @@ async fn receive(
 async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, SnapshotUploadError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let result = tokio::task::spawn_blocking(work).await;
-    let result = result.map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let result = tokio::task::spawn_blocking(work)
+        .await
+        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     Ok(result?)
 }
 

@@ -107,15 +107,14 @@ pub(crate) async fn prefixes(
         .queries
         .members()
         .into_iter()
-        .find(|member| member.is_self);
-    let local =
-        local.ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the member is starting"))?;
+        .find(|member| member.is_self)
+        .ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the member is starting"))?;
     let query = MemberQuery::PrefixUsage {
         prefix64: base64::encode_url(&prefix),
     };
-    let usage: Result<StorageUsage, String> =
+    let response: Result<StorageUsage, String> =
         console.admin.queries.query_one(local.id, query).await;
-    let usage = usage.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
+    let usage = response.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
     Ok(usage)
 }
 

@@ -30,12 +30,12 @@ pub(crate) async fn events(
     let (member, viewer) = (console.member.clone(), caller.clone());
     let stream = console
         .feed
-        .subscribe(move || sees_all_checks(&member, &viewer));
-    let stream = stream.ok_or_else(|| {
-        ApiError::new(
-            ErrorCode::Unavailable,
-            "too many consoles are open; close one and try again",
-        )
-    })?;
+        .subscribe(move || sees_all_checks(&member, &viewer))
+        .ok_or_else(|| {
+            ApiError::new(
+                ErrorCode::Unavailable,
+                "too many consoles are open; close one and try again",
+            )
+        })?;
     Ok(event_stream(&console, caller, peer, stream))
 }

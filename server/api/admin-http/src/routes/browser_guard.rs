@@ -164,8 +164,11 @@ impl RequestGuard {
     /// Rejects cross-site requests and those without the required session. Attaches the
     /// [`ConsoleCaller`] to accepted requests.
     fn admit(&self, request: &mut Request) -> Result<(), ApiError> {
-        let peer = request.extensions().get::<ConnectionInfo>().cloned();
-        let peer = peer.unwrap_or_default();
+        let peer = request
+            .extensions()
+            .get::<ConnectionInfo>()
+            .cloned()
+            .unwrap_or_default();
         let authority = self.host(request, &peer)?;
         let path = request.uri().path();
         if path != "/admin" && !path.starts_with("/admin/") {
@@ -204,8 +207,9 @@ impl RequestGuard {
 
         let host = headers
             .get(header::HOST)
-            .and_then(|host| host.to_str().ok());
-        let host = host.and_then(host_of).unwrap_or_default();
+            .and_then(|host| host.to_str().ok())
+            .and_then(host_of)
+            .unwrap_or_default();
         let public = public.borrow();
         let mut names = public.names.iter();
         names.any(|name| name.eq_ignore_ascii_case(host))

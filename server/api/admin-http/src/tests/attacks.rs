@@ -404,8 +404,8 @@ async fn rejects_invalid_body_without_echoing_it() {
             .header("origin", "https://console.example:2382")
             .header("x-kvorum", "1")
             .header("content-type", "application/json; charset=utf-8")
-            .body(Body::from(body.to_owned()));
-        let request = request.expect("a valid request");
+            .body(Body::from(body.to_owned()))
+            .expect("a valid request");
         let response = console.send(request, &ConnectionInfo::default()).await;
         let error: ErrorBody = response.json();
         assert!(matches!(

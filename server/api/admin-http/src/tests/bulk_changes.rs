@@ -49,8 +49,13 @@ async fn exported(browser: &Browser<'_>, query: &str) -> String {
 
 async fn import(browser: &Browser<'_>, seen: Option<i64>, file: &str) -> TestResponse {
     // Chunk boundaries fall inside lines.
-    let chunks: Vec<_> = file.as_bytes().chunks(61).map(<[u8]>::to_vec).collect();
-    let chunks = chunks.into_iter().map(Ok::<_, io::Error>);
+    let chunks = file
+        .as_bytes()
+        .chunks(61)
+        .map(<[u8]>::to_vec)
+        .collect::<Vec<_>>()
+        .into_iter()
+        .map(Ok::<_, io::Error>);
     let body = Body::from_stream(futures_util::stream::iter(chunks));
     import_body(browser, seen, body).await
 }
@@ -62,8 +67,9 @@ async fn import_body(browser: &Browser<'_>, seen: Option<i64>, body: Body) -> Te
         .header("origin", "https://console.example:2382")
         .header("x-kvorum", "1")
         .header("content-type", "application/json")
-        .header("cookie", browser.cookie.as_deref().expect("signed in"));
-    let request = request.body(body).expect("a valid request");
+        .header("cookie", browser.cookie.as_deref().expect("signed in"))
+        .body(body)
+        .expect("a valid request");
     browser.console.send(request, &browser.peer).await
 }
 
@@ -292,8 +298,10 @@ async fn import_ends_on_stop_or_logout() {
                 for (number, requests) in [(change.number - 1, 0), (change.number, 1)] {
                     browser.post(STOP, json!({"number": number})).await;
                     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-                    let stops = log.events.iter();
-                    let stops = stops.filter(|event| event.detail.starts_with("stop requested"));
+                    let stops = log
+                        .events
+                        .iter()
+                        .filter(|event| event.detail.starts_with("stop requested"));
                     assert_eq!(stops.count(), requests);
                 }
             }

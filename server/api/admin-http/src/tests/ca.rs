@@ -92,10 +92,10 @@ async fn applies_and_audits_ca_changes() {
     let domain = trust_domain(&console.member);
     assert_eq!(status(&browser).await.domain, domain);
 
-    let created = browser
+    let created: CreateJoinTokenResponse = browser
         .post("/admin/v1/ca/tokens", json!({"role": "voter"}))
-        .await;
-    let created: CreateJoinTokenResponse = created.json();
+        .await
+        .json();
     let secret = created.token.0;
     let token = status(&browser).await.tokens.remove(0);
     assert_eq!(
@@ -167,8 +167,8 @@ async fn applies_and_audits_ca_changes() {
         let event = audit
             .events
             .iter()
-            .find(|event| event.operation == operation);
-        let event = event.unwrap_or_else(|| panic!("{operation}: {:?}", audit.events));
+            .find(|event| event.operation == operation)
+            .unwrap_or_else(|| panic!("{operation}: {:?}", audit.events));
         assert_eq!(
             (&*event.actor, event.result == "ok"),
             ("ada", is_ok),

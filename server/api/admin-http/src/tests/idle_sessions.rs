@@ -151,8 +151,8 @@ async fn idle_session_ends_with_its_credentials() {
         .router
         .clone()
         .oneshot(request.expect("valid"))
-        .await;
-    let response = response.expect("the router cannot fail");
+        .await
+        .expect("the router cannot fail");
     assert_eq!(response.status(), StatusCode::OK);
     let (mut body, mut rest) = (response.into_body().into_data_stream(), String::new());
     next_event(&mut body, &mut rest).await.expect("the state");

@@ -113,8 +113,11 @@ async fn audits_lease_changes() {
     }
 
     browser.sign_in("ada", PASSWORD).await;
-    let granted = browser.post(GRANT, json!({"ttl_s": 60})).await;
-    let granted = granted.json::<LeaseRef>().id;
+    let granted = browser
+        .post(GRANT, json!({"ttl_s": 60}))
+        .await
+        .json::<LeaseRef>()
+        .id;
     assert_ne!(granted, LeaseId(0));
 
     for path in [RENEW, REVOKE] {
@@ -155,11 +158,10 @@ async fn audits_lease_changes() {
     }
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let attempts = log
+    let attempts: Vec<_> = log
         .events
         .iter()
-        .filter(|event| event.operation.starts_with("lease"));
-    let attempts: Vec<_> = attempts
+        .filter(|event| event.operation.starts_with("lease"))
         .map(|event| (&*event.operation, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(

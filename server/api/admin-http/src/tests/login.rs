@@ -448,10 +448,14 @@ async fn stream_ends_with_session() {
     let request = Request::get("/admin/v1/overview/stream")
         .header("host", HOST)
         .header("cookie", cookie)
-        .body(Body::empty());
-    let request = request.expect("a valid request");
-    let response = console.router.clone().oneshot(request).await;
-    let response = response.expect("the router cannot fail");
+        .body(Body::empty())
+        .expect("a valid request");
+    let response = console
+        .router
+        .clone()
+        .oneshot(request)
+        .await
+        .expect("the router cannot fail");
     assert_eq!(response.status(), StatusCode::OK);
 
     let mut body = response.into_body().into_data_stream();
@@ -478,7 +482,7 @@ async fn login_routes_report_disabled_login() {
         .router
         .clone()
         .oneshot(request.expect("a valid request"))
-        .await;
-    let response = response.expect("the router cannot fail");
+        .await
+        .expect("the router cannot fail");
     assert_eq!(response.status(), StatusCode::CONFLICT);
 }

@@ -49,8 +49,7 @@ async fn compaction_clears_nospace_alarm() {
         "could raise the alarm again",
     );
 
-    let plans = browser.get(&format!("{COMPACTIONS}?keep=10")).await;
-    let plans: Vec<CompactionPlan> = plans.json();
+    let plans: Vec<CompactionPlan> = browser.get(&format!("{COMPACTIONS}?keep=10")).await.json();
     let retention: Vec<_> = plans.iter().map(|plan| plan.retention).collect();
 
     // The member has not run for an hour.
@@ -86,11 +85,12 @@ async fn compaction_clears_nospace_alarm() {
     let again = browser.post(COMPACTIONS, request).await;
     assert_error(&again, ErrorCode::Conflict, "compacted up to this revision");
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let recorded = log
+    let recorded: Vec<_> = log
         .events
         .iter()
-        .map(|event| (&*event.operation, event.result == "ok"));
-    let recorded: Vec<_> = recorded.take(4).collect();
+        .map(|event| (&*event.operation, event.result == "ok"))
+        .take(4)
+        .collect();
     assert_eq!(
         recorded,
         [

@@ -38,8 +38,11 @@ fn discloses(body: &[u8]) -> bool {
 /// Returns the operations and details of the audited disclosures, oldest first.
 async fn disclosures(browser: &Browser<'_>) -> Vec<String> {
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let events = log.events.iter().rev();
-    let events = events.filter(|event| event.operation.contains("value"));
+    let events = log
+        .events
+        .iter()
+        .rev()
+        .filter(|event| event.operation.contains("value"));
     events
         .map(|event| format!("{} {}: {}", event.actor, event.operation, event.detail))
         .collect()

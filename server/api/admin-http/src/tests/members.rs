@@ -66,10 +66,12 @@ async fn changes_members_or_explains_obstacle() {
     }
 
     let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let changes = log.events.iter().filter(|event| {
-        event.operation.starts_with("member ") || event.operation == "leadership transferred"
-    });
-    let changes: Vec<_> = changes
+    let changes: Vec<_> = log
+        .events
+        .iter()
+        .filter(|event| {
+            event.operation.starts_with("member ") || event.operation == "leadership transferred"
+        })
         .map(|event| (&*event.operation, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(changes.len(), 8, "{changes:?}");

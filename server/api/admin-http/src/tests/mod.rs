@@ -273,8 +273,7 @@ async fn returns_key_with_metadata() {
 async fn truncates_large_value_and_offers_download() {
     let console = empty_console().await;
     console.member.put("large", &vec![b'x'; 1 << 20]).await;
-    let view = fetch(&console, "/admin/v1/key?key=large", &[]).await;
-    let view: KeyDetail = view.json();
+    let view: KeyDetail = fetch(&console, "/admin/v1/key?key=large", &[]).await.json();
     assert!(view.is_value_truncated);
 
     let file = fetch(&console, "/admin/v1/key/value?key=large", &[]).await;
@@ -537,8 +536,8 @@ async fn next_event(
 async fn stream(console: &TestConsole) -> axum::body::BodyDataStream {
     let request = Request::get("/admin/v1/overview/stream")
         .header("host", "localhost")
-        .body(Body::empty());
-    let request = request.expect("a valid request");
+        .body(Body::empty())
+        .expect("a valid request");
     let response = console
         .router
         .clone()

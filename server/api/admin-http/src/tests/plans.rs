@@ -59,14 +59,17 @@ async fn read_all(member: &TestMember) -> (i64, Keys) {
         range_end: vec![0].into(),
         ..Default::default()
     };
-    let response = member.handle.range(&AuthInfo::internal(), request).await;
-    let response = response.expect("the range succeeds");
+    let response = member
+        .handle
+        .range(&AuthInfo::internal(), request)
+        .await
+        .expect("the range succeeds");
 
     let pairs = response
         .kvs
         .iter()
-        .map(|kv| KeyValue::decode(kv.clone()).expect("a pair"));
-    let pairs = pairs.map(|kv| (String::from_utf8(kv.key.to_vec()).expect("text"), kv));
+        .map(|kv| KeyValue::decode(kv.clone()).expect("a pair"))
+        .map(|kv| (String::from_utf8(kv.key.to_vec()).expect("text"), kv));
     (response.revision, pairs.collect())
 }
 

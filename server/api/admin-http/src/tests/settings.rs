@@ -94,10 +94,9 @@ async fn any_reachable_member_can_reject_a_change() {
     assert_eq!(config.failures("cluster-name"), [("c", "broken")]);
 
     let tables = console.member.handle.console();
-    let events = tables
+    let events: Vec<_> = tables
         .events(u64::MAX)
-        .filter(|event| event.operation == "setting changed");
-    let events: Vec<_> = events
+        .filter(|event| event.operation == "setting changed")
         .map(|event| (&*event.actor, &*event.detail, event.result == "ok"))
         .collect();
     assert_eq!(

@@ -64,8 +64,10 @@ async fn applies_and_audits_changes_without_passwords() {
     let count = changes.len();
     apply(&mut browser, changes).await;
     let store: UsersResponse = browser.get(USERS).await.json();
-    let users = store.users.iter().filter(|user| user.name != "ada");
-    let users: Vec<_> = users
+    let users: Vec<_> = store
+        .users
+        .iter()
+        .filter(|user| user.name != "ada")
         .map(|user| (&*user.name, user.has_password, user.roles.join(" ")))
         .collect();
     assert_eq!(

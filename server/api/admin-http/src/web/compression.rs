@@ -28,9 +28,10 @@ pub(crate) async fn gzip(response: Response) -> Result<Response, ApiError> {
     let compressed = tokio::task::spawn_blocking(move || {
         let mut encoder = GzEncoder::new(Vec::new(), Compression::new(3));
         encoder.write_all(&body).and_then(|()| encoder.finish())
-    });
-    let compressed = compressed.await.map_err(|error| internal(&error))?;
-    let compressed = compressed.map_err(|error| internal(&error))?;
+    })
+    .await
+    .map_err(|error| internal(&error))?
+    .map_err(|error| internal(&error))?;
 
     head.headers
         .insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));

@@ -27,16 +27,18 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
         let text = format!("the body is larger than {} KiB", bytes_max / 1024);
         ApiError::new(ErrorCode::TooLarge, text)
     };
-    let declared = headers.get(header::CONTENT_LENGTH);
-    let declared = declared.and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
+    let declared = headers
+        .get(header::CONTENT_LENGTH)
+        .and_then(|length| length.to_str().ok()?.parse::<usize>().ok());
     if declared.is_some_and(|length| length > bytes_max) {
         return Err(too_large());
     }
 
     let body = to_bytes(body, bytes_max);
-    let body = tokio::time::timeout(BODY_TIMEOUT, body).await;
-    let body = body.map_err(|_| ApiError::invalid("timed out reading the request body"))?;
-    let body = body.map_err(|_| too_large())?;
+    let body = tokio::time::timeout(BODY_TIMEOUT, body)
+        .await
+        .map_err(|_| ApiError::invalid("timed out reading the request body"))?
+        .map_err(|_| too_large())?;
 
     // Parse into a map first, because serde would also accept an array for a struct. serde's error is discarded,
     // because it may quote a password from the body.
@@ -67,7 +69,8 @@ pub(crate) fn is_json(headers: &HeaderMap) -> bool {
     let mut declared = headers.get_all(header::CONTENT_TYPE).iter();
     let first = declared.next();
     let second = declared.next();
-    let kind = first.and_then(|kind| kind.to_str().ok());
-    let kind = kind.map(|kind| kind.split(';').next().unwrap_or_default().trim());
+    let kind = first
+        .and_then(|kind| kind.to_str().ok())
+        .map(|kind| kind.split(';').next().unwrap_or_default().trim());
     second.is_none() && kind.is_some_and(|kind| kind.eq_ignore_ascii_case("application/json"))
 }

@@ -205,8 +205,8 @@ impl Validate for ImportQuery {
 }
 
 fn required_key(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, ApiError> {
-    let key = text_or_base64("key", text, encoded)?;
-    let key = key.ok_or_else(|| ApiError::unprocessable("key is missing"))?;
+    let key = text_or_base64("key", text, encoded)?
+        .ok_or_else(|| ApiError::unprocessable("key is missing"))?;
     Ok(not_empty(key)?)
 }
 

@@ -49,8 +49,8 @@ impl Credentials {
             return auth.identify(&self.connection);
         };
 
-        let text = token.to_str().map_err(|_| Error::InvalidAuthToken)?;
-        let text = text.strip_prefix(BEARER).unwrap_or(text);
+        let header = token.to_str().map_err(|_| Error::InvalidAuthToken)?;
+        let text = header.strip_prefix(BEARER).unwrap_or(header);
         auth.identify(&Credential::Token {
             // Boxed, as most calls have no token.
             user: Box::pin(auth.auth_info_from_token(text)).await?,

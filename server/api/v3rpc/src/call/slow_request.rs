@@ -72,8 +72,11 @@ fn range_of(operation: Operation) -> Option<(Bytes, Bytes)> {
         Operation::RequestPut(request) => Some((request.key, Bytes::new())),
         Operation::RequestDeleteRange(request) => Some((request.key, request.range_end)),
         Operation::RequestTxn(request) => {
-            let compared = request.compare.into_iter().next();
-            let compared = compared.map(|compare| (compare.key, compare.range_end));
+            let compared = request
+                .compare
+                .into_iter()
+                .next()
+                .map(|compare| (compare.key, compare.range_end));
             let mut operations = request.success.into_iter().filter_map(|op| op.request);
             compared.or_else(|| operations.find_map(range_of))
         }

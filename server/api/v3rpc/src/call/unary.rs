@@ -189,8 +189,9 @@ async fn handle_call<'a>(
 
     // The client may have been revoked while the message arrived.
     cx.cert_connections.check(&call_head.connection.identity)?;
-    let caller = identify(cx, route.rule, rpc, call_head).await;
-    let mut caller = caller.map_err(|error| route.error_status(error))?;
+    let mut caller = identify(cx, route.rule, rpc, call_head)
+        .await
+        .map_err(|error| route.error_status(error))?;
     let has_cluster_ca = cx.cert_connections.has_cluster_ca();
     let identified = IdentifiedCall {
         route,

@@ -39,8 +39,9 @@ impl ConnectionInfo {
     /// certificate of the connection; [`ClientOrigin::with_user`] replaces it by the authenticated user.
     pub(crate) fn origin(&self, headers: &HeaderMap) -> ClientOrigin {
         let truncate = |text: &str| text.chars().take(TEXT_CHARS_MAX).collect();
-        let user_agent = headers.get(header::USER_AGENT);
-        let user_agent = user_agent.map_or(&b""[..], HeaderValue::as_bytes);
+        let user_agent = headers
+            .get(header::USER_AGENT)
+            .map_or(&b""[..], HeaderValue::as_bytes);
         ClientOrigin {
             address: self.from,
             port: self.port,

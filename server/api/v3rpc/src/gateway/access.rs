@@ -86,8 +86,10 @@ fn allows(list: &[String], value: &str) -> bool {
 
 /// Returns the request's host without the port.
 fn host_name<B>(request: &Request<B>) -> String {
-    let header = request.headers().get(header::HOST);
-    let header = header.and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let header = request
+        .headers()
+        .get(header::HOST)
+        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let authority = request.uri().authority().or(header.as_ref());
     let host = authority.map(Authority::host).unwrap_or_default();
     host.trim_matches(['[', ']']).to_owned()

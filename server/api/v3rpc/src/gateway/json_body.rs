@@ -131,8 +131,11 @@ impl JsonBody {
         }
 
         if self.reservation.is_none() && buffered_bytes > RECEIVE_FREE_BYTES {
-            let rest = self.body.size_hint().upper();
-            let rest = rest.and_then(|bytes| usize::try_from(bytes).ok());
+            let rest = self
+                .body
+                .size_hint()
+                .upper()
+                .and_then(|bytes| usize::try_from(bytes).ok());
             let bytes = rest.map_or(max, |rest| max.min(buffered_bytes.saturating_add(rest)));
             // The call keeps this reservation, so that it need not wait again. Base64 has three bytes in four characters.
             let bytes = bytes.min(self.limits.message_bytes_max) * MESSAGE_COPIES / 4 * 3;

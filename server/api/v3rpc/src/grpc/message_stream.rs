@@ -147,8 +147,10 @@ impl MessageStream {
 
     /// Receives the message of a unary call. Also returns the reservation of the call, which covers the message.
     pub(crate) async fn recv_unary(&mut self) -> Result<(Bytes, MemoryReservation), Status> {
-        let message = self.next().await?;
-        let message = message.ok_or_else(|| Status::new(Code::Unknown, "EOF"))?;
+        let message = self
+            .next()
+            .await?
+            .ok_or_else(|| Status::new(Code::Unknown, "EOF"))?;
 
         // A message that arrived in one piece has no reservation yet.
         let reserved = self.last_reservation.take();

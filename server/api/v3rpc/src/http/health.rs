@@ -187,8 +187,9 @@ async fn check_health(handle: &MemberHandle, query: &str) -> Result<(), HealthEr
     }
 
     // If the parameter is repeated, the first value applies.
-    let serializable = params(query).find(|(key, _)| key == "serializable");
-    let serializable = serializable.is_some_and(|(_, value)| value == "true");
+    let serializable = params(query)
+        .find(|(key, _)| key == "serializable")
+        .is_some_and(|(_, value)| value == "true");
     if !serializable && status.leader == 0 {
         return Err(HealthError::NoLeader);
     }

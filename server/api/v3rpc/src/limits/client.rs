@@ -136,8 +136,9 @@ impl ClientLimiter {
             return result;
         }
 
-        let bytes = u32::try_from(message_bytes).unwrap_or(u32::MAX);
-        let bytes = bytes.min(self.window_bytes);
+        let bytes = u32::try_from(message_bytes)
+            .unwrap_or(u32::MAX)
+            .min(self.window_bytes);
         // Each client may have one, so that a flood from others rejects no occasional message.
         let is_first = self.waiting_bytes.available_permits() == WAITING_BYTES_MAX;
         let own = self.waiting_bytes.try_acquire_many(bytes);

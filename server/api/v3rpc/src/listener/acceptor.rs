@@ -94,8 +94,8 @@ impl ConnectionDispatcher {
     /// Counts a connection from `address`. Returns `None` if the address has reached its limit.
     fn admit(&self, address: IpAddr) -> Option<AddressPermit> {
         // The map is consistent even after a panic.
-        let addresses = self.addresses.lock();
-        let mut addresses = addresses.unwrap_or_else(PoisonError::into_inner);
+        let locked = self.addresses.lock();
+        let mut addresses = locked.unwrap_or_else(PoisonError::into_inner);
         if addresses.len() == addresses.capacity() {
             // Evict addresses without connections before the map grows.
             addresses.retain(|_, permit| Arc::strong_count(permit) > 1);

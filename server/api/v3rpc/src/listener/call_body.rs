@@ -140,8 +140,7 @@ impl Body for CallBody {
                 }
             },
             Content::Service { body, .. } => {
-                let frame = ready!(Pin::new(body).poll_frame(task));
-                let frame = frame.map(|frame| match frame {
+                let frame = ready!(Pin::new(body).poll_frame(task)).map(|frame| match frame {
                     Ok(frame) => Ok(frame.map_data(FrameBuf::One)),
                     Err(_) => Err(h2::Reason::INTERNAL_ERROR.into()),
                 });

@@ -11,10 +11,14 @@ pub(crate) fn router() -> Router {
 }
 
 async fn redirect(method: Method, uri: Uri, headers: HeaderMap) -> Response {
-    let host = headers.get(header::HOST);
-    let host = host.and_then(|host| Authority::try_from(host.as_bytes()).ok());
-    let path = uri.path_and_query().map(PathAndQuery::as_str);
-    let path = path.filter(|path| path.starts_with('/')).unwrap_or("/");
+    let host = headers
+        .get(header::HOST)
+        .and_then(|host| Authority::try_from(host.as_bytes()).ok());
+    let path = uri
+        .path_and_query()
+        .map(PathAndQuery::as_str)
+        .filter(|path| path.starts_with('/'))
+        .unwrap_or("/");
 
     let response = match host {
         // Temporary, because browsers would remember a permanent one after TLS is turned off. Other methods get an

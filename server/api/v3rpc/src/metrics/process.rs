@@ -112,8 +112,9 @@ mod tests {
         assert!(value("process_resident_memory_bytes") > 1e6);
         assert!(value("process_virtual_memory_bytes") > value("process_resident_memory_bytes"));
 
-        let now = std::time::SystemTime::now();
-        let now = now.duration_since(std::time::UNIX_EPOCH).expect("later");
+        let now = std::time::SystemTime::now()
+            .duration_since(std::time::UNIX_EPOCH)
+            .expect("later");
         let age_s = now.as_secs_f64() - value("process_start_time_seconds");
         assert!((-2.0..3600.0).contains(&age_s), "{age_s}");
     }

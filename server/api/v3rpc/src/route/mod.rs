@@ -190,8 +190,10 @@ mod tests {
                 rpc,
                 ..
             } = entry;
-            let method = METHODS.iter().find(|method| entry.is_for(method));
-            let method = method.expect("compared above");
+            let method = METHODS
+                .iter()
+                .find(|method| entry.is_for(method))
+                .expect("compared above");
             assert!(
                 path.is_empty()
                     || find_by_json_path(path).is_some_and(|method| method.name == *name)

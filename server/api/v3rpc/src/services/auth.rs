@@ -71,8 +71,9 @@ impl Auth for ServiceContext {
         let token = self
             .handle
             .auth()
-            .authenticate(caller.from, &request.name, password);
-        let token = token.await.map_err(to_status)?;
+            .authenticate(caller.from, &request.name, password)
+            .await
+            .map_err(to_status)?;
 
         // Checked after the password, so that only the user learns of the revocation.
         self.handle

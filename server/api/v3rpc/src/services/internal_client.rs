@@ -120,11 +120,11 @@ impl KeyWatcher {
     pub(crate) async fn next(&mut self) -> Result<Option<(pb::ResponseHeader, Vec<Event>)>, Error> {
         loop {
             let frame = self.0.next().await.ok_or(Error::Stopped)?;
-            let response = pb::WatchResponse::decode(frame.head.chain(frame.body));
-            let response = response.map_err(|error| {
-                tracing::error!(%error, "failed to decode internal watch response");
-                Error::Stopped
-            })?;
+            let response =
+                pb::WatchResponse::decode(frame.head.chain(frame.body)).map_err(|error| {
+                    tracing::error!(%error, "failed to decode internal watch response");
+                    Error::Stopped
+                })?;
             if response.canceled {
                 return Ok(None);
             }

@@ -77,10 +77,13 @@ impl LockQueue {
         mut cancellation: Cancellation,
     ) -> Result<Option<(LockKey, i64)>, Status> {
         let renews = lease == 0;
-        let lease = lease_or_new(client, lease).await;
-        let lease = lease.map_err(Status::without_code)?;
-        let own_key = self.enqueue(client, lease, value).await;
-        let own_key = own_key.map_err(Status::without_code)?;
+        let lease = lease_or_new(client, lease)
+            .await
+            .map_err(Status::without_code)?;
+        let own_key = self
+            .enqueue(client, lease, value)
+            .await
+            .map_err(Status::without_code)?;
         let result = tokio::select! {
             // Check cancellation first: a lock granted to a canceled call would never be released.
             biased;

@@ -102,8 +102,8 @@ impl Maintenance for ServiceContext {
             .handle
             .maintenance()
             .hash_kv(caller.auth_info(), request.revision)
-            .await;
-        let hashed = hashed.map_err(to_status)?;
+            .await
+            .map_err(to_status)?;
         Ok(Response::new(HashKvResponse {
             header: Some(self.handle.header(hashed.revision)),
             hash: hashed.hash,
@@ -143,8 +143,8 @@ impl Maintenance for ServiceContext {
     /// Checks a request as etcd does. A downgrade never starts, as no earlier version can read this member's files.
     async fn downgrade(&self, request: Request<DowngradeRequest>) -> Reply<DowngradeResponse> {
         let (_, request) = unpack(request)?;
-        let action = DowngradeAction::try_from(request.action);
-        let action = action.map_err(|_| Status::UNKNOWN_ACTION)?;
+        let action =
+            DowngradeAction::try_from(request.action).map_err(|_| Status::UNKNOWN_ACTION)?;
         let target = match action {
             DowngradeAction::Cancel => DOWNGRADE_VERSION,
             _ => major_minor(&request.version).ok_or(Status::DOWNGRADE_FORMAT)?,

@@ -45,8 +45,9 @@ pub(crate) async fn watch(
     messages: &mut MessageStream,
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
-    let stream = handle.watch(origin, message_bytes_max);
-    let mut stream = stream.charged_to(&out.info.limiter.memory);
+    let mut stream = handle
+        .watch(origin, message_bytes_max)
+        .charged_to(&out.info.limiter.memory);
     let mut half_closed = false;
     let mut requests = 0_u32;
     loop {

@@ -165,8 +165,9 @@ async fn limits_unread_json_responses() {
     let sender = connect_with_window(&server, 0).await;
     let mut responses = Vec::new();
     for _ in 0..100 {
-        let request = http::Request::post("http://localhost/v3/kv/range");
-        let request = request.body(()).expect("valid");
+        let request = http::Request::post("http://localhost/v3/kv/range")
+            .body(())
+            .expect("valid");
         let mut sender = sender.clone().ready().await.expect("open");
         let (response, mut request_body) = sender.send_request(request, false).expect("open");
         let key = Bytes::from_static(br#"{"key":"aw=="}"#);
@@ -180,8 +181,10 @@ async fn limits_unread_json_responses() {
         .collect();
     // The limit is 4 MiB, and each response has 53,333 characters plus field names. Responses that have already been
     // requested are sent as well.
-    let accepted = statuses.iter().position(|status| *status != 200);
-    let accepted = accepted.expect("some are rejected");
+    let accepted = statuses
+        .iter()
+        .position(|status| *status != 200)
+        .expect("some are rejected");
     assert!((70..80).contains(&accepted), "{accepted}");
     assert!(statuses[accepted..].iter().all(|status| *status == 429));
 

@@ -48,17 +48,17 @@ impl Default for TestServerOptions {
 
 /// Generates a certificate for `localhost` and a TLS configuration with it.
 pub(crate) fn self_signed() -> (CertificateDer<'static>, Arc<ServerConfig>) {
-    let generated = rcgen::generate_simple_self_signed(["localhost".to_owned()]);
-    let generated = generated.expect("a certificate");
+    let generated =
+        rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("a certificate");
     let key = PrivatePkcs8KeyDer::from(generated.signing_key.serialize_der());
     let certificate = generated.cert.der().clone();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let config = ServerConfig::builder_with_provider(provider)
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .expect("versions")
         .with_no_client_auth()
-        .with_single_cert(vec![certificate.clone()], key.into());
-    let mut config = config.expect("a usable pair");
+        .with_single_cert(vec![certificate.clone()], key.into())
+        .expect("a usable pair");
     config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     (certificate, Arc::new(config))
 }

@@ -231,11 +231,11 @@ fn download(client: &AdminClient, name: &str, path: &Path) -> Result<String> {
     let snapshot = state
         .snapshots()
         .iter()
-        .find(|snapshot| snapshot.name == name);
-    let snapshot = snapshot.context("no such snapshot: use a name from `kvorum backup list`")?;
+        .find(|snapshot| snapshot.name == name)
+        .context("no such snapshot: use a name from `kvorum backup list`")?;
 
-    let file = safe_path::create_new(path);
-    let mut file = file.with_context(|| format!("failed to create {}", path.display()))?;
+    let mut file = safe_path::create_new(path)
+        .with_context(|| format!("failed to create {}", path.display()))?;
 
     let mut progress = Progress::new();
     let mut copy = || {

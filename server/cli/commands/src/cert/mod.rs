@@ -209,8 +209,10 @@ fn revocation_target(args: &RevokeArgs) -> Result<(RevocationTarget, String)> {
         return Ok((RevocationTarget::User(user.clone()), format!("user {user}")));
     }
 
-    let serial = args.serial.as_ref().filter(|serial| !serial.is_empty());
-    let serial: Serial = serial
+    let serial: Serial = args
+        .serial
+        .as_ref()
+        .filter(|serial| !serial.is_empty())
         .context("specify a serial number or --user")?
         .parse()?;
     Ok((

@@ -98,8 +98,9 @@ mod tests {
             let parsed = try_parse(words(example).map(Into::into));
             assert!(parsed.is_ok(), "{example}: {parsed:?}");
 
-            let help = try_parse(words(example).chain(["--help"]).map(Into::into));
-            let help = help.expect_err("help").to_string();
+            let help = try_parse(words(example).chain(["--help"]).map(Into::into))
+                .expect_err("help")
+                .to_string();
             assert!(help.contains(example), "{help}");
         }
     }

@@ -59,8 +59,10 @@ fn list_commands(command: &Command) -> String {
             .iter()
             .filter_map(|name| command.find_subcommand(name))
         {
-            let about = found.get_about().map(ToString::to_string);
-            let about = about.unwrap_or_default();
+            let about = found
+                .get_about()
+                .map(ToString::to_string)
+                .unwrap_or_default();
             text += &format!("  {:width$}  {about}\n", found.get_name());
         }
         text.push('\n');

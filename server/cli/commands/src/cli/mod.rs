@@ -105,8 +105,9 @@ fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::E
         command = help::arrange(command, width);
     }
 
-    let matches = command.try_get_matches_from_mut(&args);
-    let matches = matches.map_err(|error| kvorum_ctl::with_tip(error, &command, &args))?;
+    let matches = command
+        .try_get_matches_from_mut(&args)
+        .map_err(|error| kvorum_ctl::with_tip(error, &command, &args))?;
     let cli = Cli::from_arg_matches(&matches)?;
     Ok(cli.command.unwrap_or(CliCommand::Serve(ServeArgs {
         existing: false,

@@ -265,8 +265,10 @@ impl AdminClient {
 
         let limit = Duration::from_secs(route.timeout_s);
         let timed_out = |_| no_response(format_args!("timed out after {} s", limit.as_secs()));
-        let response = timeout(limit, self.connect().await?.send(request)).await;
-        let response = response.map_err(timed_out)?.map_err(no_response)?;
+        let response = timeout(limit, self.connect().await?.send(request))
+            .await
+            .map_err(timed_out)?
+            .map_err(no_response)?;
 
         let status = response.status();
         let mut body = response.into_body();

@@ -70,11 +70,11 @@ impl Profile {
         for (key, value) in table.get_ref() {
             let (key, value) = (key.get_ref(), value.get_ref());
             let list = value.as_array().filter(|_| key == "endpoints");
-            let strings: Option<Vec<&str>> = match list {
+            let items: Option<Vec<&str>> = match list {
                 Some(list) => list.iter().map(|item| item.get_ref().as_str()).collect(),
                 None => value.as_str().map(|text| vec![text]),
             };
-            let strings = strings.with_context(|| format!("{key}: expected a string"))?;
+            let strings = items.with_context(|| format!("{key}: expected a string"))?;
             self.set(key, &strings.join(","), dir)?;
         }
 

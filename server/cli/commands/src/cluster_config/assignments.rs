@@ -27,8 +27,8 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
 
         let value = pair
             .map(|(_, value)| value)
-            .or_else(|| arguments.next().map(String::as_str));
-        let value = value.with_context(|| format!("missing value: write {name}=VALUE"))?;
+            .or_else(|| arguments.next().map(String::as_str))
+            .with_context(|| format!("missing value: write {name}=VALUE"))?;
         add(name, value.to_owned())?;
     }
 

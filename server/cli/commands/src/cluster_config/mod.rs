@@ -145,16 +145,16 @@ fn listed_value(setting: &ClusterSetting) -> String {
 
 /// Returns one line for each member that overrides a setting or failed to apply it.
 fn deviations(config: &ClusterConfig, name: &str) -> Vec<String> {
-    let overrides = config.overrides(name).into_iter();
-    let overrides = overrides.map(|(member, local)| {
+    let overrides = config.overrides(name).into_iter().map(|(member, local)| {
         format!(
             "{name} is locked to {:?} on {member} by {}",
             local.value, local.source
         )
     });
-    let failures = config.failures(name).into_iter();
-    let failures =
-        failures.map(|(member, error)| format!("{name} failed to apply on {member}: {error}"));
+    let failures = config
+        .failures(name)
+        .into_iter()
+        .map(|(member, error)| format!("{name} failed to apply on {member}: {error}"));
     overrides
         .chain(failures)
         .map(|line| escape_for_terminal(&line))

@@ -24,9 +24,9 @@ pub(super) fn check<H: Holder>(
     let (bundle, _roots) = output.read()?;
     let serial = bundle.chain.serial.to_string();
     let mut listed = ca_status(client)?.certificates.into_iter();
-    let found = listed.find(|listed| listed.has_serial(&serial) && listed.subject == *user);
-    let found =
-        found.with_context(|| format!("this cluster does not list its certificate for {user}"))?;
+    let found = listed
+        .find(|listed| listed.has_serial(&serial) && listed.subject == *user)
+        .with_context(|| format!("this cluster does not list its certificate for {user}"))?;
     ensure!(
         found.state == CertificateState::Valid,
         "its certificate is {}",

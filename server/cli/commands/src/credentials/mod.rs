@@ -195,8 +195,10 @@ impl IssueArgs {
         };
         if self.managed {
             ownership::share_with_member(&output.dir, &self.cluster.data_dir())?;
-            let dir = output.dir.to_str();
-            let dir = dir.context("--out-dir: the path is not valid UTF-8")?;
+            let dir = output
+                .dir
+                .to_str()
+                .context("--out-dir: the path is not valid UTF-8")?;
             request.managed_dir = Some(dir.to_owned());
         }
 

@@ -112,8 +112,9 @@ impl OutputFiles {
 
     /// Returns the serial number of the existing certificate, or an empty vector if it is missing or invalid.
     pub(super) fn serial(&self) -> Option<Serial> {
-        let chain = safe_path::read(&self.cert).ok();
-        let chain = chain.and_then(|text| CertificateChain::from_pem(&text).ok());
+        let chain = safe_path::read(&self.cert)
+            .ok()
+            .and_then(|text| CertificateChain::from_pem(&text).ok());
         chain.map(|chain| chain.serial)
     }
 
@@ -172,8 +173,11 @@ pub(super) fn replace(path: &Path, bytes: &[u8], mode: u32) -> Result<()> {
     let context = || format!("failed to write {}", path.display());
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
     let dir = absolute(dir.unwrap_or(Path::new("."))).with_context(context)?;
-    let name = path.file_name().and_then(|name| name.to_str());
-    let name = name.context("invalid file name").with_context(context)?;
+    let name = path
+        .file_name()
+        .and_then(|name| name.to_str())
+        .context("invalid file name")
+        .with_context(context)?;
 
     Ok(match mode {
         SECRET_MODE => secret_files::replace_secret(&dir, name, bytes),

@@ -25,10 +25,11 @@ pub(super) fn parse(text: &str) -> Result<Owner> {
         return Ok((uid, gid));
     }
 
-    let gid = file_owner::group_id(group).or_else(|| group.parse().ok());
-    let gid = gid.with_context(|| {
-        format!("--owner: group {group:?} not found in /etc/group; specify a numeric ID")
-    })?;
+    let gid = file_owner::group_id(group)
+        .or_else(|| group.parse().ok())
+        .with_context(|| {
+            format!("--owner: group {group:?} not found in /etc/group; specify a numeric ID")
+        })?;
     Ok((uid, Some(gid)))
 }
 

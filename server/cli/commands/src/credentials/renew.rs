@@ -61,8 +61,8 @@ pub(super) fn run(args: &RenewArgs) -> Result<String> {
 pub(super) fn users_in(dir: &Path) -> Result<Vec<String>> {
     let entries = fs::read_dir(dir).with_context(|| format!("failed to read {}", dir.display()))?;
     let names = entries.filter_map(|entry| entry.ok()?.file_name().into_string().ok());
-    let users = names.filter_map(|name| Some(name.strip_suffix(".key")?.to_owned()));
-    let mut users: Vec<String> = users
+    let mut users: Vec<String> = names
+        .filter_map(|name| Some(name.strip_suffix(".key")?.to_owned()))
         .filter(|user| user != "ca" && dir.join(format!("{user}.crt")).exists())
         .collect();
     users.sort();

@@ -16,8 +16,9 @@ const ACCEPT_BACKOFF: Duration = Duration::from_millis(100);
 /// Forwards connections from `port` of all interfaces to `console` in the background. Returns the address for a browser.
 pub(super) async fn start(port: u16, console: SocketAddr) -> Result<SocketAddr> {
     let address = SocketAddr::from((Ipv4Addr::UNSPECIFIED, port));
-    let listener = TcpListener::bind(address).await;
-    let listener = listener.with_context(|| format!("failed to listen on {address}"))?;
+    let listener = TcpListener::bind(address)
+        .await
+        .with_context(|| format!("failed to listen on {address}"))?;
     let port = listener.local_addr()?.port();
 
     tokio::spawn(async move {

@@ -28,13 +28,15 @@ const OPERATOR_ADVICE: &str = "replace it";
 pub(super) fn check(settings: &HostSettings, now: Timestamp) -> Vec<Finding> {
     let pki = settings.data_dir.join(PKI);
     let node_lifetime = settings.trust.lifetimes.node;
-    let managed = MANAGED_FILES.map(|name| pki.join(name));
-    let managed = managed.into_iter().filter(|path| path.exists());
-    let configured = [&settings.tls_files, &settings.peers.tls_files];
-    let configured = configured.into_iter().flatten();
-    let configured =
-        configured.flat_map(|files| [Some(files.cert.clone()), files.trusted_ca.clone()]);
-    let configured = configured.flatten();
+    let managed = MANAGED_FILES
+        .map(|name| pki.join(name))
+        .into_iter()
+        .filter(|path| path.exists());
+    let configured = [&settings.tls_files, &settings.peers.tls_files]
+        .into_iter()
+        .flatten()
+        .flat_map(|files| [Some(files.cert.clone()), files.trusted_ca.clone()])
+        .flatten();
 
     // Clients and peers may be served with the same files.
     let all: BTreeSet<PathBuf> = managed.chain(configured).collect();
@@ -46,8 +48,10 @@ pub(super) fn check(settings: &HostSettings, now: Timestamp) -> Vec<Finding> {
         }
     });
 
-    let public = settings.console_acme.iter();
-    let public = public.map(AcmeOptions::certificate_path);
+    let public = settings
+        .console_acme
+        .iter()
+        .map(AcmeOptions::certificate_path);
 
     // Check only the leaf; the rest of the chain is the public CA's responsibility.
     let public = public.filter(|path| path.exists()).filter_map(|path| {

@@ -123,8 +123,9 @@ fn cluster(report: &StatusReport) -> Vec<Finding> {
         verdict,
     };
 
-    let checks = needing_attention(&report.overview.checks).filter(|check| !check.is_dismissed);
-    let checks: Vec<_> = checks.collect();
+    let checks: Vec<_> = needing_attention(&report.overview.checks)
+        .filter(|check| !check.is_dismissed)
+        .collect();
 
     // Otherwise the summary repeats the first check.
     let mut findings = Vec::new();

@@ -67,8 +67,11 @@ impl ChangesArgs {
         list.entries.truncate(limit);
 
         let is_undoable = |newest: &&ChangeEntry| !newest.is_partial && !self.json.is_set;
-        let newest = list.entries.first().filter(is_undoable);
-        let newest = newest.map(|newest| entry(&client, prefix, newest.last_revision));
+        let newest = list
+            .entries
+            .first()
+            .filter(is_undoable)
+            .map(|newest| entry(&client, prefix, newest.last_revision));
 
         let text = describe(&list, prefix, newest.transpose()?)?;
         self.json.render(&list, |_| text)
@@ -154,13 +157,16 @@ fn row(entry: &ChangeEntry, prefix: &[u8]) -> [String; 5] {
         .first_unix_ms
         .map(|unix_ms| format::moment(unix_ms.cast_signed()));
 
-    let counts = [
+    let all = [
         ("~", entry.changed),
         ("+", entry.added),
         ("-", entry.deleted),
     ];
-    let counts = counts.iter().filter(|(_, keys)| *keys > 0);
-    let counts: Vec<_> = counts.map(|(sign, keys)| format!("{sign}{keys}")).collect();
+    let counts: Vec<_> = all
+        .iter()
+        .filter(|(_, keys)| *keys > 0)
+        .map(|(sign, keys)| format!("{sign}{keys}"))
+        .collect();
     [
         revisions(entry),
         time.unwrap_or_else(|| "unknown".to_owned()),

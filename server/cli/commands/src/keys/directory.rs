@@ -39,8 +39,9 @@ pub(super) fn reject_links(dir: &Path) -> Result<()> {
 /// Returns the files below `dir` as the keys of the folder `prefix`, without hidden entries.
 pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<Vec<FileLine>> {
     let failed = |path: &Path| format!("failed to read {}", path.display());
-    let entries = fs::read_dir(dir).and_then(Iterator::collect::<io::Result<Vec<_>>>);
-    let mut entries = entries.with_context(|| failed(dir))?;
+    let mut entries = fs::read_dir(dir)
+        .and_then(Iterator::collect::<io::Result<Vec<_>>>)
+        .with_context(|| failed(dir))?;
     entries.retain(|entry| !is_hidden(entry.file_name().as_bytes()));
     entries.sort_by_key(fs::DirEntry::file_name);
 

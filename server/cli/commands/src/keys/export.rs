@@ -110,8 +110,7 @@ impl<F: FnMut(FileLine) -> io::Result<()>> Write for Lines<F> {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.partial.extend_from_slice(part);
             if part.ends_with(b"\n") {
-                let parsed = FileLine::parse(&std::mem::take(&mut self.partial));
-                let parsed = parsed
+                let parsed = FileLine::parse(&std::mem::take(&mut self.partial))
                     .ok_or_else(|| io::Error::other("the member has sent an invalid line"))?;
                 (self.accept)(parsed.line)?;
             }

@@ -99,8 +99,8 @@ impl ImportArgs {
             },
             ..query.applying(compared.revision, &[])
         };
-        let change = send_with_progress(&client, &query, &file, total);
-        let change = change.context("the import is not complete; it can be repeated")?;
+        let change = send_with_progress(&client, &query, &file, total)
+            .context("the import is not complete; it can be repeated")?;
         check_skipped(&change, compared.skipped)?;
 
         self.plan.json.render(&change, |change| {

@@ -205,8 +205,8 @@ impl RollbackArgs {
         let source = plan
             .source
             .as_ref()
-            .map(|past| past.describe(format::moment));
-        let source = source.unwrap_or_else(|| format!("revision {revision}"));
+            .map(|past| past.describe(format::moment))
+            .unwrap_or_else(|| format!("revision {revision}"));
         if is_script {
             eprintln!("Source: {source}");
             crate::print(&describe_for_script(plan, revision, self.overwrite));

@@ -36,10 +36,13 @@ impl CanRestartArgs {
     pub(super) fn run(self) -> Result<ProcessExit> {
         let (client, id) = self.find_member()?;
         let plan = client.get(endpoints::GetUpgradePlan)?;
-        let member = plan.members.iter().find(|member| member.id == id);
-        let member = member.with_context(|| {
-            format!("unknown member {id}\n`kvorum member list` shows the names and IDs")
-        })?;
+        let member = plan
+            .members
+            .iter()
+            .find(|member| member.id == id)
+            .with_context(|| {
+                format!("unknown member {id}\n`kvorum member list` shows the names and IDs")
+            })?;
 
         let blocker = plan
             .restart_blocker(member, self.allow_downtime)

@@ -298,9 +298,8 @@ fn remove(target: &Target, yes: YesFlag) -> Result<String> {
     let backups = target.cluster.client()?.get(endpoints::GetBackupOverview)?;
     let backup_member = backups
         .setting(BACKUP_MEMBER)
-        .filter(|_| backups.setting(BACKUP_TARGET).is_some());
-    let backup_member =
-        backup_member.and_then(|name| resolve_id(&target.cluster.client().ok()?, &name.value).ok());
+        .filter(|_| backups.setting(BACKUP_TARGET).is_some())
+        .and_then(|name| resolve_id(&target.cluster.client().ok()?, &name.value).ok());
 
     yes.ask(&target.removal_question()?)?;
     let id = target.change(endpoints::RemoveMember)?;

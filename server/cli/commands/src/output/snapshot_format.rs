@@ -59,8 +59,11 @@ impl Field {
         let head = self.head().to_lowercase();
         let name = head.strip_prefix("total ").unwrap_or(&head);
         let (first, rest) = name.split_at(1);
-        let value = self.json.as_str().map(str::to_owned);
-        let value = value.unwrap_or_else(|| self.json.to_string());
+        let value = self
+            .json
+            .as_str()
+            .map(str::to_owned)
+            .unwrap_or_else(|| self.json.to_string());
         format!("\"{}{rest}\" : {value}\n", first.to_uppercase())
     }
 }
@@ -102,8 +105,8 @@ pub(crate) fn show_fields(fields: &[Field], format: OutputFormat) -> String {
 }
 
 fn table(fields: &[Field]) -> String {
-    let headers: Vec<String> = fields.iter().map(Field::head).collect();
-    let headers: Vec<&str> = headers.iter().map(String::as_str).collect();
+    let titles: Vec<String> = fields.iter().map(Field::head).collect();
+    let headers: Vec<&str> = titles.iter().map(String::as_str).collect();
     let row = fields.iter().map(|field| field.shown.clone()).collect();
     format_table(&headers, &[row])
 }

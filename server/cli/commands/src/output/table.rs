@@ -116,8 +116,8 @@ mod tests {
             ["ID", "NAME", "CLIENT URLS", "EVENT"],
             ["8e9e05c52164694d", "kv1", "https://10.0.0.1:2379", event],
             ["91bc3c398fb3c146", "東京", "-", "started"],
-        ];
-        let rows = rows.map(|row| row.map(str::to_owned));
+        ]
+        .map(|row| row.map(str::to_owned));
 
         for width in 36..140 {
             let text = fit(&rows, width);

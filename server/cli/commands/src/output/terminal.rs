@@ -20,8 +20,9 @@ pub(crate) fn enable() {
 
 /// Returns the terminal's current number of columns; `None` if standard output is a pipe or a file.
 pub(crate) fn width() -> Option<u16> {
-    let size = Term::stdout().size_checked();
-    let size = size.filter(|_| IS_ENABLED.load(Ordering::Relaxed));
+    let size = Term::stdout()
+        .size_checked()
+        .filter(|_| IS_ENABLED.load(Ordering::Relaxed));
     size.map(|(_, columns)| columns)
 }
 
@@ -66,15 +67,17 @@ pub(crate) fn fit(text: &str, indent: usize) -> String {
 /// Wraps one line at its spaces. A word, or a command in backticks, stays in one piece so that it can be copied.
 pub(crate) fn wrap(line: &str, width: u16, indent: usize) -> String {
     let mut is_quoted = false;
-    let protected = line.chars().map(|letter| {
-        is_quoted ^= letter == '`';
-        if is_quoted && letter == ' ' {
-            PROTECTED_SPACE
-        } else {
-            letter
-        }
-    });
-    let protected: String = protected.collect();
+    let protected: String = line
+        .chars()
+        .map(|letter| {
+            is_quoted ^= letter == '`';
+            if is_quoted && letter == ' ' {
+                PROTECTED_SPACE
+            } else {
+                letter
+            }
+        })
+        .collect();
 
     let indent = " ".repeat(indent);
     let options = Options::new(width.into())

@@ -161,8 +161,10 @@ fn samples(client: &AdminClient) -> Result<Vec<Sample>, ClientError> {
     let sample = |member: MemberStatus| {
         let mut reports = history.members.iter();
         let report = reports.find(|report| report.member_id == member.id);
-        let points = report.and_then(|report| report.report());
-        let points = points.map(Vec::as_slice).unwrap_or_default();
+        let points = report
+            .and_then(|report| report.report())
+            .map(Vec::as_slice)
+            .unwrap_or_default();
         Sample::new(member, points, history.end_unix_s)
     };
     Ok(members.into_iter().map(sample).collect())

@@ -333,10 +333,10 @@ impl Endpoint {
         stream: TcpStream,
         protocol: &[u8],
     ) -> Result<TlsStream<TcpStream>, ConnectError> {
-        let host = authority
+        let without_port = authority
             .rsplit_once(':')
             .map_or(authority, |(host, _)| host);
-        let host = host
+        let host = without_port
             .trim_start_matches('[')
             .trim_end_matches(']')
             .to_owned();

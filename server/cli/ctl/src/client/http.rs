@@ -39,8 +39,8 @@ impl HttpConnection {
 
         // The kernel accepts connections for a frozen process.
         let handshake = endpoint.tls_handshake(&authority, stream, b"http/1.1");
-        let stream = timeout(endpoint.dial_timeout, handshake).await;
-        let stream = stream
+        let stream = timeout(endpoint.dial_timeout, handshake)
+            .await
             .map_err(|_| ConnectError::connection(&authority, "TLS handshake timed out"))??;
         Self::new(stream, &authority, offered).await
     }

@@ -27,10 +27,11 @@ pub(crate) async fn client_config(endpoint: &Endpoint) -> Result<ClientConfig, T
             .dangerous()
             .with_custom_certificate_verifier(accept_any_server()),
         Some(ca) => {
-            let verifier = server_verifier(&certificates(ca)?);
-            let verifier = verifier.map_err(|cause| TlsConfigError::InvalidRoot {
-                path: ca.clone(),
-                cause,
+            let verifier = server_verifier(&certificates(ca)?).map_err(|cause| {
+                TlsConfigError::InvalidRoot {
+                    path: ca.clone(),
+                    cause,
+                }
             })?;
             config
                 .dangerous()

@@ -82,8 +82,8 @@ impl Load {
             let first = start + Duration::from_secs(client) / rate;
             let due = first + period * u32::try_from(number).unwrap_or(u32::MAX);
             (due < start + PERF_DURATION).then(|| (due, put(&prefix, client, number, 256, 1024)))
-        });
-        let writes = writes.await?;
+        })
+        .await?;
         let elapsed_s = start.elapsed().as_secs_f64();
         self.clean_up(session, &prefix).await?;
         report_perf(&writes, elapsed_s, f64::from(rate))
@@ -111,8 +111,8 @@ impl Load {
         let writes = write(session, clients, |client, number| {
             let has_more = started.fetch_add(1, Ordering::Relaxed) < count;
             has_more.then(|| (start, put(&prefix, client, number, 512, 512)))
-        });
-        let writes = writes.await?;
+        })
+        .await?;
         let used = memory_bytes(session).await? - before;
         self.clean_up(session, &prefix).await?;
         if !writes.errors.is_empty() {
@@ -288,8 +288,9 @@ async fn memory_bytes(session: &Session) -> Result<f64, Failure> {
         .ok_or_else(|| Failure::bad_args("no endpoint"))?;
     let metrics = endpoint.get("/metrics").await.map_err(Failure::error)?;
     let mut lines = metrics.lines();
-    let value = lines.find_map(|line| line.strip_prefix(MEMORY_METRIC));
-    let value = value.and_then(|value| value.trim().parse().ok());
+    let value = lines
+        .find_map(|line| line.strip_prefix(MEMORY_METRIC))
+        .and_then(|value| value.trim().parse().ok());
     value.ok_or_else(|| {
         Failure::error(format!(
             "{}: the metric process_resident_memory_bytes is missing",

@@ -161,8 +161,8 @@ async fn check(client: &Client) -> Result<(), Failure> {
 
     let alarms = client
         .call(client.maintenance().alarm(AlarmRequest::default()))
-        .await;
-    let alarms = alarms.map_err(|_| Failure::error("Unable to fetch the alarm list"))?;
+        .await
+        .map_err(|_| Failure::error("Unable to fetch the alarm list"))?;
     let names = alarms
         .alarms
         .iter()

@@ -89,8 +89,10 @@ async fn grant(session: &Session, args: &[String]) -> Result<(), Failure> {
     let ttl = ttl.parse().map_err(bad)?;
     let client = session.connect().await?;
     let request = LeaseGrantRequest { ttl, id: 0 };
-    let granted = client.call(client.lease().lease_grant(request)).await;
-    let granted = granted.map_err(|e| with_context("failed to grant lease", e))?;
+    let granted = client
+        .call(client.lease().lease_grant(request))
+        .await
+        .map_err(|e| with_context("failed to grant lease", e))?;
     let id = granted.id;
 
     let ttl = granted.ttl;
@@ -121,8 +123,10 @@ async fn revoke(session: &Session, id: &Id) -> Result<(), Failure> {
     let id = id.parse("lease revoke command needs 1 argument")?;
     let client = session.connect().await?;
     let request = LeaseRevokeRequest { id };
-    let revoked = client.call(client.lease().lease_revoke(request)).await;
-    let revoked = revoked.map_err(|e| with_context("failed to revoke lease", e))?;
+    let revoked = client
+        .call(client.lease().lease_revoke(request))
+        .await
+        .map_err(|e| with_context("failed to revoke lease", e))?;
     session.printer.show(
         &revoked,
         || format!("lease {id:016x} revoked\n"),
@@ -140,8 +144,8 @@ async fn time_to_live(session: &Session, id: &Id, keys: bool) -> Result<(), Fail
                 .call(client.lease().lease_time_to_live(request))
                 .await
         })
-        .await;
-    let response = response.map_err(|e| e.with_code(BAD_CONNECTION))?;
+        .await
+        .map_err(|e| e.with_code(BAD_CONNECTION))?;
     session.printer.show(
         &response,
         || simple_time_to_live(&response, keys),
@@ -180,8 +184,8 @@ async fn list(session: &Session) -> Result<(), Failure> {
     let client = session.connect().await?;
     let leases = client
         .call(client.lease().lease_leases(LeaseLeasesRequest {}))
-        .await;
-    let leases = leases.map_err(|e| e.with_code(BAD_CONNECTION))?;
+        .await
+        .map_err(|e| e.with_code(BAD_CONNECTION))?;
     session.printer.show(
         &leases,
         || {
@@ -206,8 +210,10 @@ async fn keep_alive(session: &Session, id: &Id, once: bool) -> Result<(), Failur
     let id = id.parse("lease keep-alive command needs lease ID as argument")?;
     let printer = session.printer;
     let mut link = session.link().await?;
-    let renewed = link.retry_briefly(async |client| renew_once(client, id).await);
-    let renewed = renewed.await.map_err(|e| e.with_code(BAD_CONNECTION))?;
+    let renewed = link
+        .retry_briefly(async |client| renew_once(client, id).await)
+        .await
+        .map_err(|e| e.with_code(BAD_CONNECTION))?;
 
     if renewed.ttl > 0 {
         show_renewed(printer, &renewed)?;
@@ -261,8 +267,8 @@ pub(crate) async fn keep_renewing(
 ) -> Result<(), Failure> {
     loop {
         // A frozen member must leave time for attempts on the others.
-        let limit = Duration::from_secs(ttl_s.unsigned_abs()) / 6;
-        let limit = limit.clamp(RENEWAL_TIMEOUT_MIN, RENEWAL_TIMEOUT_MAX);
+        let share = Duration::from_secs(ttl_s.unsigned_abs()) / 6;
+        let limit = share.clamp(RENEWAL_TIMEOUT_MIN, RENEWAL_TIMEOUT_MAX);
         let renewing = link.retry(async |client| {
             let sent = Instant::now();
             let response = timeout(limit, renew_once(client, id)).await;

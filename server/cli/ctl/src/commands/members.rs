@@ -358,14 +358,16 @@ pub(crate) async fn endpoints(session: &Session, cluster: bool) -> Result<Vec<En
     // The member list needs no authentication, so avoid the password prompt.
     let client = session.first_reachable(&configured).await?;
     let request = MemberListRequest { linearizable: true };
-    let list = client.call(client.cluster().member_list(request)).await;
-    let list = list.map_err(|e| {
-        let text = format!(
-            "failed to fetch endpoints from etcd cluster member list: {}",
-            e.text
-        );
-        Failure::error(text)
-    })?;
+    let list = client
+        .call(client.cluster().member_list(request))
+        .await
+        .map_err(|e| {
+            let text = format!(
+                "failed to fetch endpoints from etcd cluster member list: {}",
+                e.text
+            );
+            Failure::error(text)
+        })?;
     let urls = list
         .members
         .into_iter()

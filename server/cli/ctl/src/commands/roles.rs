@@ -158,8 +158,12 @@ impl Role {
                     &list,
                     || lines().collect::<String>(),
                     |fields| {
-                        let roles = list.roles.iter().map(|role| quote(role.as_bytes()));
-                        let roles = roles.collect::<Vec<_>>().join(" ");
+                        let roles = list
+                            .roles
+                            .iter()
+                            .map(|role| quote(role.as_bytes()))
+                            .collect::<Vec<_>>()
+                            .join(" ");
                         Some(fields.header(list.header.as_ref()).line("Roles", roles))
                     },
                 )

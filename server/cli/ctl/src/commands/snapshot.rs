@@ -40,13 +40,13 @@ pub(crate) async fn save<E: Display>(
     let mut part = file.to_owned().into_os_string();
     part.push(".part");
     let part = PathBuf::from(part);
-    let saved = async {
+    let saving = async {
         let version = receive(client, &part, on_progress).await?;
         check(&part).map_err(Failure::error)?;
         durable::rename_output(&part, file).map_err(|e| io_failure("rename", &part, &e))?;
         Ok(version)
     };
-    let saved = saved.await;
+    let saved = saving.await;
     if saved.is_err() {
         // Remove the incomplete file, which may not exist.
         let _ = safe_path::remove_file(&part);

@@ -98,8 +98,9 @@ fn parse_comparison(line: &str) -> Result<Compare, Failure> {
     };
 
     let number = |radix| {
-        let number = std::str::from_utf8(&value).ok();
-        let number = number.and_then(|number| i64::from_str_radix(number, radix).ok());
+        let number = std::str::from_utf8(&value)
+            .ok()
+            .and_then(|number| i64::from_str_radix(number, radix).ok());
         let text = format!("invalid txn compare request: {line}");
         number.ok_or_else(|| Failure::new(INVALID_INPUT, text))
     };

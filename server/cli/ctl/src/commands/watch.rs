@@ -309,8 +309,12 @@ impl Watcher {
             Err(error) => error.to_string(),
         };
 
-        let words = self.exec.iter().map(|word| quote(word.as_bytes()));
-        let words = words.collect::<Vec<_>>().join(" ");
+        let words = self
+            .exec
+            .iter()
+            .map(|word| quote(word.as_bytes()))
+            .collect::<Vec<_>>()
+            .join(" ");
         Err(Failure::error(format!(
             "command [{words}] error ({reason})"
         )))

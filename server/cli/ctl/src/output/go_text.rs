@@ -171,8 +171,8 @@ mod tests {
 
     #[test]
     fn splits_quoted_words() {
-        let words = split_words(r#" put key1 "a \"b\"" 'c d' --prefix"#).expect("well formed");
-        let words: Vec<String> = words
+        let words: Vec<String> = split_words(r#" put key1 "a \"b\"" 'c d' --prefix"#)
+            .expect("well formed")
             .into_iter()
             .map(|word| String::from_utf8(word).expect("text"))
             .collect();

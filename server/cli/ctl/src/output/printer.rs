@@ -41,9 +41,9 @@ impl Printer {
     /// Creates a printer for the named format.
     pub(crate) fn new(format: &str, hex: bool) -> Result<Self, Failure> {
         let known = FORMATS.iter().find(|(name, _)| *name == format);
-        let format = known.map(|(_, format)| *format);
-        let format =
-            format.ok_or_else(|| Failure::new(BAD_FEATURE, "unsupported output format"))?;
+        let format = known
+            .map(|(_, format)| *format)
+            .ok_or_else(|| Failure::new(BAD_FEATURE, "unsupported output format"))?;
         Ok(Self { format, hex })
     }
 
@@ -77,8 +77,10 @@ impl Printer {
 
     /// Returns the error for a response that does not support the selected format.
     pub(crate) fn unsupported(self) -> Failure {
-        let name = FORMATS.iter().find(|(_, format)| *format == self.format);
-        let name = name.map_or("this", |(name, _)| name);
+        let name = FORMATS
+            .iter()
+            .find(|(_, format)| *format == self.format)
+            .map_or("this", |(name, _)| name);
         Failure::new(
             BAD_FEATURE,
             format!("{name} not supported as output format"),

@@ -275,8 +275,8 @@ impl Client {
         let response = self.with_timeout(self.auth().authenticate(request)).await;
         match response.map_err(|failure| failure.with_code(BAD_CONNECTION))? {
             Ok(response) => {
-                let token = HeaderValue::try_from(response.into_inner().token);
-                let token = token.map_err(|e| Failure::new(BAD_CONNECTION, e))?;
+                let token = HeaderValue::try_from(response.into_inner().token)
+                    .map_err(|e| Failure::new(BAD_CONNECTION, e))?;
                 self.connection.token = Some(token);
                 Ok(self)
             }

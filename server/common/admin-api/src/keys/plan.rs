@@ -283,13 +283,15 @@ impl KeyPlan {
     /// Counts the keys that need no decision, such as `249 unchanged, 2 with a lease left alone`. Empty for none.
     #[must_use]
     pub fn describe_untouched(&self) -> String {
-        let counts = [
+        let all = [
             (self.unchanged, "unchanged"),
             (self.excluded, "excluded"),
             (self.leased, "with a lease left alone"),
         ];
-        let counts = counts.iter().filter(|(keys, _)| *keys > 0);
-        let counts = counts.map(|(keys, label)| format!("{} {label}", format::count(*keys)));
+        let counts = all
+            .iter()
+            .filter(|(keys, _)| *keys > 0)
+            .map(|(keys, label)| format!("{} {label}", format::count(*keys)));
         counts.collect::<Vec<_>>().join(", ")
     }
 }

@@ -205,10 +205,9 @@ impl KeyScope {
     /// Returns the scope that these permissions grant, without those for single keys and other ranges.
     #[must_use]
     pub fn of(permissions: &[KeyPermission]) -> Self {
-        let prefixes = permissions
+        let prefixes: Vec<_> = permissions
             .iter()
-            .filter_map(|permission| prefix_of(&permission.keys));
-        let prefixes: Vec<_> = prefixes
+            .filter_map(|permission| prefix_of(&permission.keys))
             .filter_map(|prefix| String::from_utf8(prefix).ok())
             .collect();
         if prefixes.iter().any(String::is_empty) {

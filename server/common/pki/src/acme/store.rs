@@ -88,8 +88,9 @@ impl AcmeStore {
         let written = tokio::task::spawn_blocking(move || {
             secret_files::create_dir(&dir)?;
             secret_files::write_secret(&dir, &name, &bytes)
-        });
-        let written = written.await.map_err(std::io::Error::other);
+        })
+        .await
+        .map_err(std::io::Error::other);
         written.map_err(secret_files::io_error(&self.dir))?
     }
 }

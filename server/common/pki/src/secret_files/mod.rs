@@ -285,8 +285,8 @@ pub fn read_secret(dir: &Path, name: &str) -> Result<Option<Zeroizing<Vec<u8>>>,
 /// Reads a regular file of any owner, without following a link or blocking on a pipe.
 pub fn read_public(dir: &Path, name: &str) -> Result<Vec<u8>, SecretFileError> {
     let path = &dir.join(name);
-    let file = open(path, FileType::RegularFile, "regular file")?;
-    let file = file.ok_or_else(|| io_error(path)(Errno::NOENT))?;
+    let file = open(path, FileType::RegularFile, "regular file")?
+        .ok_or_else(|| io_error(path)(Errno::NOENT))?;
 
     let mut bytes = Vec::new();
     file.take(FILE_BYTES_MAX)

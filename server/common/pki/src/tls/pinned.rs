@@ -26,10 +26,13 @@ impl RootPin {
     pub fn verify(&self, chain: &[CertificateDer<'_>]) -> Result<TrustDomain, CertificateError> {
         let is_pinned =
             |root: &&CertificateDer<'_>| Self::from_certificate(root).is_ok_and(|pin| pin == *self);
-        let root = chain.iter().skip(1).find(is_pinned);
-        let root = root.ok_or(CertificateError::PinMismatch)?;
-        let domain = domain_of_ca(root);
-        let domain = domain.ok_or(CertificateError::NoIdentity("its root has no trust domain"))?;
+        let root = chain
+            .iter()
+            .skip(1)
+            .find(is_pinned)
+            .ok_or(CertificateError::PinMismatch)?;
+        let domain = domain_of_ca(root)
+            .ok_or(CertificateError::NoIdentity("its root has no trust domain"))?;
 
         // Roots that are part of the chain do not affect the verification.
         let trust_store = TrustStore::new(domain, vec![root.clone().into_owned()]);

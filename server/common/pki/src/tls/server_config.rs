@@ -46,8 +46,10 @@ pub fn console_server_config(
 
     let mut hints = RootCertStore::empty();
     let roots = trust_store.all_roots();
-    let cas = roots.iter().chain(&trust_store.former_roots);
-    let cas = cas.chain(&trust_store.intermediates);
+    let cas = roots
+        .iter()
+        .chain(&trust_store.former_roots)
+        .chain(&trust_store.intermediates);
 
     // Unparsable certificates are skipped here; the verification reports them.
     hints.add_parsable_certificates(cas.cloned());

@@ -91,8 +91,9 @@ fn verify_version1_signature(
     let key = version1_key(certificate)?;
     let key = webpki::RawPublicKeyEntity::try_from(&key).ok()?;
     let schemes = provider().signature_verification_algorithms.mapping.iter();
-    let algorithms = schemes.filter(|(scheme, _)| *scheme == signed.scheme);
-    let mut algorithms = algorithms.flat_map(|(_, algorithms)| *algorithms);
+    let mut algorithms = schemes
+        .filter(|(scheme, _)| *scheme == signed.scheme)
+        .flat_map(|(_, algorithms)| *algorithms);
 
     let is_valid = algorithms.any(|algorithm| {
         key.verify_signature(*algorithm, message, signed.signature())

@@ -271,8 +271,11 @@ impl TrustStore {
         now: Timestamp,
     ) -> Result<(), CertificateError> {
         let convert = |error| convert_webpki_error(&error, purpose);
-        let anchors = roots.iter().map(|root| anchor_from_trusted_cert(root));
-        let anchors = anchors.collect::<Result<Vec<_>, _>>().map_err(convert)?;
+        let anchors = roots
+            .iter()
+            .map(|root| anchor_from_trusted_cert(root))
+            .collect::<Result<Vec<_>, _>>()
+            .map_err(convert)?;
         let intermediates: Vec<_> = rest.iter().chain(&self.intermediates).cloned().collect();
         let usage = match purpose {
             CertificatePurpose::Server => KeyUsage::server_auth(),
@@ -311,8 +314,8 @@ fn check_key_is_unambiguous(
     der: &CertificateDer<'_>,
     leaf: &X509Certificate<'_>,
 ) -> Result<(), CertificateError> {
-    let verified = EndEntityCert::try_from(der);
-    let verified = verified.map_err(|error| CertificateError::Unreadable(error.to_string()))?;
+    let verified = EndEntityCert::try_from(der)
+        .map_err(|error| CertificateError::Unreadable(error.to_string()))?;
     if *verified.subject_public_key_info() == *leaf.public_key().raw {
         Ok(())
     } else {
@@ -333,9 +336,8 @@ pub(crate) fn check_size(chain: &[CertificateDer<'_>]) -> Result<(), Certificate
 
     let mut names = BTreeMap::new();
     for certificate in chain {
-        let certificate = parsed(certificate);
         let certificate =
-            certificate.map_err(|error| CertificateError::Unreadable(error.to_string()))?;
+            parsed(certificate).map_err(|error| CertificateError::Unreadable(error.to_string()))?;
         let count = names
             .entry(certificate.subject().as_raw().to_vec())
             .or_insert(0);

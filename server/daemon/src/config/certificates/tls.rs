@@ -78,8 +78,8 @@ pub(crate) fn read_clients(
     files.allowed_cns = parser.names(catalog::CLIENT_CERT_ALLOWED_CN)?;
     files.allowed_hostnames = parser.names(catalog::CLIENT_CERT_ALLOWED_HOSTNAME)?;
 
-    let config = files.client_listener_config();
-    let config = config
+    let config = files
+        .client_listener_config()
         .map_err(|error| report(parser, error, &CLIENTS, &paths))
         .ok()?;
     report_leaf(parser, CLIENTS.cert, &files.certificate_pem, false);
@@ -278,8 +278,8 @@ fn with_leaf(
     pem: &[u8],
     check: impl FnOnce(&X509Certificate<'_>) -> Result<(), InvalidValue>,
 ) -> Result<(), InvalidValue> {
-    let leaf = first_certificate(pem).map_err(|error| format!("invalid certificate: {error}"))?;
-    let leaf = leaf
+    let block = first_certificate(pem).map_err(|error| format!("invalid certificate: {error}"))?;
+    let leaf = block
         .parse_x509()
         .map_err(|error| format!("invalid certificate: {error}"))?;
     check(&leaf)
@@ -309,16 +309,17 @@ fn check_purpose(leaf: &X509Certificate<'_>, is_peer: bool) -> Result<(), Invali
 
 /// Returns the names and addresses of the first certificate.
 pub(crate) fn names_in(pem: &[u8]) -> Result<Vec<String>, InvalidValue> {
-    let leaf = first_certificate(pem)?;
-    let leaf = leaf.parse_x509().map_err(InvalidValue::new)?;
-    let names = leaf.subject_alternative_name();
-    let names = names.map_err(InvalidValue::new)?;
-    let names = names.iter().flat_map(|names| &names.value.general_names);
-    let names = names.filter_map(|name| match name {
-        GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
-        GeneralName::IPAddress(bytes) => address(bytes).map(|address| address.to_string()),
-        _ => None,
-    });
+    let block = first_certificate(pem)?;
+    let leaf = block.parse_x509().map_err(InvalidValue::new)?;
+    let extension = leaf.subject_alternative_name().map_err(InvalidValue::new)?;
+    let names = extension
+        .iter()
+        .flat_map(|names| &names.value.general_names)
+        .filter_map(|name| match name {
+            GeneralName::DNSName(name) => Some(name.to_ascii_lowercase()),
+            GeneralName::IPAddress(bytes) => address(bytes).map(|address| address.to_string()),
+            _ => None,
+        });
     Ok(names.collect())
 }
 

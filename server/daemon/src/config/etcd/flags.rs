@@ -249,8 +249,9 @@ const LEASES: &str = "lease checkpoints are always on";
 
 /// Looks up a flag by its name or its former `experimental-` name.
 pub(super) fn find(name: &str) -> Option<&'static EtcdFlag> {
-    let stable = name.strip_prefix("experimental-");
-    let stable = stable.filter(|stable| EXPERIMENTAL.contains(stable));
+    let stable = name
+        .strip_prefix("experimental-")
+        .filter(|stable| EXPERIMENTAL.contains(stable));
     let name = stable.unwrap_or(name);
     FLAGS.iter().find(|flag| flag.name == name)
 }

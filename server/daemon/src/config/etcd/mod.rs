@@ -42,8 +42,8 @@ pub fn read(
     let mut translation = Translation::default();
     let variable = environment
         .iter()
-        .find(|(name, value)| name == CONFIG_FILE_VARIABLE && !value.is_empty());
-    let variable = variable.map(|(_, file)| file.to_string_lossy().into_owned());
+        .find(|(name, value)| name == CONFIG_FILE_VARIABLE && !value.is_empty())
+        .map(|(_, file)| file.to_string_lossy().into_owned());
     match flags.config_file.clone().or(variable) {
         Some(file) => {
             translation
@@ -123,10 +123,11 @@ pub fn read(
 
 /// Returns a warning if flags or variables are given beside a configuration file, which makes etcd ignore them.
 fn overridden_by_file(flags: &EtcdFlags, environment: &[(OsString, OsString)]) -> Option<String> {
-    let variables = environment.iter().filter(|(_, value)| !value.is_empty());
-    let variables = variables.filter_map(|(name, _)| name.to_str());
-    let variables =
-        variables.filter(|name| name.starts_with(VARIABLE_PREFIX) && *name != CONFIG_FILE_VARIABLE);
+    let variables = environment
+        .iter()
+        .filter(|(_, value)| !value.is_empty())
+        .filter_map(|(name, _)| name.to_str())
+        .filter(|name| name.starts_with(VARIABLE_PREFIX) && *name != CONFIG_FILE_VARIABLE);
 
     let flags = flags
         .given
@@ -383,8 +384,9 @@ impl Translation {
     /// Replaces wildcard addresses in advertised URLs with localhost. etcd accepts them and many container setups use
     /// them; a client that dials one reaches its own host.
     fn with_localhost(&mut self, flag: &EtcdFlag, value: String, source: &ConfigSource) -> String {
-        let replaced = value.replace("://0.0.0.0:", "://localhost:");
-        let replaced = replaced.replace("://[::]:", "://localhost:");
+        let replaced = value
+            .replace("://0.0.0.0:", "://localhost:")
+            .replace("://[::]:", "://localhost:");
         if replaced != value {
             self.warnings.push(format!(
                 "{}: {} ({source}) is a wildcard address; advertising localhost instead",

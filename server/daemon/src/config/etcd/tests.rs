@@ -87,8 +87,8 @@ fn uses_etcd_defaults() {
     let config = read_with(
         "",
         &[("KVORUM_LISTEN_CONSOLE_URL", "https://127.0.0.1:2382")],
-    );
-    let config = config.expect("accepted");
+    )
+    .expect("accepted");
 
     for (name, expected) in [
         ("name", "default"),

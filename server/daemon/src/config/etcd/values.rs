@@ -122,8 +122,8 @@ fn urls(value: &str) -> String {
     for url in split(value) {
         let url = match url.split_once("://") {
             Some((scheme, rest)) if scheme.to_ascii_lowercase().starts_with("http") => {
-                let rest = rest.split(['?', '#']).next().unwrap_or_default();
-                let rest = rest.rsplit('@').next().unwrap_or_default();
+                let without_query = rest.split(['?', '#']).next().unwrap_or_default();
+                let rest = without_query.rsplit('@').next().unwrap_or_default();
                 let any_port = if rest.ends_with(':') { "0" } else { "" };
                 format!("{}://{rest}{any_port}", scheme.to_ascii_lowercase())
             }
@@ -184,8 +184,9 @@ pub(super) fn switch(value: &str, source: &ConfigSource) -> Option<bool> {
 }
 
 fn check_feature_gates(value: &str) -> Result<(), InvalidValue> {
-    let names = split(value).map(|gate| gate.split('=').next());
-    let mut names = names.flatten().map(str::trim);
+    let mut names = split(value)
+        .filter_map(|gate| gate.split('=').next())
+        .map(str::trim);
     match names.find(|name| !FEATURE_GATES.contains(name)) {
         Some(unknown) => Err(format!("unknown feature gate {}", quote_value(unknown)).into()),
         None => Ok(()),

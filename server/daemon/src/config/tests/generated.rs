@@ -59,8 +59,10 @@ fn render_config() -> String {
 }
 
 fn toml_value(option: &SettingDefinition) -> String {
-    let value = option.default.or(option.example);
-    let value = value.unwrap_or_else(|| panic!("{} needs a default or an example", option.name));
+    let value = option
+        .default
+        .or(option.example)
+        .unwrap_or_else(|| panic!("{} needs a default or an example", option.name));
     if option.is_bool() || value.parse::<u64>().is_ok() {
         value.to_owned()
     } else {
@@ -91,8 +93,8 @@ fn render_manual(committed: &str) -> String {
 
     let mut page = committed.to_owned();
     for (section, options) in tables {
-        let heading = page.find(&format!("\n## {section}\n"));
-        let heading = heading
+        let heading = page
+            .find(&format!("\n## {section}\n"))
             .unwrap_or_else(|| panic!("add the heading `## {section}` and a table to the manual"));
         let start = heading
             + page[heading..]

@@ -31,8 +31,10 @@ fn rejects_plaintext_by_default() {
         flags.extend([https, none].into_iter().filter(|(name, _)| *name != key));
 
         let lines = problems(parse(&flags, &[]));
-        let line = lines.iter().find(|line| line.starts_with(key));
-        let line = line.unwrap_or_else(|| panic!("no line about {key} in {lines:?}"));
+        let line = lines
+            .iter()
+            .find(|line| line.starts_with(key))
+            .unwrap_or_else(|| panic!("no line about {key} in {lines:?}"));
         assert!(line.contains(part), "{part:?} is not in {line:?}");
     }
 }

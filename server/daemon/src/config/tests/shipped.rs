@@ -29,8 +29,8 @@ fn packaged_config_lists_all_defaults() {
         "election-timeout",
         "listen-peer-urls",
     ];
-    let examples = host_settings().filter(|option| option.default.is_none());
-    let examples: Vec<String> = examples
+    let examples: Vec<String> = host_settings()
+        .filter(|option| option.default.is_none())
         .map(|option| format!("#{} =", option.name))
         .collect();
     skipped.extend(examples.iter().map(String::as_str));

@@ -90,8 +90,11 @@ impl EtcdDir {
 /// Acquires the data directory lock, which a running member holds.
 fn lock(dir: &Path) -> Result<File> {
     let path = dir.join(LOCK);
-    let file = File::options().create(true).append(true).open(&path);
-    let file = file.map_err(failed("open", &path))?;
+    let file = File::options()
+        .create(true)
+        .append(true)
+        .open(&path)
+        .map_err(failed("open", &path))?;
     match file.try_lock() {
         Ok(()) => Ok(file),
         Err(error) => bail!(

@@ -194,8 +194,8 @@ fn listen(
         tls: Some(tls),
         election_timeout: settings.timing.election_timeout,
         ..PeerOptions::default()
-    });
-    let peers = peers.map_err(|error| system_error("start a thread", &error))?;
+    })
+    .map_err(|error| system_error("start a thread", &error))?;
     let host = WaitingHost::start(peers, hosts.clone(), &settings.name, old_files);
     host.map(Some)
         .map_err(|error| system_error("generate a random number", &error))

@@ -108,8 +108,12 @@ impl CaState {
         let is_valid = init.domain.len() == DOMAIN_BYTES
             && is_der(&init.root_der)
             && is_der(&init.sealed_root_key);
-        let issuer = init.issuer.as_ref().filter(|issuer| is_issuer(issuer));
-        let issuer = issuer.filter(|_| is_valid).ok_or(CaError::Malformed)?;
+        let issuer = init
+            .issuer
+            .as_ref()
+            .filter(|issuer| is_issuer(issuer))
+            .filter(|_| is_valid)
+            .ok_or(CaError::Malformed)?;
         self.metadata.domain = init.domain.clone();
         self.metadata.first_root_der = init.root_der.clone();
         self.set_holders(init.holder.as_slice(), now_unix_s);
@@ -128,8 +132,11 @@ impl CaState {
         members: &ClusterMembership,
     ) -> Result<(), CaError> {
         self.check_version(change.expected_version)?;
-        let issuer = change.issuer.as_ref().filter(|issuer| is_issuer(issuer));
-        let issuer = issuer.ok_or(CaError::Malformed)?;
+        let issuer = change
+            .issuer
+            .as_ref()
+            .filter(|issuer| is_issuer(issuer))
+            .ok_or(CaError::Malformed)?;
         let stage = self.rotation_progress(members).stage();
 
         // The issuer moves to the new root only after all members trust that root, and never back.

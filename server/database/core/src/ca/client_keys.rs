@@ -99,8 +99,10 @@ impl CaState {
         now_unix_s: i64,
         settled_unix_s: i64,
     ) -> Result<&ClientKey, RenewalError> {
-        let key = self.client_keys.get(key_sha256);
-        let key = key.ok_or(RenewalError::Unlisted)?;
+        let key = self
+            .client_keys
+            .get(key_sha256)
+            .ok_or(RenewalError::Unlisted)?;
         let series = self.client_keys.values();
         let accepted =
             series.filter(|other| other.series == key.series && access_end(other) >= now_unix_s);
@@ -138,9 +140,11 @@ impl CaState {
         issued: &CertificateIssued,
         now_unix_s: i64,
     ) -> Result<(), CaError> {
-        let request = issued.key.as_ref();
-        let request = request.filter(|request| self.is_well_formed(request, now_unix_s));
-        let request = request.ok_or(CaError::Malformed)?;
+        let request = issued
+            .key
+            .as_ref()
+            .filter(|request| self.is_well_formed(request, now_unix_s))
+            .ok_or(CaError::Malformed)?;
 
         let mut key = self.record_for(request, &issued.renews, now_unix_s)?;
         if self.is_serial_revoked(&key.series) {

@@ -42,8 +42,9 @@ impl CaState {
     pub fn due_key_update(&self, members: &ClusterMembership) -> ClusterKeyUpdate {
         let holder = |id: u64| {
             let status = self.member_statuses.get(&MemberId(id));
-            let reported = status.filter(|status| !status.public_key.is_empty());
-            let reported = reported.map(|status| (&status.member_name, &status.public_key));
+            let reported = status
+                .filter(|status| !status.public_key.is_empty())
+                .map(|status| (&status.member_name, &status.public_key));
             let known = self
                 .key_holders()
                 .iter()

@@ -71,8 +71,10 @@ impl CaState {
     /// Returns `true` if a certificate of this user and time is accepted only with a record of its key.
     #[must_use]
     pub fn is_revoked_by_date(&self, user: &str, issued_unix_s: i64) -> bool {
-        let date_revocations = [user, ALL_USERS].map(|name| self.date_revocations.get(name));
-        let mut date_revocations = date_revocations.into_iter().flatten();
+        let mut date_revocations = [user, ALL_USERS]
+            .map(|name| self.date_revocations.get(name))
+            .into_iter()
+            .flatten();
         date_revocations.any(|revocation| issued_unix_s < revocation.issued_before_unix_s)
     }
 
@@ -115,8 +117,9 @@ impl CaState {
             .collect();
 
         let keys = self.client_keys.values().filter(|key| key.user == user);
-        let series: BTreeSet<_> = keys.map(|key| &key.series).collect();
-        let series = series
+        let series = keys
+            .map(|key| &key.series)
+            .collect::<BTreeSet<_>>()
             .into_iter()
             .filter(|series| !self.is_serial_revoked(series));
         changes.extend(
@@ -153,8 +156,10 @@ impl CaState {
 
     /// Adds a revocation by date, unless its user has a later one.
     pub(super) fn adopt_date_revocation(&mut self, revocation: &KeyCutoff) {
-        let known = self.date_revocations.entry(revocation.user.clone());
-        let known = known.or_insert_with(|| revocation.clone());
+        let known = self
+            .date_revocations
+            .entry(revocation.user.clone())
+            .or_insert_with(|| revocation.clone());
         known.issued_before_unix_s = known
             .issued_before_unix_s
             .max(revocation.issued_before_unix_s);
@@ -175,8 +180,10 @@ impl CaState {
     /// Replaces the revoked keys with their revocations, and all revocations by date, with one by date that rejects no less.
     pub(super) fn purge_rejected(&mut self, now_unix_s: i64) {
         let keys = self.client_keys.values();
-        let revoked = keys.filter(|key| self.is_serial_revoked(&key.series));
-        let revoked: Vec<ClientKey> = revoked.cloned().collect();
+        let revoked: Vec<ClientKey> = keys
+            .filter(|key| self.is_serial_revoked(&key.series))
+            .cloned()
+            .collect();
 
         // The clock may have been ahead when a row was written.
         let mut issued_before_unix_s = now_unix_s;

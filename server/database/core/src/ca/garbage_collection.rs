@@ -29,8 +29,9 @@ impl CaState {
         let series = self.client_keys.values().filter(|key| key.series == serial);
         let recorded = series.map(|key| key.certified_until_unix_s);
         let statuses = self.member_statuses.values();
-        let presented = statuses.filter(|status| status.serial == serial);
-        let presented = presented.map(|status| status.not_after_unix_s);
+        let presented = statuses
+            .filter(|status| status.serial == serial)
+            .map(|status| status.not_after_unix_s);
 
         let known = recorded.chain(presented).max();
         known.unwrap_or_else(|| now_unix_s.saturating_add(APPLICATION_LIFETIME_S))

@@ -76,8 +76,10 @@ impl CaState {
         redeem: &TokenRedeem,
         now_unix_s: i64,
     ) -> Result<JoinToken, CaError> {
-        let token = self.tokens.get_mut(&redeem.id);
-        let token = token.ok_or(CaError::TokenUnknown)?;
+        let token = self
+            .tokens
+            .get_mut(&redeem.id)
+            .ok_or(CaError::TokenUnknown)?;
         if redeem.key_sha256.len() != DIGEST_BYTES {
             return Err(CaError::Malformed);
         }
@@ -111,8 +113,10 @@ impl CaState {
     }
 
     pub(super) fn record_issued(&mut self, issued: &TokenRedeemed) -> Result<(), CaError> {
-        let token = self.tokens.get_mut(&issued.id);
-        let token = token.ok_or(CaError::TokenUnknown)?;
+        let token = self
+            .tokens
+            .get_mut(&issued.id)
+            .ok_or(CaError::TokenUnknown)?;
         token.member_id = issued.member_id;
         self.writes.push(CaTableKey::Token(&token.id).put(token));
         Ok(())

@@ -256,8 +256,11 @@ impl CaState {
         members: &ClusterMembership,
         now_unix_s: i64,
     ) -> Result<(), CaError> {
-        let issuer = keys.issuer.as_ref().filter(|issuer| is_issuer(issuer));
-        let issuer = issuer.filter(|_| is_der(&keys.root_der) && is_der(&keys.sealed_root_key));
+        let issuer = keys
+            .issuer
+            .as_ref()
+            .filter(|issuer| is_issuer(issuer))
+            .filter(|_| is_der(&keys.root_der) && is_der(&keys.sealed_root_key));
         let update = keys
             .cluster_key
             .as_ref()

@@ -130,8 +130,10 @@ impl CaState {
     /// Returns all revocations by serial number.
     pub fn revoked_serials(&self) -> impl Iterator<Item = &Revocation> {
         let recorded = self.revoked_serials.values();
-        let derived = self.removal_revocations.iter();
-        let derived = derived.filter(|(serial, _)| !self.revoked_serials.contains_key(*serial));
+        let derived = self
+            .removal_revocations
+            .iter()
+            .filter(|(serial, _)| !self.revoked_serials.contains_key(*serial));
         recorded.chain(derived.map(|(_, revocation)| revocation))
     }
 

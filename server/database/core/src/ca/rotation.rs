@@ -113,8 +113,7 @@ impl CaState {
 
     pub(super) fn force_rotation(&mut self, force: &RotationForce) -> Result<(), CaError> {
         self.check_version(force.expected_version)?;
-        let rotation = self.metadata.rotation.as_mut();
-        let rotation = rotation.ok_or(CaError::NoRotation)?;
+        let rotation = self.metadata.rotation.as_mut().ok_or(CaError::NoRotation)?;
         for id in &force.without_members {
             if !rotation.without_members.contains(id) {
                 rotation.without_members.push(*id);

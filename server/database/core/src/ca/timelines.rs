@@ -32,8 +32,8 @@ pub struct MergedCa {
 pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
     let base = timelines
         .iter()
-        .position(|ca| !lacks_lockout_of(ca, &timelines[chosen]));
-    let base = base.unwrap_or(chosen);
+        .position(|ca| !lacks_lockout_of(ca, &timelines[chosen]))
+        .unwrap_or(chosen);
     let mut ca = timelines[base].clone();
 
     let domain = timelines[base].trust_domain();

@@ -138,8 +138,10 @@ impl ConsoleStore {
 
     /// Returns the events with numbers below `before`, of all kinds, newest first.
     pub fn events(&self, before: u64) -> impl Iterator<Item = &AuditEvent> {
-        let kinds = self.events.each_ref();
-        let mut kinds = kinds.map(|events| events.range(..before).rev().peekable());
+        let mut kinds = self
+            .events
+            .each_ref()
+            .map(|events| events.range(..before).rev().peekable());
         std::iter::from_fn(move || {
             let numbered = kinds.iter_mut().map(|events| {
                 let number = events.peek().map(|(number, _)| **number);
@@ -159,8 +161,11 @@ impl ConsoleStore {
 
     /// Returns the number of the next event.
     pub(crate) fn next_number(&self) -> u64 {
-        let latest = self.events.iter().filter_map(BTreeMap::last_key_value);
-        let latest = latest.map(|(number, _)| *number);
+        let latest = self
+            .events
+            .iter()
+            .filter_map(BTreeMap::last_key_value)
+            .map(|(number, _)| *number);
         latest.max().unwrap_or(0).saturating_add(1)
     }
 }

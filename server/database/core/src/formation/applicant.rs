@@ -255,8 +255,11 @@ fn objection(all: &[&EmptyHost]) -> Option<WaitReason> {
         ));
     }
 
-    let undecided = all.iter().filter(|host| host.consent == 0);
-    let undecided: Vec<_> = undecided.map(|host| host.name.clone()).collect();
+    let undecided: Vec<_> = all
+        .iter()
+        .filter(|host| host.consent == 0)
+        .map(|host| host.name.clone())
+        .collect();
     (!undecided.is_empty()).then_some(WaitReason::NoConsent(undecided))
 }
 

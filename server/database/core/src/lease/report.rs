@@ -56,8 +56,11 @@ impl ActiveLease<'_> {
 
 impl From<ActiveLease<'_>> for LeaseStatus {
     fn from(lease: ActiveLease<'_>) -> Self {
-        let keys = lease.keys.iter().take(KEYS_SCANNED_MAX);
-        let keys = keys.filter(|key| key.len() <= KEY_BYTES_MAX);
+        let keys = lease
+            .keys
+            .iter()
+            .take(KEYS_SCANNED_MAX)
+            .filter(|key| key.len() <= KEY_BYTES_MAX);
         Self {
             id: lease.id,
             granted_s: lease.granted_s,
@@ -88,8 +91,10 @@ impl Lessor {
         }
 
         if let Some(ids) = ids {
-            let found = ids.iter().take(IDS_MAX);
-            let found = found.filter_map(|id| self.active_lease(*id, now_ms));
+            let found = ids
+                .iter()
+                .take(IDS_MAX)
+                .filter_map(|id| self.active_lease(*id, now_ms));
             let readable = found.filter(|lease| may_read(lease.id, lease.keys.len()));
             report.leases = readable.map(LeaseStatus::from).collect();
         } else {

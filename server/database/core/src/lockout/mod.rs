@@ -70,8 +70,10 @@ pub fn exposed_secrets(ca: &CaState, auth: &AuthStore, console: &ConsoleStore) -
     let users = auth
         .users()
         .filter(|user| password_fingerprint(user).is_some_and(|hash| exposed.contains(&hash)));
-    let settings = console.settings().values();
-    let settings = settings.filter(|setting| exposed.contains(&setting_fingerprint(setting)));
+    let settings = console
+        .settings()
+        .values()
+        .filter(|setting| exposed.contains(&setting_fingerprint(setting)));
 
     ExposedSecrets {
         users: users.map(|user| name(&user.name)).collect(),
@@ -97,17 +99,22 @@ pub(crate) fn withdraw_unconfirmed(
         .cloned()
         .expect("a successful `LockoutAdvance` has just stored the lockout");
     let confirmed: BTreeSet<_> = lockout.confirmed.iter().collect();
-    let users = auth
+    let users: Vec<_> = auth
         .users()
-        .filter(|user| !confirmed.contains(&user_fingerprint(user)));
-    let users: Vec<_> = users.map(|user| name(&user.name)).collect();
-    let roles = auth
+        .filter(|user| !confirmed.contains(&user_fingerprint(user)))
+        .map(|user| name(&user.name))
+        .collect();
+    let roles: Vec<_> = auth
         .roles()
-        .filter(|role| !confirmed.contains(&role_fingerprint(role)));
-    let roles: Vec<_> = roles.map(|role| name(&role.name)).collect();
-    let settings = console.settings().values();
-    let settings = settings.filter(|setting| !confirmed.contains(&setting_fingerprint(setting)));
-    let settings: Vec<_> = settings.map(|setting| setting.name.clone()).collect();
+        .filter(|role| !confirmed.contains(&role_fingerprint(role)))
+        .map(|role| name(&role.name))
+        .collect();
+    let settings: Vec<_> = console
+        .settings()
+        .values()
+        .filter(|setting| !confirmed.contains(&setting_fingerprint(setting)))
+        .map(|setting| setting.name.clone())
+        .collect();
 
     let result = AuthStore::withdraw(auth, &users, &roles, writes);
     console.remove_links(auth, writes);
@@ -150,9 +157,9 @@ pub(crate) fn withdraw_unconfirmed(
         );
     }
 
-    let ids = [("user", users), ("role", roles), ("setting", settings)].into_iter();
-    let ids =
-        ids.flat_map(|(kind, names)| names.into_iter().map(move |name| format!("{kind}/{name}")));
+    let ids = [("user", users), ("role", roles), ("setting", settings)]
+        .into_iter()
+        .flat_map(|(kind, names)| names.into_iter().map(move |name| format!("{kind}/{name}")));
     let secrets = console
         .settings()
         .values()

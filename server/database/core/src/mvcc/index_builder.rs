@@ -114,8 +114,9 @@ impl IndexBuilder {
         // The sort is stable, so the changes of one key stay in revision order.
         batch.sort_by(|a, b| key_of(a).cmp(key_of(b)));
 
-        let by_key = batch.chunk_by(|a, b| key_of(a) == key_of(b));
-        let by_key = by_key.map(|changes| (key_of(&changes[0]), changes));
+        let by_key = batch
+            .chunk_by(|a, b| key_of(a) == key_of(b))
+            .map(|changes| (key_of(&changes[0]), changes));
         if self.index.len() == 0 {
             self.index =
                 KeyMap::from_sorted(by_key.map(|(key, changes)| (key, new_entry(changes))));

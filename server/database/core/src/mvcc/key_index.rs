@@ -144,11 +144,14 @@ impl KeyIndex {
             revision: self.current,
             tombstone: self.version == 0,
         };
-        let older = self.older.iter().flat_map(|older| older.iter());
-        let older = older.map(|change| KeyRevision {
-            revision: change.revision(),
-            tombstone: change.tombstone,
-        });
+        let older = self
+            .older
+            .iter()
+            .flat_map(|older| older.iter())
+            .map(|change| KeyRevision {
+                revision: change.revision(),
+                tombstone: change.tombstone,
+            });
         older.chain(std::iter::once(current))
     }
 

@@ -116,8 +116,9 @@ impl KeyScan {
                 };
 
                 // Use the index metadata only if it belongs to the same generation. The value may have changed since.
-                let latest = index.latest();
-                let latest = latest.filter(|latest| latest.create_revision <= self.revision);
+                let latest = index
+                    .latest()
+                    .filter(|latest| latest.create_revision <= self.revision);
                 let key = key.to_vec();
                 let step = visit(LiveKey {
                     key: &key,

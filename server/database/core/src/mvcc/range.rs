@@ -80,8 +80,11 @@ pub fn fetch(
     records: &dyn RecordReader,
     bytes_max: usize,
 ) -> Result<Vec<Bytes>, ReadError> {
-    let missing = rows.iter().filter(|row| row.kv.is_none());
-    let missing: Vec<Revision> = missing.map(|row| row.revision).collect();
+    let missing: Vec<Revision> = rows
+        .iter()
+        .filter(|row| row.kv.is_none())
+        .map(|row| row.revision)
+        .collect();
     let stored = match missing.as_slice() {
         [] => Vec::new(),
         revisions => records.get_many(revisions, bytes_max)?,

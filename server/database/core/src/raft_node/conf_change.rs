@@ -224,7 +224,7 @@ impl RaftNode {
     /// # Errors
     /// Returns an error if the entry is not a valid change.
     pub fn apply_conf_change(&mut self, entry: &Entry) -> Result<bytes::Bytes, RaftStateError> {
-        let state = match entry.kind {
+        let applied = match entry.kind {
             EntryKind::ConfChangeV2 => {
                 let mut change = convert::conf_change_v2(&entry.data)?;
                 if let Some(learner) = take_replacing_learner(&mut change) {
@@ -237,7 +237,7 @@ impl RaftNode {
                 self.raw.apply_conf_change(&change)
             }
         };
-        let state: eraftpb::ConfState = state?;
+        let state: eraftpb::ConfState = applied?;
         self.raw
             .mut_store()
             .set_conf_state(entry.index, state.clone());
@@ -434,11 +434,15 @@ fn conf_change(change: &MemberChange) -> ConfChangeV2 {
 /// Returns the data of an entry of the kind `ConfChangeV2` with this change.
 #[must_use]
 pub fn encode_member_change(change: &MemberChange) -> bytes::Bytes {
-    let singles = change.ops.iter().map(conf_change_single);
-    let singles = singles.map(|single| kvorumpb::ConfChangeSingle {
-        change_type: single.get_change_type() as i32,
-        node_id: single.get_node_id(),
-    });
+    let singles =
+        change
+            .ops
+            .iter()
+            .map(conf_change_single)
+            .map(|single| kvorumpb::ConfChangeSingle {
+                change_type: single.get_change_type() as i32,
+                node_id: single.get_node_id(),
+            });
     let change = kvorumpb::ConfChangeV2 {
         transition: ConfChangeTransition::Auto as i32,
         changes: singles.collect(),

@@ -174,13 +174,16 @@ fn raft_conf_state(s: kvorumpb::ConfState) -> eraftpb::ConfState {
 
 /// Converts a Raft message for sending to a peer.
 pub(super) fn message(mut m: eraftpb::Message) -> kvorumpb::RaftMessage {
-    let entries = m.take_entries().into_iter().map(|e| kvorumpb::RaftEntry {
-        kind: e.entry_type as i32,
-        term: e.term,
-        index: e.index,
-        data: e.data,
-    });
-    let entries = entries.collect();
+    let entries = m
+        .take_entries()
+        .into_iter()
+        .map(|e| kvorumpb::RaftEntry {
+            kind: e.entry_type as i32,
+            term: e.term,
+            index: e.index,
+            data: e.data,
+        })
+        .collect();
 
     let snapshot = m.has_snapshot().then(|| {
         let mut metadata = m.take_snapshot().take_metadata();

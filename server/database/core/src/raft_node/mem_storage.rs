@@ -231,8 +231,10 @@ impl Storage for MemStorage {
             return Ok(copy_entries(self.entries.range(from..), high, max_bytes));
         }
 
-        let cached = self.evicted.entries_from(low);
-        let cached = cached.ok_or(StorageError::LogTemporarilyUnavailable)?;
+        let cached = self
+            .evicted
+            .entries_from(low)
+            .ok_or(StorageError::LogTemporarilyUnavailable)?;
         Ok(copy_entries(cached.iter(), high, max_bytes))
     }
 

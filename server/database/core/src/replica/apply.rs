@@ -206,8 +206,10 @@ impl Replica {
         // The member list and Raft's configuration must name the same members, so Raft skips a change that the
         // membership rules have rejected. The second half of a joint change has no result, and always reaches Raft.
         if change.as_ref().is_none_or(|c| c.result.is_ok()) {
-            let conf_state = self.node.apply_conf_change(entry);
-            let conf_state = conf_state.map_err(|e| invalid_entry(entry, e))?;
+            let conf_state = self
+                .node
+                .apply_conf_change(entry)
+                .map_err(|e| invalid_entry(entry, e))?;
             store.with(|store| {
                 store
                     .add_metadata_write(MetadataWrite::MetaPut(META_CONF_STATE.into(), conf_state));

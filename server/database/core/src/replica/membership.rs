@@ -312,8 +312,8 @@ impl Replica {
 
         // Client writes wait during the pause, and their timeout keeps running. The pause takes at most half of it, so
         // that they can still commit afterward.
-        let length_ms = REMOVAL_PAUSE_MAX * self.timeouts.election_ms();
-        let length_ms = length_ms.min(self.options.request_timeout_ms / 2);
+        let longest_ms = REMOVAL_PAUSE_MAX * self.timeouts.election_ms();
+        let length_ms = longest_ms.min(self.options.request_timeout_ms / 2);
         self.membership.pause_at_ms = now_ms + REMOVAL_PAUSE_SPACING * length_ms;
         Some(now_ms + length_ms)
     }

@@ -89,8 +89,11 @@ impl Replica {
             let report = LeaderSilence {
                 term: silence.term.0,
             };
-            let peers = self.node.voters().into_iter();
-            let peers = peers.filter(|id| ![own, silence.leader].contains(id));
+            let peers = self
+                .node
+                .voters()
+                .into_iter()
+                .filter(|id| ![own, silence.leader].contains(id));
             out.messages
                 .extend(peers.map(|id| control(id, Body::LeaderSilence(report))));
         }

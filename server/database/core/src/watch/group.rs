@@ -87,8 +87,8 @@ impl WatcherGroups {
         let intervals = self
             .intervals
             .iter()
-            .take_while(move |w| w.key.as_ref() <= key);
-        let intervals = intervals.filter(move |w| w.interval().contains(key));
+            .take_while(move |w| w.key.as_ref() <= key)
+            .filter(move |w| w.interval().contains(key));
         exact.chain(intervals).filter(move |w| w.accepts(tombstone))
     }
 

@@ -115,12 +115,16 @@ impl EtcdSnapshotWriter {
         }
 
         self.table(AUTH, auth)?;
-        let roles = tables.roles.iter();
-        let roles = roles.map(|role| (role.name.to_vec(), role.encode_to_vec()));
+        let roles = tables
+            .roles
+            .iter()
+            .map(|role| (role.name.to_vec(), role.encode_to_vec()));
         self.table(AUTH_ROLES, roles.collect())?;
 
-        let users = tables.users.iter();
-        let users = users.map(|user| (user.name.to_vec(), user.encode_to_vec()));
+        let users = tables
+            .users
+            .iter()
+            .map(|user| (user.name.to_vec(), user.encode_to_vec()));
         self.table(AUTH_USERS, users.collect())?;
         let cluster_version = tables.cluster_version.iter();
         let cluster = cluster_version.map(|v| (CLUSTER_VERSION.to_vec(), v.clone().into_bytes()));
@@ -128,8 +132,10 @@ impl EtcdSnapshotWriter {
 
         let members = tables.members.iter().map(|m| Ok((hex_id(m.id), json(m)?)));
         self.table(MEMBERS, members.collect::<Result<_, StorageError>>()?)?;
-        let removed = tables.members_removed.iter();
-        let removed = removed.map(|id| (hex_id(*id), b"removed".to_vec()));
+        let removed = tables
+            .members_removed
+            .iter()
+            .map(|id| (hex_id(*id), b"removed".to_vec()));
         self.table(MEMBERS_REMOVED, removed.collect())?;
 
         let mut meta = vec![
@@ -157,8 +163,10 @@ impl EtcdSnapshotWriter {
 
         self.table(META, meta)?;
         if !tables.native_rows.is_empty() {
-            let rows = tables.native_rows.iter();
-            let rows = rows.map(|(name, row)| (name.clone().into_bytes(), row.to_vec()));
+            let rows = tables
+                .native_rows
+                .iter()
+                .map(|(name, row)| (name.clone().into_bytes(), row.to_vec()));
             self.table(CA, rows.collect())?;
         }
 

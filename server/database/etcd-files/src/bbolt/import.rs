@@ -160,8 +160,11 @@ struct BucketEntry<'a> {
 impl BucketEntry<'_> {
     fn invalid(&self, reason: &str) -> StorageError {
         let bucket = String::from_utf8_lossy(self.bucket);
-        let key = self.key.get(..self.key.len().min(64)).unwrap_or_default();
-        let key = key.escape_ascii();
+        let key = self
+            .key
+            .get(..self.key.len().min(64))
+            .unwrap_or_default()
+            .escape_ascii();
         corrupt(
             self.name,
             format!("in bucket {bucket:?}, the entry \"{key}\" {reason}"),
@@ -304,8 +307,8 @@ impl SnapshotSummary {
                 tables.alarms.push((alarm.member_id, alarm.alarm));
             }
             (CA, name) => {
-                let name = String::from_utf8(name.to_vec());
-                let name = name.map_err(|_| entry.invalid("has a key that is not valid UTF-8"))?;
+                let name = String::from_utf8(name.to_vec())
+                    .map_err(|_| entry.invalid("has a key that is not valid UTF-8"))?;
                 if tables.native_rows.len() >= NATIVE_ROWS_MAX {
                     return Err(entry.invalid("exceeds the maximum number of entries"));
                 }

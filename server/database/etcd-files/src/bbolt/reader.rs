@@ -217,8 +217,7 @@ impl<S: ReadAt> BoltFile<S> {
         visit_element: &mut impl FnMut(&Self, Element<'_>) -> Result<(), StorageError>,
     ) -> Result<(), StorageError> {
         for index in 0..usize::from(page.header.count) {
-            let element = element(page, index);
-            let element = element.ok_or_else(|| self.corrupt_element(page, index))?;
+            let element = element(page, index).ok_or_else(|| self.corrupt_element(page, index))?;
             order
                 .leaf(element.key)
                 .map_err(|reason| self.corrupt_page(page.id, reason))?;

@@ -138,9 +138,11 @@ pub(super) fn read_revision(key: &[u8]) -> Option<(Revision, bool)> {
 
 /// Encodes as JSON. Escapes `<`, `>` and `&`, as Go does.
 pub(super) fn json(value: &impl Serialize) -> Result<Vec<u8>, StorageError> {
-    let text = serde_json::to_string(value).map_err(|e| {
-        StorageError::OutOfOrder(format!("failed to encode snapshot metadata as JSON: {e}"))
-    })?;
-    let text = text.replace('<', "\\u003c").replace('>', "\\u003e");
+    let text = serde_json::to_string(value)
+        .map_err(|e| {
+            StorageError::OutOfOrder(format!("failed to encode snapshot metadata as JSON: {e}"))
+        })?
+        .replace('<', "\\u003c")
+        .replace('>', "\\u003e");
     Ok(text.replace('&', "\\u0026").into_bytes())
 }

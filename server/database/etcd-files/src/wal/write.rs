@@ -57,12 +57,12 @@ impl WalEncoder {
     fn add(&mut self, kind: i64, message: &impl Message) {
         let data = message.encode_to_vec();
         self.checksum = crc32c::crc32c_append(self.checksum, &data);
-        let record = Record {
+        let message = Record {
             kind,
             checksum: self.checksum,
             data: data.into(),
         };
-        let record = record.encode_to_vec();
+        let record = message.encode_to_vec();
 
         let padding = record.len().next_multiple_of(8) - record.len();
         let length = match padding {
@@ -107,8 +107,10 @@ fn v2_store(tables: &SnapshotTables) -> Value {
         v2_directory(path, children)
     });
 
-    let removed = tables.members_removed.iter();
-    let removed = removed.map(|id| v2_key(format!("/0/removed_members/{id:x}"), ""));
+    let removed = tables
+        .members_removed
+        .iter()
+        .map(|id| v2_key(format!("/0/removed_members/{id:x}"), ""));
 
     let cluster = [
         v2_directory("/0/members".into(), members),

@@ -119,8 +119,10 @@ impl ClusterHandle<'_> {
             let is_named = |member: &&pb::Member| {
                 member.name == *name || MemberId(member.id).to_string() == *name
             };
-            let member = members.iter().find(is_named);
-            let member = member.ok_or_else(|| RelocateError::UnknownMember(name.clone()))?;
+            let member = members
+                .iter()
+                .find(is_named)
+                .ok_or_else(|| RelocateError::UnknownMember(name.clone()))?;
             let id = MemberId(member.id);
             let urls = urls_at(member, hosts)?;
 

@@ -25,8 +25,10 @@ pub(crate) fn free_space(data_dir: &Path) -> bool {
 /// Returns a clause that names the earlier files on a full disk and says what to do; `None` if there are none.
 #[must_use]
 pub fn space_advice(data_dir: &Path) -> Option<String> {
-    let directories = replaced_directories(data_dir).into_iter();
-    let directories: Vec<_> = directories.map(|path| path.display().to_string()).collect();
+    let directories: Vec<_> = replaced_directories(data_dir)
+        .into_iter()
+        .map(|path| path.display().to_string())
+        .collect();
     (!directories.is_empty()).then(|| {
         format!(
             "the files of an earlier member take space in {}; they may hold writes that the cluster lacks, so move them to \

@@ -37,10 +37,10 @@ pub(crate) fn bootstrap(
 
 /// Records that the initial state is durable: from now on, an empty state store means lost data. Returns the identity.
 pub(crate) fn mark_bootstrapped(dir: &mut DataDir) -> Result<StoredIdentity, StartError> {
-    let identity = dir
+    let mut identity = dir
         .identity()
-        .expect("a member runs only on a directory with an identity");
-    let mut identity = identity.clone();
+        .expect("a member runs only on a directory with an identity")
+        .clone();
     if identity.origin == MemberOrigin::Bootstrapping {
         identity.origin = MemberOrigin::Bootstrapped;
         dir.set_identity(identity.clone())?;

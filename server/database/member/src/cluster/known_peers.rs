@@ -21,11 +21,13 @@ pub(crate) fn has_peers(
 #[must_use]
 pub fn other_peer_urls(options: &MemberOptions, stored: Option<&StoredIdentity>) -> Vec<String> {
     let own = peer_urls(&options.peer_urls).unwrap_or_default();
-    let stored_urls = stored.iter().flat_map(|identity| {
-        let members = identity.members.iter();
-        members.filter(|member| member.id != identity.member_id)
-    });
-    let stored_urls = stored_urls.flat_map(|member| &member.peer_urls);
+    let stored_urls = stored
+        .iter()
+        .flat_map(|identity| {
+            let members = identity.members.iter();
+            members.filter(|member| member.id != identity.member_id)
+        })
+        .flat_map(|member| &member.peer_urls);
     let configured_urls = options
         .initial_cluster
         .iter()

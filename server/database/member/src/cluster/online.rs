@@ -118,12 +118,13 @@ impl ClusterHandle<'_> {
     /// Returns the members that this member is not connected to.
     #[must_use]
     pub fn unreachable_members(self) -> Vec<MemberId> {
-        let connected = self
+        let connected: BTreeSet<MemberId> = self
             .handle
             .peers()
             .into_iter()
-            .filter(|peer| peer.is_connected);
-        let connected: BTreeSet<MemberId> = connected.map(|peer| peer.id).collect();
+            .filter(|peer| peer.is_connected)
+            .map(|peer| peer.id)
+            .collect();
         let own = self.handle.shared.identity.member_id;
         let ids = self.handle.members().into_iter().map(|m| MemberId(m.id));
         ids.filter(|id| *id != own && !connected.contains(id))

@@ -58,9 +58,11 @@ impl MemberHandle {
         timeout: Duration,
     ) -> Result<Bytes, PeerRequestError> {
         let members = self.members();
-        let urls = members.iter().find(|known| known.id == member.0);
-        let urls = urls.map(|known| known.peer_urls.clone());
-        let urls = urls.ok_or_else(|| PeerRequestError::Rejected("member not found".into()))?;
+        let urls = members
+            .iter()
+            .find(|known| known.id == member.0)
+            .map(|known| known.peer_urls.clone())
+            .ok_or_else(|| PeerRequestError::Rejected("member not found".into()))?;
         let request = PeerRequest {
             request: Some(RequestBody::Console(PeerConsoleRequest {
                 query: query.into(),

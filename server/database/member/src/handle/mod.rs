@@ -399,8 +399,9 @@ impl MaintenanceHandle<'_> {
             });
         }
 
-        let page = history.page(from, current, limit);
-        let page = page.map_err(|error| self.handle.storage_failed(error))?;
+        let page = history
+            .page(from, current, limit)
+            .map_err(|error| self.handle.storage_failed(error))?;
 
         // Compaction updates this revision before it removes records.
         match self.handle.shared.store.compactions().removed_to() {

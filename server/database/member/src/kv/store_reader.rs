@@ -81,13 +81,13 @@ impl<'a> StoreReader<'a> {
             .collect();
 
         let records: Arc<dyn RecordReader> = self.handle.shared.store.file().clone();
-        let stored = match missing.as_slice() {
+        let loaded = match missing.as_slice() {
             [] => Vec::new(),
             batch => records
                 .get_many(batch, usize::MAX)
                 .map_err(|error| self.handle.storage_failed(error))?,
         };
-        let mut stored = stored.into_iter();
+        let mut stored = loaded.into_iter();
 
         found
             .into_iter()
@@ -122,8 +122,12 @@ impl<'a> StoreReader<'a> {
             let records = store.records().clone();
             drop(store);
 
-            let missing = batch.iter().zip(&recent).filter(|(_, kv)| kv.is_none());
-            let missing: Vec<Revision> = missing.map(|(revision, _)| *revision).collect();
+            let missing: Vec<Revision> = batch
+                .iter()
+                .zip(&recent)
+                .filter(|(_, kv)| kv.is_none())
+                .map(|(revision, _)| *revision)
+                .collect();
             let stored = records
                 .get_many(&missing, usize::MAX)
                 .map_err(|error| self.handle.storage_failed(error))?;
@@ -153,9 +157,9 @@ impl<'a> StoreReader<'a> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
         let bytes_max = self.handle.memory().capacity_bytes() / 4;
-        let versions =
-            StoreHistory(&self.handle.shared.store).versions(key, before, limit, bytes_max);
-        let versions = versions.map_err(|error| self.handle.storage_failed(error))?;
+        let versions = StoreHistory(&self.handle.shared.store)
+            .versions(key, before, limit, bytes_max)
+            .map_err(|error| self.handle.storage_failed(error))?;
         self.handle.finish_read(caller, permit, required)?;
         Ok(versions)
     }

@@ -474,8 +474,9 @@ impl ReplicaThread {
 
     /// Passes a received snapshot to Raft, which decides if it is needed.
     fn handle_snapshot(&mut self, from: MemberId, mut raft: RaftMessage, staged: Staged) {
-        let staged = staged.downcast::<StagedDatabase>();
-        let staged = staged.expect("the peer bridge stages only databases");
+        let staged = staged
+            .downcast::<StagedDatabase>()
+            .expect("the peer bridge stages only databases");
 
         raft.snapshot = staged
             .header()

@@ -210,8 +210,8 @@ impl StoreThread {
         let mut dir = self.dir.lock();
         let stored = dir
             .identity()
-            .expect("the member was opened with an identity");
-        let stored = stored.clone();
+            .expect("the member was opened with an identity")
+            .clone();
         if stored.members == members {
             return Ok(());
         }

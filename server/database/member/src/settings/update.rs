@@ -100,7 +100,7 @@ fn stored_value(
     }
 
     let key = key.ok_or(SettingsError::NoClusterKey(name))?;
-    let sealed = seal::seal(key, text.as_bytes(), &seal_purpose(name));
-    let sealed = sealed.map_err(|_| ConsoleRequestError::NoRandom)?;
+    let sealed = seal::seal(key, text.as_bytes(), &seal_purpose(name))
+        .map_err(|_| ConsoleRequestError::NoRandom)?;
     Ok(Value::Sealed(sealed.into()))
 }

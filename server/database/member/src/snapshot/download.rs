@@ -123,8 +123,10 @@ impl MaintenanceHandle<'_> {
             return Err(Error::Stopped.into());
         }
 
-        let permit = shared.store.try_begin_download();
-        let permit = permit.ok_or(SnapshotError::TooMany)?;
+        let permit = shared
+            .store
+            .try_begin_download()
+            .ok_or(SnapshotError::TooMany)?;
         check_space(&shared.options.data_dir, estimate(&shared))?;
         flushed(&shared).await?;
 

@@ -64,8 +64,12 @@ impl MaintenanceHandle<'_> {
             return Err(SnapshotError::from(Error::Stopped).into());
         }
 
-        let permit = self.handle.shared.store.try_begin_upload();
-        let permit = permit.ok_or(SnapshotError::TooMany)?;
+        let permit = self
+            .handle
+            .shared
+            .store
+            .try_begin_upload()
+            .ok_or(SnapshotError::TooMany)?;
         let data_dir = self.handle.shared.options.data_dir.clone();
         check_space(&data_dir, SPACE_CHECK_BYTES)?;
 

@@ -167,8 +167,8 @@ impl ClusterCa {
         let issued = self.issuer.issue(&subject, &self.domain, validity);
         let roots = vec![self.root.certificate.clone()];
         let trust = Arc::new(TrustStore::new(self.domain, roots));
-        let configs = tls::peer_tls_configs(&issued.expect("issued"), trust.clone());
-        let configs = configs.expect("usable");
+        let configs =
+            tls::peer_tls_configs(&issued.expect("issued"), trust.clone()).expect("usable");
         member.set(PeerTlsConfig {
             server: configs.server,
             join: None,

@@ -347,8 +347,10 @@ fn reject_etcd_files(path: &Path) -> Result<(), DataDirError> {
 /// Rejects a directory with files that are neither kvorum's nor created by a file system.
 fn reject_unknown_files(path: &Path) -> Result<(), DataDirError> {
     let entries = fs::read_dir(path).map_err(|e| StorageError::io(path, "list", e))?;
-    let names: Result<Vec<OsString>, _> = entries.map(|e| e.map(|e| e.file_name())).collect();
-    let mut names = names.map_err(|e| StorageError::io(path, "list", e))?;
+    let mut names = entries
+        .map(|e| e.map(|e| e.file_name()))
+        .collect::<Result<Vec<OsString>, _>>()
+        .map_err(|e| StorageError::io(path, "list", e))?;
     names.sort_unstable();
     reject_etcd_files(path)?;
 

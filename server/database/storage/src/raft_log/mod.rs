@@ -345,15 +345,18 @@ impl RaftLog {
             None => ActiveSegment::open(&*disk, recycler.take_first()?)?,
         };
 
-        let older = replay.highest.iter().map(|&(file_id, highest)| {
-            let len = SegmentReader::open(&*disk, file_id)?.len;
-            Ok(FullSegment {
-                file_id,
-                highest,
-                len,
+        let older = replay
+            .highest
+            .iter()
+            .map(|&(file_id, highest)| {
+                let len = SegmentReader::open(&*disk, file_id)?.len;
+                Ok(FullSegment {
+                    file_id,
+                    highest,
+                    len,
+                })
             })
-        });
-        let older = older.collect::<Result<_, StorageError>>()?;
+            .collect::<Result<_, StorageError>>()?;
 
         let (sequence, previous_crc) = replay.last_frame.unwrap_or(BEFORE_FIRST_FRAME);
         Ok(Self {

@@ -92,9 +92,11 @@ impl Defragmenter {
 
     /// Removes records from the copy that the store has removed. Later records were never copied.
     fn apply_removals(&mut self) -> Result<(), StorageError> {
-        let removed = self.store.removed().replace(Vec::new());
-        let removed =
-            removed.expect("removals are tracked until the only `Defragmenter` is dropped");
+        let removed = self
+            .store
+            .removed()
+            .replace(Vec::new())
+            .expect("removals are tracked until the only `Defragmenter` is dropped");
         if removed.is_empty() {
             return Ok(());
         }
@@ -125,8 +127,9 @@ impl Defragmenter {
             .range((start, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
         let path = self.staging.path();
-        let to = self.staging.txn()?;
-        let mut to = to
+        let mut to = self
+            .staging
+            .txn()?
             .open_table(RECORDS)
             .map_err(|e| convert_error(&path, "open", e.into()))?;
 
@@ -171,8 +174,9 @@ impl Defragmenter {
             .open_table(table)
             .map_err(|e| store.redb_error("open", e.into()))?;
         let path = self.staging.path();
-        let to = self.staging.txn()?;
-        let mut to = to
+        let mut to = self
+            .staging
+            .txn()?
             .open_table(table)
             .map_err(|e| convert_error(&path, "open", e.into()))?;
 

@@ -194,8 +194,10 @@ impl StateStore {
     }
 
     fn record_total(&self) -> Result<u64, StorageError> {
-        let table = self.begin_read()?.open_table(RECORDS);
-        let table = table.map_err(|e| self.redb_error("open", e.into()))?;
+        let table = self
+            .begin_read()?
+            .open_table(RECORDS)
+            .map_err(|e| self.redb_error("open", e.into()))?;
         table.len().map_err(|e| self.storage_error("read", e))
     }
 

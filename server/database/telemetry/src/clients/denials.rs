@@ -103,8 +103,13 @@ impl DenialTable {
     fn add(&mut self, mut denial: Denial) -> bool {
         if self.0.len() >= USERS_MAX && !self.0.contains_key(&denial.user) {
             let last_ms = |user: &UserDenials| user.recent.front().map(|last| last.last_unix_ms);
-            let oldest = self.0.iter().min_by_key(|(_, user)| last_ms(user));
-            let oldest = oldest.expect("the table is full").0.clone();
+            let oldest = self
+                .0
+                .iter()
+                .min_by_key(|(_, user)| last_ms(user))
+                .expect("the table is full")
+                .0
+                .clone();
             self.0.remove(&oldest);
         }
 
@@ -123,8 +128,8 @@ impl DenialTable {
         let earlier = user
             .recent
             .iter()
-            .position(|earlier| earlier.is_like(&denial));
-        let earlier = earlier.and_then(|index| user.recent.remove(index));
+            .position(|earlier| earlier.is_like(&denial))
+            .and_then(|index| user.recent.remove(index));
         denial.count += earlier.map_or(0, |earlier| earlier.count);
         user.recent.push_front(denial);
         user.recent.truncate(PER_USER_MAX);

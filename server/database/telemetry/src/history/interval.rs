@@ -153,10 +153,11 @@ fn add_each(sums: &mut [u64], counts: &[u64]) {
 
 /// Returns the highest of the rates by status code.
 fn most_frequent(rates: [f64; STATUS_CODE_NAMES.len()]) -> Vec<ErrorRate> {
-    let errors = (0..)
+    let mut errors: Vec<_> = (0..)
         .zip(rates)
-        .map(|(code, per_s)| ErrorRate { code, per_s });
-    let mut errors: Vec<_> = errors.filter(|error| error.per_s > 0.0).collect();
+        .map(|(code, per_s)| ErrorRate { code, per_s })
+        .filter(|error| error.per_s > 0.0)
+        .collect();
     errors.sort_by(|a, b| b.per_s.total_cmp(&a.per_s));
     errors.truncate(ERROR_CODES);
     errors

@@ -68,8 +68,11 @@ pub(super) fn encode(point: &HistoryPoint) -> SlotData {
         out.put_u32_le(u32::try_from(bytes.div_ceil(1024)).unwrap_or(u32::MAX));
     }
 
-    let rates = point.requests.to_array().into_iter();
-    let rates = rates.chain(point.network.to_array());
+    let rates = point
+        .requests
+        .to_array()
+        .into_iter()
+        .chain(point.network.to_array());
     for rate in rates.chain([point.errors_per_s]) {
         out.put_u16_le(encode_decimal(rate));
     }
@@ -124,11 +127,13 @@ pub(super) fn decode(slot: &SlotData) -> Option<HistoryPoint> {
     let requests = RequestRates::from_array(decimals(rest));
     let network = NetworkRates::from_array(decimals(rest));
     let [errors_per_s] = decimals(rest);
-    let errors = (0..ERROR_CODES).map(|_| ErrorRate {
-        code: rest.get_u8(),
-        per_s: decode_decimal(rest.get_u16_le()),
-    });
-    let errors = errors.filter(|error| error.per_s > 0.0).collect();
+    let errors = (0..ERROR_CODES)
+        .map(|_| ErrorRate {
+            code: rest.get_u8(),
+            per_s: decode_decimal(rest.get_u16_le()),
+        })
+        .filter(|error| error.per_s > 0.0)
+        .collect();
 
     let round_trips = (0..ROUND_TRIPS)
         .map(|_| RoundTrip {

@@ -70,10 +70,16 @@ impl RequestCounters {
 
     /// Adds the counts to a sample and resets them.
     pub(crate) fn drain_into(&self, second: &mut SecondTotals) {
-        let totals = second.requests.iter_mut().chain(&mut second.errors);
-        let totals = totals.chain(&mut second.client_bytes);
-        let counters = self.succeeded.iter().chain(&self.failed);
-        let counters = counters.chain([&self.received_bytes, &self.sent_bytes]);
+        let totals = second
+            .requests
+            .iter_mut()
+            .chain(&mut second.errors)
+            .chain(&mut second.client_bytes);
+        let counters = self
+            .succeeded
+            .iter()
+            .chain(&self.failed)
+            .chain([&self.received_bytes, &self.sent_bytes]);
         for (total, counter) in totals.zip(counters) {
             *total += counter.swap(0, Ordering::Relaxed);
         }

@@ -67,8 +67,11 @@ fn restart_loses_only_downtime() {
         assert!(points.len() <= 361, "{span_s} s: {} points", points.len());
 
         let times: Vec<_> = points.iter().map(|point| point.unix_s).collect();
-        let gaps = times.windows(2).filter(|pair| pair[1] - pair[0] != step_s);
-        let gaps: Vec<u64> = gaps.map(|pair| pair[1] - pair[0]).collect();
+        let gaps: Vec<u64> = times
+            .windows(2)
+            .filter(|pair| pair[1] - pair[0] != step_s)
+            .map(|pair| pair[1] - pair[0])
+            .collect();
         match span_s {
             600 => assert_eq!(gaps, [0u64; 0]),
             _ => assert!(

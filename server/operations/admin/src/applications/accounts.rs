@@ -91,8 +91,7 @@ pub(super) fn permissions(
         )));
     }
 
-    let prefixes: BTreeSet<_> = prefixes.iter().collect();
-    let prefixes = prefixes.into_iter();
+    let prefixes = prefixes.iter().collect::<BTreeSet<_>>().into_iter();
     prefixes
         .map(|prefix| Ok(permission(prefix.clone().into(), prefix_end(prefix)?)))
         .collect()
@@ -170,8 +169,9 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
         let name = role_name.strip_prefix(ROLE_PREFIX)?;
         check_name(name).ok()?;
 
-        let user = store.user(name);
-        let user = user.filter(|user| user.roles.iter().any(|role| role == role_name));
+        let user = store
+            .user(name)
+            .filter(|user| user.roles.iter().any(|role| role == role_name));
         let summaries = |name: &str| {
             let permissions = store
                 .role(name)

@@ -52,8 +52,8 @@ pub(super) async fn issue_certificate(
     let issued = member
         .ca()
         .issue_certificate(by, KeyOrigin::ThisHost, &request)
-        .await;
-    let issued = issued.map_err(AdminError::from)?;
+        .await
+        .map_err(AdminError::from)?;
     Ok(Issued {
         files: vec![
             file(format!("{name}.key"), key.to_pem().to_string(), true),
@@ -77,8 +77,11 @@ pub(super) async fn generate_password(
     name: &str,
 ) -> Result<(Issued, Bytes), AdminError> {
     let password = password::generate()?;
-    let hash = member.auth().hash_password(password.clone().into()).await;
-    let hash = hash.map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
+    let hash = member
+        .auth()
+        .hash_password(password.clone().into())
+        .await
+        .map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
 
     let issued = Issued {
         files: vec![file(format!("{name}.password"), password, true)],

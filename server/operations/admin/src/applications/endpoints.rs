@@ -29,9 +29,10 @@ fn is_remote(url: &str) -> bool {
 impl Endpoints {
     /// Collects the voters' client URLs, preferring those with TLS that other hosts can use.
     pub(super) fn of(member: &MemberHandle, tls: ClientTls) -> Self {
-        let voters = member.members().into_iter();
-        let voters =
-            voters.filter(|voter| !voter.is_learner && !member.is_arbiter(MemberId(voter.id)));
+        let voters = member
+            .members()
+            .into_iter()
+            .filter(|voter| !voter.is_learner && !member.is_arbiter(MemberId(voter.id)));
         let mut urls: Vec<String> = voters.flat_map(|voter| voter.client_urls).collect();
         urls.retain(|url| url.starts_with("http"));
         urls.sort();

@@ -82,9 +82,10 @@ pub fn setup_progress(admin: &Admin) -> SetupProgress {
         .members()
         .into_iter()
         .filter(|member| !member.is_learner);
-    let channels = member.settings().get(NOTIFICATION_CHANNELS);
-    let channels =
-        channels.and_then(|text| serde_json::from_str::<Vec<serde_json::Value>>(&text).ok());
+    let channels = member
+        .settings()
+        .get(NOTIFICATION_CHANNELS)
+        .and_then(|text| serde_json::from_str::<Vec<serde_json::Value>>(&text).ok());
 
     SetupProgress {
         has_application: has_certificate
@@ -182,7 +183,7 @@ pub async fn update_access(
             read_only,
         } = request;
         let mut is_read_only = read_only.unwrap_or_default();
-        let updated = async {
+        let updating = async {
             admin.check_not_declared(&name, "change")?;
             admin.require_quorum().await?;
 
@@ -192,7 +193,7 @@ pub async fn update_access(
                 .set_permissions(&name, &permissions(&keys, is_read_only)?)
                 .await
         };
-        let updated = updated.await;
+        let updated = updating.await;
 
         let attempt = AuditRecord {
             operation: AuditOperation::ApplicationAccessChanged,
@@ -229,12 +230,12 @@ pub async fn delete(
     DeleteApplicationRequest { name }: DeleteApplicationRequest,
 ) -> Result<(), AdminError> {
     run_to_completion(async move {
-        let deleted = async {
+        let deleting = async {
             admin.check_not_declared(&name, "remove")?;
             admin.require_quorum().await?;
             accounts(&admin, &actor).delete(&admin, &actor, &name).await
         };
-        let deleted = deleted.await;
+        let deleted = deleting.await;
         let attempt = AuditRecord {
             operation: AuditOperation::ApplicationDeleted,
             detail: quote(name.as_bytes()),

@@ -42,8 +42,9 @@ pub async fn create_token(
         member_id: request.member_id.map_or(0, |id| id.0),
     };
 
-    let created = change(admin, actor, CaChange::CreateToken(request)).await?;
-    let created = created.unwrap_or_default();
+    let created = change(admin, actor, CaChange::CreateToken(request))
+        .await?
+        .unwrap_or_default();
     Ok(CreateJoinTokenResponse {
         token: Secret(created.token),
         id: created.id,

@@ -255,9 +255,8 @@ fn rotation(
         .cluster()
         .unreachable_members()
         .into_iter()
-        .map(|id| id.0);
-    let unreachable_members =
-        unreachable_members.filter(|id| !rotation.without_members.contains(id));
+        .map(|id| id.0)
+        .filter(|id| !rotation.without_members.contains(id));
 
     Some(RotationStatus {
         stage,

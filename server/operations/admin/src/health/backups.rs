@@ -26,8 +26,9 @@ pub(super) struct BackupChecks {
 
 /// Returns the report of the member that takes the backups, or else the best one of a paused member.
 fn best_report<'a>(input: &'a ClusterInput<'_>) -> Option<&'a BackupReport> {
-    let reports = input.reporting();
-    let reports = reports.filter_map(|(_, report)| report.backups.as_ref());
+    let reports = input
+        .reporting()
+        .filter_map(|(_, report)| report.backups.as_ref());
     reports.max_by_key(|report| (!report.is_paused, report.verified_unix_ms))
 }
 
@@ -39,8 +40,10 @@ fn backup_pruning(input: &ClusterInput<'_>) -> Option<HealthCheck> {
     let Some(report) = best_report(input).filter(is_current) else {
         return Some(HealthCheck::unknown(name));
     };
-    let failure = report.prune_failure.as_ref();
-    let failure = failure.filter(|failure| failure.is_persistent)?;
+    let failure = report
+        .prune_failure
+        .as_ref()
+        .filter(|failure| failure.is_persistent)?;
 
     // A dismissal declares that the target is immutable. Nothing is wrong then, and only advice can be hidden.
     let is_dismissed = input.dismissed.iter().any(|other| other == name.as_str());

@@ -147,16 +147,18 @@ fn member_results(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
     // A client presents the same certificate to every member, which is one problem.
     let is_certificate = |check: &mut HealthCheck| check.name == CheckName::ClientCertificate;
     let certificates: Vec<_> = results.extract_if(.., is_certificate).collect();
-    let merged = certificates.into_iter().reduce(|mut merged, check| {
-        if merged.severity == Unknown {
-            return check;
-        }
-        if !merged.detail.contains(&check.detail) {
-            merged.detail = format!("{} {}", merged.detail, check.detail);
-        }
-        merged
-    });
-    let merged = merged.map(|check| check.about(""));
+    let merged = certificates
+        .into_iter()
+        .reduce(|mut merged, check| {
+            if merged.severity == Unknown {
+                return check;
+            }
+            if !merged.detail.contains(&check.detail) {
+                merged.detail = format!("{} {}", merged.detail, check.detail);
+            }
+            merged
+        })
+        .map(|check| check.about(""));
     results.extend(merged.or_else(|| unused_certificates(input)));
     results
 }

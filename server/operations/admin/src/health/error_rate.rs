@@ -44,8 +44,10 @@ pub(super) fn error_rate(
 
     let exceeded = |(kind, limit): (Fault, f64)| {
         let is_counted = |error: &&ErrorRate| fault(**error) == Some(kind);
-        let errors = points.iter().flat_map(|point| &point.errors);
-        let errors = errors.filter(is_counted);
+        let errors = points
+            .iter()
+            .flat_map(|point| &point.errors)
+            .filter(is_counted);
         let share = errors.clone().map(|error| error.per_s).sum::<f64>() / requests;
         let seconds = points
             .iter()

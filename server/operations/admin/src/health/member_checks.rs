@@ -306,8 +306,8 @@ impl MemberChecks {
     }
 
     fn settings_not_applied(&self) -> Option<HealthCheck> {
-        let failures = self.handle.settings().failures();
-        let failures: Vec<_> = failures
+        let reported = self.handle.settings().failures();
+        let failures: Vec<_> = reported
             .iter()
             .map(|failure| format!("{}: {}", failure.name, failure.error))
             .collect();

@@ -20,8 +20,11 @@ pub(super) fn failover(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<He
     let name = CheckName::MemoryLimit;
     let serves_clients =
         |member: &&MemberStatus| !member.is_arbiter && member.role != MemberRole::Learner;
-    let servers = input.overview.members.iter().filter(serves_clients);
-    let servers: Vec<(&MemberStatus, Option<MemoryUsage>)> = servers
+    let servers: Vec<(&MemberStatus, Option<MemoryUsage>)> = input
+        .overview
+        .members
+        .iter()
+        .filter(serves_clients)
         .map(|member| {
             (
                 member,
@@ -35,10 +38,10 @@ pub(super) fn failover(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<He
 
     // The clients of a member that is down are on the others already, and count there.
     let standing_bytes = |usage: Option<MemoryUsage>| usage.map_or(0, |usage| usage.standing_bytes);
-    let loads = servers
+    let loads: Vec<f64> = servers
         .iter()
-        .map(|(_, usage)| standing_bytes(*usage) as f64);
-    let loads: Vec<f64> = loads.collect();
+        .map(|(_, usage)| standing_bytes(*usage) as f64)
+        .collect();
 
     let demands = servers
         .iter()

@@ -111,8 +111,11 @@ impl Cluster {
 
     fn evaluate_after(&mut self, step_ms: u64) -> Vec<String> {
         self.overview.now.unix_ms += step_ms;
-        let reports = self.overview.members.iter().zip(&self.reports);
-        let reports: Vec<_> = reports
+        let reports: Vec<_> = self
+            .overview
+            .members
+            .iter()
+            .zip(&self.reports)
             .map(|(member, report)| MemberReport {
                 member_id: member.id,
                 member_name: member.name.clone(),

@@ -58,10 +58,10 @@ pub async fn review(
     }
 
     let console = handle.console();
-    let events = console
+    let events: Vec<_> = console
         .events(u64::MAX)
-        .filter(|event| Timestamp::from_unix_ms(event.unix_ms) >= since && event.has_succeeded());
-    let events: Vec<_> = events.collect();
+        .filter(|event| Timestamp::from_unix_ms(event.unix_ms) >= since && event.has_succeeded())
+        .collect();
 
     let mut items: Vec<_> = members
         .iter()
@@ -70,8 +70,10 @@ pub async fn review(
 
     // The keys of a revoked user are listed, because 0.1.0 revokes only the name.
     let auth = handle.auth().store();
-    let keys = ca.client_keys.values();
-    let keys = keys.filter(|key| !ca.is_serial_revoked(&key.series));
+    let keys = ca
+        .client_keys
+        .values()
+        .filter(|key| !ca.is_serial_revoked(&key.series));
     items.extend(keys.map(|key| key_item(key, &auth, &members, &stolen, since)));
     items.extend(account_items(&auth, &events));
     items.extend(

@@ -41,8 +41,8 @@ pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
     let status = |channel: &NotificationChannel| {
         let deliveries = history
             .iter()
-            .flat_map(|notification| &notification.deliveries);
-        let deliveries = deliveries.filter(|delivery| delivery.channel == channel.name);
+            .flat_map(|notification| &notification.deliveries)
+            .filter(|delivery| delivery.channel == channel.name);
         let queued = deliveries
             .clone()
             .filter(|delivery| delivery.state.is_queued());

@@ -278,8 +278,12 @@ impl Service {
     fn observe(&self, role: Role, ended: &[EndedOutage]) -> Option<String> {
         let member = &self.admin.member;
         let (election_timeout, _) = member.election_timeouts();
-        let channels = self.channels.list().iter();
-        let channels: Vec<String> = channels.map(|channel| channel.name.clone()).collect();
+        let channels: Vec<String> = self
+            .channels
+            .list()
+            .iter()
+            .map(|channel| channel.name.clone())
+            .collect();
         let checks = self.checks.borrow();
 
         let seen = Observation {

@@ -139,8 +139,10 @@ impl BackupRequest {
                     revision,
                     timeline,
                 } => {
-                    let timeline = timeline.map(|id| id.parse()).transpose();
-                    let timeline = timeline.map_err(|_| BackupRequestError::Invalid("timeline"))?;
+                    let timeline = timeline
+                        .map(|id| id.parse())
+                        .transpose()
+                        .map_err(|_| BackupRequestError::Invalid("timeline"))?;
                     let site = service.open_site(handle, folder()?).await?;
                     json!(plan(
                         &site,

@@ -195,14 +195,16 @@ async fn serve_locally(
         }
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
-            let report = tokio::task::spawn_blocking(move || inspector.disk_report()).await;
-            let report = report.map_err(|error| error.to_string())?;
+            let report = tokio::task::spawn_blocking(move || inspector.disk_report())
+                .await
+                .map_err(|error| error.to_string())?;
             json(report.map_err(|error| format!("failed to measure the disk: {error}"))?)
         }
         MemberQuery::PrefixUsage { prefix64 } => {
             let prefix = base64::decode(&prefix64).ok_or("the prefix is not base64")?;
-            let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix));
-            let usage = usage.await.map_err(|error| error.to_string())?;
+            let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix))
+                .await
+                .map_err(|error| error.to_string())?;
             json(usage.map_err(|error| error.to_string())?)
         }
         MemberQuery::Watches => json(watches::report(handle)),
@@ -334,11 +336,14 @@ impl ClusterQueries {
             _ => QUERY_TIMEOUT,
         };
         let query = serde_json::to_vec(query).map_err(|error| error.to_string())?;
-        let response = self.handle.query_console(member, query, timeout).await;
-        let response = response.map_err(|error| match error {
-            PeerRequestError::Rejected(reason) => format!("query rejected ({reason})"),
-            _ => error.to_string(),
-        })?;
+        let response = self
+            .handle
+            .query_console(member, query, timeout)
+            .await
+            .map_err(|error| match error {
+                PeerRequestError::Rejected(reason) => format!("query rejected ({reason})"),
+                _ => error.to_string(),
+            })?;
         serde_json::from_slice::<QueryResult>(&response).map_err(|error| error.to_string())?
     }
 
@@ -346,8 +351,10 @@ impl ClusterQueries {
     #[must_use]
     pub fn members(&self) -> Vec<QueriedMember> {
         let local_id = self.handle.identity().member_id;
-        let members = self.handle.members().into_iter();
-        let mut members: Vec<_> = members
+        let mut members: Vec<_> = self
+            .handle
+            .members()
+            .into_iter()
             .map(|member| QueriedMember {
                 id: MemberId(member.id),
                 name: member.name,

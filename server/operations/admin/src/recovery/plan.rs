@@ -128,9 +128,9 @@ fn describe_backup(cluster: &ClusterView) -> String {
     }
 
     let mut survivors = cluster.survivors();
-    let problem =
-        survivors.find_map(|survivor| survivor.report.backup.as_ref()?.last_error.as_ref());
-    let problem = problem.map_or_else(String::new, |problem| format!(" ({problem})"));
+    let problem = survivors
+        .find_map(|survivor| survivor.report.backup.as_ref()?.last_error.as_ref())
+        .map_or_else(String::new, |problem| format!(" ({problem})"));
     format!("No reachable member has found a backup in {target}{problem}.")
 }
 

@@ -157,9 +157,11 @@ fn describe(error: &object_store::Error) -> String {
     }
 
     let text = error.to_string();
-    let message = text.split_once("<Message>").map(|(_, rest)| rest);
-    let message = message.and_then(|rest| rest.split_once("</Message>"));
-    let message = message.map_or(&*text, |(message, _)| message);
+    let message = text
+        .split_once("<Message>")
+        .map(|(_, rest)| rest)
+        .and_then(|rest| rest.split_once("</Message>"))
+        .map_or(&*text, |(message, _)| message);
     message.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
@@ -352,8 +354,8 @@ impl BackupTarget {
                 STALL_TIMEOUT,
                 self.store.list_with_delimiter(Some(&self.folder)),
             )
-            .await?;
-        let response = response.map_err(|cause| self.store_error(cause))?;
+            .await?
+            .map_err(|cause| self.store_error(cause))?;
         let names = response.common_prefixes.iter();
         Ok(names
             .filter_map(|folder| folder.filename().map(str::to_owned))
@@ -416,8 +418,11 @@ impl BackupTarget {
             ..GetOptions::default()
         };
 
-        let response = self.store.get_opts(&self.path(file), options).await;
-        let response = response.map_err(store_error)?;
+        let response = self
+            .store
+            .get_opts(&self.path(file), options)
+            .await
+            .map_err(store_error)?;
         let size = response.meta.size;
         Ok((response.bytes().await.map_err(store_error)?, size))
     }

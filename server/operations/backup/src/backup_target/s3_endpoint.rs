@@ -55,11 +55,11 @@ fn is_bucket_in_path(builder: AmazonS3Builder, probe: &Path) -> Result<bool, Err
     let store = builder.build()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .build();
-    let runtime = runtime.map_err(|error| Error::Generic {
-        store: "S3",
-        source: error.into(),
-    })?;
+        .build()
+        .map_err(|error| Error::Generic {
+            store: "S3",
+            source: error.into(),
+        })?;
 
     runtime.block_on(async {
         let Some(Err(failure)) = store.list(Some(probe)).next().await else {

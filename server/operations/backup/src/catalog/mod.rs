@@ -221,10 +221,10 @@ impl Catalog {
             })
         });
 
-        let all = timelines
+        let all: BTreeMap<Entry, TimelineId> = timelines
             .iter()
-            .flat_map(|timeline| timeline.snapshots.iter().map(|entry| (*entry, timeline.id)));
-        let all: BTreeMap<Entry, TimelineId> = all.collect();
+            .flat_map(|timeline| timeline.snapshots.iter().map(|entry| (*entry, timeline.id)))
+            .collect();
         let snapshots = all.iter().rev().map(|(entry, timeline)| BackupSnapshot {
             name: entry.content().to_string(),
             timeline: timeline.to_string(),

@@ -211,9 +211,10 @@ impl Timeline {
             .map_or(0, |last| last + 1);
         changes.truncate(before + usize::from(matches!(point, RestorePoint::Time(_))));
 
-        let state = self.of_kind(EntryKind::State).rfind(is_entry_before);
-        let state =
-            state.filter(|state| state.order > snapshot.order || state.time >= snapshot.time);
+        let state = self
+            .of_kind(EntryKind::State)
+            .rfind(is_entry_before)
+            .filter(|state| state.order > snapshot.order || state.time >= snapshot.time);
 
         is_covered.then_some(RestorePlan {
             timeline: self.id,

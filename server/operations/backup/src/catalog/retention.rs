@@ -59,8 +59,10 @@ impl Catalog {
         // A snapshot file is uploaded before its entry is written, so one without an entry may belong to a backup in
         // progress. It is deleted only if no remaining entry names it and it is older than `since`.
         let needed: BTreeSet<BackupFile> = remaining.into_iter().map(Entry::content).collect();
-        let snapshots = self.snapshots.keys().filter(|file| file.time < since);
-        let snapshots = snapshots
+        let snapshots = self
+            .snapshots
+            .keys()
+            .filter(|file| file.time < since)
             .map(|file| BackupFile::Snapshot(*file))
             .filter(|file| !needed.contains(file));
 

@@ -200,10 +200,10 @@ fn write_database(
         };
     }
 
-    let leases = leases
+    let leases: Result<Vec<_>, prost::DecodeError> = leases
         .into_iter()
-        .map(|(id, lease)| Ok((id, without_checkpoint(lease)?)));
-    let leases: Result<Vec<_>, prost::DecodeError> = leases.collect();
+        .map(|(id, lease)| Ok((id, without_checkpoint(lease)?)))
+        .collect();
     writer.leases(&leases.map_err(|error| failed(error.into()))?)?;
 
     writer.finish(tables)?;
@@ -229,18 +229,19 @@ fn translate(replay: &mut Replay, entry: &Entry) -> Result<Vec<WalEntry>, Offlin
         || results.iter().any(|(command, applied)| {
             applied.auth.tables_changed || matches!(command.op, Some(Op::MemberUpdate(_)))
         });
-    let requests = results
+    let mut requests = results
         .into_iter()
-        .filter_map(|(command, applied)| request(command.op?, &applied));
-    let mut requests = requests.map(encode_as_root);
+        .filter_map(|(command, applied)| request(command.op?, &applied))
+        .map(encode_as_root);
 
-    let entries = indexes.map(|index| WalEntry {
-        index,
-        term: entry.term,
-        is_conf_change: false,
-        data: requests.next().unwrap_or_default(),
-    });
-    let entries = entries.collect();
+    let entries = indexes
+        .map(|index| WalEntry {
+            index,
+            term: entry.term,
+            is_conf_change: false,
+            data: requests.next().unwrap_or_default(),
+        })
+        .collect();
 
     if is_administrative || requests.next().is_some() {
         return Err(rejected(

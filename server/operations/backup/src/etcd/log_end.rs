@@ -36,9 +36,9 @@ impl LogEnd {
 
     /// Returns `true` if the marker is set and records this end.
     pub(super) fn is_saved_in(self, marker: Marker, dir: &Path) -> Result<bool, StorageError> {
-        let saved = marker.read(dir);
-        let saved =
-            saved.map_err(|error| StorageError::io(dir.join(marker.name()), "read", error))?;
+        let saved = marker
+            .read(dir)
+            .map_err(|error| StorageError::io(dir.join(marker.name()), "read", error))?;
         Ok(saved == Some(self.encode()))
     }
 }

@@ -127,14 +127,18 @@ impl StoppedEtcd {
 
         let is_complete = snapshot.index == 0 || snapshot.conf_state.is_some();
         let is_member = |id| !is_complete || voters.contains(id) || learners.contains(id);
-        let members = self.tables.members.iter().filter(|m| is_member(&m.id));
-        let members = members.map(|m| pb::Member {
-            id: m.id,
-            name: m.name.clone(),
-            peer_urls: m.peer_urls.clone(),
-            client_urls: m.client_urls.clone(),
-            is_learner: m.is_learner && !voters.contains(&m.id),
-        });
+        let members = self
+            .tables
+            .members
+            .iter()
+            .filter(|m| is_member(&m.id))
+            .map(|m| pb::Member {
+                id: m.id,
+                name: m.name.clone(),
+                peer_urls: m.peer_urls.clone(),
+                client_urls: m.client_urls.clone(),
+                is_learner: m.is_learner && !voters.contains(&m.id),
+            });
         members.collect()
     }
 
@@ -152,8 +156,11 @@ impl StoppedEtcd {
             return Some(wal.snapshot.term);
         }
 
-        let logged = wal.entries.iter().find(|entry| entry.index == applied);
-        let logged = logged.map(|entry| entry.term);
+        let logged = wal
+            .entries
+            .iter()
+            .find(|entry| entry.index == applied)
+            .map(|entry| entry.term);
 
         // etcd applies entries concurrently with writing them, so beyond the commit index the WAL may hold a stale
         // entry.
@@ -180,8 +187,10 @@ fn read_wal(dir: &Path, applied: u64) -> Result<EtcdWal, OfflineError> {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(EtcdWal::default()),
         entries => entries.map_err(failed)?,
     };
-    let paths: io::Result<Vec<_>> = entries.map(|entry| Ok(entry?.path())).collect();
-    let mut paths = paths.map_err(failed)?;
+    let mut paths = entries
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<_>>>()
+        .map_err(failed)?;
     paths.retain(|path| path.extension().is_some_and(|kind| kind == "wal"));
 
     // File names start with a fixed-width sequence number.

@@ -167,8 +167,8 @@ impl StoppedEtcd {
 
         let batches = entries
             .chunks(BATCH_ENTRIES)
-            .map(|entries| (entries.to_vec(), None));
-        let batches = batches.chain([(Vec::new(), Some(hard_state))]);
+            .map(|entries| (entries.to_vec(), None))
+            .chain([(Vec::new(), Some(hard_state))]);
         for (number, (entries, hard_state)) in (1..).zip(batches) {
             log.append(&[LogBatch {
                 number,

@@ -97,8 +97,10 @@ impl OfflineMember {
         }
 
         let dir = DataDir::open(data_dir)?;
-        let identity = dir.identity().cloned();
-        let identity = identity.ok_or_else(|| rejected("the data directory has no identity"))?;
+        let identity = dir
+            .identity()
+            .cloned()
+            .ok_or_else(|| rejected("the data directory has no identity"))?;
         let (state, restored) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
         let base = state.base()?;
         let log_options = RaftLogOptions {

@@ -345,13 +345,18 @@ fn sole_member_writes(
         ..known.unwrap_or_default()
     };
 
-    let members = machine.members().to_metadata_writes().into_iter();
-    let members = members.filter_map(|row| match row {
-        MetadataWrite::MetaPut(key, _) => Some(key),
-        _ => None,
-    });
-    let alarms = machine.alarms().list(0).into_iter();
-    let alarms = alarms
+    let members = machine
+        .members()
+        .to_metadata_writes()
+        .into_iter()
+        .filter_map(|row| match row {
+            MetadataWrite::MetaPut(key, _) => Some(key),
+            _ => None,
+        });
+    let alarms = machine
+        .alarms()
+        .list(0)
+        .into_iter()
         .filter(|alarm| alarm.member_id != own)
         .map(|alarm| format!("{META_ALARM}{:016x}/{}", alarm.member_id, alarm.alarm));
     let mut writes: Vec<MetadataWrite> = members

@@ -81,8 +81,7 @@ impl InitialMembers {
         name: &str,
         peer_urls: &[String],
     ) -> Result<&pb::Member, OfflineError> {
-        let member = self.list.iter().find(|member| member.name == name);
-        let member = member.ok_or_else(|| {
+        let member = self.list.iter().find(|member| member.name == name).ok_or_else(|| {
             let names: Vec<&str> = self.list.iter().map(|m| m.name.as_str()).collect();
             rejected(format!(
                 "--initial-cluster has no member named {name:?}, only {}: set --name to this member's name",

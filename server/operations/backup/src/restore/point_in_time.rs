@@ -133,8 +133,9 @@ impl PreparedRestore {
             latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
         };
         let reached = runtime.block_on(reached_point(&site, &plan))?;
-        let next_state = state_after(&site.catalog, &plan, reached.revision);
-        let next_state = next_state.map(rows).transpose()?;
+        let next_state = state_after(&site.catalog, &plan, reached.revision)
+            .map(rows)
+            .transpose()?;
         let later = site
             .catalog
             .last_restorable()
@@ -430,8 +431,8 @@ async fn describe_choice(site: &Site) -> String {
         Some(entry) => site.rows(entry).await.unwrap_or_default(),
         None => Vec::new(),
     };
-    let name = cluster_name(&SiteState::decode(&rows));
-    let name = name.map_or_else(String::new, |name| format!("{name:?}, "));
+    let name = cluster_name(&SiteState::decode(&rows))
+        .map_or_else(String::new, |name| format!("{name:?}, "));
 
     let last = site
         .catalog
@@ -456,10 +457,10 @@ pub fn restore_snapshot_file(mut options: RestoreOptions) -> Result<RestoredMemb
     let key = options
         .site
         .as_ref()
-        .and_then(|site| site.recovery_key.as_ref());
-    let key = key.ok_or_else(|| {
-        OfflineError::Rejected("the snapshot is encrypted: specify --recovery-key".to_owned())
-    })?;
+        .and_then(|site| site.recovery_key.as_ref())
+        .ok_or_else(|| {
+            OfflineError::Rejected("the snapshot is encrypted: specify --recovery-key".to_owned())
+        })?;
     let copy = SnapshotCopy::new(&options.data_dir)?;
     let mut output = File::options()
         .write(true)

@@ -486,8 +486,9 @@ impl RestoreJob {
 
     /// Writes the last batch with this metadata, which makes the state the base of the log.
     fn finish(mut self, mut metadata: FlushMetadata) -> Result<StateStore, StorageError> {
-        let leases = self.leases.values();
-        let leases = leases
+        let leases = self
+            .leases
+            .values()
             .map(|lease| MetadataWrite::LeasePut(LeaseId(lease.id), lease.encode_to_vec().into()));
         metadata.writes.extend(leases);
         metadata.writes.append(&mut self.metadata_writes);

@@ -312,8 +312,11 @@ impl History for Archive {
     }
 
     async fn leases(&self) -> Option<LeaseTable> {
-        let listed = self.handle.lease_leases(&AuthInfo::internal()).await;
-        let listed = listed.inspect_err(|error| debug!(%error, "failed to list leases"));
+        let listed = self
+            .handle
+            .lease_leases(&AuthInfo::internal())
+            .await
+            .inspect_err(|error| debug!(%error, "failed to list leases"));
         let ids: BTreeSet<i64> = listed.ok()?.leases.iter().map(|lease| lease.id).collect();
 
         let mut table = self.local.lock().leases.clone();

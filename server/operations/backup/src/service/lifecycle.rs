@@ -215,8 +215,7 @@ impl ConfigWatcher {
                 .maintenance()
                 .set_recovery_recipient(key.map(|key| key.recipient().clone()));
 
-            let read = settings::read(&view, &self.host);
-            let read = read.and_then(|config| {
+            let read = settings::read(&view, &self.host).and_then(|config| {
                 config
                     .as_ref()
                     .map(settings::required_key)

@@ -25,8 +25,11 @@ pub(super) async fn save(
     let first = stream.next().await?.ok_or(BackupError::EmptySnapshot)?;
 
     // Hash the store immediately, before a compaction can remove this revision.
-    let store = handle.maintenance().store_hash(first.revision).await;
-    let store = store.map_err(BackupError::StoreHash)?;
+    let store = handle
+        .maintenance()
+        .store_hash(first.revision)
+        .await
+        .map_err(BackupError::StoreHash)?;
     let file = SnapshotFile {
         revision: first.revision,
         time,

@@ -50,14 +50,14 @@ pub(super) trait History {
     async fn continues(&self, mut earlier: HistoryPosition) -> Result<bool, Error> {
         let current = self.position();
         while earlier.revision < current.revision {
-            let records = match self.records(earlier.revision + 1).await {
+            let page = match self.records(earlier.revision + 1).await {
                 Err(Error::Compacted) => return Ok(false),
                 // These revisions existed a moment ago, so a snapshot from the leader has just replaced the store.
                 // Fail, so that the caller retries.
                 Ok(records) if records.is_empty() => return Err(Error::Timeout),
                 records => records?,
             };
-            let records = records
+            let records = page
                 .iter()
                 .take_while(|record| record.revision.main <= current.revision);
             earlier = records.fold(earlier, HistoryPosition::after);

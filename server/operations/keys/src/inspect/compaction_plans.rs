@@ -27,15 +27,17 @@ impl Inspector {
             (store.current(), store.compacted())
         };
         let an_hour_ago = self.revision_an_hour_ago()?;
-        let planned = retention.iter().filter_map(|retention| {
-            let at = match retention {
-                HistoryRetention::LastHour => an_hour_ago?,
-                HistoryRetention::Revisions(count) => current.checked_sub_unsigned(*count)?,
-            };
-            // Nothing precedes the first revision.
-            (at > compacted.max(1)).then_some((*retention, at))
-        });
-        let planned: Vec<(HistoryRetention, i64)> = planned.collect();
+        let planned: Vec<(HistoryRetention, i64)> = retention
+            .iter()
+            .filter_map(|retention| {
+                let at = match retention {
+                    HistoryRetention::LastHour => an_hour_ago?,
+                    HistoryRetention::Revisions(count) => current.checked_sub_unsigned(*count)?,
+                };
+                // Nothing precedes the first revision.
+                (at > compacted.max(1)).then_some((*retention, at))
+            })
+            .collect();
         let revisions: Vec<i64> = planned.iter().map(|(_, at)| *at).collect();
 
         let mut preview = CompactionPreview::new(&revisions);

@@ -136,15 +136,18 @@ impl Inspector {
         }
 
         let is_election = values.iter().any(|value| !value.is_empty());
-        let entries = entries.iter().zip(values).zip(created);
-        let entries = entries.map(|((entry, value), created)| LockEntry {
-            key: ByteString::new(&entry.key),
-            value: ByteString::new(&value),
-            is_masked: false,
-            age_s: created.map(|created| now.since(created.whole_second()).as_secs()),
-            lease_id: LeaseId(entry.lease),
-            lease: None,
-        });
+        let entries = entries
+            .iter()
+            .zip(values)
+            .zip(created)
+            .map(|((entry, value), created)| LockEntry {
+                key: ByteString::new(&entry.key),
+                value: ByteString::new(&value),
+                is_masked: false,
+                age_s: created.map(|created| now.since(created.whole_second()).as_secs()),
+                lease_id: LeaseId(entry.lease),
+                lease: None,
+            });
 
         Ok(LockSummary {
             name: ByteString::new(name),

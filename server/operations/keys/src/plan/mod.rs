@@ -291,14 +291,15 @@ async fn entry_source(
 ) -> Result<Source<'static>, StoreError> {
     let store = &reader.store;
     let mask = key_mask(&store.member);
-    let found = store.entry(
-        reader.auth_info.clone(),
-        scope.key.clone(),
-        mask,
-        Some(first),
-        last,
-    );
-    let mut found = found.await?;
+    let mut found = store
+        .entry(
+            reader.auth_info.clone(),
+            scope.key.clone(),
+            mask,
+            Some(first),
+            last,
+        )
+        .await?;
 
     if let Some(reason) = found.detail.undo_obstacle() {
         return Err(StoreError::Invalid(reason));

@@ -190,28 +190,30 @@ impl BackupKeys {
         }
 
         let (scope, from) = (self.scope.clone(), self.from.clone());
-        let page = self.view.read(move |view| {
-            let mut keys = view.keys(&scope.key, &from, PAGE_KEYS)?;
-            keys.retain(|(key, _)| scope.is_prefix || *key == scope.key);
+        let page = self
+            .view
+            .read(move |view| {
+                let mut keys = view.keys(&scope.key, &from, PAGE_KEYS)?;
+                keys.retain(|(key, _)| scope.is_prefix || *key == scope.key);
 
-            let (mut page, mut bytes) = (Vec::new(), 0);
-            for (key, version) in keys {
-                let value = view.value(version, usize::MAX)?;
-                bytes += value.len();
-                page.push(Wanted {
-                    key,
-                    value,
-                    is_leased: version.is_leased,
-                    version: Some(version.mod_revision),
-                    origin: None,
-                });
-                if bytes >= PAGE_BYTES {
-                    break;
+                let (mut page, mut bytes) = (Vec::new(), 0);
+                for (key, version) in keys {
+                    let value = view.value(version, usize::MAX)?;
+                    bytes += value.len();
+                    page.push(Wanted {
+                        key,
+                        value,
+                        is_leased: version.is_leased,
+                        version: Some(version.mod_revision),
+                        origin: None,
+                    });
+                    if bytes >= PAGE_BYTES {
+                        break;
+                    }
                 }
-            }
-            Ok(page)
-        });
-        let page = page.await?;
+                Ok(page)
+            })
+            .await?;
 
         if let Some(last) = page.last() {
             self.from = [&last.key[..], &[0]].concat();

@@ -349,10 +349,10 @@ impl KeyStore {
             .first()
             .cloned()
             .map(KeyValue::decode)
-            .transpose();
-        let found = found.map_err(|error| {
-            StoreError::Unavailable(format!("failed to decode stored key-value pair: {error}"))
-        })?;
+            .transpose()
+            .map_err(|error| {
+                StoreError::Unavailable(format!("failed to decode stored key-value pair: {error}"))
+            })?;
         Ok(KeyAt {
             revision: if revision > 0 {
                 revision

@@ -117,8 +117,10 @@ fn find_hunks(before: &[u8], after: &[u8], bytes_max: usize) -> (Vec<Hunk>, bool
 }
 
 fn split(value: &[u8], separator: u8) -> Vec<&[u8]> {
-    let lines = value.split_inclusive(|byte| *byte == separator);
-    let mut lines: Vec<_> = lines.take(LINES_MAX).collect();
+    let mut lines: Vec<_> = value
+        .split_inclusive(|byte| *byte == separator)
+        .take(LINES_MAX)
+        .collect();
 
     let rest = &value[byte_range(&lines, 0..lines.len()).end..];
     lines.extend(Some(rest).filter(|rest| !rest.is_empty()));

@@ -88,27 +88,30 @@ pub fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> KeyHisto
         ChangeKind::Put { summary: row }
     };
 
-    let versions = revisions.changes.iter().enumerate();
-    let versions = versions.map(|(index, version)| {
-        let stamp = version.stamp.as_ref();
-        let before = revisions
-            .changes
-            .get(index + 1)
-            .and_then(|older| older.kv.as_ref());
-        let update = before.zip(version.kv.as_ref()).filter(|_| !is_masked);
+    let versions = revisions
+        .changes
+        .iter()
+        .enumerate()
+        .map(|(index, version)| {
+            let stamp = version.stamp.as_ref();
+            let before = revisions
+                .changes
+                .get(index + 1)
+                .and_then(|older| older.kv.as_ref());
+            let update = before.zip(version.kv.as_ref()).filter(|_| !is_masked);
 
-        KeyVersion {
-            difference: update
-                .map(|(before, after)| display::difference(&before.value, &after.value, "→")),
-            revision: version.revision.main,
-            unix_ms: stamps::unix_ms(stamp),
-            author: stamps::author(stamp),
-            change: version
-                .kv
-                .as_ref()
-                .map_or(ChangeKind::Delete, |kv| change(index, kv)),
-        }
-    });
+            KeyVersion {
+                difference: update
+                    .map(|(before, after)| display::difference(&before.value, &after.value, "→")),
+                revision: version.revision.main,
+                unix_ms: stamps::unix_ms(stamp),
+                author: stamps::author(stamp),
+                change: version
+                    .kv
+                    .as_ref()
+                    .map_or(ChangeKind::Delete, |kv| change(index, kv)),
+            }
+        });
     KeyHistory {
         key: ByteString::new(key),
         versions: versions.collect(),

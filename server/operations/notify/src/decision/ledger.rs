@@ -94,9 +94,9 @@ impl Ledger {
     /// Returns `true` if an alert of this check began within a period, in Unix milliseconds, and lasted until its end. One
     /// that is held open from before has not reported it.
     pub(super) fn has_reported(&self, check: &str, (start, end): (u64, u64)) -> bool {
-        let latest = self.alert(check, "");
-        let latest =
-            latest.map(|alert| alert.since_unix_ms..=alert.resolved_unix_ms.unwrap_or(u64::MAX));
+        let latest = self
+            .alert(check, "")
+            .map(|alert| alert.since_unix_ms..=alert.resolved_unix_ms.unwrap_or(u64::MAX));
 
         // Earlier alerts remain only as their notifications.
         let earlier = self.notifications().filter_map(|notification| {

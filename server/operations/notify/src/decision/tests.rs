@@ -117,8 +117,11 @@ impl Cluster {
 
     /// Returns the events that the receiver got about a check.
     fn events(&self, name: CheckName) -> Vec<AlertEvent> {
-        let changes = self.received.iter().flat_map(|received| &received.changes);
-        let changes = changes.filter(|change| change.check == name.as_str());
+        let changes = self
+            .received
+            .iter()
+            .flat_map(|received| &received.changes)
+            .filter(|change| change.check == name.as_str());
         changes.map(|change| change.event).collect()
     }
 

@@ -35,12 +35,14 @@ pub(super) async fn send(
         SmtpSecurity::Starttls => (None, Some(tls_parameters(&settings.host).await?)),
         SmtpSecurity::None => (None, None),
     };
-    let addresses = kvorum_net::resolve(&settings.host, settings.port).await;
-    let addresses = addresses.map_err(|error| smtp_error(error.to_string()))?;
+    let addresses = kvorum_net::resolve(&settings.host, settings.port)
+        .await
+        .map_err(|error| smtp_error(error.to_string()))?;
 
-    let connection =
-        AsyncSmtpConnection::connect_tokio1(&addresses[..], None, &hello, implicit_tls, None);
-    let mut connection = connection.await.map_err(failed)?;
+    let mut connection =
+        AsyncSmtpConnection::connect_tokio1(&addresses[..], None, &hello, implicit_tls, None)
+            .await
+            .map_err(failed)?;
     if let Some(tls) = starttls {
         if !connection.can_starttls() {
             return Err(smtp_error(

@@ -81,8 +81,12 @@ impl Message<'_> {
             change.check == CheckName::Quorum.as_str() && change.event != AlertEvent::Resolved
         });
         let page = if is_outage { "/recovery" } else { "" };
-        let link = self.origin.console_url.as_ref();
-        let link = link.map(|url| format!("\n{url}{page}")).unwrap_or_default();
+        let link = self
+            .origin
+            .console_url
+            .as_ref()
+            .map(|url| format!("\n{url}{page}"))
+            .unwrap_or_default();
         paragraphs.push(format!(
             "Reported by member {member} at {}.{link}",
             Timestamp::from_unsigned_ms(*unix_ms)
@@ -120,8 +124,7 @@ impl Message<'_> {
 
     /// Returns the body for Slack. Escaping prevents a subject, which a client may have chosen, from adding mentions.
     pub(super) fn slack_json(self) -> Value {
-        let text = format!("*{}*\n{}", self.title(), self.text());
-        let text = text
+        let text = format!("*{}*\n{}", self.title(), self.text())
             .replace('&', "&amp;")
             .replace('<', "&lt;")
             .replace('>', "&gt;");

@@ -25,8 +25,8 @@ pub(super) async fn exchange(mut request: Request<String>) -> Result<(), Deliver
     request.headers_mut().insert(USER_AGENT, agent);
 
     // The roots are not kept, as notifications are rare.
-    let tls = tokio::task::spawn_blocking(|| kvorum_net::tls_config(None)).await;
-    let tls = tls
+    let tls = tokio::task::spawn_blocking(|| kvorum_net::tls_config(None))
+        .await
         .map_err(DeliveryError::prepare)?
         .map_err(DeliveryError::prepare)?;
     let status = kvorum_net::send(request, &tls).await?.status();

@@ -205,8 +205,8 @@ impl CaHandle<'_> {
 
         let root = ca_state
             .issuer()
-            .and_then(|issuer| ca_state.roots.get(&issuer.root));
-        let root = root.ok_or(CaError::NotInitialized)?;
+            .and_then(|issuer| ca_state.roots.get(&issuer.root))
+            .ok_or(CaError::NotInitialized)?;
         let is_for_client = matches!(request.role(), TokenRole::Client | TokenRole::Admin);
         let addresses = self.join_addresses(is_for_client && keys.serves_clients);
         if addresses.is_empty() {
@@ -248,7 +248,7 @@ impl CaHandle<'_> {
         members.sort_by_key(|member| member.id != own);
 
         let first_address = |member: &pb::Member| {
-            let urls = if !on_client_port {
+            let candidates = if !on_client_port {
                 member.peer_urls.iter()
             } else if member.id == own {
                 // A member publishes its client URLs only shortly after startup.
@@ -256,7 +256,7 @@ impl CaHandle<'_> {
             } else {
                 member.client_urls.iter()
             };
-            let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
+            let mut urls = candidates.filter_map(|url| PeerUrl::parse(url).ok());
             let PeerUrl { host, port, .. } = urls.find(|url| url.is_https)?;
             Some(if host.contains(':') {
                 format!("[{host}]:{port}")
@@ -288,8 +288,7 @@ impl CaHandle<'_> {
 
     /// Returns the CA keys. Waits briefly for the CA of a new cluster, and for the cluster key of a new member.
     pub(crate) async fn keys(self) -> Result<Arc<CaKeyStore>, CaError> {
-        let keys = self.key_store();
-        let keys = keys.ok_or(CaError::NotInitialized)?;
+        let keys = self.key_store().ok_or(CaError::NotInitialized)?;
         let mut changes = self.handle.watch_ca_state();
         let ready = changes.wait_for(|ca_state| keys.envelope(ca_state).is_some());
         let _ = timeout(CA_INIT_TIMEOUT, ready).await;
@@ -452,12 +451,14 @@ fn revoked(ca_state: &CaState) -> Vec<(Serial, Timestamp)> {
         .values()
         .chain(ca_state.revoked_serials())
     {
-        let keys = ca_state.client_keys.values();
-        let keys = keys.filter(|key| match &revocation.subject {
-            Some(Subject::Serial(series)) => key.series == series,
-            Some(Subject::User(user)) => key.user == *user,
-            None => false,
-        });
+        let keys = ca_state
+            .client_keys
+            .values()
+            .filter(|key| match &revocation.subject {
+                Some(Subject::Serial(series)) => key.series == series,
+                Some(Subject::User(user)) => key.user == *user,
+                None => false,
+            });
         let named = match &revocation.subject {
             Some(Subject::Serial(serial)) => Some(serial),
             _ => None,

@@ -68,8 +68,10 @@ fn check_files(dir: &Path, user: &str, ca_state: &CaState) -> Result<(), MemberC
 
     let has_roots = secret_files::read_public(dir, "ca.crt").is_ok_and(|pem| !pem.is_empty());
     let pem = secret_files::read_public(dir, &format!("{user}.crt")).unwrap_or_default();
-    let chain = CertificateChain::from_pem(&pem).ok().filter(|_| has_roots);
-    let chain = chain.ok_or_else(|| unusable("its certificate or ca.crt is missing or corrupt"))?;
+    let chain = CertificateChain::from_pem(&pem)
+        .ok()
+        .filter(|_| has_roots)
+        .ok_or_else(|| unusable("its certificate or ca.crt is missing or corrupt"))?;
 
     let is_revoked = match ca_state.client_keys.get(&key_digest(&chain)) {
         Some(record) => ca_state.is_key_revoked(record),

@@ -89,8 +89,11 @@ pub(crate) fn record_op(chain: &CertificateChain, key: ClientKey, renews: Bytes)
 
 /// Returns `true` if one of the member's URLs has this IP address.
 fn advertises(member: &pb::Member, address: IpAddr) -> bool {
-    let urls = member.peer_urls.iter().chain(&member.client_urls);
-    let mut urls = urls.filter_map(|url| PeerUrl::parse(url).ok());
+    let mut urls = member
+        .peer_urls
+        .iter()
+        .chain(&member.client_urls)
+        .filter_map(|url| PeerUrl::parse(url).ok());
     urls.any(|url| url.host.parse() == Ok(address))
 }
 

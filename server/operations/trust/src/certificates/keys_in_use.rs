@@ -106,8 +106,8 @@ impl KeysInUse {
         let ending = in_use.iter().filter(|(key, _)| ends_soon(key, now));
         let ending = list(ending.map(|(key, address)| {
             format!("{} at {address} ({})", key.user, describe_end(key, now))
-        }));
-        let ending = ending.map(|names| {
+        }))
+        .map(|names| {
             format!("The access of these clients ends soon, or has ended: {names}. {REMEDY}")
         });
 
@@ -299,8 +299,7 @@ mod tests {
     #[test]
     fn warns_until_the_client_connects_with_its_new_key() {
         let ca_state = state(&[("shop", 7 * DAY_S), ("shop", 90 * DAY_S)]);
-        let metric = GaugeVec::new(prometheus::Opts::new("end", "End."), &["user"]);
-        let metric = metric.expect("valid");
+        let metric = GaugeVec::new(prometheus::Opts::new("end", "End."), &["user"]).expect("valid");
         let keys = KeysInUse::default();
         let warning = |after_s| keys.report_expiry(&ca_state, after(after_s), &metric);
         assert_eq!(warning(0), None, "no client uses the key");

@@ -100,8 +100,9 @@ fn configs(
     }
 
     let peer = tls::peer_tls_configs(node, trust.clone())?;
-    let join = certs.get(CertUse::Join);
-    let join = join.map(|bundle| tls::join_server_config(bundle, trust.clone()));
+    let join = certs
+        .get(CertUse::Join)
+        .map(|bundle| tls::join_server_config(bundle, trust.clone()));
     let peer = PeerTlsConfig {
         server: peer.server,
         join: join.transpose()?.map(Arc::new),

@@ -22,8 +22,10 @@ pub(crate) fn member_subject(
     name: &str,
     extra_names: &[&str],
 ) -> CertificateSubject {
-    let hosts = member.peer_urls.iter();
-    let hosts = hosts.filter_map(|url| Some(PeerUrl::parse(url).ok()?.host));
+    let hosts = member
+        .peer_urls
+        .iter()
+        .filter_map(|url| Some(PeerUrl::parse(url).ok()?.host));
     let extra_names = extra_names.iter().map(|name| (*name).to_owned());
     CertificateSubject::Member {
         member_id: member.id,

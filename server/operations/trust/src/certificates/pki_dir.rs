@@ -62,9 +62,9 @@ impl PkiDir {
 
     /// Returns the names of the files that begin with `prefix`.
     pub(crate) fn list(&self, prefix: &str) -> Result<Vec<String>, MemberCertError> {
-        let entries = std::fs::read_dir(&self.0).and_then(Iterator::collect::<Result<Vec<_>, _>>);
-        let entries =
-            entries.map_err(|error| MemberCertError(format!("{}: {error}", self.0.display())))?;
+        let entries = std::fs::read_dir(&self.0)
+            .and_then(Iterator::collect::<Result<Vec<_>, _>>)
+            .map_err(|error| MemberCertError(format!("{}: {error}", self.0.display())))?;
         let names = entries
             .into_iter()
             .filter_map(|entry| entry.file_name().into_string().ok());

@@ -173,10 +173,10 @@ impl MemberCerts {
         // A stale member list may still contain this member after its removal. Peers reject its other certificates by
         // member ID, but an admin certificate would grant access.
         let is_deferred = |kind| kind == CertUse::Admin && !context.view.is_current;
-        let due = CertUse::ALL
+        let due: Vec<CertUse> = CertUse::ALL
             .into_iter()
-            .filter(|kind| !is_valid(*kind) && !is_deferred(*kind));
-        let due: Vec<CertUse> = due.collect();
+            .filter(|kind| !is_valid(*kind) && !is_deferred(*kind))
+            .collect();
         if due.is_empty() || context.awaits_cluster_key() || !self.may_sign(context) {
             return Ok(());
         }

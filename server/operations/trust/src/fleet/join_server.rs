@@ -66,8 +66,10 @@ pub(crate) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
 
 /// Returns this member's response to a query.
 pub(super) fn own_state(handle: &MemberHandle) -> MemberHost {
-    let keys = handle.ca().key_store();
-    let keys = keys.expect("set before requests are served");
+    let keys = handle
+        .ca()
+        .key_store()
+        .expect("set before requests are served");
 
     // Knowing a leader would not do: a learner keeps its leader through any partition.
     let unreachable = handle.cluster().unreachable_members();

@@ -65,8 +65,10 @@ impl OldFiles {
         }
 
         let disposal = member.disposal(&accepted);
-        let old = self.dir.set_aside(disposal != Disposal::Bounded);
-        let old = old.map_err(DataDirError::from)?;
+        let old = self
+            .dir
+            .set_aside(disposal != Disposal::Bounded)
+            .map_err(DataDirError::from)?;
         tracing::warn!(directory = %old.display(), ?disposal, "moved the files of the earlier member aside");
         if let Disposal::KeptAsLoss(loss) = disposal {
             data_loss::report_kept_writes(&data_dir, &old, loss);

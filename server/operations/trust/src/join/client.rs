@@ -133,8 +133,10 @@ pub(crate) fn install(
     key: KeyPair,
     accepted: JoinAccepted,
 ) -> Result<JoinedMember, JoinError> {
-    let domain = accepted.domain[..].try_into().map(TrustDomain);
-    let domain = domain.map_err(|_| JoinError::InvalidResponse("invalid trust domain".into()))?;
+    let domain = accepted.domain[..]
+        .try_into()
+        .map(TrustDomain)
+        .map_err(|_| JoinError::InvalidResponse("invalid trust domain".into()))?;
     let locked = open_empty(data_dir)?;
     let files = PkiDir::create(&data_dir.join(PKI))?;
 
@@ -351,8 +353,10 @@ async fn request_at(
     )
     .await?;
     let peer_chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    let domain = token.pin.verify(peer_chain);
-    let domain = domain.map_err(|error| other_cluster(error.to_string()))?;
+    let domain = token
+        .pin
+        .verify(peer_chain)
+        .map_err(|error| other_cluster(error.to_string()))?;
 
     // The server belongs to the pinned cluster, so it is safe to send the secret.
     match exchange(address, stream, request).await? {

@@ -259,8 +259,10 @@ async fn join(
     }
 
     let (_, ca_state) = handle.ca().keys_and_state().await?;
-    let token = ca_state.tokens.get(&request.token_id);
-    let token = token.ok_or(CaError::TokenUnknown)?;
+    let token = ca_state
+        .tokens
+        .get(&request.token_id)
+        .ok_or(CaError::TokenUnknown)?;
     check_secret(token, &request.secret)?;
     check_role(&ca_state, token, request)?;
 
@@ -551,13 +553,18 @@ async fn sign(
         });
     }
 
-    let own = members.iter().find(|member| member.id == id.0);
-    let own = own.ok_or(Error::MemberNotFound)?;
+    let own = members
+        .iter()
+        .find(|member| member.id == id.0)
+        .ok_or(Error::MemberNotFound)?;
 
     // Names come from the token and the member list, never from the signing request.
     let names = [&token.name, &own.name, &request.name];
-    let name = names.into_iter().find(|name| !name.is_empty());
-    let name = name.cloned().unwrap_or_default();
+    let name = names
+        .into_iter()
+        .find(|name| !name.is_empty())
+        .cloned()
+        .unwrap_or_default();
     let chain_der = handle.ca().sign_member(csr_der, own, &name).await?;
 
     if token.role() == TokenRole::Rejoin {

@@ -169,8 +169,10 @@ impl CertificateManager {
             }
 
             // The renewal of the administrator certificate waits until this member has caught up.
-            let overdue = self.certs.report_expiry(&expiry, &self.options);
-            let overdue = overdue.filter(|_| self.is_current);
+            let overdue = self
+                .certs
+                .report_expiry(&expiry, &self.options)
+                .filter(|_| self.is_current);
             handle.local_checks().set(RENEWAL_OVERDUE, overdue);
 
             let in_use = &self.listeners.authenticator.in_use;
@@ -328,9 +330,8 @@ impl CertificateManager {
             .into());
         };
 
-        let init = CaInit::decode(&pending[..]);
-        let init =
-            init.map_err(|_| MemberCertError::corrupt_state("pki/pending-ca is unreadable"))?;
+        let init = CaInit::decode(&pending[..])
+            .map_err(|_| MemberCertError::corrupt_state("pki/pending-ca is unreadable"))?;
         handle.ca().propose_ca_change(Op::Init(init)).await?;
         tracing::info!(domain = %self.keys.domain, "replicated the cluster CA");
         Ok(())

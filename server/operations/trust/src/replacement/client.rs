@@ -68,8 +68,11 @@ impl ReplacementMarker {
     fn parse(text: &str) -> Option<Self> {
         let (numbers, rest) = text.split_once('\n')?;
         let reason = rest.strip_prefix(numbers)?.strip_prefix('\n')?;
-        let numbers = numbers.split(' ').map(|n| u64::from_str_radix(n, 16));
-        let numbers = numbers.collect::<Result<Vec<_>, _>>().ok()?;
+        let numbers = numbers
+            .split(' ')
+            .map(|n| u64::from_str_radix(n, 16))
+            .collect::<Result<Vec<_>, _>>()
+            .ok()?;
         let [attempt, cluster, member, found_at_start] = numbers[..] else {
             return None;
         };
@@ -284,8 +287,9 @@ fn add_identity(
     // If the marker is corrupt, the member may already have been replaced without learning its new ID, which only the
     // cluster knows. A member with a certificate can only be the member that the certificate names.
     let is_lost = marker.attempt == 0 && !has_own_tls;
-    let stored = stored.filter(|_| !is_lost);
-    let stored = stored.map(|identity| (identity.cluster_id, identity.member_id));
+    let stored = stored
+        .filter(|_| !is_lost)
+        .map(|identity| (identity.cluster_id, identity.member_id));
     marker.old = Some(stored.map_or_else(find, Ok)?);
     if marker.attempt == 0 {
         // This is a new request.
@@ -429,8 +433,9 @@ fn find_previous_member(
             ..
         }) => {
             let mut members = members.iter();
-            let stored = members.find(|m| peer_urls(&m.peer_urls).as_ref() == Ok(&own));
-            let stored = stored.map(|m| (ClusterId(cluster_id), MemberId(m.id)));
+            let stored = members
+                .find(|m| peer_urls(&m.peer_urls).as_ref() == Ok(&own))
+                .map(|m| (ClusterId(cluster_id), MemberId(m.id)));
             stored.ok_or_else(|| ResponseError::UnknownMember(own.join(",")))
         }
         _ => Err(ResponseError::Unexpected),

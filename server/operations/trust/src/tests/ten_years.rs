@@ -365,9 +365,10 @@ impl Simulation {
                 .into_iter()
                 .map(|op| at(time.now, op));
             let members = ClusterMembership::initial(self.members.clone());
-            let key_update =
-                cluster_key_update(&manager.keys, &host.ca_state, &members).expect("encrypts");
-            let key_update = key_update.filter(|_| is_current).map(|op| at(time.now, op));
+            let key_update = cluster_key_update(&manager.keys, &host.ca_state, &members)
+                .expect("encrypts")
+                .filter(|_| is_current)
+                .map(|op| at(time.now, op));
             for change in key_update.or(step.flatten()).into_iter().chain(reports) {
                 self.apply(&change);
             }

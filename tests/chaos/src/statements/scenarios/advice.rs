@@ -33,8 +33,9 @@ pub(super) fn follow(site: &mut Site, host: HostId, condition: Condition) -> boo
         return false;
     };
 
-    let ended = followed.and_then(|()| site.wait_healthy(condition.rule().clear));
-    let ended = ended.map_err(|error| format!("the advice does not end {condition:?}: {error}"));
+    let ended = followed
+        .and_then(|()| site.wait_healthy(condition.rule().clear))
+        .map_err(|error| format!("the advice does not end {condition:?}: {error}"));
     site.check(Invariant::Advice, ended);
     true
 }

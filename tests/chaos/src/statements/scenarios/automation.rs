@@ -65,12 +65,12 @@ pub(super) fn empty_cluster(site: &mut Site) -> Step {
     // The application has had keys of the empty cluster meanwhile.
     for host in ALL {
         let flags = site.hosts.application_flags(host).join(" ");
-        let read = site.run(
-            host,
-            &format!("kvorum ctl {flags} get /shop/real | grep yes"),
-        );
-        let read =
-            read.map_err(|error| format!("the advice does not bring the data back: {error}"));
+        let read = site
+            .run(
+                host,
+                &format!("kvorum ctl {flags} get /shop/real | grep yes"),
+            )
+            .map_err(|error| format!("the advice does not bring the data back: {error}"));
         site.check(Invariant::Advice, read);
     }
     Ok(())
@@ -95,8 +95,8 @@ fn return_volumes(site: &mut Site) -> Step<Vec<String>> {
         let checks = items(&sample.status["checks"]).iter();
         let command = checks
             .filter(|check| check["name"] == "data-loss" && check["subject"] == name(host))
-            .find_map(|check| quoted_command(text_of(&check["detail"])));
-        let command = command.ok_or_else(|| format!("no way back: {}", sample.describe()))?;
+            .find_map(|check| quoted_command(text_of(&check["detail"])))
+            .ok_or_else(|| format!("no way back: {}", sample.describe()))?;
         commands.push(command.to_owned());
         site.end(Condition::DataSetAside(host));
     }

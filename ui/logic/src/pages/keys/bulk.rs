@@ -70,8 +70,9 @@ pub fn counts(change: &BulkChange) -> String {
         ],
     };
 
-    let counts = counts.iter().filter(|(keys, _)| *keys > 0);
     let counts: Vec<String> = counts
+        .iter()
+        .filter(|(keys, _)| *keys > 0)
         .map(|(keys, label)| format!("{} {label}", format::count(*keys)))
         .collect();
     if counts.is_empty() {

@@ -93,8 +93,8 @@ mod tests {
 
     #[test]
     fn busy_user_hides_no_other() {
-        let entries = [("cron", 9), ("cron", 8), ("cron", 7), ("ada", 6)];
-        let entries = entries.map(|(user, revision)| entry(user, revision, &["a"]));
+        let entries = [("cron", 9), ("cron", 8), ("cron", 7), ("ada", 6)]
+            .map(|(user, revision)| entry(user, revision, &["a"]));
 
         let shown = highlights(&entries, 3);
         assert!(shown.iter().map(|entry| entry.last_revision).eq([9, 8, 6]));

@@ -26,8 +26,10 @@ pub fn describe_written(change: &BulkChange) -> String {
         (change.deleted, "deleted"),
         (change.skipped, "skipped"),
     ];
-    let counts = counts.iter().filter(|(keys, _)| *keys > 0);
-    let counts = counts.map(|(keys, label)| format!("{} {label}", format::count(*keys)));
+    let counts = counts
+        .iter()
+        .filter(|(keys, _)| *keys > 0)
+        .map(|(keys, label)| format!("{} {label}", format::count(*keys)));
     counts
         .reduce(|all, count| format!("{all}, {count}"))
         .unwrap_or_else(|| "nothing written".to_owned())

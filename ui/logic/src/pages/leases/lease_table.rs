@@ -99,8 +99,12 @@ pub fn keys(lease: &LeaseSummary) -> Cell {
 
 /// Describes the keys that are deleted with the lease.
 pub(super) fn describe_deleted_keys(lease: &LeaseSummary) -> String {
-    let keys = lease.keys.iter().map(|key| bytes::escaped(&key.bytes()));
-    let keys = keys.collect::<Vec<_>>().join(", ");
+    let keys = lease
+        .keys
+        .iter()
+        .map(|key| bytes::escaped(&key.bytes()))
+        .collect::<Vec<_>>()
+        .join(", ");
     let others = lease.key_count.saturating_sub(lease.keys.len() as u64);
     match (lease.key_count, others) {
         (0, _) => "No keys will be deleted.".to_owned(),
@@ -120,8 +124,8 @@ pub(super) fn describe_deleted_keys(lease: &LeaseSummary) -> String {
 /// Builds the confirmation for the lease table's Revoke action.
 pub fn confirm_revoke(lease: &LeaseSummary, send: SendChange<LeaseId>) -> Confirmation {
     let effect = client_name(lease)
-        .map(|client| format!(" Client {client} will notice at its next keep-alive."));
-    let effect = effect.unwrap_or_default();
+        .map(|client| format!(" Client {client} will notice at its next keep-alive."))
+        .unwrap_or_default();
     let text = format!("{}{effect}", describe_deleted_keys(lease));
 
     revoke(

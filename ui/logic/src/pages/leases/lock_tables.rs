@@ -19,8 +19,10 @@ pub fn tables(report: &LockReport, send: SendChange<LeaseId>) -> Vec<DataTable> 
     }
 
     let rows = |is_election| {
-        let locks = report.locks.iter();
-        let locks = locks.filter(move |lock| lock.is_election == is_election);
+        let locks = report
+            .locks
+            .iter()
+            .filter(move |lock| lock.is_election == is_election);
         locks.flat_map(|lock| rows(lock, send)).collect()
     };
     let locks = DataTable {
@@ -90,8 +92,11 @@ fn name(lock: &LockSummary) -> String {
 
 /// Describes a queue entry: whether it holds the lock or is waiting, and its age.
 fn position(lock: &LockSummary, index: usize) -> Cell {
-    let age = lock.queue.get(index).and_then(|entry| entry.age_s);
-    let age = age.map(|age_s| format!("requested {} ago", format::duration(age_s * 1000)));
+    let age = lock
+        .queue
+        .get(index)
+        .and_then(|entry| entry.age_s)
+        .map(|age_s| format!("requested {} ago", format::duration(age_s * 1000)));
     let hidden = lock.queue_length.saturating_sub(lock.queue.len() as u64);
     let more = (hidden > 0 && index + 1 == lock.queue.len())
         .then(|| format!("{} more waiting", format::count(hidden)));
@@ -122,8 +127,11 @@ fn release(
     let client = client_name(lease).map_or_else(String::new, |client| format!(" ({client})"));
     let (label, title, effect) = if index == 0 {
         let next = lock.queue.get(1).map(|next| {
-            let next = next.lease.as_ref().and_then(client_name);
-            let next = next.unwrap_or_else(|| "another client".to_owned());
+            let next = next
+                .lease
+                .as_ref()
+                .and_then(client_name)
+                .unwrap_or_else(|| "another client".to_owned());
             format!("The next {holder} is {next}.")
         });
         let effect = format!(

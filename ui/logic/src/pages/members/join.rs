@@ -18,8 +18,9 @@ pub fn peer_addresses(members: &[MemberStatus]) -> String {
 /// of those settings, separated by commas.
 pub fn fleet_lines(members: &str, arbiters: &str, host: &str, is_arbiter: bool) -> String {
     let line = |name: &str, present: &str| {
-        let entries = present.split(',').map(str::trim);
-        let entries = entries
+        let entries = present
+            .split(',')
+            .map(str::trim)
             .filter(|entry| !entry.is_empty() && *entry != host)
             .chain([host]);
         let quoted: Vec<_> = entries.map(|entry| format!("{entry:?}")).collect();
@@ -41,19 +42,21 @@ pub fn manual_commands(
     url: &str,
     role: &str,
 ) -> (String, String) {
-    let entries = members.iter().flat_map(|member| {
-        // Members are matched by URL, so any name works for a member that has never started.
-        let name = if member.name.is_empty() {
-            member.id.to_string()
-        } else {
-            member.name.clone()
-        };
-        member
-            .peer_urls
-            .iter()
-            .map(move |url| format!("{name}={url}"))
-    });
-    let entries = entries.chain([format!("{name}={url}")]);
+    let entries = members
+        .iter()
+        .flat_map(|member| {
+            // Members are matched by URL, so any name works for a member that has never started.
+            let name = if member.name.is_empty() {
+                member.id.to_string()
+            } else {
+                member.name.clone()
+            };
+            member
+                .peer_urls
+                .iter()
+                .map(move |url| format!("{name}={url}"))
+        })
+        .chain([format!("{name}={url}")]);
     let cluster = shell_word(entries.collect::<Vec<_>>().join(",").as_bytes());
 
     let name = shell_word(name.as_bytes());

@@ -164,9 +164,10 @@ fn command(changes: &SettingChanges) -> String {
         }
     }
 
-    let commands = [("unset", unset), ("set", set)].into_iter();
-    let commands = commands.filter(|(_, arguments)| !arguments.is_empty());
-    let commands = commands.map(|(verb, arguments)| format!("kvorum config {verb}{arguments}"));
+    let commands = [("unset", unset), ("set", set)]
+        .into_iter()
+        .filter(|(_, arguments)| !arguments.is_empty())
+        .map(|(verb, arguments)| format!("kvorum config {verb}{arguments}"));
     commands.collect::<Vec<_>>().join(" && ")
 }
 
@@ -206,9 +207,8 @@ mod tests {
             (LOG_LEVEL, "warn"),
             (QUOTA_BACKEND_BYTES, "4GiB"),
             (MASKED_PREFIXES, ""),
-        ];
-        let initial = initial
-            .map(|(name, text)| (cluster_setting(name).expect("a setting"), text.to_owned()));
+        ]
+        .map(|(name, text)| (cluster_setting(name).expect("a setting"), text.to_owned()));
         let values = FormValues::of(&[
             (CLUSTER_NAME, " my shop "),
             (LOG_LEVEL, ""),

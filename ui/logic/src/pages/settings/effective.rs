@@ -118,8 +118,11 @@ impl ClusterSetting<'_> {
     fn default(&self) -> String {
         let is_overridden =
             |setting: &SettingReport| setting.is_set || setting.value != setting.default;
-        let default = self.0[0].1.default.as_ref();
-        let default = default.filter(|_| self.0.iter().any(|(_, setting)| is_overridden(setting)));
+        let default = self.0[0]
+            .1
+            .default
+            .as_ref()
+            .filter(|_| self.0.iter().any(|(_, setting)| is_overridden(setting)));
         default.map_or_else(String::new, |default| format!("default: {default}"))
     }
 

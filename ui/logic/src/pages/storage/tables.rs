@@ -31,8 +31,9 @@ pub fn alarms(
 
     let row = |alarm: &Alarm| {
         let mut members = overview.members.iter();
-        let member = members.find(|member| member.id == alarm.member_id);
-        let member = member.map_or_else(|| alarm.member_id.to_string(), member_label);
+        let member = members
+            .find(|member| member.id == alarm.member_id)
+            .map_or_else(|| alarm.member_id.to_string(), member_label);
         let is_blocked = alarm.kind == NO_SPACE && blocker.is_some();
         let clear = (!is_blocked).then(|| {
             (

@@ -158,11 +158,12 @@ pub(super) fn edit_holders(
     role: &str,
     send: SendChange<UserChange>,
 ) -> Form {
-    let holders = store
+    let holders: Vec<String> = store
         .users
         .iter()
-        .filter(|user| user.roles.iter().any(|held| held == role));
-    let holders: Vec<String> = holders.map(|user| user.name.clone()).collect();
+        .filter(|user| user.roles.iter().any(|held| held == role))
+        .map(|user| user.name.clone())
+        .collect();
     let options: Vec<_> = store
         .users
         .iter()

@@ -32,8 +32,12 @@ pub(super) fn role_names(store: &UsersResponse) -> Vec<&str> {
         !is_private || holders.next().is_some()
     };
 
-    let names = store.roles.iter().map(|role| role.name.as_str());
-    let mut names: Vec<&str> = names.filter(is_listed).collect();
+    let mut names: Vec<&str> = store
+        .roles
+        .iter()
+        .map(|role| role.name.as_str())
+        .filter(is_listed)
+        .collect();
     if !names.contains(&ROOT) {
         names.push(ROOT);
     }

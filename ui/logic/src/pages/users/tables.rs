@@ -100,8 +100,12 @@ fn delete_user(
 /// Builds the table of roles.
 pub fn list_roles(store: &UsersResponse, send: SendChange<UserChange>) -> DataTable {
     let row = |name: &str| {
-        let holders = store.users.iter().filter(|user| has_role(user, name));
-        let holders: Vec<&str> = holders.map(|user| user.name.as_str()).collect();
+        let holders: Vec<&str> = store
+            .users
+            .iter()
+            .filter(|user| has_role(user, name))
+            .map(|user| user.name.as_str())
+            .collect();
 
         let mut actions = Vec::new();
         if name != ROOT {
@@ -188,8 +192,11 @@ pub fn authentication(
     clients: Option<(usize, Vec<String>)>,
     send: SendChange<UserChange>,
 ) -> DataTable {
-    let root = store.users.iter().find(|user| user.name == ROOT);
-    let root = root.filter(|user| has_role(user, ROOT));
+    let root = store
+        .users
+        .iter()
+        .find(|user| user.name == ROOT)
+        .filter(|user| has_role(user, ROOT));
     let (disabled, effect) = if store.is_enforced {
         (Cell::text("Certificates only"), CERTIFICATES_ONLY)
     } else {

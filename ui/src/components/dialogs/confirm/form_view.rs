@@ -93,8 +93,12 @@ pub(super) fn form_view(
     Effect::new(move || focus_first_field(element));
 
     let form = form.get_value();
-    let fields = form.fields.iter().cloned().enumerate();
-    let fields = fields.map(|(index, field)| conditional_field(field, index, input, values));
+    let fields = form
+        .fields
+        .iter()
+        .cloned()
+        .enumerate()
+        .map(|(index, field)| conditional_field(field, index, input, values));
     let text =
         (!form.text.is_empty()).then(|| view! { <p class="confirm-text">{form.text.clone()}</p> });
     let message = move || {
@@ -131,8 +135,8 @@ fn create_input(form: &Arc<Form>) -> Input {
     }
 
     let key = draft_key(&form.title);
-    let saved = tab_storage::load(&key);
-    let saved: Option<Vec<Vec<String>>> = saved.and_then(|text| serde_json::from_str(&text).ok());
+    let saved: Option<Vec<Vec<String>>> =
+        tab_storage::load(&key).and_then(|text| serde_json::from_str(&text).ok());
     if let Some(saved) = saved.filter(|saved| saved.len() == form.fields.len()) {
         input.set(saved);
     }
@@ -236,8 +240,10 @@ fn field_view(field: FormField, index: usize, input: Input) -> AnyView {
             return view! { <div class="field">{checkbox}{hint}</div> }.into_any();
         }
         FieldKind::Picker => {
-            let options = field.options.into_iter();
-            let options = options.map(|(value, label)| checkbox(value, label, index, input));
+            let options = field
+                .options
+                .into_iter()
+                .map(|(value, label)| checkbox(value, label, index, input));
             return view! {
                 <fieldset class="field">
                     <legend>{field.label}</legend>

@@ -75,8 +75,7 @@ impl Bundle {
 }
 
 pub(super) static MANUAL: LazyLock<Vec<Asset>> = LazyLock::new(|| {
-    let files = manual::files(&repository("assets"));
-    let files = files.unwrap_or_else(|error| {
+    let files = manual::files(&repository("assets")).unwrap_or_else(|error| {
         tracing::warn!(%error, "failed to read the manual from the repository");
         Vec::new()
     });

@@ -430,8 +430,9 @@ impl Table {
         let label = self
             .labels
             .get(self.column)
-            .filter(|_| self.labels.len() > 2);
-        let label = label.map(|label| escape(label)).unwrap_or_default();
+            .filter(|_| self.labels.len() > 2)
+            .map(|label| escape(label))
+            .unwrap_or_default();
         format!("<td{class} data-label=\"{label}\">")
     }
 }

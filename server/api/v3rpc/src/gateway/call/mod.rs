@@ -52,8 +52,11 @@ pub(super) async fn handle(
     }
 
     let (request, response) = transcode::messages(rpc).ok_or_else(not_found)?;
-    let call_timeout = headers.get(TIMEOUT_HEADER).map(parse_timeout).transpose()?;
-    let call_timeout = call_timeout.filter(|call_timeout| !call_timeout.is_zero());
+    let call_timeout = headers
+        .get(TIMEOUT_HEADER)
+        .map(parse_timeout)
+        .transpose()?
+        .filter(|call_timeout| !call_timeout.is_zero());
     let call = Call {
         info: Rc::clone(info),
         route: Rc::clone(cx.routes.find(&rpc.path())?),
@@ -78,8 +81,10 @@ pub(super) async fn handle(
         };
 
         let open_calls = Arc::clone(info.limiter.through_gateway());
-        let permit = open_calls.acquire_owned().await;
-        let permit = permit.map_err(|_| Error::Stopped)?;
+        let permit = open_calls
+            .acquire_owned()
+            .await
+            .map_err(|_| Error::Stopped)?;
         match call.route.rpc {
             Rpc::Unary(rpc) => unary::serve(cx, &call, rpc, requests).await,
             Rpc::Stream(rpc) => streaming::serve(cx, call, rpc, requests, permit).await,

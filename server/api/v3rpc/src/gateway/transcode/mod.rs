@@ -103,8 +103,9 @@ pub(super) async fn run<T: Send + 'static, E: Into<Status> + Send + 'static>(
         let _permit = permit;
         convert()
     };
-    let converted = tokio::task::spawn_blocking(convert).await;
-    let converted = converted.map_err(|error| Status::internal(error.to_string()))?;
+    let converted = tokio::task::spawn_blocking(convert)
+        .await
+        .map_err(|error| Status::internal(error.to_string()))?;
     converted.map_err(Into::into)
 }
 

@@ -200,8 +200,7 @@ impl<'a> Reader<'a> {
     fn error_at(&self, kind: &str, offset: usize, text: &str) -> TranscodeError {
         let before = String::from_utf8_lossy(self.json.get(..offset).unwrap_or_default());
         let line = before.matches('\n').count() + 1;
-        let column = before.chars().rev().take_while(|c| *c != '\n');
-        let column = column.count() + 1;
+        let column = before.chars().rev().take_while(|c| *c != '\n').count() + 1;
         TranscodeError::proto(format_args!("{kind}(line {line}:{column}): {text}"))
     }
 }

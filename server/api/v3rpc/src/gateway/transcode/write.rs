@@ -64,8 +64,9 @@ impl Serialize for Encoded<'_> {
                 _ => {
                     let wire: Vec<&[u8]> = records.iter().map(|record| record.wire).collect();
                     let message = decode(&wire.concat()).map_err(S::Error::custom)?;
-                    let part = message.serialize_with_options(value::Serializer, &OPTIONS);
-                    let part = part.map_err(S::Error::custom)?;
+                    let part = message
+                        .serialize_with_options(value::Serializer, &OPTIONS)
+                        .map_err(S::Error::custom)?;
                     for (name, value) in part.as_object().into_iter().flatten() {
                         object.serialize_entry(name, value)?;
                     }

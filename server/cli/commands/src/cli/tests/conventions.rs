@@ -69,8 +69,9 @@ fn verbs_are_subcommands_and_reports_have_json() {
 
 #[test]
 fn help_fits_one_screen_and_names_every_command() {
-    let help = try_parse(["kvorum", "--help"].into_iter().map(Into::into));
-    let help = help.expect_err("help").to_string();
+    let help = try_parse(["kvorum", "--help"].into_iter().map(Into::into))
+        .expect_err("help")
+        .to_string();
     assert!(help.trim_end().lines().count() <= 46, "{help}");
     assert!(help.lines().all(|line| line.len() <= 100), "{help}");
     assert!(!help.contains("--data-dir"), "{help}");

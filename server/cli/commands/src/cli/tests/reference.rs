@@ -80,8 +80,8 @@ fn section(command: &Command, level: &str, shared: &[SharedOptions]) -> String {
 
     // The global options of `ctl` are listed only there.
     let is_inherited = |option: &Arg| option.is_global_set() && name.starts_with("kvorum ctl ");
-    let options = command.get_arguments();
-    let mut options: Vec<_> = options
+    let mut options: Vec<_> = command
+        .get_arguments()
         .filter(|option| option.get_id() != "help" && !is_inherited(option))
         .collect();
 
@@ -116,8 +116,9 @@ fn table<'a>(options: impl Iterator<Item = &'a Arg>) -> String {
 }
 
 fn row(option: &Arg) -> String {
-    let short = option.get_short().filter(|_| option.get_long().is_some());
-    let short = short
+    let short = option
+        .get_short()
+        .filter(|_| option.get_long().is_some())
         .map(|short| format!("`-{short}`, "))
         .unwrap_or_default();
 

@@ -94,8 +94,8 @@ fn archive(file: File, files: &[(&str, Option<String>)]) -> io::Result<File> {
 
 fn host(data_dir: &Path) -> Value {
     let uname = rustix::system::uname();
-    let disk = rustix::fs::statvfs(data_dir).ok();
-    let disk = disk.as_ref();
+    let usage = rustix::fs::statvfs(data_dir).ok();
+    let disk = usage.as_ref();
     let line = |path: &str, prefix: &str| {
         let text = fs::read_to_string(path).ok()?;
         let value = text.lines().find_map(|line| line.strip_prefix(prefix))?;
@@ -118,19 +118,22 @@ fn host(data_dir: &Path) -> Value {
 
 fn status(report: &StatusReport) -> Value {
     let overview = &report.overview;
-    let members = overview.members.iter().map(|member| {
-        json!({
-            "id": member.id,
-            "name": member.name,
-            "role": member.role,
-            "is_arbiter": member.is_arbiter,
-            "is_self": member.is_self,
-            "unreachable_since_unix_ms": member.unreachable_since_unix_ms,
-            "entries_behind": member.entries_behind,
-            "version": member.version,
+    let members: Vec<_> = overview
+        .members
+        .iter()
+        .map(|member| {
+            json!({
+                "id": member.id,
+                "name": member.name,
+                "role": member.role,
+                "is_arbiter": member.is_arbiter,
+                "is_self": member.is_self,
+                "unreachable_since_unix_ms": member.unreachable_since_unix_ms,
+                "entries_behind": member.entries_behind,
+                "version": member.version,
+            })
         })
-    });
-    let members: Vec<_> = members.collect();
+        .collect();
     let backups = report.backups.as_ref().map(|backups| {
         json!({
             "verified_unix_ms": backups.verified_unix_ms,
@@ -154,17 +157,21 @@ fn status(report: &StatusReport) -> Value {
 /// Omits the texts of the checks, which can quote keys, users and errors of remote servers.
 fn health(report: &StatusReport) -> Value {
     let members = &report.overview.members;
-    let checks = report.overview.checks.iter().map(|check| {
-        let member = members.iter().find(|member| member.name == check.subject);
-        json!({
-            "name": check.name.as_str(),
-            "severity": check.severity.as_str(),
-            "member": member.map(|member| &member.name),
-            "since_unix_ms": check.since_unix_ms,
-            "is_dismissed": check.is_dismissed,
+    let checks: Vec<_> = report
+        .overview
+        .checks
+        .iter()
+        .map(|check| {
+            let member = members.iter().find(|member| member.name == check.subject);
+            json!({
+                "name": check.name.as_str(),
+                "severity": check.severity.as_str(),
+                "member": member.map(|member| &member.name),
+                "since_unix_ms": check.since_unix_ms,
+                "is_dismissed": check.is_dismissed,
+            })
         })
-    });
-    let checks: Vec<_> = checks.collect();
+        .collect();
     json!({ "severity": report.health.severity, "checks": checks })
 }
 
@@ -180,8 +187,10 @@ fn member_settings(data_dir: &Path) -> Result<Value> {
 
 fn setting_values(settings: &[SettingReport]) -> Value {
     let values = settings.iter().map(|setting| {
-        let value = setting.value.as_deref();
-        let value = value.map(|value| allowlist::setting(&setting.name, value));
+        let value = setting
+            .value
+            .as_deref()
+            .map(|value| allowlist::setting(&setting.name, value));
         (setting.name.clone(), json!(value))
     });
     Value::Object(values.collect::<Map<_, _>>())

@@ -150,8 +150,9 @@ fn suggests_removing_a_member_only_with_a_quorum() {
             member.binary = BinaryState::Unknown;
         }
 
-        let blocker = UpgradePlan::new(members).blocker(true);
-        let blocker = blocker.expect("a member is down");
+        let blocker = UpgradePlan::new(members)
+            .blocker(true)
+            .expect("a member is down");
         assert_eq!(blocker.contains("remove"), can_remove, "{blocker}");
     }
 }

@@ -49,8 +49,8 @@ pub(super) fn fallback() -> (ReloadableTls, CertificateDer<'static>) {
         static_resolver(&fallback).expect("a pair"),
         None,
         &[],
-    );
-    let config = config.expect("a config");
+    )
+    .expect("a config");
     (
         ReloadableTls::new(Arc::new(config)),
         fallback.chain.leaf().clone(),
@@ -307,8 +307,9 @@ async fn retries_unreachable_ca_and_rejects_untrusted_ca() {
     task.abort();
 
     // This server's certificate is issued by an untrusted CA.
-    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await;
-    let listener = listener.expect("a port");
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0")
+        .await
+        .expect("a port");
     let port = listener.local_addr().expect("bound").port();
     let (untrusted, _) = server(&["127.0.0.1"], 3600);
     let tls = console_server_config(

@@ -133,8 +133,9 @@ impl Pebble {
 
 /// Starts an echo server in place of the console.
 async fn serve(port: u16, resolver: Arc<AcmeResolver>) -> tokio::task::JoinHandle<()> {
-    let listener = TcpListener::bind(("127.0.0.1", port)).await;
-    let listener = listener.expect("a free port");
+    let listener = TcpListener::bind(("127.0.0.1", port))
+        .await
+        .expect("a free port");
     let config = console_server_config(
         &crate::tls::TlsPolicy::default(),
         resolver,

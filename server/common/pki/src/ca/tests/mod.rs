@@ -41,8 +41,9 @@ impl Cluster {
     /// Returns this cluster with a new root, while the old one is still trusted.
     pub(crate) fn rotated(&self) -> Self {
         let root = RootCa::generate(&self.domain, Validity::UNLIMITED).expect("a root");
-        let issuer = root.new_issuing_ca(&self.domain, Validity::UNLIMITED);
-        let mut issuer = issuer.expect("an issuing CA");
+        let mut issuer = root
+            .new_issuing_ca(&self.domain, Validity::UNLIMITED)
+            .expect("an issuing CA");
         let cross = self.root.cross_sign(&root).expect("cross-signed");
         issuer.cross = [&[cross], &self.issuer.cross[..]].concat();
 
@@ -102,8 +103,8 @@ pub(crate) fn admin(user: &str) -> CertificateSubject {
 fn restores_ca_from_parts() {
     let cluster = cluster();
     let key = |key: &KeyPair| KeyPair::from_pkcs8(key.pkcs8()).expect("its key");
-    let root = RootCa::from_parts(cluster.root.certificate.clone(), key(&cluster.root.key));
-    let root = root.expect("a pair");
+    let root = RootCa::from_parts(cluster.root.certificate.clone(), key(&cluster.root.key))
+        .expect("a pair");
     let stored = cluster.issuer.certificate.clone();
     let issuer =
         IssuingCa::from_parts(stored, key(&cluster.issuer.key), Vec::new()).expect("a pair");

@@ -228,8 +228,8 @@ fn signs_openssl_csr() {
         let validity = crate::Validity::from_now(NOW, DAY);
         let chain = cluster
             .issuer
-            .sign(&public, &client("alice"), &cluster.domain, validity);
-        let chain = chain.expect("signed");
+            .sign(&public, &client("alice"), &cluster.domain, validity)
+            .expect("signed");
 
         let (accepted, text) = accepts(
             &dir,

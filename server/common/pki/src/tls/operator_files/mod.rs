@@ -123,8 +123,7 @@ impl CertificateFiles {
         let outgoing = self
             .client_pem
             .as_ref()
-            .map(|(chain, key)| certified_key(chain, key));
-        let outgoing = outgoing
+            .map(|(chain, key)| certified_key(chain, key))
             .transpose()?
             .unwrap_or_else(|| certificates.clone());
         let check = Arc::new(self.check()?);
@@ -340,21 +339,24 @@ fn certified_key(
     certificate_pem: &[u8],
     key_pem: &[u8],
 ) -> Result<Arc<SingleCertAndKey>, CertificateFileError> {
-    let chain = certificates_from_pem(certificate_pem);
-    let chain = chain.map_err(|error| CertificateFileError::Certificate(error.to_string()))?;
-    let key = PrivateKeyDer::from_pem_slice(key_pem);
-    let key = key
+    let chain = certificates_from_pem(certificate_pem)
+        .map_err(|error| CertificateFileError::Certificate(error.to_string()))?;
+    let key = PrivateKeyDer::from_pem_slice(key_pem)
         .map_err(|error| CertificateFileError::Key(format!("contains no private key: {error}")))?;
-    let key = provider().key_provider.load_private_key(key);
-    let key = key.map_err(|error| match error {
-        rustls::Error::General(reason) => CertificateFileError::Key(reason),
-        other => other.into(),
-    })?;
+    let key = provider()
+        .key_provider
+        .load_private_key(key)
+        .map_err(|error| match error {
+            rustls::Error::General(reason) => CertificateFileError::Key(reason),
+            other => other.into(),
+        })?;
 
     // rustls would compare the keys with webpki's parser, which rejects version 1.
-    let leaf = chain.first().map(parsed).and_then(Result::ok);
-    let leaf =
-        leaf.ok_or_else(|| CertificateFileError::Certificate("invalid certificate".into()))?;
+    let leaf = chain
+        .first()
+        .map(parsed)
+        .and_then(Result::ok)
+        .ok_or_else(|| CertificateFileError::Certificate("invalid certificate".into()))?;
     if key
         .public_key()
         .is_some_and(|public| *public != *leaf.public_key().raw)
@@ -368,8 +370,9 @@ fn certified_key(
 fn revoked_serials(file: &[u8]) -> Result<BTreeSet<Vec<u8>>, CertificateFileError> {
     let invalid =
         |error: &dyn Error| CertificateFileError::Crl(format!("invalid revocation list: {error}"));
-    let lists: Result<Vec<_>, _> = CertificateRevocationListDer::pem_slice_iter(file).collect();
-    let mut lists = lists.map_err(|error| invalid(&error))?;
+    let mut lists = CertificateRevocationListDer::pem_slice_iter(file)
+        .collect::<Result<Vec<_>, _>>()
+        .map_err(|error| invalid(&error))?;
     if lists.is_empty() {
         lists.push(file.to_vec().into());
     }

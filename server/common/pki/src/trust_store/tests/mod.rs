@@ -80,8 +80,8 @@ fn member_name_is_not_user_name() {
 
     let identity = cluster
         .trust_store()
-        .verify_chain(&cluster.chain(&subject), CertificatePurpose::Client);
-    let identity = identity.expect("a member may be a client");
+        .verify_chain(&cluster.chain(&subject), CertificatePurpose::Client)
+        .expect("a member may be a client");
     assert_eq!(identity.user(), None);
 }
 

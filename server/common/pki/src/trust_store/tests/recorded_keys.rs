@@ -71,8 +71,10 @@ fn certificate_adds_no_right_to_a_recorded_key() {
         }
 
         for (index, (chain, is_true)) in chains.iter().enumerate() {
-            let granted = store.verify_client(chain, END).ok();
-            let granted = granted.map(|identity| (identity.kind, identity.serial));
+            let granted = store
+                .verify_client(chain, END)
+                .ok()
+                .map(|identity| (identity.kind, identity.serial));
             let expected = (*is_true && situation == "on record")
                 .then(|| (record(true).kind, record(true).series));
             assert_eq!(granted, expected, "{situation}, chain {index}");

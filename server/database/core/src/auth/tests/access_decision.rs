@@ -96,8 +96,10 @@ fn agrees_with_authorize() {
                     let decision = tables.auth.decide_access("u", access, keys);
                     let is_allowed = match &decision {
                         Some(AccessDecision::Allowed(listed)) => {
-                            let listed = listed.iter().map(|entry| entry.permission);
-                            let listed = listed.map(|p| Interval::new(&p.key, &p.range_end));
+                            let listed = listed
+                                .iter()
+                                .map(|entry| entry.permission)
+                                .map(|p| Interval::new(&p.key, &p.range_end));
                             assert!(IntervalSet::union(listed).covers(keys), "{decision:?}");
                             true
                         }

@@ -100,12 +100,15 @@ impl KeyCounts {
         }
 
         let entries = || index.range((Included(start), Unbounded));
-        let lower = entries().take(BLOCK_ENTRIES_MAX / 2);
-        let lower = lower.fold(Block::default(), |sum, (_, entry)| {
-            sum.plus(Block::of(entry))
-        });
-        let middle = entries().nth(lower.entries).map(|(key, _)| key.to_vec());
-        let middle = middle.expect("the block has more entries");
+        let lower = entries()
+            .take(BLOCK_ENTRIES_MAX / 2)
+            .fold(Block::default(), |sum, (_, entry)| {
+                sum.plus(Block::of(entry))
+            });
+        let middle = entries()
+            .nth(lower.entries)
+            .map(|(key, _)| key.to_vec())
+            .expect("the block has more entries");
 
         let upper = Block {
             entries: block.entries - lower.entries,

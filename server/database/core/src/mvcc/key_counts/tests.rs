@@ -61,11 +61,14 @@ fn counts_match_a_scan_at_every_revision() {
 
             for revision in [past, store.current()] {
                 let (from, to) = (key(rng.usize(..KEYS / 2)), key(rng.usize(..2 * KEYS)));
-                let expected = store.index.iter().filter(|(key, entry)| {
-                    (&from[..]..&to[..]).contains(&&key.to_vec()[..])
-                        && entry.revision_at(revision).is_some()
-                });
-                let expected = expected.count();
+                let expected = store
+                    .index
+                    .iter()
+                    .filter(|(key, entry)| {
+                        (&from[..]..&to[..]).contains(&&key.to_vec()[..])
+                            && entry.revision_at(revision).is_some()
+                    })
+                    .count();
 
                 let request = pb::RangeRequest {
                     key: from.into(),

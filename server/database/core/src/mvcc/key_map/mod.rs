@@ -58,11 +58,11 @@ impl KeyMap {
         &'a self,
         bounds: KeyBounds<'_>,
     ) -> impl DoubleEndedIterator<Item = (Key<'a>, &'a KeyIndex)> {
-        let start = match bounds.0 {
+        let first_block = match bounds.0 {
             Included(key) | Excluded(key) => self.blocks_up_to(key).next(),
             Unbounded => None,
         };
-        let start = start.map_or(Unbounded, |(first, _)| Included(first));
+        let start = first_block.map_or(Unbounded, |(first, _)| Included(first));
 
         let blocks = self.blocks.range::<[u8], _>((start, bounds.1));
         blocks.flat_map(move |(first, block)| {
@@ -80,8 +80,10 @@ impl KeyMap {
         &'a mut self,
         from: &[u8],
     ) -> impl Iterator<Item = (Key<'a>, &'a mut KeyIndex)> {
-        let start = self.blocks_up_to(from).next();
-        let start = start.map_or(Unbounded, |(first, _)| Included(Box::<[u8]>::from(first)));
+        let start = self
+            .blocks_up_to(from)
+            .next()
+            .map_or(Unbounded, |(first, _)| Included(Box::<[u8]>::from(first)));
 
         let blocks = self.blocks.range_mut((start, Unbounded));
         blocks.flat_map(move |(first, Block { keys, values })| {

@@ -24,8 +24,9 @@ fn value(main: i64) -> KeyIndex {
 }
 
 fn assert_same_range(map: &KeyMap, model: &Model, bounds: KeyBounds<'_>) {
-    let expected = model.range::<[u8], _>(bounds);
-    let expected = expected.map(|(key, value)| (key.clone(), value));
+    let expected = model
+        .range::<[u8], _>(bounds)
+        .map(|(key, value)| (key.clone(), value));
     let found = || map.range(bounds).map(|(key, value)| (key.to_vec(), value));
 
     assert!(found().eq(expected.clone()));
@@ -53,10 +54,11 @@ fn behaves_like_a_btree_map() {
             0 => map = KeyMap::from_sorted(model.clone().into_iter()),
             1..5 => {
                 let following = model.range::<[u8], _>((Included(from), Unbounded));
-                let removed = following
+                let removed: Vec<_> = following
                     .step_by(1 + rng.usize(..3))
-                    .take(1 << rng.usize(..9));
-                let removed: Vec<_> = removed.map(|(key, _)| key.clone()).collect();
+                    .take(1 << rng.usize(..9))
+                    .map(|(key, _)| key.clone())
+                    .collect();
                 map.remove_all(&removed);
                 model.retain(|key, _| removed.binary_search(key).is_err());
             }

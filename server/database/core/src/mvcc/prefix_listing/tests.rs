@@ -97,8 +97,8 @@ fn all_pages(store: &MvccStore, mut request: PrefixListingRequest) -> Vec<Prefix
 fn build_summary(store: &MvccStore, request: &PrefixListingRequest) -> (ListingSummary, usize) {
     let prefix = &request.prefix;
     let delimiter = &request.delimiter;
-    let summary = SummaryScan::new(store, prefix, delimiter, request.revision);
-    let mut summary = summary.expect("the revision is readable");
+    let mut summary = SummaryScan::new(store, prefix, delimiter, request.revision)
+        .expect("the revision is readable");
     let mut locks = 1;
     while summary.page(store).expect("nothing is compacted") {
         locks += 1;

@@ -706,8 +706,9 @@ fn all_members_learn_election_cause() {
     ];
 
     for member in [1, 2, 3] {
-        let observed = cluster.elections(member).iter();
-        let observed: Vec<_> = observed
+        let observed: Vec<_> = cluster
+            .elections(member)
+            .iter()
             .map(|election| {
                 (
                     election.leader.0,

@@ -211,8 +211,8 @@ fn users_and_roles_round_trip() {
 
 #[test]
 fn cluster_ca_uses_extra_bucket() {
-    let rows = [("ca/metadata", "h"), ("ca/root/1", "r")];
-    let rows = rows.map(|(name, row)| (name.to_owned(), Bytes::from(row)));
+    let rows = [("ca/metadata", "h"), ("ca/root/1", "r")]
+        .map(|(name, row)| (name.to_owned(), Bytes::from(row)));
     let with_ca = SnapshotTables {
         native_rows: rows.to_vec(),
         // etcd and kvorum accept a compaction at revision 0.

@@ -143,8 +143,10 @@ fn validate_claims(claims: &Map<String, Value>, now: Timestamp) -> Result<Claims
     }
 
     let user = claims.get("username").and_then(Value::as_str);
-    let revision = claims.get("revision").and_then(Value::as_f64);
-    let revision = revision.ok_or(JwtError::Revision)?;
+    let revision = claims
+        .get("revision")
+        .and_then(Value::as_f64)
+        .ok_or(JwtError::Revision)?;
     Ok(Claims {
         user: user.ok_or(JwtError::User)?.to_owned(),
         // The cast saturates: a negative revision becomes 0, which is always stale.

@@ -125,8 +125,10 @@ fn accepts_certificate_as_public_key() {
         (Algorithm::EdDSA, &rcgen::PKCS_ED25519),
     ] {
         let key = rcgen::KeyPair::generate_for(scheme).expect("a key");
-        let certificate = rcgen::CertificateParams::default().self_signed(&key);
-        let certificate = certificate.expect("a certificate").pem();
+        let certificate = rcgen::CertificateParams::default()
+            .self_signed(&key)
+            .expect("a certificate")
+            .pem();
         let private = key.serialize_pem();
 
         let jwt = Jwt::new(

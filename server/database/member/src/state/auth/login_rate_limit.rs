@@ -62,8 +62,11 @@ impl<K: Clone + Eq + Hash> LeakyBuckets<K> {
     fn add(&mut self, key: K, now_ms: u64) {
         if self.empty_ms.len() >= BUCKETS_MAX && !self.empty_ms.contains_key(&key) {
             self.empty_ms.retain(|_, empty_ms| *empty_ms > now_ms);
-            let emptiest = self.empty_ms.iter().min_by_key(|(_, empty_ms)| **empty_ms);
-            let emptiest = emptiest.map(|(key, _)| key.clone());
+            let emptiest = self
+                .empty_ms
+                .iter()
+                .min_by_key(|(_, empty_ms)| **empty_ms)
+                .map(|(key, _)| key.clone());
             if let Some(emptiest) = emptiest.filter(|_| self.empty_ms.len() >= BUCKETS_MAX) {
                 self.empty_ms.remove(&emptiest);
             }

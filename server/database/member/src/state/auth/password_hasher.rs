@@ -76,8 +76,9 @@ impl PasswordHasher {
             .unwrap_or(self.cost)
             .min(self.cost + PADDING_COST_MAX);
         self.work(move || {
-            let hash = hash.and_then(|hash| String::from_utf8(hash).ok());
-            let hash = hash.unwrap_or_default();
+            let hash = hash
+                .and_then(|hash| String::from_utf8(hash).ok())
+                .unwrap_or_default();
             let compared = bcrypt::verify(password.as_bytes(), &hash);
             if matches!(compared, Ok(true)) {
                 return true;

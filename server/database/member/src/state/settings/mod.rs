@@ -112,15 +112,17 @@ impl SettingsState {
         self.view.write().table = table.clone();
         let view = self.view.read().clone();
 
-        let quota = self.quota_of(&view);
-        let quota = quota.map(|bytes| self.quota_bytes.store(bytes, Ordering::Relaxed));
+        let quota = self
+            .quota_of(&view)
+            .map(|bytes| self.quota_bytes.store(bytes, Ordering::Relaxed));
         self.report_failure(
             QUOTA_BACKEND_BYTES,
             quota.err().map(|error| error.to_string()),
         );
 
-        let policy = self.compaction_of(&view);
-        let policy = policy.map(|policy| *self.compaction.lock() = policy);
+        let policy = self
+            .compaction_of(&view)
+            .map(|policy| *self.compaction.lock() = policy);
         self.report_failure(
             AUTO_COMPACTION_RETENTION,
             policy.err().map(|error| error.to_string()),

@@ -206,8 +206,8 @@ pub fn compaction_policy(text: &str, is_periodic: bool) -> Result<CompactionPoli
 }
 
 fn count(text: &str) -> Result<Option<Retention>, InvalidValue> {
-    let kept: Option<i64> = text.parse().ok().filter(|kept| *kept >= 0);
-    let kept = kept.ok_or("must be a number of revisions, or 0 to keep all")?;
+    let parsed: Option<i64> = text.parse().ok().filter(|kept| *kept >= 0);
+    let kept = parsed.ok_or("must be a number of revisions, or 0 to keep all")?;
     Ok((kept > 0).then_some(Retention::Revisions(kept)))
 }
 

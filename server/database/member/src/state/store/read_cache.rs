@@ -137,11 +137,12 @@ impl RecordReader for ReadCache {
         let mut records = read_up_to(revisions, bytes_max, cached)?;
         drop(entries);
 
-        let missing = revisions
+        let missing: Vec<Revision> = revisions
             .iter()
             .zip(&records)
-            .filter(|(_, record)| record.is_none());
-        let missing: Vec<Revision> = missing.map(|(revision, _)| *revision).collect();
+            .filter(|(_, record)| record.is_none())
+            .map(|(revision, _)| *revision)
+            .collect();
         if missing.is_empty() {
             return Ok(records);
         }

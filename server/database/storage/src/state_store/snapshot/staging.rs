@@ -140,8 +140,10 @@ impl StagingDatabase {
             let Some(opened) = &self.db else {
                 return Err(StorageError::Poisoned(self.path()));
             };
-            let txn = opened.db.begin_write();
-            let txn = txn.map_err(|e| convert_error(&self.path, "start writing", e.into()))?;
+            let txn = opened
+                .db
+                .begin_write()
+                .map_err(|e| convert_error(&self.path, "start writing", e.into()))?;
             self.txn = Some(Txn(txn));
         }
 

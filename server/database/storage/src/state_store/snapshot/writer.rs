@@ -269,8 +269,8 @@ impl SnapshotWriter {
                 value,
                 content,
             } = check_row(row)?;
-            let name = str::from_utf8(key);
-            let name = name.map_err(|_| inconsistent("metadata key is not UTF-8"))?;
+            let name =
+                str::from_utf8(key).map_err(|_| inconsistent("metadata key is not UTF-8"))?;
             summarize_row(&mut self.summary, name, content);
 
             let old = table

@@ -15,8 +15,7 @@ const LAST: i64 = 3000;
 fn filled(disk: &MemDisk) -> BTreeMap<Revision, Record> {
     let (store, _) = open(disk).expect("open");
     for (number, start) in (FIRST..=LAST).step_by(100).enumerate() {
-        let records = start..(start + 100).min(LAST + 1);
-        let records = records.map(|m| record(m, 0, 60));
+        let records = (start..(start + 100).min(LAST + 1)).map(|m| record(m, 0, 60));
         store
             .flush(records, &metadata(number as u64 + 1))
             .expect("flush");
@@ -143,8 +142,12 @@ fn is_redb_panic(panic: &(dyn std::any::Any + Send)) -> bool {
 fn lookups_detect_wrong_branch_key() {
     let disk = MemDisk::new();
     let model = filled(&disk);
-    let bytes = disk.dump().into_iter().find(|(n, _)| n == FILE);
-    let bytes = bytes.expect("the state file").1;
+    let bytes = disk
+        .dump()
+        .into_iter()
+        .find(|(n, _)| n == FILE)
+        .expect("the state file")
+        .1;
     let mut total = Outcomes::default();
     let mut rng = seeded_rng();
     let mut detected = 0;

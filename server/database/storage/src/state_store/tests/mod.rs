@@ -275,8 +275,12 @@ fn step(store: &StateStore, rng: &mut Rng, next: &mut Model) -> Result<(), Stora
         return Ok(());
     }
 
-    let last = next.records.keys().next_back().map_or(1, |r| r.main);
-    let last = last.max(next.applied as i64);
+    let last = next
+        .records
+        .keys()
+        .next_back()
+        .map_or(1, |r| r.main)
+        .max(next.applied as i64);
     let count = rng.u64(..40) as i64;
     let records: Vec<Record> = (1..=count)
         .map(|i| record(last + i, 0, rng.u64(..600) as usize))
@@ -660,8 +664,7 @@ fn size_estimate_is_upper_bound() {
         let lengths = sizes.iter().copied().cycle().take(count);
         let estimate: usize = lengths.clone().map(stored_bytes_max).sum();
         let before = allocated();
-        let records = (2..).zip(lengths);
-        let records = records.map(|(main, len)| record(main, 0, len));
+        let records = (2..).zip(lengths).map(|(main, len)| record(main, 0, len));
         store.flush(records, &metadata(1)).expect("flush");
 
         let used = allocated() - before;

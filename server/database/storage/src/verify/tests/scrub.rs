@@ -69,8 +69,10 @@ fn detects_bit_flip_in_each_segment() {
 fn detects_corrupt_record() {
     let (state, log) = member(3000);
     let bytes = state.dump().remove(0).1;
-    let at = bytes.windows(200).position(|w| w == [77; 200]);
-    let at = at.expect("the value is in the file") as u64;
+    let at = bytes
+        .windows(200)
+        .position(|w| w == [77; 200])
+        .expect("the value is in the file") as u64;
     state.flip_bit("state.redb", at + 40, 1).expect("flip");
     let text = run_pass(&state, &log, 5000).expect_err("corruption");
     assert!(text.contains("checksum mismatch in the record"), "{text}");

@@ -208,8 +208,8 @@ impl ThreadTraffic {
         let closed = self
             .closed
             .iter()
-            .filter(|closed| (first..=last).contains(&closed.number));
-        let closed = closed.map(|closed| report(&closed.total, &closed.clients, &closed.prefixes));
+            .filter(|closed| (first..=last).contains(&closed.number))
+            .map(|closed| report(&closed.total, &closed.clients, &closed.prefixes));
         let open = report(&self.total, &self.clients.rows(), &self.prefixes.rows());
         closed
             .chain((last >= self.interval).then_some(open))

@@ -208,11 +208,16 @@ pub fn merge_availability(
     let since_unix_ms = timed.fold(recorded_ms, |ms, outage| ms.min(outage.start_unix_ms));
 
     let host = |name: &String| {
-        let views = records.iter().flat_map(|record| &record.hosts);
-        let views = views.filter(|host| host.name == *name);
-        let first_ms = views.clone().map(|host| host.since_unix_ms).min();
-        let first_ms = first_ms.unwrap_or(until_unix_ms);
-        let first_ms = first_ms.clamp(since_unix_ms, until_unix_ms);
+        let views = records
+            .iter()
+            .flat_map(|record| &record.hosts)
+            .filter(|host| host.name == *name);
+        let first_ms = views
+            .clone()
+            .map(|host| host.since_unix_ms)
+            .min()
+            .unwrap_or(until_unix_ms)
+            .clamp(since_unix_ms, until_unix_ms);
 
         let observed = views.flat_map(|host| host.down.iter().copied());
         let implied = outages.iter().filter_map(|outage| downtime(outage, name));

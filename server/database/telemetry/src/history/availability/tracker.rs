@@ -274,8 +274,9 @@ impl Tracker {
         }
 
         // After a restart, the leader reports its election again.
-        let pause = self.pause_before(election, now);
-        let pause = pause.filter(|_| election.term != self.term);
+        let pause = self
+            .pause_before(election, now)
+            .filter(|_| election.term != self.term);
         if let Some(pause) = &pause {
             self.journal.add_pause(pause.clone());
             if pause.was_stopped && election.leaderless.is_none() {

@@ -193,8 +193,8 @@ fn restore_revives_no_lease_and_keeps_the_recorded_ones() {
     let (dir, key) = (TempDir::new(), RecoveryKey::generate());
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
-        .build();
-    let runtime = runtime.expect("a runtime");
+        .build()
+        .expect("a runtime");
     let moments = runtime.block_on(write_and_back_up(&dir, &key));
 
     let last = moments.last().expect("has moments");

@@ -221,7 +221,7 @@ async fn write_and_back_up(
     let mut contents = BTreeMap::from([(1, Vec::new())]);
 
     for round in 0..12 {
-        let writer = Writer::open(
+        let mut writer = Writer::open(
             folder.clone(),
             &*archive,
             None,
@@ -229,8 +229,8 @@ async fn write_and_back_up(
             None,
             TimelineId(round),
         )
-        .await;
-        let mut writer = writer.expect("lists the folder");
+        .await
+        .expect("lists the folder");
         assert_eq!(writer.timeline_id(), TimelineId(0));
 
         let mut snapshot = None;
@@ -488,8 +488,9 @@ fn failed_pruning_leaves_no_gap() {
         let archive = Archive::open(handle, fixture.key.backup_key(), &data_dir);
         let target = BackupTarget::open(&target_in(&fixture.dir)).expect("exists");
         let folder = target.folder(SITE);
-        let writer = Writer::open(folder.clone(), &archive, None, None, None, TimelineId(1)).await;
-        let mut writer = writer.expect("lists the folder");
+        let mut writer = Writer::open(folder.clone(), &archive, None, None, None, TimelineId(1))
+            .await
+            .expect("lists the folder");
 
         // Not even root can delete a directory as a file.
         let (key, end) = (fixture.key.backup_key(), Timestamp::MAX);

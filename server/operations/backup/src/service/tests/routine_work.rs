@@ -223,8 +223,10 @@ async fn measure(retention_days: u32) -> (Work, usize) {
 
     // The saving costs nothing: the report is that of a full listing, and no expired file is left.
     let Store { key, now, .. } = &site.store;
-    let full = Site::open(site.folder.clone(), key, key.readers()).await;
-    let full = full.expect("is in memory").catalog;
+    let full = Site::open(site.folder.clone(), key, key.readers())
+        .await
+        .expect("is in memory")
+        .catalog;
     let inventory = full.inventory(String::new(), *now);
     let summarized = site.take_over().await.site.catalog;
     assert_eq!(summarized.inventory(String::new(), *now), inventory);

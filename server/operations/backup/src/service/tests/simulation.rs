@@ -169,8 +169,11 @@ impl Process {
 }
 
 async fn files_in(folder: &BackupTarget) -> BTreeSet<BackupFile> {
-    let names = folder.list(&NameRange::default()).await;
-    let names = names.expect("is in memory").into_iter();
+    let names = folder
+        .list(&NameRange::default())
+        .await
+        .expect("is in memory")
+        .into_iter();
     names
         .filter_map(|(name, _)| BackupFile::parse(&name))
         .collect()
@@ -447,9 +450,8 @@ impl World {
             for revision in range.from_revision..=range.to_revision {
                 let plan = site
                     .catalog
-                    .plan(timeline, RestorePoint::Revision(revision));
-                let plan =
-                    plan.map_err(|error| format!("revision {revision} of {range:?}: {error}"))?;
+                    .plan(timeline, RestorePoint::Revision(revision))
+                    .map_err(|error| format!("revision {revision} of {range:?}: {error}"))?;
                 let changes = self.restore(&site, &plan, revision).await;
 
                 let is_one_history = changes.windows(2).all(|pair| pair[0][4..] == pair[1][..4]);
@@ -466,8 +468,10 @@ impl World {
     /// A writer that has only a summary must report and delete what one with all names would.
     async fn check_summary(&mut self) -> Result<(), String> {
         let full = self.site().await.catalog;
-        let summary = full.clone().condense(None);
-        let summary = summary.and_then(|summary| CatalogSummary::decode(&summary.encode()));
+        let summary = full
+            .clone()
+            .condense(None)
+            .and_then(|summary| CatalogSummary::decode(&summary.encode()));
 
         let copy = BackupTarget::in_memory(InMemory::new()).folder("site-1");
         let mut expected = self.files().await;

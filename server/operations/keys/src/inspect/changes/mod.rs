@@ -176,11 +176,12 @@ impl Inspector {
         // If a compaction has overtaken the walk, the changes up to it may be missing or wrong.
         let (_, oldest) = self.history_bounds();
         let is_cut = |entry: &Entry| page.unread.as_ref().is_some_and(|next| entry.reaches(next));
-        let entries = page
+        let entries: Vec<_> = page
             .entries
             .iter()
-            .filter(|entry| entry.last.revision > oldest);
-        let entries: Vec<_> = entries.map(|entry| entry.summary(is_cut(entry))).collect();
+            .filter(|entry| entry.last.revision > oldest)
+            .map(|entry| entry.summary(is_cut(entry)))
+            .collect();
 
         // The next page must not repeat a transaction that was too large to be read completely.
         let first = entries.iter().map(|entry| entry.first_revision).min();

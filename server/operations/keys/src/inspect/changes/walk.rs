@@ -69,8 +69,8 @@ impl<'a> Walk<'a> {
             Order::Records(next, _) => Some(next.main).filter(|main| *main > self.floor),
             Order::Merged(heap) => {
                 if let Some(Change { revision, key }) = self.latest.take() {
-                    let earlier = self.store.index().last_change(&key, revision - 1);
-                    let earlier = earlier.filter(|earlier| *earlier > self.floor);
+                    let last_change = self.store.index().last_change(&key, revision - 1);
+                    let earlier = last_change.filter(|earlier| *earlier > self.floor);
                     heap.extend(earlier.map(|revision| Change { revision, key }));
                 }
                 heap.peek().map(|next| next.revision)
@@ -94,8 +94,10 @@ impl<'a> Walk<'a> {
                     None => *next = Revision::first_of(revision - 1),
                 }
 
-                let key = record.as_ref().map(|record| key_of(&record.kv));
-                let key = key.filter(|key| key.starts_with(self.prefix) && !ignored.contains(*key));
+                let key = record
+                    .as_ref()
+                    .map(|record| key_of(&record.kv))
+                    .filter(|key| key.starts_with(self.prefix) && !ignored.contains(*key));
                 key.map(|key| Change {
                     revision,
                     key: key.to_vec(),

@@ -259,9 +259,9 @@ fn guess(value: Wire<'_>, budget: &mut Budget) -> Node {
         Wire::Number(number) => return Node::Literal(number.cast_signed().to_string()),
         Wire::Bytes(bytes) => bytes,
     };
-    let text = std::str::from_utf8(bytes).ok();
-    let text =
-        text.filter(|text| !text.contains(|c: char| c.is_control() && !"\n\r\t".contains(c)));
+    let text = std::str::from_utf8(bytes)
+        .ok()
+        .filter(|text| !text.contains(|c: char| c.is_control() && !"\n\r\t".contains(c)));
     if let Some(line) = text.filter(|text| !text.contains(char::is_control)) {
         return Node::Text(line.to_owned());
     }

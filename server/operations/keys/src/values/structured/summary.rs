@@ -24,8 +24,8 @@ pub(crate) fn is_kubernetes_object(value: &[u8]) -> bool {
 /// Returns the kind and name of a Kubernetes object, given at least its first [`HEAD_BYTES`].
 pub(crate) fn describe(head: &[u8]) -> Option<String> {
     if let Some(encrypted) = head.strip_prefix(b"k8s:enc:") {
-        let provider = encrypted.split(|byte| *byte == b':').next()?;
-        let provider = provider.get(..VALUE_BYTES_MAX).unwrap_or(provider);
+        let full_name = encrypted.split(|byte| *byte == b':').next()?;
+        let provider = full_name.get(..VALUE_BYTES_MAX).unwrap_or(full_name);
         return Some(format!(
             "Encrypted by Kubernetes ({})",
             provider.escape_ascii()

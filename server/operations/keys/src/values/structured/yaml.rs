@@ -184,8 +184,11 @@ fn is_plain(text: &str) -> bool {
 
 /// Returns `true` if some YAML parser would read the string as a number, date or time.
 fn looks_like_number(text: &str) -> bool {
-    let digits = text.strip_prefix(['+', '-']).unwrap_or(text);
-    let digits = digits.replace('_', "").to_ascii_lowercase();
+    let digits = text
+        .strip_prefix(['+', '-'])
+        .unwrap_or(text)
+        .replace('_', "")
+        .to_ascii_lowercase();
     let is_special = ["0x", "0o", "0b", ".inf", ".nan"]
         .iter()
         .any(|prefix| digits.starts_with(prefix));

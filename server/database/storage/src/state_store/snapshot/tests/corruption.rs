@@ -90,8 +90,7 @@ fn inconsistent_snapshot_never_completes() {
     let mut accepted = 0;
     for number in 0..sent.len() {
         for at in 16..sent[number].len() {
-            let writer = SnapshotWriter::new(Arc::new(MemDisk::new()));
-            let mut writer = writer.expect("writer");
+            let mut writer = SnapshotWriter::new(Arc::new(MemDisk::new())).expect("writer");
             let mut all = sent.clone();
             let mut forged = all[number].to_vec();
             forged[at] ^= 1 << (at % 8);
@@ -131,8 +130,10 @@ fn sender_detects_corrupt_row() {
     let mut bytes = vec![0; file.len().expect("length") as usize];
     file.read_at(0, &mut bytes).expect("read");
 
-    let at = bytes.windows(9000).position(|w| w == [30; 9000]);
-    let at = at.expect("the value is in the file") as u64;
+    let at = bytes
+        .windows(9000)
+        .position(|w| w == [30; 9000])
+        .expect("the value is in the file") as u64;
     disk.flip_bit("state.redb", at + 4000, 1).expect("flip");
     let (sender, _) = open(&disk);
     let mut reader = SnapshotReader::new(sender, 1).expect("reader");
