@@ -301,6 +301,9 @@ pub struct SimRequest {
 /// Inclusive range as `(min, max)`.
 pub(crate) type Span = (u64, u64);
 
+/// Usual sync latencies of different kinds of disk.
+pub(crate) const SYNCS_US: [Span; 3] = [(20, 200), (200, 2_000), (1_000, 8_000)];
+
 /// Configuration drawn from a seed.
 #[derive(Clone, Debug)]
 pub(crate) struct SimConfig {
@@ -328,8 +331,9 @@ pub(crate) struct SimConfig {
     pub lost_ppm: u64,
     pub late_ppm: u64,
     pub duplicated_ppm: u64,
-    /// Sync latency, and the rate of much slower syncs.
-    pub sync_us: Span,
+    /// Sync latency of all disks; `None` if each member has its own.
+    pub sync_us: Option<Span>,
+    /// Rate of syncs that are much slower than usual for their disk, in parts per million.
     pub sync_late_ppm: u64,
     /// Delay between an input and the turn that processes it.
     pub turn_us: u64,
@@ -370,6 +374,7 @@ impl SimConfig {
             _ => all.to_vec(),
         };
         let calm = profile == Profile::Calm;
+        let has_unequal_disks = matches!(profile, Profile::Swarm | Profile::Calm | Profile::Disks);
 
         let members = match profile {
             Profile::Swarm => rng.pick(&[1, 3, 3, 3, 3, 3, 3, 5, 5, 5]),
@@ -421,7 +426,7 @@ impl SimConfig {
             } else {
                 0
             },
-            sync_us: rng.pick(&[(20, 200), (200, 2_000), (1_000, 8_000)]),
+            sync_us: Some(rng.pick(&SYNCS_US)).filter(|_| !has_unequal_disks),
             sync_late_ppm: rng.pick(&[0, 1_000, 20_000]),
             turn_us: rng.pick(&[0, 20, 200]),
             flush_every_us: match profile {

@@ -185,6 +185,11 @@ fn detects_vote_before_sync() {
 }
 
 #[test]
+fn detects_abandoned_election() {
+    assert_detected_from(30, Mutant::AbandonedElection, Profile::Calm, 100, 200);
+}
+
+#[test]
 fn detects_local_read() {
     assert_detected(Mutant::LocalRead, Profile::Partitions, 2_000, 10);
 }

@@ -48,6 +48,8 @@ pub enum Mutant {
     UncheckedFork,
     /// A leader that cannot commit keeps its leadership.
     StalledLeaderStays,
+    /// Every election gets the same time, however many have ended without a leader.
+    AbandonedElection,
     /// A directory that has only the certificates of a member becomes a new cluster.
     CreatedFromCertificates,
     /// The request of a corrupt copy replaces the running original.
@@ -81,7 +83,7 @@ mod selected {
 
     impl Mutant {
         /// Mutants of a running cluster.
-        pub const ALL: [Self; 25] = [
+        pub const ALL: [Self; 26] = [
             Self::ReplyBeforeSync,
             Self::VoteBeforeSync,
             Self::LocalRead,
@@ -103,6 +105,7 @@ mod selected {
             Self::TrustedTornTail,
             Self::UncheckedFork,
             Self::StalledLeaderStays,
+            Self::AbandonedElection,
             Self::CreatedFromCertificates,
             Self::ReplacedWhileConnected,
             Self::ForgottenMembers,
@@ -144,6 +147,7 @@ mod selected {
                 Self::TrustedTornTail => "trusted-torn-tail",
                 Self::UncheckedFork => "unchecked-fork",
                 Self::StalledLeaderStays => "stalled-leader-stays",
+                Self::AbandonedElection => "abandoned-election",
                 Self::CreatedFromCertificates => "created-from-certificates",
                 Self::ReplacedWhileConnected => "replaced-while-connected",
                 Self::ForgottenMembers => "forgotten-members",

@@ -35,7 +35,7 @@ use kvorum_storage::{
 };
 use prost::Message as _;
 
-use crate::config::SimConfig;
+use crate::config::{SYNCS_US, SimConfig, Span};
 use crate::simulation::CallId;
 
 /// Heartbeat interval, and the election timeout in heartbeat intervals.
@@ -157,6 +157,8 @@ pub(crate) struct Member {
     pub(crate) paused: bool,
     pub(crate) stalled: bool,
     pub(crate) full: bool,
+    /// Usual sync latency of its disk.
+    pub(crate) sync_us: Span,
     /// Additional sync latency of a slow disk.
     pub(crate) slow_us: u64,
     /// The highest commit index in its log's hard state.
@@ -286,6 +288,7 @@ impl Member {
             paused: false,
             stalled: false,
             full: false,
+            sync_us: config.sync_us.unwrap_or_else(|| rng.pick(&SYNCS_US)),
             slow_us: 0,
             wrote_commit: 0,
             bits_flipped: false,

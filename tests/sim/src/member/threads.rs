@@ -445,12 +445,12 @@ impl Simulation {
             .count();
         running.writing = running.log_queue.drain(..batches.max(1)).collect();
 
-        let mut us = within(&mut self.rng, self.config.sync_us);
+        let member = &self.members[&id];
+        let mut us = within(&mut self.rng, member.sync_us) + member.slow_us;
         if self.rng.below(1_000_000) < self.config.sync_late_ppm && !self.healing {
             us += self.rng.below(60_000);
         }
 
-        us += self.members.get(&id).map_or(0, |m| m.slow_us);
         self.schedule(id, us, MemberEvent::Written);
     }
 

@@ -18,6 +18,11 @@ impl RaftNode {
         self.raw.raft.promotable() && !self.is_installing() && !self.is_sole_voter
     }
 
+    /// Returns `true` while this member waits for the responses to its pre-vote.
+    pub(crate) fn is_pre_candidate(&self) -> bool {
+        self.raw.raft.state == StateRole::PreCandidate
+    }
+
     /// Starts a pre-vote. The election timer keeps running.
     pub(crate) fn request_pre_votes(&mut self) {
         assert!(self.can_request_pre_votes(), "{self:?} cannot campaign");

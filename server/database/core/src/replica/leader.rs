@@ -94,7 +94,10 @@ impl Replica {
             self.reads.restart();
             if leadership.leader != 0 {
                 self.decided_term = leadership.term;
+                self.timeouts.record_leader();
                 self.pending_requests.resend_all();
+            } else if before.term != leadership.term {
+                self.timeouts.record_undecided_term();
             }
         }
     }

@@ -65,7 +65,7 @@ use read_index::{ReadIndexQueue, ReadWaiter};
 use silence::Silence;
 use slow_disk::SlowDiskDetector;
 use stalled_leader::StallDetector;
-use timeouts::AdaptiveTimeouts;
+use timeouts::{AdaptiveTimeouts, TimerPhase};
 
 /// Number of committed but not applied entries above which proposals are rejected. (etcd:
 /// maxGapBetweenApplyAndCommitIndex)
@@ -329,11 +329,13 @@ impl Replica {
         // does not know of, because its log has lost entries or its files may be an old copy.
         let is_held = self.node.is_sole_voter()
             && (self.may_lack_members() || now_ms < self.sole_election_ms);
-        let is_electing = self.node.leadership().term > self.decided_term
-            || self.node.is_transferring_leadership();
-        if self.timeouts.tick(now_ms, is_electing) && !is_held {
+
+        // A vote or a vote request leaves only after its sync. Until then, the election has not had its chance.
+        let phase = self.timer_phase();
+        let is_syncing_vote = phase == TimerPhase::Voting && self.slow_disk.is_writing();
+        if self.timeouts.tick(now_ms, phase) && !is_held {
             self.node
-                .tick(!is_stalled && !self.stall.is_abstaining(now_ms));
+                .tick(!is_stalled && !is_syncing_vote && !self.stall.is_abstaining(now_ms));
         } else {
             // Raft's tick is skipped, usually to lengthen this member's timeouts. The followers may have shorter ones,
             // so a leader still sends its heartbeats.
@@ -365,6 +367,17 @@ impl Replica {
         // Applied entries are in the log on disk, so they need not stay in memory until the next flush.
         let replicated = self.applied.min(Index(self.log_retention().all));
         self.node.trim(replicated, self.options.tail_bytes);
+    }
+
+    fn timer_phase(&self) -> TimerPhase {
+        let is_undecided = self.node.leadership().term > self.decided_term;
+        if is_undecided && !self.node.is_pre_candidate() {
+            TimerPhase::Voting
+        } else if is_undecided || self.node.is_transferring_leadership() {
+            TimerPhase::Election
+        } else {
+            TimerPhase::Detection
+        }
     }
 
     /// Handles a request of a client of this member.

@@ -41,6 +41,10 @@ impl SlowDiskDetector {
         std::mem::take(&mut self.observed_ms)
     }
 
+    pub(super) fn is_writing(&self) -> bool {
+        !self.in_flight.is_empty()
+    }
+
     /// Measures the write in progress.
     pub(super) fn observe(&mut self, now_ms: u64) {
         self.observed_ms = self.observed_ms.max(self.waiting_ms(now_ms));

@@ -5,9 +5,17 @@
 //! configured one. Members may use different timeouts, because no safety property depends on time.
 //!
 //! Disks therefore lengthen only an election that is in progress, not the detection of a lost leader or quorum.
+//!
+//! A member can measure only its own disk, but the vote that it needs may wait for another one. So each term that ends
+//! without a leader doubles the time for the next. A term starts only after a successful pre-vote, so a mere lack of
+//! quorum does not count.
+
+use crate::mutants::{self, Mutant};
 
 /// Longest election timeout that measurements can cause, in milliseconds.
 const ELECTION_TIMEOUT_MAX_MS: u64 = 5000;
+/// Longest election timeout that undecided terms can cause, in milliseconds.
+const BACKOFF_MAX_MS: u64 = 8000;
 /// A measurement has an effect for one to two of these periods, in milliseconds.
 const PERIOD_MS: u64 = 5 * 60 * 1000;
 /// Log writes and round trips that must fit into the election timeout.
@@ -15,6 +23,17 @@ const WRITES: u64 = 2;
 const ROUND_TRIPS: u64 = 5;
 /// Round trips that a retransmission by TCP may add to a silence.
 const RETRANSMISSION_ROUND_TRIPS: u64 = 3;
+
+/// What a member's election timer waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TimerPhase {
+    /// The next message of a leader, or of a leader's quorum.
+    Detection,
+    /// Pre-votes, or the end of a leadership transfer.
+    Election,
+    /// The outcome of the votes in the current term.
+    Voting,
+}
 
 /// Maximum of the current and the previous period.
 #[derive(Clone, Copy, Debug, Default)]
@@ -47,6 +66,8 @@ pub(super) struct AdaptiveTimeouts {
     /// Nonzero if a stalled disk has recently caused a leader change.
     stall_elections: RecentMax,
     period_end_ms: u64,
+    /// Number of terms that this member has entered since it last knew a leader.
+    undecided_terms: u32,
     /// Grows by the configured timeout with each tick; a Raft tick costs the effective timeout.
     tick_credit: u64,
 }
@@ -60,6 +81,7 @@ impl AdaptiveTimeouts {
             gap_ms: RecentMax::default(),
             stall_elections: RecentMax::default(),
             period_end_ms: PERIOD_MS,
+            undecided_terms: 0,
             tick_credit: 0,
         }
     }
@@ -91,6 +113,26 @@ impl AdaptiveTimeouts {
 
     pub(super) fn record_stall_election(&mut self) {
         self.stall_elections.record(1);
+    }
+
+    /// Records that this member has entered a term whose leader it does not know.
+    pub(super) fn record_undecided_term(&mut self) {
+        self.undecided_terms = self.undecided_terms.saturating_add(1);
+    }
+
+    pub(super) fn record_leader(&mut self) {
+        self.undecided_terms = 0;
+    }
+
+    /// Returns how long the votes of the current term may take, in milliseconds.
+    fn voting_ms(&self) -> u64 {
+        if mutants::on(Mutant::AbandonedElection) {
+            return self.election_ms();
+        }
+
+        let factor = 2_u64.saturating_pow(self.undecided_terms.saturating_sub(1));
+        let backoff_ms = self.election_ms().saturating_mul(factor);
+        backoff_ms.min(BACKOFF_MAX_MS).max(self.election_ms())
     }
 
     /// Returns the longest recent round trip to a voter, in milliseconds.
@@ -128,7 +170,7 @@ impl AdaptiveTimeouts {
 
     /// Advances the time by one heartbeat interval. Returns `true` if Raft's timers should advance too. The Raft library
     /// cannot change its timeout, so ticks are skipped instead.
-    pub(super) fn tick(&mut self, now_ms: u64, is_electing: bool) -> bool {
+    pub(super) fn tick(&mut self, now_ms: u64, phase: TimerPhase) -> bool {
         if now_ms >= self.period_end_ms {
             self.period_end_ms = now_ms + PERIOD_MS;
             self.write_ms.start_period();
@@ -137,10 +179,10 @@ impl AdaptiveTimeouts {
             self.stall_elections.start_period();
         }
 
-        let cost = if is_electing {
-            self.election_ms()
-        } else {
-            self.detection_ms()
+        let cost = match phase {
+            TimerPhase::Detection => self.detection_ms(),
+            TimerPhase::Election => self.election_ms(),
+            TimerPhase::Voting => self.voting_ms(),
         };
         self.tick_credit += self.configured_ms;
         let is_due = self.tick_credit >= cost;
@@ -158,8 +200,11 @@ mod tests {
     #[test]
     fn timeout_lengthens_within_bounds_and_recovers() {
         let mut timeouts = AdaptiveTimeouts::new(1000);
-        let raft_ticks =
-            |timeouts: &mut AdaptiveTimeouts| (0..100).filter(|_| timeouts.tick(0, true)).count();
+        let raft_ticks = |timeouts: &mut AdaptiveTimeouts| {
+            (0..100)
+                .filter(|_| timeouts.tick(0, TimerPhase::Voting))
+                .count()
+        };
         timeouts.record_write(400);
         timeouts.record_round_trip(150);
         assert_eq!(
@@ -174,13 +219,30 @@ mod tests {
         );
 
         timeouts.record_write(u64::MAX);
-        timeouts.tick(PERIOD_MS, true);
+        timeouts.tick(PERIOD_MS, TimerPhase::Voting);
         assert_eq!(timeouts.election_ms(), 5000);
-        timeouts.tick(2 * PERIOD_MS, true);
+        timeouts.tick(2 * PERIOD_MS, TimerPhase::Voting);
         assert_eq!(timeouts.election_ms(), 1000);
 
         let mut configured = AdaptiveTimeouts::new(10_000);
         configured.record_write(60_000);
         assert_eq!(configured.election_ms(), 10_000);
+    }
+
+    #[test]
+    fn only_repeated_terms_back_off() {
+        let mut timeouts = AdaptiveTimeouts::new(1000);
+        let mut next_term = || {
+            timeouts.record_undecided_term();
+            timeouts.voting_ms()
+        };
+        assert_eq!(
+            [(); 5].map(|()| next_term()),
+            [1000, 2000, 4000, 8000, 8000]
+        );
+
+        timeouts.record_leader();
+        timeouts.record_undecided_term();
+        assert_eq!(timeouts.voting_ms(), 1000);
     }
 }
