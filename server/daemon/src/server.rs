@@ -266,11 +266,17 @@ fn start_space_management(member: &Member, settings: &HostSettings) -> Result<()
     let handle = member
         .spawn_handle()
         .map_err(|error| system_error("start a thread", &error))?;
-    // etcd leaves the alarm to the administrator.
+    // etcd leaves the quota and the alarm to the administrator.
     if settings.etcd.is_none() {
         tokio::spawn({
             let handle = handle.clone();
-            async move { handle.maintenance().recover_from_nospace().await }
+            async move {
+                let maintenance = handle.maintenance();
+                tokio::join!(
+                    maintenance.limit_quota_to_disks(),
+                    maintenance.recover_from_nospace()
+                );
+            }
         });
     }
     tokio::spawn(kvorum_member::auto_compaction::run(handle));

@@ -91,7 +91,7 @@ pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
 pub use overview::{
     ClusterActivity, FeatureLevelStatus, MemberIdentity, MemberRole, MemberStatus, MetricsSample,
-    Overview, RaftStatus, StoreStatus,
+    Overview, QuotaDisk, QuotaSource, RaftStatus, StoreStatus,
 };
 pub use secret::Secret;
 pub use settings::SettingReport;

@@ -202,4 +202,31 @@ pub struct StoreStatus {
     pub db_size_in_use: u64,
     /// Size above which writes are rejected, in bytes; 0 for no limit.
     pub quota_bytes: u64,
+    /// What determines the quota.
+    #[serde(default)]
+    pub quota_source: QuotaSource,
+}
+
+/// What determines the quota of a member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum QuotaSource {
+    /// The default of 2 GiB.
+    #[default]
+    Default,
+    /// The setting `quota-backend-bytes`.
+    Setting,
+    /// A disk that is too small for the default. The quota is a fifth of it, unless the store was already larger.
+    Disk(QuotaDisk),
+}
+
+/// The smallest disk of all voters.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct QuotaDisk {
+    /// The voter that has it.
+    pub member_id: MemberId,
+    /// Size of the file system of its data directory, in bytes.
+    pub size_bytes: u64,
 }

@@ -211,7 +211,8 @@ settings! {
     }
     Storage {
         QUOTA_BACKEND_BYTES "quota-backend-bytes" bytes(16 * KIB, PIB)
-            "Storage quota; writes are rejected once it is exceeded"
+            "Storage quota; writes are rejected once it is exceeded. If a voter's disk is smaller than 10 GiB, the default \
+             is a fifth of that disk"
             .default("2GiB").common()
             .scope(Both, "Storage quota");
         AUTO_COMPACTION_MODE "auto-compaction-mode" choice("MODE", &["periodic", "revision"])

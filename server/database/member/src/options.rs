@@ -169,7 +169,7 @@ impl Default for MemberOptions {
 }
 
 /// etcd's default quota.
-const QUOTA_BYTES: i64 = 2 << 30;
+pub(crate) const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
 impl MemberOptions {
     /// Returns the part of this host in a fleet.
@@ -181,7 +181,7 @@ impl MemberOptions {
     #[must_use]
     pub fn quota_bytes(&self) -> i64 {
         match self.quota_backend_bytes {
-            0 => QUOTA_BYTES,
+            0 => DEFAULT_QUOTA_BYTES.cast_signed(),
             n if n < 0 => i64::MAX,
             n => n,
         }

@@ -33,6 +33,9 @@ use crate::transport_state::{RemotePeer, TransportState};
 /// ms.
 pub(crate) const WINDOW: u64 = 64;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
+/// Pause after a failed transfer. It doubles with each further failure, up to the maximum.
+const BACKOFF_MIN: Duration = Duration::from_millis(500);
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
 /// A chunk waits while more than this many bytes of Raft messages are queued, for at most `YIELD_STEPS` steps.
 const URGENT_BYTES: usize = 64 << 10;
 const YIELD_STEPS: u32 = 20;
@@ -63,13 +66,38 @@ struct SnapshotSender {
     acknowledged: u64,
 }
 
-/// Sends a snapshot and reports the result. Retries until the transfer succeeds, is rejected, or stalls.
+/// Sends a snapshot and reports the result. Raft responds to a failure with the next snapshot at once, so that report is
+/// delayed.
 pub(crate) async fn send(
     state: Arc<TransportState>,
     to: MemberId,
     raft: RaftMessage,
     chunks: Box<dyn SnapshotChunks>,
 ) {
+    let result = transfer(&state, to, raft, chunks).await;
+    let ok = result.is_ok();
+    tracing::info!(peer = %to, ?result, "finished snapshot transfer");
+
+    let mut failures = 0;
+    state.record_snapshot(to, |transfers| {
+        transfers.record_end(result.err());
+        failures = transfers.consecutive_failures;
+    });
+    if failures > 0 {
+        let delay = BACKOFF_MIN.saturating_mul(2_u32.saturating_pow(failures - 1));
+        sleep(delay.min(BACKOFF_MAX)).await;
+    }
+
+    state.notify(PeerEvent::SnapshotSent { to, ok });
+}
+
+/// Resumes the transfer until it succeeds, is rejected, or stalls.
+async fn transfer(
+    state: &Arc<TransportState>,
+    to: MemberId,
+    raft: RaftMessage,
+    chunks: Box<dyn SnapshotChunks>,
+) -> Result<(), String> {
     // The semaphore is never closed.
     let _permit = state.sending.acquire().await;
     let own = state
@@ -107,12 +135,7 @@ pub(crate) async fn send(
         sleep(jittered(RETRY_INTERVAL)).await;
     };
     timer.is_complete = result.is_ok();
-
-    let ok = result.is_ok();
-    let peer = to.to_string();
-    tracing::info!(peer, ?result, "finished snapshot transfer");
-    state.record_snapshot(to, |transfers| transfers.record_end(result.err()));
-    state.notify(PeerEvent::SnapshotSent { to, ok });
+    result
 }
 
 impl SnapshotSender {

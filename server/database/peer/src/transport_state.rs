@@ -45,7 +45,7 @@ pub struct LogProgress {
     pub applied: u64,
     /// ID of the leader; 0 if there is none.
     pub leader: u64,
-    /// Time for which the oldest unfinished log write has been pending.
+    /// Time for which the oldest unfinished log write has been pending, or snapshots could not be stored.
     pub log_wait: Duration,
 }
 
@@ -92,6 +92,8 @@ pub struct SnapshotTransfers {
     pub completed: u32,
     /// Number of transfers that failed.
     pub failed: u32,
+    /// Number of transfers that have failed since the last one was completed.
+    pub consecutive_failures: u32,
     /// Why the last transfer failed; `None` if it was completed, or none has ended.
     pub last_error: Option<String>,
     /// When a transfer last advanced.
@@ -101,9 +103,12 @@ pub struct SnapshotTransfers {
 impl SnapshotTransfers {
     /// Records the end of a transfer, with its error if it failed.
     pub(crate) fn record_end(&mut self, error: Option<String>) {
-        match error {
-            Some(_) => self.failed = self.failed.saturating_add(1),
-            None => self.completed = self.completed.saturating_add(1),
+        if error.is_some() {
+            self.failed = self.failed.saturating_add(1);
+            self.consecutive_failures = self.consecutive_failures.saturating_add(1);
+        } else {
+            self.completed = self.completed.saturating_add(1);
+            self.consecutive_failures = 0;
         }
         self.last_error = error;
     }

@@ -166,6 +166,7 @@ impl OverviewReader {
                     db_size: unsigned(status.db_size),
                     db_size_in_use: unsigned(status.db_size_in_use),
                     quota_bytes: unsigned(status.quota),
+                    quota_source: self.handle.quota_source(),
                 },
                 commit_index: status.committed,
                 applied_index: status.applied,

@@ -4,7 +4,7 @@ mod members;
 mod prefixes;
 mod tables;
 
-use kvorum_admin_api::{Latency, Series, StoreStatus, format};
+use kvorum_admin_api::{Latency, Series, StoreStatus, format, space};
 use kvorum_ui_logic::charts::lines::Quantile;
 use kvorum_ui_logic::charts::plot::Unit;
 use leptos::prelude::*;
@@ -43,7 +43,12 @@ pub(crate) fn StoragePage() -> impl IntoView {
     });
 
     let live = use_live().live;
-    let store = Memo::new(move |_| live.with(|live| Some(live.overview.as_ref()?.now.store)));
+    let store = Memo::new(move |_| {
+        live.with(|live| {
+            let overview = live.overview.as_ref()?;
+            Some((overview.now.store, space::describe_quota(overview)))
+        })
+    });
     // The actions are fetched again after a change, and when an alarm is raised or cleared.
     let changed = RwSignal::new(0);
     let params = Memo::new(move |_| {
@@ -79,7 +84,7 @@ pub(crate) fn StoragePage() -> impl IntoView {
     .into_any()
 }
 
-fn quota(store: StoreStatus) -> AnyView {
+fn quota((store, reason): (StoreStatus, String)) -> AnyView {
     let used = ratio(store.db_size, store.quota_bytes);
     let limit = match store.quota_bytes.cast_signed() {
         0 | i64::MAX => "no quota".to_owned(),
@@ -105,6 +110,7 @@ fn quota(store: StoreStatus) -> AnyView {
                 <span class="muted">{contents}</span>
             </p>
             <UsageBar label="Quota usage" used allocated=used/>
+            <p class="muted reason">{reason}</p>
         </section>
     }
     .into_any()

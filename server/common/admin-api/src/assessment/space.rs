@@ -1,6 +1,7 @@
 //! Recommended actions for a store that is running out of space, and checks that an alarm would not recur.
 
-use crate::{DiskReport, MemberReport, format};
+use crate::assessment::health::member_label;
+use crate::{DiskReport, MemberReport, Overview, QuotaSource, format};
 
 /// Quota usage from which actions are recommended, in percent. Members also log a warning from this level.
 const ADVICE_PERCENT: u64 = 80;
@@ -9,6 +10,53 @@ const FREE_MIN_PERCENT: u64 = 1;
 /// Largest request that members accept by default, in bytes. With less headroom, the next write could raise the alarm
 /// again. For small quotas, an eighth of the quota is enough.
 const REQUEST_BYTES_MAX: u64 = 3 << 19;
+
+/// A disk holds a store of its size divided by this value. The state file takes up to 1.9 times the store's size, a
+/// snapshot from the leader as much again, and the rest is for the log.
+const DISK_BUDGET_SHARE: u64 = 5;
+
+/// Returns the largest store for which a disk of this size always has space. Both are in bytes.
+#[must_use]
+pub const fn disk_budget(disk_bytes: u64) -> u64 {
+    disk_bytes / DISK_BUDGET_SHARE
+}
+
+/// Returns `true` if a member with `free_bytes` on its disk could hold a store that grows from `db_size` to `quota`.
+#[must_use]
+pub const fn fits_quota(quota: u64, db_size: u64, free_bytes: u64) -> bool {
+    quota <= disk_budget(free_bytes.saturating_add(db_size))
+}
+
+/// Returns `true` if the default quota was raised above the [`disk_budget`], because the store was already too large.
+#[must_use]
+pub const fn is_quota_raised(overview: &Overview) -> bool {
+    let store = &overview.now.store;
+    matches!(store.quota_source, QuotaSource::Disk(disk) if store.quota_bytes > disk_budget(disk.size_bytes))
+}
+
+/// Returns a sentence that explains the responding member's quota.
+#[must_use]
+pub fn describe_quota(overview: &Overview) -> String {
+    let disk = match overview.now.store.quota_source {
+        QuotaSource::Default => return "The quota is the default.".to_owned(),
+        QuotaSource::Setting => return "The quota is set by quota-backend-bytes.".to_owned(),
+        QuotaSource::Disk(disk) => disk,
+    };
+
+    let mut members = overview.members.iter();
+    let owner = members.find(|member| member.id == disk.member_id);
+    let name = owner.map_or_else(|| disk.member_id.to_string(), member_label);
+    let size = format::bytes(disk.size_bytes);
+    if is_quota_raised(overview) {
+        format!(
+            "The disk of {name} ({size}) is large enough for a quota of {}. The database was already too large for \
+             that, so its quota is higher.",
+            format::bytes(disk_budget(disk.size_bytes))
+        )
+    } else {
+        format!("The quota is a fifth of the smallest voter's disk: {size} on {name}.")
+    }
+}
 
 /// Action that frees space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,7 +182,11 @@ fn advise_deletion(is_compaction_enough: bool, live_bytes: u64) -> Advice {
 fn advise_quota(is_compaction_enough: bool, name: &str, disk: &DiskReport) -> Advice {
     let (benefit, text) = match (
         is_compaction_enough,
-        disk.disk_free_bytes > disk.quota_bytes,
+        fits_quota(
+            disk.quota_bytes.saturating_mul(2),
+            disk.db_size,
+            disk.disk_free_bytes,
+        ),
     ) {
         (true, _) => (Benefit::Ineffective, "Not needed.".to_owned()),
         (false, false) => (

@@ -21,7 +21,7 @@ const CALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 pub enum Offline {
     /// It has not been connected, or has not followed this member's leader, since this time.
     Unreachable(Instant),
-    /// It responds, but a write to its log has been pending since this time, for at least 10 seconds.
+    /// It responds, but has been unable to store log entries or a snapshot since this time, for at least 10 seconds.
     DiskStalled(Instant),
 }
 
@@ -38,7 +38,7 @@ impl Offline {
 /// See [`ClusterHandle::offline`].
 pub(crate) fn offline(shared: &MemberState, id: MemberId) -> Option<Offline> {
     if id == shared.identity.member_id {
-        return stalled_since(shared.log_wait()).map(Offline::DiskStalled);
+        return stalled_since(shared.storage_wait()).map(Offline::DiskStalled);
     }
 
     let mut peers = shared.peers.statuses().into_iter();

@@ -1,11 +1,13 @@
 //! Automatic compaction, by retention setting or by store size.
 //!
-//! Without a setting, history is kept while it is cheap. Once the store exceeds half of its quota or the free disk
-//! space, or the key index half of its memory, the older half of the history is compacted every five minutes. The last
-//! five minutes are kept unless a limit is reached, where the alternative is to reject writes.
+//! Without a setting, history is kept while it is cheap. Once the store exceeds half of its quota, or the key index half
+//! of its memory, the older half of the history is compacted every five minutes. The last five minutes are kept unless
+//! the quota, the memory or the disk runs out, where the alternative is to reject writes.
 
 use std::time::Duration;
 
+use kvorum_admin_api::QuotaSource;
+use kvorum_admin_api::space::disk_budget;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::compactor::Compactor;
@@ -35,6 +37,18 @@ pub async fn run(handle: MemberHandle) {
             biased;
             _ = changes.wait_for(|()| settings.compaction() != policy) => {}
             () = run_policy(&handle, policy) => {}
+            () = compact_for_disk(&handle), if policy == CompactionPolicy::BySize => {}
+        }
+    }
+}
+
+/// Carries out the compactions that the store thread requests when the disk is short of space. Never completes.
+async fn compact_for_disk(handle: &MemberHandle) {
+    let mut requests = handle.shared.disk_pressure.compact_to.subscribe();
+    while requests.changed().await.is_ok() {
+        let revision = *requests.borrow_and_update();
+        if revision > handle.status().compact_revision.max(1) {
+            compact(handle, revision, false).await;
         }
     }
 }
@@ -54,10 +68,14 @@ async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
 
         let status = handle.status();
         let (is_needed, revision_max) = match policy {
-            // Any member compacts, as its disk may be smaller than the leader's.
+            // Any member compacts, as its quota or its memory may be smaller than the leader's.
             CompactionPolicy::BySize => {
-                let free_bytes = handle.shared.disk.space();
-                let is_needed = needs_compaction(status.db_size, status.quota, free_bytes)
+                // A quota that was raised for a large store is no reason to keep more history than the disk allows.
+                let size_max = match handle.quota_source() {
+                    QuotaSource::Disk(disk) => disk_budget(disk.size_bytes).cast_signed(),
+                    QuotaSource::Default | QuotaSource::Setting => status.quota,
+                };
+                let is_needed = status.db_size > size_max / 2
                     || handle.shared.store.read().index_bytes()
                         > handle.shared.options.index_bytes_max / 2;
                 (is_needed, halfway(status.compact_revision, status.revision))
@@ -72,11 +90,6 @@ async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
             compactor.record_compaction(clock.now_ms(), at);
         }
     }
-}
-
-/// Returns `true` if a store of this size should be compacted. All values are in bytes.
-fn needs_compaction(size: i64, quota: i64, free_on_disk: u64) -> bool {
-    size > quota / 2 || size.unsigned_abs() > free_on_disk
 }
 
 /// Returns the revision at which the older half of the history is compacted; `current` if only one revision is left.
@@ -173,12 +186,5 @@ mod tests {
             }
             assert!(steps <= 64);
         }
-    }
-
-    #[test]
-    fn compacts_when_quota_or_disk_is_low() {
-        assert!(!needs_compaction(50, 100, 1000));
-        assert!(needs_compaction(51, 100, 1000));
-        assert!(needs_compaction(50, i64::MAX, 49));
     }
 }

@@ -1,10 +1,11 @@
-//! A member with a full disk in a cluster whose other disks have space.
+//! Full disks in a cluster. A put needs space on a quorum, whichever member receives it.
 //!
 //! Clients spread their requests over all members, and do not retry a write that is rejected for lack of space. So while a
 //! majority of the voters can store writes, a full member passes them on. Once it can no longer apply them, it withdraws:
 //! it turns applications away, as a joining member does, until it has caught up.
 //!
-//! Without such a majority it does neither, so that its reserve is left for the deletions that free the space.
+//! Without such a majority, all members reject puts, also those with space. The full ones thus keep their reserve for
+//! the deletions that free the space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -18,8 +19,10 @@ use crate::handle::MemberHandle;
 
 /// Space for puts from which a peer counts toward the majority, in bytes.
 const AMPLE_BYTES: u64 = 64 << 20;
-/// A member passes on this fraction of the majority's space between two reports. The rest is for the others' own clients.
-const SPACE_DIVISOR: u64 = 8;
+/// A member admits this fraction of the quorum's space between two reports. The rest is for the others' own clients.
+const SPACE_DIVISOR: u64 = 4;
+/// It admits at least this much, so that the last bytes are not used up in ever smaller steps.
+const STEP_BYTES_MIN: u64 = 2 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl MemberHandle {
@@ -30,52 +33,57 @@ impl MemberHandle {
         if disk.is_full() { 0 } else { disk.space() }
     }
 
-    /// Records the [`Self::put_space_bytes`] of other members. One that is missing counts as full.
+    /// Records the [`Self::put_space_bytes`] that other members have reported.
     pub fn set_peer_space(&self, put_bytes: BTreeMap<MemberId, u64>) {
         let peers = &self.shared.peer_disks;
         *peers.put_bytes.lock() = put_bytes;
 
-        let bytes = self.majority_space_bytes();
-        peers.gate.set_full(bytes < AMPLE_BYTES);
-        peers.gate.set_space(bytes / SPACE_DIVISOR);
+        // This member's own disk has a gate of its own, and a missing report must not stop writes.
+        let is_passing_on = self.shared.disk.is_full() && self.has_majority_with_space();
+        let unreported_bytes = if is_passing_on { 0 } else { u64::MAX };
+        let bytes = self
+            .quorum_space_bytes(unreported_bytes)
+            .unwrap_or(u64::MAX);
+
+        peers.gate.set_full(bytes == 0);
+        peers
+            .gate
+            .set_space((bytes / SPACE_DIVISOR).max(STEP_BYTES_MIN));
     }
 
     /// Returns `true` if writes can commit without this member's disk.
     #[must_use]
     pub fn has_majority_with_space(&self) -> bool {
-        self.majority_space_bytes() >= AMPLE_BYTES
+        self.quorum_space_bytes(0) >= Some(AMPLE_BYTES)
     }
 
-    /// Returns the space that each of a majority of the voters has. Only peers that are online count.
-    fn majority_space_bytes(&self) -> u64 {
+    /// Returns the space that each voter of the best quorum has, or `None` if no quorum is online. This member, and
+    /// peers without a report, count with `unreported_bytes`.
+    fn quorum_space_bytes(&self, unreported_bytes: u64) -> Option<u64> {
+        let mut voters = self.members();
+        voters.retain(|member| !member.is_learner);
+
         let reported = self.shared.peer_disks.put_bytes.lock().clone();
-        let voters = self
-            .members()
-            .into_iter()
-            .filter(|member| !member.is_learner);
-        let mut spaces = Vec::from_iter(voters.map(|voter| {
-            let id = MemberId(voter.id);
-            let is_online = self.cluster().offline(id).is_none();
-            reported
-                .get(&id)
-                .copied()
-                .filter(|_| is_online)
-                .unwrap_or(0)
-        }));
+        let mut spaces: Vec<u64> = voters
+            .iter()
+            .map(|voter| MemberId(voter.id))
+            .filter(|id| self.cluster().offline(*id).is_none())
+            .map(|id| reported.get(&id).copied().unwrap_or(unreported_bytes))
+            .collect();
 
         spaces.sort_unstable_by(|a, b| b.cmp(a));
-        spaces.get(spaces.len() / 2).copied().unwrap_or(0)
+        spaces.get(voters.len() / 2).copied()
     }
 
-    /// Admits a write of this size to this member's disk, or else to those of a majority.
+    /// Admits a write of this size to the disks of a quorum, which need not include this member.
     pub(super) async fn admit_to_disk(&self, bytes: usize) -> Result<(), Error> {
         let limit = self.shared.options.request_timeout();
         match self.shared.disk.admit(bytes, limit).await {
-            Err(Error::NoSpace) if self.has_majority_with_space() => {
-                self.shared.peer_disks.gate.admit(bytes, limit).await
-            }
-            admitted => admitted,
+            Err(Error::NoSpace) if self.has_majority_with_space() => {}
+            admitted => admitted?,
         }
+
+        self.shared.peer_disks.gate.admit(bytes, limit).await
     }
 
     /// Returns `true` while this member turns applications away.

@@ -23,6 +23,7 @@ use crate::cluster::{data_loss, fence, initial_state};
 use crate::identity::MemberIdentity;
 use crate::options::{ClusterState, MemberOptions};
 use crate::random::random;
+use crate::runtime::free_space;
 use crate::start_error::StartError;
 use crate::state::store::recovery;
 
@@ -157,7 +158,7 @@ fn examine(
             cache_bytes: options.page_cache_bytes,
         },
         index: recovery::index_limits(options),
-        segment_bytes: options.log_segment_bytes,
+        segment_bytes: free_space::segment_bytes(&options.data_dir, options.log_segment_bytes),
         seed: random()?,
         supported: supported_levels(),
         catches_panics: true,

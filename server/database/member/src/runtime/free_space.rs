@@ -2,11 +2,16 @@
 //!
 //! While the disk is nearly full, puts are rejected. Deletes and compactions continue, using reserved space, so a disk
 //! that is full of keys can be emptied through the API. This raises no alarm and ends once space is available again.
+//!
+//! The [default quota](super::disk_quota) keeps a member from getting there on a disk of its own. The limits that follow
+//! the free space are for a disk that it shares, and for a configured quota.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use kvorum_admin_api::QuotaSource;
 use kvorum_core::backend::stored_bytes_max;
 use kvorum_host::allocated_bytes;
 use kvorum_storage::data_dir::STATE;
@@ -30,6 +35,18 @@ const RESERVE_SHARE: u64 = 16;
 /// Space for puts below which a disk is low. On a small disk, it is the size divided by `LOW_SHARE`.
 const LOW_BYTES_MAX: u64 = 2 << 30;
 const LOW_SHARE: u64 = 10;
+/// The next flush may need the free space divided by this value. Meanwhile, the log holds the same data, and the
+/// entries for the flush after it.
+const FLUSH_SHARE: u64 = 6;
+/// The store may grow by the available space divided by this value before history is compacted. The history then takes
+/// up to twice that, in a state file of up to twice its size, which leaves half of the space for a snapshot.
+const GROWTH_SHARE: u64 = 8;
+const GROWTH_BYTES_MIN: u64 = 2 << 20;
+/// A log segment is at most the file system size divided by this value. The log keeps about four.
+const SEGMENT_SHARE: u64 = 64;
+const SEGMENT_BYTES_MIN: u64 = 2 << 20;
+/// Space that backups leave to a store that is still small, unless its quota needs less.
+const STORE_BYTES_MIN: u64 = 1 << 30;
 /// Delay before a flush retries on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
@@ -96,6 +113,17 @@ impl DiskSpace {
         self.for_puts() / 4 < self.flush - FLUSH_BYTES
     }
 
+    /// Returns the disk space of the next flush above which further entries must wait for it. A log that took the space
+    /// of that flush could never be released.
+    pub(crate) fn flush_bytes_max(&self) -> u64 {
+        if self.fits_flush() {
+            (self.free - FLUSH_BYTES) / FLUSH_SHARE
+        } else {
+            // Waiting would not help, and would stop deletes.
+            u64::MAX
+        }
+    }
+
     /// Returns `true` if a new file of this size leaves the whole reserve to puts.
     pub(crate) fn fits_file(&self, bytes: u64) -> bool {
         self.for_puts() >= bytes + self.reserve
@@ -107,6 +135,47 @@ impl DiskSpace {
         let for_puts = self.for_puts();
         for_puts > 0 && for_puts.saturating_add(self.reusable / 2) >= self.reserve
     }
+}
+
+/// Decides when history has to give way because of the free space, which may be far less than the quota.
+#[derive(Debug)]
+pub(crate) struct HistoryLimit {
+    /// Revision at the last decision, which the next one compacts.
+    revision: i64,
+    /// Smallest size of the store since then, in bytes.
+    store_bytes: u64,
+}
+
+impl HistoryLimit {
+    pub(crate) fn new(shared: &MemberState) -> Self {
+        let store = shared.store.read();
+        Self {
+            revision: store.current(),
+            store_bytes: store.size().total().unsigned_abs(),
+        }
+    }
+
+    /// Requests a compaction if the store has grown by much of the space that is left.
+    pub(crate) fn check(&mut self, shared: &MemberState, space: &DiskSpace) {
+        let now = Self::new(shared);
+        self.store_bytes = self.store_bytes.min(now.store_bytes);
+        let growth_max =
+            (space.for_puts().saturating_add(space.reusable) / GROWTH_SHARE).max(GROWTH_BYTES_MIN);
+
+        // A compaction needs a flush. Without one, it would cost the whole cluster its history, and free nothing here.
+        if now.store_bytes - self.store_bytes > growth_max && space.fits_flush() {
+            let earlier = std::mem::replace(self, now);
+            let compact_to = &shared.disk_pressure.compact_to;
+            compact_to.send_replace(earlier.revision);
+        }
+    }
+}
+
+/// Returns the size that log segments may grow to on the file system of `data_dir`, at most `bytes_max`.
+pub(crate) fn segment_bytes(data_dir: &Path, bytes_max: u64) -> u64 {
+    let total = DataDir::file_system_bytes(data_dir).unwrap_or(u64::MAX);
+    let share = (total / SEGMENT_SHARE).max(SEGMENT_BYTES_MIN);
+    bytes_max.min(1 << share.ilog2())
 }
 
 /// Returns the size of the live data, and the estimated size of a file that contains only that data.
@@ -208,6 +277,41 @@ impl MemberHandle {
             is_compacting: self.shared.store.compactions().is_pending(),
             has_alarm: self.shared.published.nospace.load(Ordering::SeqCst),
         }
+    }
+
+    /// Returns how many bytes backups may add to the file system of the data directory. Blocks on the disk.
+    ///
+    /// The rest is for the store to reach its quota, and to receive a snapshot. A store that is far below a large quota
+    /// is left 1 GiB, or four times its size.
+    #[must_use]
+    pub fn spare_disk_bytes(&self) -> u64 {
+        let shared = &self.shared;
+        let store_bytes = shared.store.read().size().total().unsigned_abs();
+        let at_quota = shared
+            .settings
+            .quota_bytes()
+            .unsigned_abs()
+            .saturating_mul(3);
+        let needed = at_quota.min(STORE_BYTES_MIN.max(4 * store_bytes));
+
+        let reserved = needed.saturating_sub(stored_bytes(shared));
+        DiskSpace::measure(shared)
+            .for_puts()
+            .saturating_sub(reserved)
+    }
+
+    /// Returns `true` if writes are waiting for a compaction, or will soon.
+    #[must_use]
+    pub fn needs_compaction_now(&self) -> bool {
+        let store_bytes = self.shared.store.read().size().total();
+        store_bytes >= self.shared.settings.quota_bytes() / 10 * 9
+            || *self.shared.disk_pressure.compact_to.borrow() > self.maintenance().removed_to()
+    }
+
+    /// Returns what determines the effective quota.
+    #[must_use]
+    pub fn quota_source(&self) -> QuotaSource {
+        self.shared.settings.quota_source()
     }
 
     /// Returns a description if a disk write has been stalled for at least an election timeout.

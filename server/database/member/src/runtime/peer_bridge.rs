@@ -18,6 +18,7 @@ use kvorum_telemetry::member_names;
 
 use crate::console::queries;
 use crate::identity::{known_member, member_of};
+use crate::runtime::snapshot_source::SnapshotSource;
 use crate::runtime::snapshot_staging;
 use crate::state::MemberState;
 use crate::state::inputs::{ReplicaInput, StoreInput};
@@ -52,7 +53,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
         }),
         staging: Arc::new(move || {
             let shared = staging.upgrade().ok_or("the member is stopping")?;
-            snapshot_staging::start(&shared.options.data_dir)
+            snapshot_staging::start(&shared)
         }),
         progress: Arc::new(move || {
             let shared = progress.upgrade();
@@ -60,7 +61,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
                 committed: shared.published.committed.load(Ordering::Relaxed),
                 applied: shared.published.applied.load(Ordering::Relaxed),
                 leader: shared.published.leader.load(Ordering::Relaxed),
-                log_wait: shared.log_wait(),
+                log_wait: shared.storage_wait(),
             })
         }),
     });
@@ -106,7 +107,7 @@ pub(crate) fn has_log_entries(message: &PeerMessage) -> bool {
 
 /// Sends the last flushed state to a peer. May block on the disk. `number` distinguishes the snapshots that this member
 /// sends.
-pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: SnapshotRequest) {
+pub(crate) fn send_snapshot(shared: &Arc<MemberState>, number: u64, request: SnapshotRequest) {
     let SnapshotRequest { to, mut raft } = request;
     let id = shared.run_id << 20 | number;
     let source = match SnapshotReader::new(shared.store.file().clone(), id) {
@@ -125,6 +126,7 @@ pub(crate) fn send_snapshot(shared: &MemberState, number: u64, request: Snapshot
         records = head.counts.records,
         "sending a snapshot to a member that is too far behind"
     );
+    let source = SnapshotSource::new(shared, source);
     shared.peers.send_snapshot(to, raft, Box::new(source));
 }
 

@@ -111,6 +111,7 @@ impl ReplicaThread {
                 self.replica.tick(now_ms);
                 self.shared.log.set_retention(self.replica.log_retention());
                 self.update_timeouts(now);
+                self.update_quota();
             }
 
             for input in inputs.drain(..) {
@@ -243,11 +244,26 @@ impl ReplicaThread {
         }
     }
 
+    /// Returns `true` if the unflushed data has reached its limit in memory, or that of the free disk space.
+    fn must_wait_for_flush(&self) -> bool {
+        let flush_bytes_max = &self.shared.disk_pressure.flush_bytes_max;
+        let store = self.shared.store.read();
+        store.unflushed_bytes() > self.shared.options.unflushed_bytes_max
+            || store.flush_bytes_max() as u64 > flush_bytes_max.load(Ordering::Relaxed)
+    }
+
+    /// Passes the effective quota to the state machine.
+    fn update_quota(&mut self) {
+        let settings = &self.shared.settings;
+        let quota_bytes = settings
+            .compaction()
+            .apply_quota_bytes(settings.quota_bytes());
+        self.replica.set_quota_bytes(quota_bytes);
+    }
+
     /// Processes all inputs until no work is left.
     async fn process(&mut self) -> Result<(), ApplyError> {
-        let has_backpressure =
-            self.shared.store.read().unflushed_bytes() > self.shared.options.unflushed_bytes_max;
-        self.replica.set_backpressure(has_backpressure);
+        self.replica.set_backpressure(self.must_wait_for_flush());
         let shared = self.shared.clone();
         let store = &shared.store;
 
@@ -360,11 +376,7 @@ impl ReplicaThread {
                 peer_bridge::set_members(&self.shared);
             }
 
-            let settings = &self.shared.settings;
-            let quota_bytes = settings
-                .compaction()
-                .apply_quota_bytes(settings.quota_bytes());
-            self.replica.set_quota_bytes(quota_bytes);
+            self.update_quota();
         }
 
         // Responses come after everything that is published above. A client that has its response, and then asks for the

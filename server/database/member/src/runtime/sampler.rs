@@ -56,10 +56,15 @@ fn cluster_view(shared: &MemberState) -> ClusterView {
     let hosts: Vec<HostView> = hosts.collect();
 
     let voters = hosts.iter().filter(|host| host.is_voter).count();
-    let peer_space = shared.peer_disks.put_bytes.lock();
-    let are_disks_full = shared.disk.is_full()
-        && peer_space.len() >= voters / 2
-        && peer_space.values().all(|bytes| *bytes == 0);
+    let peer_disks = &shared.peer_disks;
+    let peers_with_space = peer_disks
+        .put_bytes
+        .lock()
+        .values()
+        .filter(|bytes| **bytes > 0)
+        .count();
+    let are_disks_full =
+        peer_disks.gate.is_full() || (shared.disk.is_full() && peers_with_space <= voters / 2);
 
     ClusterView {
         term: published.term.load(Ordering::SeqCst),

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use kvorum_core::backend::{BackendError, Record};
@@ -18,7 +19,7 @@ use crate::cluster::earlier_files;
 use crate::runtime::catch_up::{self, SentSnapshots};
 use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
-use crate::runtime::free_space::{self, DiskSpace, QuotaWarning};
+use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, QuotaWarning};
 use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
 use crate::state::MemberState;
@@ -64,6 +65,9 @@ pub(crate) struct StoreThread {
     rejects_puts: bool,
     /// The disk has no space for the next log segment.
     log_full: bool,
+    /// Size that log segments grow to on this disk, in bytes.
+    segment_bytes: u64,
+    history_limit: HistoryLimit,
     quota_warning: QuotaWarning,
     scrub: ScrubScheduler,
     defrag: DefragScheduler,
@@ -84,10 +88,12 @@ impl StoreThread {
             .set_full_disk_wait(free_space::full_disk_wait(&shared));
 
         // Puts are admitted based on the published free space, and may arrive before the first tick measures it.
-        shared
-            .disk
-            .set_space(DiskSpace::measure(&shared).for_puts());
+        publish_space(&shared, &DiskSpace::measure(&shared));
+
+        let options = &shared.options;
         Self {
+            segment_bytes: free_space::segment_bytes(&options.data_dir, options.log_segment_bytes),
+            history_limit: HistoryLimit::new(&shared),
             scrub: ScrubScheduler::new(shared.options.scrub_interval),
             defrag: DefragScheduler::new(),
             shared,
@@ -255,7 +261,13 @@ impl StoreThread {
         } else {
             space.for_puts() == 0
         };
-        free_space::set_disk_full(&self.shared, self.rejects_puts || self.log_full);
+        let failure = self.shared.snapshot_failure();
+        let is_snapshot_too_large = failure.is_some_and(|failure| failure.is_out_of_space);
+        free_space::set_disk_full(
+            &self.shared,
+            self.rejects_puts || self.log_full || is_snapshot_too_large,
+        );
+        self.history_limit.check(&self.shared, &space);
         self.scrub.tick(&self.shared)?;
 
         // The state store is copy-on-write, so even removals need free space. Skip compaction and defragmentation while
@@ -283,7 +295,7 @@ impl StoreThread {
     /// not an error here; the log reports it when it cannot continue.
     fn recycle(&mut self, space: &DiskSpace) -> Result<bool, StorageError> {
         let needs_next = self.shared.log.needs_preallocation();
-        let may_grow = space.fits_file(self.shared.options.log_segment_bytes);
+        let may_grow = space.fits_file(self.segment_bytes);
         self.log_full = false;
 
         // Released segments can normally wait until the log needs a new segment. On a nearly full disk that may never
@@ -308,7 +320,7 @@ impl StoreThread {
             space = DiskSpace::measure(&self.shared);
         }
 
-        self.shared.disk.set_space(space.for_puts());
+        publish_space(&self.shared, &space);
         let full = !space.fits_flush();
         if self.full && !full {
             tracing::info!("the disk has space again: flushing the state");
@@ -432,6 +444,12 @@ impl StoreThread {
         }
         Ok(freed)
     }
+}
+
+fn publish_space(shared: &MemberState, space: &DiskSpace) {
+    shared.disk.set_space(space.for_puts());
+    let flush_bytes_max = &shared.disk_pressure.flush_bytes_max;
+    flush_bytes_max.store(space.flush_bytes_max(), Ordering::Relaxed);
 }
 
 fn milliseconds(since: Instant) -> f64 {

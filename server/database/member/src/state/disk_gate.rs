@@ -1,4 +1,4 @@
-//! Admission of puts by free disk space.
+//! Admission of puts by free disk space, and what else the store thread derives from that space.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -8,7 +8,7 @@ use kvorum_core::Error;
 use kvorum_core::MemberId;
 use kvorum_core::backend::stored_bytes_max;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
 /// Lets puts pass until they may have used the space that the store thread measured last.
@@ -75,14 +75,49 @@ impl DiskGate {
     }
 }
 
-/// What a member with a full disk knows about the disks of the others.
+/// What this member does to keep its own files from filling the disk.
 #[derive(Debug, Default)]
+pub(crate) struct DiskPressure {
+    /// Disk space of the next flush above which further entries wait for it, in bytes.
+    pub(crate) flush_bytes_max: AtomicU64,
+    /// Revision up to which the history should be compacted for lack of space; 0 for none.
+    pub(crate) compact_to: watch::Sender<i64>,
+    /// Set while this member needs a snapshot, but cannot store it.
+    pub(crate) snapshot_failure: Mutex<Option<SnapshotFailure>>,
+}
+
+/// Failure to store the snapshots that a leader sends.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SnapshotFailure {
+    /// Time of the first failure.
+    pub(crate) since: std::time::Instant,
+    /// Applied index at that time. The failure is over once it has advanced.
+    pub(crate) applied: u64,
+    pub(crate) is_out_of_space: bool,
+}
+
+/// What a member knows about the disks of the others.
+#[derive(Debug)]
 pub(crate) struct PeerDisks {
     /// Space for puts that each peer has reported in the last round, in bytes.
     pub(crate) put_bytes: Mutex<BTreeMap<MemberId, u64>>,
-    /// Limits the puts that are passed on between two rounds.
+    /// Limits the puts between two rounds to the space of the peers that a quorum needs.
     pub(crate) gate: DiskGate,
     /// Whether applications are turned away.
     pub(crate) is_withdrawn: AtomicBool,
     pub(crate) withdrawal_changed: Notify,
+}
+
+impl Default for PeerDisks {
+    fn default() -> Self {
+        let gate = DiskGate::default();
+        gate.set_space(u64::MAX);
+
+        Self {
+            put_bytes: Mutex::default(),
+            gate,
+            is_withdrawn: AtomicBool::new(false),
+            withdrawal_changed: Notify::new(),
+        }
+    }
 }

@@ -5,7 +5,7 @@
 pub(crate) mod auth;
 mod batch_queue;
 pub(crate) mod console_query;
-mod disk_gate;
+pub(crate) mod disk_gate;
 pub(crate) mod inputs;
 pub(crate) mod io_threads;
 mod keys;
@@ -44,7 +44,7 @@ use auth::authenticator::Authenticator;
 use auth::shared_store::SharedAuthStore;
 use batch_queue::BatchQueue;
 use console_query::ConsoleQuery;
-use disk_gate::{DiskGate, PeerDisks};
+use disk_gate::{DiskGate, DiskPressure, PeerDisks, SnapshotFailure};
 use inputs::{ReplicaInput, StoreInput};
 use io_threads::IoThreads;
 use keys::MemberKeys;
@@ -72,6 +72,7 @@ pub(crate) struct MemberState {
     pub(crate) store: SharedStore,
     pub(crate) log: SharedLog,
     pub(crate) disk: DiskGate,
+    pub(crate) disk_pressure: DiskPressure,
     pub(crate) peer_disks: PeerDisks,
     pub(crate) memory: MemberMemory,
 
@@ -120,6 +121,7 @@ impl MemberState {
             store: recovered.store,
             log: SharedLog::new(recovered.log),
             disk: DiskGate::default(),
+            disk_pressure: DiskPressure::default(),
             peer_disks: PeerDisks::default(),
             writes: write_attempts::WriteAttempts::default(),
             published: PublishedStatus::default(),
@@ -205,6 +207,21 @@ impl MemberState {
 
     pub(crate) fn is_stopping(&self) -> bool {
         self.run.is_stopping()
+    }
+
+    /// Returns why this member cannot catch up, if it fails to store a snapshot.
+    pub(crate) fn snapshot_failure(&self) -> Option<SnapshotFailure> {
+        let applied = self.published.applied.load(Ordering::Relaxed);
+        let failure = *self.disk_pressure.snapshot_failure.lock();
+        failure.filter(|failure| failure.applied == applied)
+    }
+
+    /// Returns how long this member has been unable to store what its leader sends: entries, or a snapshot.
+    pub(crate) fn storage_wait(&self) -> Duration {
+        let failing = self
+            .snapshot_failure()
+            .map(|failure| failure.since.elapsed());
+        self.log_wait().max(failing.unwrap_or_default())
     }
 
     /// Returns how long the oldest unfinished log write has been pending, also if it waits for free space.

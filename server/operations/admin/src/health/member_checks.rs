@@ -167,6 +167,7 @@ impl MemberChecks {
             memory: self.handle.memory().usage().into(),
             outages: self.handle.telemetry().history().availability_version(),
             put_bytes: self.handle.put_space_bytes(),
+            is_starting: !self.handle.is_ready(),
             failovers: count_failovers(&inspector.leader_changes(), now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),

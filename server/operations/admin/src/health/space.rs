@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::health::CheckSeverity::{Critical, Warning};
 use kvorum_admin_api::health::{CheckName, CheckRemedy, HealthCheck, member_label};
-use kvorum_admin_api::space::has_headroom;
+use kvorum_admin_api::space::{describe_quota, fits_quota, has_headroom, is_quota_raised};
 use kvorum_admin_api::{Alarm, CompactRequest, MemberStatus, format};
 
 use super::cluster_input::ClusterInput;
@@ -46,6 +46,20 @@ pub(super) fn quota(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<Healt
     Some(HealthCheck::new(name, Warning, "Quota nearly full", detail).with_remedy(remedy))
 }
 
+/// Reports a store that was too large for the smallest disk when that disk became known.
+pub(super) fn small_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    if !is_quota_raised(input.overview) {
+        return None;
+    }
+
+    let detail = format!(
+        "{} If that member falls behind, it may lack the space to catch up. Enlarge the disk, or delete keys.",
+        describe_quota(input.overview)
+    );
+    let check = HealthCheck::new(CheckName::Quota, Warning, "Disk too small", detail);
+    Some(check.with_remedy(link("View storage", "/storage")))
+}
+
 /// Returns the action that resolves the `quota` check, and a sentence that explains the choice.
 fn quota_remedy(input: &ClusterInput<'_>, fullest: &MemberHealth) -> (CheckRemedy, String) {
     if let Some(revision) = fullest.compact_revision {
@@ -83,8 +97,8 @@ fn raise_blocker(input: &ClusterInput<'_>, bytes: u64) -> Option<String> {
     };
 
     if let Some(member) = find(&|_, report| {
-        let needed = bytes.saturating_sub(report.db_size);
-        report.disk_free_bytes.is_some_and(|free| free < needed)
+        let is_too_small = |free| !fits_quota(bytes, report.db_size, free);
+        report.disk_free_bytes.is_some_and(is_too_small)
     }) {
         return Some(format!(
             "The disk of {member} is too small for a larger quota: delete keys and compact, or enlarge the disk."

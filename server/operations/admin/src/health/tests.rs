@@ -60,7 +60,7 @@ impl Cluster {
 
         let report = MemberHealth {
             quota: 100,
-            disk_free_bytes: Some(1000),
+            disk_free_bytes: Some(10_000),
             ..MemberHealth::default()
         };
         Self {
@@ -322,7 +322,7 @@ fn offers_only_remedies_that_work() {
         ..full.clone()
     };
     let small_disk = MemberHealth {
-        disk_free_bytes: Some(200),
+        disk_free_bytes: Some(1000),
         ..full.clone()
     };
     for (name, report) in [
@@ -335,6 +335,17 @@ fn offers_only_remedies_that_work() {
 
     let cleared = remedy(CheckName::Alarm, MemberHealth::default());
     assert!(matches!(cleared, CheckRemedy::ClearAlarm(_)));
+}
+
+#[test]
+fn voter_that_does_not_catch_up_is_not_healthy() {
+    let mut cluster = Cluster::new();
+    cluster.overview.members[2].entries_behind = Some(75);
+    assert_eq!(cluster.run(1), "Healthy");
+
+    cluster.reports[2].is_starting = true;
+    assert_eq!(cluster.run(1), "Waiting for a member");
+    assert_eq!(cluster.run(60), "Member not catching up");
 }
 
 #[test]

@@ -41,6 +41,9 @@ pub(crate) struct MemberHealth {
     pub(crate) memory: MemoryReport,
     /// Disk space that is left for puts, in bytes.
     pub(crate) put_bytes: u64,
+    /// True if this member has not caught up with a leader since its start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_starting: bool,
     /// Changes whenever this member has seen something that may be an outage.
     pub(crate) outages: u64,
 }

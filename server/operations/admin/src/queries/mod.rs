@@ -235,7 +235,13 @@ async fn serve_locally(
             let response = request.serve(handle, &process.backup_service).await;
             response.map_err(|error| error.to_string())
         }
-        MemberQuery::Health => json(process.health.local().ok_or("the member is starting")?),
+        MemberQuery::Health => {
+            // The report is seconds old, and the other members admit puts by the space that it shows.
+            let mut report = process.health.local().ok_or("the member is starting")?;
+            report.put_bytes = handle.put_space_bytes();
+            report.is_starting = !handle.is_ready();
+            json(report)
+        }
         MemberQuery::Outage => json(process.notifications.outage_report()),
         MemberQuery::Recovery => json(RecoveryReport::new(handle, process)),
         MemberQuery::Log(request) => json((process.read_log)(&request)),

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicI64, Ordering};
 
 use futures_util::future::BoxFuture;
 use kvorum_admin_api::settings::LocalSetting;
+use kvorum_admin_api::{QuotaDisk, QuotaSource};
 use kvorum_core::console::SettingsTable;
 use kvorum_host::rw_lock::RwLock;
 use kvorum_settings::{
@@ -36,6 +37,12 @@ pub(crate) struct SettingsState {
     /// Values from the member's options, for settings that are unset or overridden.
     own_quota_bytes: i64,
     own_compaction: CompactionPolicy,
+    /// Whether this member's configuration has set `own_quota_bytes`.
+    has_own_quota: bool,
+    /// Lower default quota in bytes, and the disk that causes it.
+    disk_quota: Mutex<Option<(i64, QuotaDisk)>>,
+    /// Held while the effective quota is derived, which two threads do.
+    quota_update: Mutex<()>,
     quota_bytes: AtomicI64,
     compaction: Mutex<CompactionPolicy>,
 }
@@ -53,6 +60,9 @@ impl SettingsState {
             checks: Mutex::default(),
             own_quota_bytes: options.quota_bytes(),
             own_compaction: options.compaction,
+            has_own_quota: options.local_settings.contains_key(QUOTA_BACKEND_BYTES),
+            disk_quota: Mutex::default(),
+            quota_update: Mutex::default(),
             quota_bytes: AtomicI64::new(options.quota_bytes()),
             compaction: Mutex::new(options.compaction),
         }
@@ -79,6 +89,44 @@ impl SettingsState {
     /// Returns the effective quota, in bytes.
     pub(crate) fn quota_bytes(&self) -> i64 {
         self.quota_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns `true` if an administrator has chosen the quota, for this member or for the cluster.
+    pub(crate) fn is_quota_set(&self) -> bool {
+        self.has_own_quota || self.view().inherited(QUOTA_BACKEND_BYTES).is_some()
+    }
+
+    /// Returns what determines the effective quota.
+    pub(crate) fn quota_source(&self) -> QuotaSource {
+        if self.is_quota_set() {
+            return QuotaSource::Setting;
+        }
+
+        let disk_quota = *self.disk_quota.lock();
+        disk_quota.map_or(QuotaSource::Default, |(_, disk)| QuotaSource::Disk(disk))
+    }
+
+    /// Lowers the quota that applies unless one is set to `bytes`, because of `disk`. `None` restores the default.
+    pub(crate) fn set_default_quota(&self, bytes: u64, disk: Option<QuotaDisk>) {
+        let disk_quota = disk.map(|disk| (bytes.cast_signed(), disk));
+        if std::mem::replace(&mut *self.disk_quota.lock(), disk_quota) != disk_quota {
+            tracing::info!(
+                quota_bytes = bytes,
+                "adapted the default quota to the smallest disk"
+            );
+            self.update_quota();
+        }
+    }
+
+    fn update_quota(&self) {
+        let _updating = self.quota_update.lock();
+        let quota = self
+            .quota_of(&self.view())
+            .map(|bytes| self.quota_bytes.store(bytes, Ordering::Relaxed));
+        self.report_failure(
+            QUOTA_BACKEND_BYTES,
+            quota.err().map(|error| error.to_string()),
+        );
     }
 
     /// Returns the quota as etcd reports it: negative if there is none.
@@ -112,13 +160,7 @@ impl SettingsState {
         self.view.write().table = table.clone();
         let view = self.view.read().clone();
 
-        let quota = self
-            .quota_of(&view)
-            .map(|bytes| self.quota_bytes.store(bytes, Ordering::Relaxed));
-        self.report_failure(
-            QUOTA_BACKEND_BYTES,
-            quota.err().map(|error| error.to_string()),
-        );
+        self.update_quota();
 
         let policy = self
             .compaction_of(&view)
@@ -154,7 +196,8 @@ impl SettingsState {
     /// Returns the quota that these settings give this member, in bytes.
     pub(crate) fn quota_of(&self, view: &SettingsView) -> Result<i64, InvalidValue> {
         let Some(text) = view.inherited(QUOTA_BACKEND_BYTES) else {
-            return Ok(self.own_quota_bytes);
+            let disk_quota = self.disk_quota.lock().filter(|_| !self.has_own_quota);
+            return Ok(disk_quota.map_or(self.own_quota_bytes, |(bytes, _)| bytes));
         };
         Ok(i64::try_from(values::bytes(&text)?).unwrap_or(i64::MAX))
     }
