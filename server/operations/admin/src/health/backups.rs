@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
+use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{BackupReport, format};
 use kvorum_types::Timestamp;
@@ -77,6 +77,17 @@ fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
     Some(check.with_remedy(link("Edit backup settings", "/backups?setup=1")))
 }
 
+/// Has no grace period, because the space does not come back by itself for days.
+fn out_of_space(report: &BackupReport) -> HealthCheck {
+    let detail = format!(
+        "{} is on the same disk as the data, and the store needs the remaining space. No new backups are saved. Free \
+         some space, shorten backup-retention, or choose a target on another disk.",
+        report.target
+    );
+    let check = HealthCheck::new(CheckName::StaleBackups, Critical, "Backups paused", detail);
+    check.with_remedy(link("View backups", "/backups"))
+}
+
 impl BackupChecks {
     /// Returns the time for which the backups were seen failing since they last worked.
     pub(super) const fn failed_for(&self) -> Duration {
@@ -142,6 +153,10 @@ impl BackupChecks {
             && input.reporting().count() < reachable.count()
         {
             return Some(HealthCheck::unknown(name));
+        }
+
+        if let Some(report) = report.filter(|report| report.is_out_of_space) {
+            return Some(out_of_space(report));
         }
 
         let problem = match report {

@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
+use kvorum_member::MemberHandle;
 use kvorum_pki::shell_quote;
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
@@ -83,6 +84,9 @@ pub enum TargetError {
         "{0}: the file system rejects the long names of backup files, as eCryptfs does: use another one ({1})"
     )]
     LongName(String, io::Error),
+    /// The target shares its file system with the data directory.
+    #[error("{0}: backups are paused, because the store needs the remaining space of this disk")]
+    StoreNeedsSpace(String),
     #[error("{0}: the content read back differs from what was written")]
     ProbeMismatch(String),
     #[error("{0:?} has no bucket: use s3://BUCKET/PREFIX")]
@@ -195,6 +199,8 @@ pub struct BackupTarget {
     /// Whether the store lists files in the order of their names.
     is_sorted: bool,
     display_name: String,
+    /// Member whose data is on the same file system, and has priority there.
+    shared_with: Option<MemberHandle>,
 }
 
 impl BackupTarget {
@@ -237,6 +243,7 @@ impl BackupTarget {
                 directory: None,
                 is_sorted: !bucket.ends_with(DIRECTORY_BUCKET_SUFFIX),
                 display_name,
+                shared_with: None,
             });
         }
 
@@ -256,6 +263,7 @@ impl BackupTarget {
             directory: Some(directory),
             is_sorted: false,
             display_name,
+            shared_with: None,
         })
     }
 
@@ -268,6 +276,7 @@ impl BackupTarget {
             directory: None,
             is_sorted: true,
             display_name: "memory".to_owned(),
+            shared_with: None,
         }
     }
 
@@ -289,6 +298,20 @@ impl BackupTarget {
             .is_some_and(|own| Some(own) == device(dir))
     }
 
+    /// Makes writes fail that would take the disk space which the store of this member needs.
+    pub(crate) fn leave_space_for(&mut self, member: MemberHandle) {
+        self.shared_with = Some(member);
+    }
+
+    fn check_space(&self, bytes: usize) -> Result<(), TargetError> {
+        match &self.shared_with {
+            Some(member) if bytes > 0 && bytes as u64 > member.spare_disk_bytes() => {
+                Err(TargetError::StoreNeedsSpace(self.display_name.clone()))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns a subfolder.
     #[must_use]
     pub fn folder(&self, name: &str) -> Self {
@@ -298,6 +321,7 @@ impl BackupTarget {
             directory: self.directory.as_ref().map(|dir| dir.join(name)),
             is_sorted: self.is_sorted,
             display_name: format!("{}/{name}", self.display_name),
+            shared_with: self.shared_with.clone(),
         }
     }
 
@@ -365,6 +389,8 @@ impl BackupTarget {
     /// Writes a small file.
     pub(crate) async fn put(&self, file: BackupFile, content: Bytes) -> Result<(), TargetError> {
         self.check_exists().await?;
+        self.check_space(content.len())?;
+
         let written = self
             .unless_stalled(
                 STALL_TIMEOUT,

@@ -106,8 +106,13 @@ impl Spool {
         text.lines().map_while(parse).collect()
     }
 
-    /// Adds a file durably.
-    pub(crate) fn add(&mut self, file: (i64, i64), log: &ChangeLog) -> io::Result<()> {
+    /// Adds a file durably, unless it is larger than `spare_bytes`.
+    pub(crate) fn add(
+        &mut self,
+        file: (i64, i64),
+        log: &ChangeLog,
+        spare_bytes: u64,
+    ) -> io::Result<()> {
         let content = &log.encode();
         if self.files.len() >= MAX_FILES || self.files.values().sum::<u64>() >= MAX_BYTES {
             return Err(io::Error::new(
@@ -116,8 +121,12 @@ impl Spool {
             ));
         }
 
+        if content.len() as u64 > spare_bytes {
+            let error = "the store needs the remaining space of the data directory";
+            return Err(io::Error::new(io::ErrorKind::StorageFull, error));
+        }
+
         self.create_dir()?;
-        check_free_space(&self.dir, content.len() as u64)?;
         let path = self.path(file);
         durable::replace(&path, &path.with_extension("part"), content)?;
         self.files.insert(file, content.len() as u64);

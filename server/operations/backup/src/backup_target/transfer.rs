@@ -110,6 +110,8 @@ impl Upload<'_> {
             .encoder
             .update(plaintext)
             .map_err(|cause| target.encryption_error(file, cause))?;
+        target.check_space(part.len())?;
+
         let sent = target
             .unless_stalled(
                 STEP_TIMEOUT,

@@ -165,10 +165,15 @@ impl Archive {
     /// Records times and spools changes, until it is dropped.
     pub(super) async fn keep(&self) {
         let mut blocked_ticks = 0;
+        let mut blocked = None;
         loop {
             self.record_revision();
-            blocked_ticks = self.blocked_revision().map_or(0, |_| blocked_ticks + 1);
-            while blocked_ticks > COMPACTION_WAIT_TICKS
+            let previous = std::mem::replace(&mut blocked, self.blocked_revision());
+            blocked_ticks = blocked.map_or(0, |_| blocked_ticks + 1);
+
+            // Writes that wait for the compaction must not time out because of a target that makes no progress.
+            let is_urgent = blocked == previous && self.handle.needs_compaction_now();
+            while (is_urgent || blocked_ticks > COMPACTION_WAIT_TICKS)
                 && let Some(from) = self.blocked_revision()
                 && self.spool(from).await
             {}
@@ -182,12 +187,13 @@ impl Archive {
     /// Spools one file. Returns `false` if there is no progress.
     async fn spool(&self, from: i64) -> bool {
         let log = self.changes(from).await;
+        let spare_bytes = self.handle.spare_disk_bytes();
         let mut local = self.local.lock();
         let added = match log {
             Ok(log) => match log.records.last() {
                 Some(last) => local
                     .spool
-                    .add((from, last.revision.main), &log)
+                    .add((from, last.revision.main), &log, spare_bytes)
                     .map_err(|error| error.to_string()),
                 None => return false,
             },

@@ -223,9 +223,12 @@ impl BackupTask {
             let is_on_data_disk = folder.shares_disk_with(&data_dir);
             Ok((folder, is_on_data_disk))
         };
-        let (folder, is_on_data_disk) = access_target(self.config.target.clone(), open).await?;
+        let (mut folder, is_on_data_disk) = access_target(self.config.target.clone(), open).await?;
 
         self.status.set_on_data_disk(is_on_data_disk);
+        if is_on_data_disk {
+            folder.leave_space_for(self.handle.clone());
+        }
         Ok(folder)
     }
 

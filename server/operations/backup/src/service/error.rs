@@ -57,3 +57,10 @@ pub enum BackupError {
         store: StoreHash,
     },
 }
+
+impl BackupError {
+    /// Returns `true` if the step was not done because the store needs the disk space.
+    pub(super) const fn is_out_of_space(&self) -> bool {
+        matches!(self, Self::Target(TargetError::StoreNeedsSpace(_)))
+    }
+}

@@ -298,7 +298,7 @@ impl BackupTask {
         }
 
         self.target_backoff.failed();
-        self.status.failed(step, error.to_string());
+        self.status.write_failed(step, error);
         warn!(
             location = self.config.target,
             %error,
@@ -362,7 +362,7 @@ impl BackupTask {
             Ok(uploaded) => self.snapshot.uploaded = Some(uploaded),
             Err(error) => {
                 self.snapshot.backoff.failed();
-                self.status.failed(BackupStep::Snapshot, error.to_string());
+                self.status.write_failed(BackupStep::Snapshot, &error);
                 warn!(%error, "failed to save backup snapshot; retrying");
             }
         }

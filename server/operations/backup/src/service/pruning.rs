@@ -64,10 +64,10 @@ impl BackupTask {
         }
     }
 
-    /// Prunes again if the last attempt of any member has failed.
+    /// Prunes again if the last attempt of any member has failed, or if no snapshot can be saved for lack of space.
     pub(super) async fn retry_pruning(&mut self) {
         let failure = self.recorded_prune_failure();
-        let is_due = failure.is_some() && self.can_prune();
+        let is_due = (failure.is_some() || self.status.is_out_of_space()) && self.can_prune();
 
         self.status.set_prune_failure(failure);
         if is_due {

@@ -1,6 +1,6 @@
 //! Backup status for `kvorum status`, the log and the metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,6 +14,7 @@ use prometheus::{IntGauge, Registry};
 use tracing::error;
 
 use super::config::BackupConfig;
+use super::error::BackupError;
 use super::handle::{BackupService, Shared, SnapshotState};
 use crate::backup_target::BackupTarget;
 use crate::format::Entry;
@@ -84,6 +85,8 @@ pub(super) struct BackupStatus {
     clock: WallClock,
     /// Last error of each step that is currently failing.
     problems: BTreeMap<BackupStep, String>,
+    /// Those of the failing steps that leave their disk space to the store.
+    out_of_space: BTreeSet<BackupStep>,
     /// When this member became responsible for backups.
     since: Option<Timestamp>,
     last_logged: Option<Instant>,
@@ -133,6 +136,7 @@ impl BackupStatus {
             location: config.target.clone(),
             clock: handle.wall_clock().clone(),
             problems: BTreeMap::new(),
+            out_of_space: BTreeSet::new(),
             since: None,
             last_logged: None,
         }
@@ -162,6 +166,7 @@ impl BackupStatus {
     pub(super) fn set_idle(&mut self) {
         self.since = None;
         self.problems.clear();
+        self.out_of_space.clear();
         self.verified.set(None);
         self.archived.set(None);
         self.spooled.set(0);
@@ -185,8 +190,23 @@ impl BackupStatus {
         self.publish_problem();
     }
 
+    /// Like [`failed`](Self::failed), for a step that writes to the target.
+    pub(super) fn write_failed(&mut self, step: BackupStep, error: &BackupError) {
+        if error.is_out_of_space() {
+            self.out_of_space.insert(step);
+        } else {
+            self.out_of_space.remove(&step);
+        }
+        self.failed(step, error.to_string());
+    }
+
+    pub(super) fn is_out_of_space(&self) -> bool {
+        !self.out_of_space.is_empty()
+    }
+
     pub(super) fn succeeded(&mut self, step: BackupStep) {
         self.problems.remove(&step);
+        self.out_of_space.remove(&step);
         self.publish_problem();
     }
 
@@ -199,6 +219,7 @@ impl BackupStatus {
         self.shared.report.send_modify(|report| {
             let report = self.get_or_init(report);
             report.last_error = problem;
+            report.is_out_of_space = self.is_out_of_space();
             report.is_paused = self.problems.contains_key(&BackupStep::Cluster);
         });
     }
