@@ -123,6 +123,42 @@ fn corrupt_box_that_is_ahead_of_a_reverted_majority_keeps_its_files() {
 
 #[test]
 #[ignore = "slow tier: long"]
+fn intact_box_reports_the_writes_that_a_reverted_majority_has_lost() {
+    let [mut a, mut b, mut c] = fleet("reverted-majority");
+    let write = |host: &Member, count| {
+        for _ in 0..count {
+            until(|| as_shop(host, &["put", "/order", "new"]));
+        }
+    };
+
+    b.kill();
+    let image = path(&b, "image");
+    copy(&b.data_dir, &image);
+    b.spawn();
+    wait_voter(&b);
+    c.kill();
+
+    // The clean stop records these writes as committed.
+    write(&a, 10);
+    b.kill();
+    a.stop();
+
+    // The other history must have a later term than `a`, and a longer log.
+    replace(&b.data_dir, &image);
+    for _ in 0..4 {
+        [&mut b, &mut c].into_iter().for_each(Member::spawn);
+        write(&b, 10);
+        [&mut b, &mut c].into_iter().for_each(Member::kill);
+    }
+
+    [&mut b, &mut c].into_iter().for_each(Member::spawn);
+    write(&b, 1);
+    a.spawn();
+    wait_status(&a, &["Data loss", "replaced/kept-1"]);
+}
+
+#[test]
+#[ignore = "slow tier: long"]
 fn rejoining_box_reports_its_wrong_secret() {
     let [_a, _b, mut c] = fleet("rejoin-secret");
     c.kill();

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::formation::SuspectedLoss;
+use kvorum_core::start_decision::Fleet;
 use kvorum_pki::secret_files::DOMAIN;
 use kvorum_pki::shell_quote;
 use kvorum_storage::data_dir::{LOG, Marker, PKI, REPLACED, kept_directories};
@@ -52,6 +53,18 @@ pub(crate) fn report_divergence(options: &MemberOptions) {
         options.data_dir.join(REPLACED).display()
     );
     save(&options.data_dir, &report);
+}
+
+/// Reports that this member has committed entries that its cluster lacks. Call it before fencing the member.
+///
+/// Only a fleet host needs the report, because it replaces fenced files by itself. Elsewhere, an administrator reads the
+/// reason of the fence, and may decide to keep this history.
+pub(crate) fn report_other_history(options: &MemberOptions) {
+    if options.fleet() == Fleet::Listed {
+        let report = "This member has acknowledged writes that its cluster lacks, as when a majority of the members \
+                      was reverted to a snapshot.";
+        save(&options.data_dir, report);
+    }
 }
 
 /// Reports that the files in `kept` may hold writes of this site's clients that the cluster lacks.

@@ -409,9 +409,13 @@ impl ReplicaThread {
             MessageError::Malformed(_) | MessageError::SenderDataLost => {
                 tracing::warn!(peer = from.to_string(), %error, "rejected a message from a peer");
             }
-            MessageError::LostEntries { .. }
-            | MessageError::Conflict { .. }
-            | MessageError::OwnDataLost { .. } => self.fence(&error.to_string()),
+            MessageError::Conflict { .. } => {
+                data_loss::report_other_history(&self.shared.options);
+                self.fence(&error.to_string());
+            }
+            MessageError::LostEntries { .. } | MessageError::OwnDataLost { .. } => {
+                self.fence(&error.to_string());
+            }
         }
     }
 
@@ -432,6 +436,7 @@ impl ReplicaThread {
     fn check_files(&mut self) {
         if let Some(peer) = self.out.forked_from.take() {
             let peer = member_names::get(peer.0).unwrap_or_else(|| peer.to_string());
+            data_loss::report_other_history(&self.shared.options);
             self.fence(&format!(
                 "member {peer} knows of membership changes that this data directory lacks: the directory was reverted to \
                  an earlier copy, and writes that it has accepted since are not in the cluster"
