@@ -3,9 +3,12 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use kvorum_tests::backup::BackupKeys;
+use kvorum_tests::cli::{output, text};
 use kvorum_tests::network::address;
+use kvorum_tests::process::kvorum_bin;
 use kvorum_tests::until::until;
 use kvorum_types::Timestamp;
 
@@ -135,6 +138,49 @@ fn start_in_future_keeps_access_and_backups() {
         site.member(1).run_ok(&["token", "create"]);
         assert!(before.is_subset(&files_below(&target)), "{before:?}");
     }
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn restore_rejects_a_time_that_may_precede_writes_without_a_clock() {
+    let Some(mut site) = Site::new("undated") else {
+        return;
+    };
+
+    let (target, keys) = (site.path("backups"), BackupKeys::new(site.member(1).dir()));
+    fs::create_dir(&target).expect("creates");
+    site.cluster.flags = vec![
+        format!("--backup-target={}", target.display()),
+        keys.member_flag(),
+    ];
+    site.create_cluster(1, |_| Some("auto".into()));
+
+    // The second boot continues at the time of the first shutdown. The third shows that this was days ago.
+    for (offset_s, value) in [(0, "good"), (in_1970(), "bad"), (2 * DAY_S, "later")] {
+        site.member_mut(1).stop();
+        site.set_clocks(&[1], offset_s);
+        site.start(&[1]);
+        site.eventually(1, &["put", "price", value]);
+        site.eventually(1, &["backup", "now"]);
+    }
+    site.member_mut(1).stop();
+
+    let tomorrow = Timestamp::from_unix_s(Timestamp::now().unix_s() + DAY_S);
+    let mut restore = Command::new(kvorum_bin());
+    restore.args(["restore", "--dry-run", &keys.recovery_flag()]);
+    restore
+        .arg(format!("--to={tomorrow}"))
+        .arg("--from")
+        .arg(&target);
+    restore.arg("--data-dir").arg(site.path("restored"));
+
+    let rejected = output(&mut restore);
+    assert!(!rejected.status.success(), "{}", text(&rejected));
+    assert!(
+        text(&rejected).contains("choose a revision"),
+        "{}",
+        text(&rejected)
+    );
 }
 
 #[test]

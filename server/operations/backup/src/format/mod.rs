@@ -18,4 +18,4 @@ pub(crate) use encryption::{PublicKey, decrypt, encrypt};
 pub use file_name::{BackupFile, Entry, SnapshotFile, TimelineId};
 pub(crate) use file_name::{Digest, EntryKind};
 pub(crate) use lease_update::{LeaseTable, LeaseUpdate, full_lease};
-pub(crate) use rows::{decode_rows, encode_rows};
+pub(crate) use rows::{decode_rows, encode_rows, is_undated, undated_row};

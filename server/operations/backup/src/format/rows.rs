@@ -4,6 +4,9 @@ use bytes::Bytes;
 use kvorum_member::StateRows;
 use prost::Message;
 
+/// 0.3.0 neither writes nor reads this row.
+const UNDATED_ROW: &str = "backup/undated";
+
 #[derive(Message)]
 struct Row {
     #[prost(string, tag = "1")]
@@ -29,4 +32,14 @@ pub(crate) fn encode_rows(rows: StateRows) -> Bytes {
 pub(crate) fn decode_rows(file: Bytes) -> Option<StateRows> {
     let rows = Rows::decode(file).ok()?.rows;
     Some(rows.into_iter().map(|row| (row.key, row.value)).collect())
+}
+
+/// Returns the row that marks a state as [undated](is_undated).
+pub(crate) fn undated_row() -> (String, Bytes) {
+    (UNDATED_ROW.to_owned(), Bytes::new())
+}
+
+/// Returns `true` if a state was written while no member's clock was set, so that its time is only a lower bound.
+pub(crate) fn is_undated(rows: &[(String, Bytes)]) -> bool {
+    rows.iter().any(|(name, _)| name == UNDATED_ROW)
 }

@@ -11,6 +11,7 @@ mod site_state;
 mod snapshot;
 mod snapshot_copy;
 mod squashed_root;
+mod time_check;
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};

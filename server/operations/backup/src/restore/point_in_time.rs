@@ -5,6 +5,7 @@ use std::io::{self, Read as _, Seek as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 
 use kvorum_core::ca::{default_cluster_name, merge_timelines};
+use kvorum_core::mvcc::time_search::UnknownState;
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
@@ -15,7 +16,7 @@ use super::live_leases::{LiveLeases, state_after};
 use super::options::RestoreOptions;
 use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
 use super::snapshot_copy::SnapshotCopy;
-use super::squashed_root;
+use super::{squashed_root, time_check};
 use crate::backup_target::{BackupTarget, SITE_PREFIX, TargetError};
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
 use crate::format::{
@@ -37,6 +38,13 @@ pub enum RestoreError {
     Encryption(#[from] EncryptionError),
     #[error("{location}: {cause}")]
     Plan { location: String, cause: PlanError },
+    #[error(
+        "{cause}\nNothing was restored. Use --timeline {timeline} and --revision instead of --to"
+    )]
+    UncertainTime {
+        timeline: TimelineId,
+        cause: UnknownState,
+    },
     #[error("{0}: no kvorum backups found; the name of a site's folder must be unchanged")]
     NoBackups(String),
     #[error("{0}: none of the backups was written for this recovery key")]
@@ -133,6 +141,16 @@ impl PreparedRestore {
             latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
         };
         let reached = runtime.block_on(reached_point(&site, &plan))?;
+        if let RestorePoint::Time(time) = point {
+            let state = access.at_restore_point.as_ref();
+            if let Some(cause) =
+                runtime.block_on(time_check::find_doubt(&site, time, reached, state))?
+            {
+                let timeline = reached.timeline;
+                return Err(RestoreError::UncertainTime { timeline, cause });
+            }
+        }
+
         let next_state = state_after(&site.catalog, &plan, reached.revision)
             .map(rows)
             .transpose()?;

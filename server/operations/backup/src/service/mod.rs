@@ -45,7 +45,7 @@ use tracing::{info, warn};
 
 use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::CatalogSummary;
-use crate::format::{BackupFile, Entry};
+use crate::format::{BackupFile, Entry, undated_row};
 use archive::Archive;
 use backoff::Backoff;
 pub use config::{BackupConfig, HostConfig};
@@ -307,6 +307,13 @@ impl BackupTask {
         );
     }
 
+    /// Returns the rows of the current state. They change when a clock is set, so that a dated state is saved then.
+    fn state_rows(handle: &MemberHandle) -> StateRows {
+        let mut rows = handle.maintenance().state_rows();
+        rows.extend((!handle.time().is_known).then(undated_row));
+        rows
+    }
+
     /// Adds the cluster key to the rows of a state.
     fn with_envelope(handle: &MemberHandle, mut rows: StateRows) -> StateRows {
         rows.extend(handle.maintenance().envelope_row());
@@ -335,7 +342,7 @@ impl BackupTask {
 
         // A change log also records the leases. If no key has changed, that takes a state.
         let has_lease_changes = writer.head == before && writer.has_lease_changes(archive).await;
-        let rows = self.handle.maintenance().state_rows();
+        let rows = Self::state_rows(&self.handle);
         if may_save_state && (has_lease_changes || saved_state.as_ref() != Some(&rows)) {
             let state = Self::with_envelope(&self.handle, rows.clone());
             writer.append_state(archive, state).await?;
@@ -380,7 +387,7 @@ impl BackupTask {
         };
         let (writer, archive) = (&mut timeline.writer, &*self.archive);
 
-        let rows = self.handle.maintenance().state_rows();
+        let rows = Self::state_rows(&self.handle);
         writer
             .append_snapshot(
                 archive,
