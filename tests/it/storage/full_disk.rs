@@ -22,7 +22,9 @@ use crate::support::compare::{delete, get, put};
 /// Enough for two log segments, the state file, and a few tens of MiB of data.
 const DISK_BYTES: &str = "256m";
 const VALUE_BYTES: usize = 20_000;
-const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+pub(super) const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+/// Larger than the disks, so that those fill up. `small_disks` tests the default quota.
+const LARGE_QUOTA: &str = "--quota-backend-bytes=2GiB";
 
 /// Starts a member on a small tmpfs in its own mount namespace. Also returns the mount's path from outside.
 fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> {
@@ -38,7 +40,11 @@ fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> 
     );
     let args = ["unshare", "-rm", "sh", "-c", &script, "sh"];
 
-    let member = member.in_dir(mount.join("member")).under(args).started();
+    let member = member
+        .flag(LARGE_QUOTA)
+        .in_dir(mount.join("member"))
+        .under(args)
+        .started();
     let outside = PathBuf::from(format!(
         "/proc/{}/root{}",
         member.process().pid(),
@@ -48,7 +54,7 @@ fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> 
 }
 
 /// Uses up all free space with a filler file.
-fn fill(disk: &Path) -> PathBuf {
+pub(super) fn fill(disk: &Path) -> PathBuf {
     let path = disk.join("filler");
     let mut file = File::create(&path).expect("the mount is accessible");
     let mut block = vec![7; 1 << 20];
@@ -438,6 +444,7 @@ fn start_cluster(name: &str) -> Option<(Cluster, Vec<PathBuf>)> {
     }
 
     let mut cluster = Cluster::proxied(name, 3);
+    cluster.flags.push(LARGE_QUOTA.to_owned());
     for member in &mut cluster.members {
         fs::create_dir_all(&member.data_dir).expect("a directory");
         let dir = member.data_dir.display();
@@ -496,16 +503,9 @@ async fn one_full_disk_passes_writes_on_then_withdraws_and_returns() {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn disks_that_fill_together_can_be_emptied_through_any_member() {
-    let Some((cluster, disks)) = start_cluster("three-full-disks") else {
+    let Some((cluster, _)) = start_cluster("three-full-disks") else {
         return;
     };
-
-    // This leaves no space for large log segments. Their number depends on timing, so one disk could fill up well before
-    // the others. That member would lose its reserve, a limit that the manual describes under `disk-space`.
-    for disk in &disks {
-        fs::write(disk.join("filler"), vec![0; 168 << 20]).expect("there is free space");
-    }
-
     let value = "v".repeat(500_000);
     let (mut number, mut rejections) = (0, 0);
     while rejections < 9 {

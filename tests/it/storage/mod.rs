@@ -7,3 +7,4 @@ pub(crate) mod defrag;
 pub(crate) mod durability;
 pub(crate) mod full_disk;
 pub(crate) mod quota;
+pub(crate) mod small_disks;
