@@ -161,7 +161,7 @@ pub(crate) enum Command {
     /// Save and inspect snapshots in etcd's file format
     #[command(subcommand)]
     Snapshot(snapshot::SnapshotCommand),
-    /// Export, import and restore keys
+    /// Export, import and roll back keys
     #[command(subcommand)]
     Keys(keys::KeysCommand),
     /// Set up, list and browse backups
