@@ -10,14 +10,13 @@ use std::time::Duration;
 
 use kvorum_admin_api::QuotaDisk;
 use kvorum_admin_api::space::disk_budget;
-use kvorum_core::MemberId;
+use kvorum_core::{Error, MemberId};
 use kvorum_storage::DataDir;
 use serde::{Deserialize, Serialize};
 use tokio::time::sleep;
 
 use crate::handle::{MaintenanceHandle, MemberHandle};
-use crate::options::DEFAULT_QUOTA_BYTES;
-use crate::settings::SettingsError;
+use crate::options::{CompactionPolicy, DEFAULT_QUOTA_BYTES};
 
 /// Task record with the [`SmallDisks`] as JSON. It does not exist unless a voter has had a small disk.
 const RECORD: &str = "small-disks";
@@ -112,17 +111,16 @@ async fn synchronize(
     handle: &MemberHandle,
     disk_bytes: u64,
     is_first: bool,
-) -> Result<SmallDisks, SettingsError> {
+) -> Result<SmallDisks, Box<dyn std::error::Error + Send + Sync>> {
     let (version, recorded) = read_record(handle);
     let own = (handle.identity().member_id.0, disk_bytes);
     let members = handle.members().into_iter();
     let voters = Vec::from_iter(members.filter(|m| !m.is_learner).map(|voter| voter.id));
-    let store_bytes = || handle.shared.store.read().size().total().unsigned_abs();
 
     let mut disks = recorded.clone();
-    disks.update(own, &voters, store_bytes());
-    if is_first && !disks.sizes.is_empty() && has_outgrown(handle, disks.quota()).await {
-        disks.raised_quota = with_headroom(store_bytes());
+    disks.update(own, &voters, peak_bytes(handle));
+    if is_first && !disks.sizes.is_empty() && has_outgrown(handle, disks.quota()).await? {
+        disks.raised_quota = with_headroom(peak_bytes(handle));
     }
 
     if disks != recorded {
@@ -133,6 +131,16 @@ async fn synchronize(
     Ok(disks)
 }
 
+/// Returns the size that the store reaches with its present keys, in bytes. With a fixed retention, the history cannot
+/// give way, and doubles between two compactions.
+fn peak_bytes(handle: &MemberHandle) -> u64 {
+    let store_bytes = handle.shared.store.read().size().total().unsigned_abs();
+    match handle.shared.settings.compaction() {
+        CompactionPolicy::BySize => store_bytes,
+        CompactionPolicy::Never | CompactionPolicy::Retain(_) => 2 * store_bytes,
+    }
+}
+
 fn read_record(handle: &MemberHandle) -> (u64, SmallDisks) {
     let (version, value) = handle.settings().record(RECORD).unwrap_or_default();
     (version, serde_json::from_slice(&value).unwrap_or_default())
@@ -140,15 +148,15 @@ fn read_record(handle: &MemberHandle) -> (u64, SmallDisks) {
 
 /// Returns `true` if the store works although it exceeds `quota_bytes`. It has then grown under another quota: that of
 /// an earlier release, or a configured one that was removed before this start.
-async fn has_outgrown(handle: &MemberHandle, quota_bytes: u64) -> bool {
+async fn has_outgrown(handle: &MemberHandle, quota_bytes: u64) -> Result<bool, Error> {
     let is_working = || !handle.space_status().has_alarm;
     if handle.shared.settings.is_quota_set() || !is_working() {
-        return false;
+        return Ok(false);
     }
 
     // Under load, the history briefly exceeds any quota.
     let shrinking = handle.shrink_until(|store| store.size().total().unsigned_abs() < quota_bytes);
-    shrinking.await == Ok(false) && is_working()
+    Ok(!shrinking.await? && is_working())
 }
 
 #[cfg(test)]
