@@ -47,7 +47,11 @@ async fn compact_for_disk(handle: &MemberHandle) {
     let mut requests = handle.shared.disk_pressure.compact_to.subscribe();
     while requests.changed().await.is_ok() {
         let revision = *requests.borrow_and_update();
-        if revision > handle.status().compact_revision.max(1) {
+
+        // The history is the whole cluster's. It is not given up for a disk that is full already, and that no write needs.
+        let is_dispensable = handle.is_learner()
+            || (handle.shared.disk.is_full() && handle.has_majority_with_space());
+        if !is_dispensable && revision > handle.status().compact_revision.max(1) {
             compact(handle, revision, false).await;
         }
     }
