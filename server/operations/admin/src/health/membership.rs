@@ -116,7 +116,8 @@ impl MembershipChecks {
             if is_offline {
                 record.last_offline = now;
             } else if let Some(behind) = member.entries_behind {
-                let is_lagging = behind > availability::LAG_CLEAR || is_catching_up(input, member);
+                let is_lagging = behind > availability::LAG_CLEAR
+                    || (is_catching_up(input, member) && !is_receiving_snapshot(input, member));
                 record.lagging.advance(is_lagging, step, LAG_GRACE);
             }
 
@@ -262,8 +263,11 @@ fn is_advancing(transfer: &TransferReport, idle_max: Duration) -> bool {
 
 fn is_copying_state(input: &ClusterInput<'_>, member: &MemberStatus) -> bool {
     // A member does not know its own lag, so only the others can tell that it does not catch up.
-    (member.is_self && input.overview.now.is_starting)
-        || transfer_to(input, member).is_some_and(|transfer| is_advancing(transfer, TRANSFER_IDLE))
+    (member.is_self && input.overview.now.is_starting) || is_receiving_snapshot(input, member)
+}
+
+fn is_receiving_snapshot(input: &ClusterInput<'_>, member: &MemberStatus) -> bool {
+    transfer_to(input, member).is_some_and(|transfer| is_advancing(transfer, TRANSFER_IDLE))
 }
 
 /// Returns `true` for a voter that is connected, but takes no part in commits because it has yet to get the current state.
@@ -271,29 +275,24 @@ fn is_catching_up(input: &ClusterInput<'_>, member: &MemberStatus) -> bool {
     let is_starting = input
         .report(member)
         .is_some_and(|report| report.is_starting);
-    let is_receiving =
-        transfer_to(input, member).is_some_and(|transfer| is_advancing(transfer, TRANSFER_IDLE));
 
     member.role != MemberRole::Learner
         && member.entries_behind > Some(0)
-        && (is_starting || is_receiving)
+        && (is_starting || is_receiving_snapshot(input, member))
 }
 
-/// Reports a voter that is catching up. That is a fault if a snapshot has failed, or if it has lasted without one.
+/// Reports a voter that is catching up. That is a fault once it has lasted, unless a snapshot is on its way.
 fn catch_up(input: &ClusterInput<'_>, member: &MemberStatus, has_lasted: bool) -> HealthCheck {
     let subject = member_label(member);
-    let transfer = transfer_to(input, member);
-    let is_receiving = transfer.is_some_and(|transfer| is_advancing(transfer, TRANSFER_IDLE));
+    if !has_lasted || is_receiving_snapshot(input, member) {
+        let detail = format!("{subject} is catching up with the leader.");
+        return host_check(Advice, "Member catching up", &subject, detail);
+    }
 
-    let cause = match transfer.and_then(|transfer| transfer.last_error.as_ref()) {
+    let cause = match transfer_to(input, member).and_then(|transfer| transfer.last_error.as_ref()) {
         Some(error) => format!("Its last snapshot transfer failed: {error}."),
-        None if has_lasted && !is_receiving => "Check its log, its disk and its link.".to_owned(),
-        None => {
-            let detail = format!("{subject} is catching up with the leader.");
-            return host_check(Advice, "Member catching up", &subject, detail);
-        }
+        None => "Check its log, its disk and its link.".to_owned(),
     };
-
     let detail = format!(
         "{subject} does not catch up with the leader, so fewer failures are tolerated. {cause}"
     );
