@@ -61,8 +61,8 @@ pub(crate) fn report_divergence(options: &MemberOptions) {
 /// reason of the fence, and may decide to keep this history.
 pub(crate) fn report_other_history(options: &MemberOptions) {
     if options.fleet() == Fleet::Listed {
-        let report = "This member has acknowledged writes that its cluster lacks, as when a majority of the members \
-                      was reverted to a snapshot.";
+        let report = "This member has acknowledged writes that its cluster lacks, as happens after members were \
+                      reverted to a snapshot.";
         save(&options.data_dir, report);
     }
 }

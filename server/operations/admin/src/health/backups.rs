@@ -81,7 +81,7 @@ fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
 fn out_of_space(report: &BackupReport) -> HealthCheck {
     let detail = format!(
         "{} is on the same disk as the data, and the store needs the remaining space. No new backups are saved. Free \
-         some space, shorten backup-retention, or choose a target on another disk.",
+         some space, or choose a target on another disk.",
         report.target
     );
     let check = HealthCheck::new(CheckName::StaleBackups, Critical, "Backups paused", detail);
