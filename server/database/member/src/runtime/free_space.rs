@@ -24,6 +24,10 @@ use crate::state::MemberState;
 /// Disk space that a flush needs in addition to its records: for redb's copy-on-write pages, and for up to 16 MiB of
 /// buffered removals.
 const FLUSH_BYTES: u64 = 20 << 20;
+/// Part of `FLUSH_BYTES` for which free pages of the state file can stand in.
+const FLUSH_IN_FILE_BYTES_MAX: u64 = 12 << 20;
+/// Disk space for entries that are accepted while no flush is possible. It is enough for many deletes.
+const PAUSED_FLUSH_BYTES: u64 = 4 << 20;
 /// Space reserved for the log: a few of the small segments that it creates on a nearly full disk.
 const LOG_BYTES: u64 = 8 << 20;
 /// Space reserved per key for its tombstone. Longer keys may have to be deleted in several steps.
@@ -89,14 +93,15 @@ impl DiskSpace {
     }
 
     /// Returns `true` if a flush fits. A flush that does not fit would block the store thread, so it is skipped and the
-    /// data stays in the log. Free pages in the state file may be too small and do not count.
+    /// data stays in the log. Free pages in the state file may be too small for its records.
     pub(crate) fn fits_flush(&self) -> bool {
         self.fits_flush_with(0)
     }
 
     /// Returns `true` if a flush fits in addition to a new file of this size.
     pub(crate) fn fits_flush_with(&self, bytes: u64) -> bool {
-        self.free >= self.flush + bytes
+        let in_file = (self.reusable / 2).min(FLUSH_IN_FILE_BYTES_MAX);
+        self.free >= self.flush + bytes - in_file
     }
 
     /// Returns the space left for puts. Deletes and compactions may have used part of the reserve, which returns as
@@ -116,12 +121,12 @@ impl DiskSpace {
     /// Returns the disk space of the next flush above which further entries must wait for it. A log that took the space
     /// of that flush could never be released.
     pub(crate) fn flush_bytes_max(&self) -> u64 {
-        if self.fits_flush() {
-            (self.free - FLUSH_BYTES) / FLUSH_SHARE
-        } else {
-            // Waiting would not help, and would stop deletes.
-            u64::MAX
-        }
+        self.free.saturating_sub(FLUSH_BYTES) / FLUSH_SHARE
+    }
+
+    /// Like [`flush_bytes_max`](Self::flush_bytes_max), for the time from now until a flush is possible again.
+    pub(crate) fn paused_flush_bytes_max(&self) -> u64 {
+        self.flush - FLUSH_BYTES + PAUSED_FLUSH_BYTES
     }
 
     /// Returns `true` if a new file of this size leaves the whole reserve to puts.
@@ -287,11 +292,12 @@ impl MemberHandle {
     pub fn spare_disk_bytes(&self) -> u64 {
         let shared = &self.shared;
         let store_bytes = shared.store.read().size().total().unsigned_abs();
+        let factor = if self.members().len() > 1 { 4 } else { 3 };
         let at_quota = shared
             .settings
             .quota_bytes()
             .unsigned_abs()
-            .saturating_mul(3);
+            .saturating_mul(factor);
         let needed = at_quota.min(STORE_BYTES_MIN.max(4 * store_bytes));
 
         let reserved = needed.saturating_sub(stored_bytes(shared));

@@ -61,6 +61,8 @@ pub(crate) struct StoreThread {
     ready_compaction: Option<i64>,
     /// The disk has no space for a flush.
     full: bool,
+    /// No flush starts, because the disk is `full` or a compaction has to free space first.
+    is_flush_paused: bool,
     /// Whether puts are rejected to protect the space reserved for deletes and compactions.
     rejects_puts: bool,
     /// The disk has no space for the next log segment.
@@ -88,7 +90,9 @@ impl StoreThread {
             .set_full_disk_wait(free_space::full_disk_wait(&shared));
 
         // Puts are admitted based on the published free space, and may arrive before the first tick measures it.
-        publish_space(&shared, &DiskSpace::measure(&shared));
+        let space = DiskSpace::measure(&shared);
+        shared.disk.set_space(space.for_puts());
+        set_flush_limit(&shared, space.flush_bytes_max());
 
         let options = &shared.options;
         Self {
@@ -107,6 +111,7 @@ impl StoreThread {
             unflushed_compaction: None,
             ready_compaction: None,
             full: false,
+            is_flush_paused: false,
             rejects_puts: false,
             log_full: false,
             quota_warning: QuotaWarning::default(),
@@ -245,10 +250,11 @@ impl StoreThread {
         self.unflushed_compaction = new_compaction.or(self.unflushed_compaction);
 
         let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
-        if is_due && self.flush()? {
+        let may_flush = !self.is_flush_paused || self.shared.is_stopping();
+        if is_due && may_flush && self.flush()? {
             self.ready_compaction = self.unflushed_compaction.take().or(self.ready_compaction);
             space = self.check_space();
-        } else if let Some(compact_revision) = new_compaction {
+        } else if let Some(compact_revision) = new_compaction.filter(|_| self.full) {
             tracing::warn!(compact_revision, "compaction is waiting for disk space");
         }
 
@@ -320,7 +326,7 @@ impl StoreThread {
             space = DiskSpace::measure(&self.shared);
         }
 
-        publish_space(&self.shared, &space);
+        self.shared.disk.set_space(space.for_puts());
         let full = !space.fits_flush();
         if self.full && !full {
             tracing::info!("the disk has space again: flushing the state");
@@ -333,7 +339,24 @@ impl StoreThread {
         }
 
         self.full = full;
+        self.limit_unflushed(&space);
         space
+    }
+
+    /// Decides how much this member accepts before its next flush.
+    ///
+    /// The other members admit writes as soon as their own compactions have finished. If this one is nearly full and has
+    /// yet to remove those records, it must fall behind instead of growing its state file any further.
+    fn limit_unflushed(&mut self, space: &DiskSpace) {
+        let is_removing = self.compacting.is_some() || self.ready_compaction.is_some();
+        let is_paused = self.full || (self.rejects_puts && is_removing);
+
+        let was_paused = std::mem::replace(&mut self.is_flush_paused, is_paused);
+        if !is_paused {
+            set_flush_limit(&self.shared, space.flush_bytes_max());
+        } else if !was_paused {
+            set_flush_limit(&self.shared, space.paused_flush_bytes_max());
+        }
     }
 
     /// Writes everything that is applied to the state store. Returns `false` if the disk has no space for that.
@@ -446,10 +469,9 @@ impl StoreThread {
     }
 }
 
-fn publish_space(shared: &MemberState, space: &DiskSpace) {
-    shared.disk.set_space(space.for_puts());
+fn set_flush_limit(shared: &MemberState, bytes: u64) {
     let flush_bytes_max = &shared.disk_pressure.flush_bytes_max;
-    flush_bytes_max.store(space.flush_bytes_max(), Ordering::Relaxed);
+    flush_bytes_max.store(bytes, Ordering::Relaxed);
 }
 
 fn milliseconds(since: Instant) -> f64 {
