@@ -14,6 +14,10 @@ use crate::FileError;
 const NESTED: &str =
     "a value is nested; write it as a string, or import a directory to store whole files";
 const NOT_A_MAP: &str = "expected one map of keys and values, such as `/shop/mode: safe`";
+const ALIASES_TOO_LARGE: &str =
+    "the aliases expand to more than 16 MiB; split the file, or write the values out";
+/// Total size of the values that aliases repeat, in bytes. A small file could otherwise expand to gigabytes.
+const ALIAS_BYTES_MAX: usize = 16 << 20;
 
 /// A key or a value, with the number of its line.
 pub(crate) type Scalar = (usize, Vec<u8>);
@@ -75,6 +79,7 @@ fn read_yaml(text: &str) -> Result<Vec<Scalar>, FileError> {
     // Position in `scalars` by the ID of an anchor.
     let mut anchors = BTreeMap::new();
     let mut is_in_map = false;
+    let mut alias_bytes = 0;
 
     for event in Parser::new_from_str(text) {
         let (event, span) = event?;
@@ -90,7 +95,13 @@ fn read_yaml(text: &str) -> Result<Vec<Scalar>, FileError> {
                     .get(&anchor)
                     .filter(|_| is_in_map)
                     .ok_or_else(|| invalid(NESTED))?;
-                scalars.push((line, scalars[*position].1.clone()));
+                let value = &scalars[*position].1;
+
+                alias_bytes += value.len();
+                if alias_bytes > ALIAS_BYTES_MAX {
+                    return Err(invalid(ALIASES_TOO_LARGE));
+                }
+                scalars.push((line, value.clone()));
             }
             Event::MappingStart(..) | Event::SequenceStart(..) if is_in_map => {
                 let key_line = scalars

@@ -117,3 +117,18 @@ fn syntax_follows_the_name_or_a_structured_value() {
     assert_eq!(line(Syntax::Yaml, "a: {a: a}\nb: [a, a]\na: 2\n"), Err(3));
     assert_eq!(line(Syntax::Yaml, "a: 1\n---\nb: !Ref c\n"), Ok(()));
 }
+
+#[test]
+fn aliases_expand_within_a_bound() {
+    let file = |aliases: usize| {
+        let lines = (0..aliases).map(|number| format!("k{number}: *v\n"));
+        format!("k: &v {}\n", "x".repeat(100_000)) + &String::from_iter(lines)
+    };
+
+    let few = crate::Import::read(file(3).as_bytes()).expect("it is small");
+    assert_eq!(few.entries[3].value.len(), 100_000);
+
+    let many = crate::Import::read(file(200).as_bytes()).map(drop);
+    let error = many.expect_err("it expands to 20 MB").to_string();
+    assert!(error.contains("aliases"), "{error}");
+}
