@@ -17,7 +17,7 @@ use rustix::fs::OFlags;
 /// Size of the largest file that fits into a line of an upload in base64, together with its path.
 const FILE_BYTES_MAX: usize = LINE_BYTES_MAX / 4 * 3 - 8192;
 
-/// Fails if `dir` is a link, or is reached through one below the working directory, where a pull request could plant it.
+/// Fails if a file or directory is a link, or is reached through one below the working directory, where a pull request could plant it.
 pub(super) fn reject_links(dir: &Path) -> Result<()> {
     let working_dir = std::env::current_dir()?;
     // This drops a final slash or dot, with which the system would follow the link.
@@ -29,7 +29,7 @@ pub(super) fn reject_links(dir: &Path) -> Result<()> {
     {
         ensure!(
             !path.is_symlink(),
-            "{} is a link; name the directory by its real path",
+            "{} is a link; use the real path",
             path.display()
         );
     }

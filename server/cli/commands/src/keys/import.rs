@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -136,10 +136,20 @@ impl ImportArgs {
         if self.file.as_os_str() == "-" {
             io::stdin().read_to_end(&mut input)?;
         } else {
+            // The preview and the errors quote the file, so a link in a pull request could print any file of the host.
+            if !is_descriptor(&self.file) {
+                directory::reject_links(&self.file)?;
+            }
             safe_path::open(&self.file, OFlags::RDONLY)?.read_to_end(&mut input)?;
         }
         Ok(Import::read(&input)?)
     }
+}
+
+/// Returns `true` for the links with which a shell passes an open file, as in `<(command)`.
+fn is_descriptor(path: &Path) -> bool {
+    let is_in = |dir: &str| path.parent() == Some(Path::new(dir));
+    path == Path::new("/dev/stdin") || is_in("/dev/fd") || is_in("/proc/self/fd")
 }
 
 fn summary(outcome: &str, change: &BulkChange) -> String {
