@@ -36,6 +36,7 @@ WORKDIR /home/kvorum
 ENV KVORUM_NAME=dev \
     KVORUM_DATA_DIR=/var/lib/kvorum \
     KVORUM_CLIENT_ALLOW_PLAINTEXT=true \
+    KVORUM_CORS=same-origin \
     KVORUM_LISTEN_CLIENT_URLS=http://0.0.0.0:2379 \
     KVORUM_ADVERTISE_CLIENT_URLS=http://localhost:2379 \
     KVORUM_LISTEN_CONSOLE_URL=https://0.0.0.0:2382 \

@@ -157,6 +157,8 @@ pub(crate) struct ListenerConfig {
 
 /// Wildcard for "any".
 pub(crate) const ANY: &str = "*";
+/// Entry of the origins with which plaintext requests of pages from all unlisted origins are rejected.
+pub const SAME_ORIGIN: &str = "same-origin";
 
 /// Access policy of the client listeners for HTTP, and the switch for the JSON gateway.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -287,7 +287,7 @@ settings! {
     Serving {
         ENABLE_GRPC_GATEWAY "enable-grpc-gateway" boolean() "Enable the JSON gateway under `/v3/`"
             .default("true");
-        CORS "cors" text("ORIGINS") "Allowed CORS origins, or `*` for any"
+        CORS "cors" text("ORIGINS") "Allowed CORS origins, or `*` for any; with `same-origin` among them, plaintext requests of other web pages are rejected"
             .default("*");
         HOST_WHITELIST "host-whitelist" text("HOSTS") "Allowed host names in plaintext HTTP requests, or `*` for any"
             .default("*");

@@ -1,7 +1,7 @@
 //! HTTP access to the client listeners: allowed hosts and origins, and the JSON gateway.
 
 use kvorum_settings as catalog;
-use kvorum_v3rpc::Access;
+use kvorum_v3rpc::{Access, SAME_ORIGIN};
 
 use super::error::InvalidValue;
 use super::parser::{ConfigParser, split};
@@ -30,8 +30,8 @@ pub(crate) fn read(parser: &mut ConfigParser) -> Option<Access> {
 
 /// Validates an origin in the form that browsers send: scheme, host and optional port.
 fn origin(text: &str) -> Result<String, InvalidValue> {
-    if text == ANY {
-        return Ok(ANY.to_owned());
+    if text == ANY || text == SAME_ORIGIN {
+        return Ok(text.to_owned());
     }
 
     let host = text

@@ -1,11 +1,13 @@
 //! etcd's `Host` and `Origin` checks: DNS rebinding protection and CORS.
 
+use std::net::IpAddr;
+
 use http::{
     HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri, header, uri::Authority,
 };
 
 use super::reply::{self, ReplyBody};
-use crate::options::{ANY, Access};
+use crate::options::{ANY, Access, SAME_ORIGIN};
 
 impl Access {
     /// Returns a rejection if the request's host is not on the whitelist, which indicates a DNS rebinding attack.
@@ -21,6 +23,31 @@ impl Access {
         );
         let text = misdirected(&host);
         Some(reply::text(StatusCode::MISDIRECTED_REQUEST, &text))
+    }
+
+    /// Returns a rejection if `--cors` includes `same-origin`, and a browser has sent this plaintext request for a foreign page.
+    ///
+    /// CORS alone hides only the response. And a page whose name its owner has rebound to this host counts as the same origin,
+    /// so the host must be one that no stranger's name server controls.
+    pub(super) fn reject_foreign_page<B>(
+        &self,
+        request: &Request<B>,
+    ) -> Option<Response<ReplyBody>> {
+        let headers = request.headers();
+        if !self.origins.iter().any(|origin| origin == SAME_ORIGIN) || !is_from_browser(headers) {
+            return None;
+        }
+
+        let host = host_name(request);
+        if host != "localhost" && host.parse::<IpAddr>().is_err() && !self.hosts.contains(&host) {
+            let text = misdirected(&host);
+            return Some(reply::text(StatusCode::MISDIRECTED_REQUEST, &text));
+        }
+
+        let is_foreign =
+            is_cross_site(false, request.uri(), headers) && !self.lists_origin(headers);
+        let text = "kvorum: cross-site requests are not allowed: add the origin to --cors";
+        is_foreign.then(|| reply::text(StatusCode::FORBIDDEN, text))
     }
 
     /// Returns `true` if `--cors` names the request's origin. The default, `*`, names none.
@@ -53,6 +80,14 @@ impl Access {
             (header::ACCESS_CONTROL_ALLOW_HEADERS, names),
         ])
     }
+}
+
+/// Over plain HTTP, a browser's GET request to the page's own origin has neither `Origin` nor `Sec-Fetch-Site`.
+fn is_from_browser(headers: &HeaderMap) -> bool {
+    let agent = headers.get(header::USER_AGENT);
+    headers.contains_key(header::ORIGIN)
+        || headers.contains_key("sec-fetch-site")
+        || agent.is_some_and(|agent| agent.as_bytes().starts_with(b"Mozilla/"))
 }
 
 /// Returns `true` if a browser sent the request for a page of another origin.

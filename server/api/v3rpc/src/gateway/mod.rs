@@ -61,7 +61,9 @@ pub(crate) async fn respond(
 
     let access = &cx.options.access;
     if !info.is_tls
-        && let Some(rejection) = access.reject_host(&request)
+        && let Some(rejection) = access
+            .reject_host(&request)
+            .or_else(|| access.reject_foreign_page(&request))
     {
         return rejection;
     }
