@@ -1,20 +1,27 @@
 //! `user` and `auth`: manage users and authentication.
 
 use std::io;
+use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use kvorum_pki::shell_quote;
 use kvorum_proto::authpb::UserAddOptions;
 use kvorum_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGetRequest,
     AuthStatusRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
+use serde_json::Value;
+use tokio::time::timeout;
 use tonic::Code;
 
 use crate::commands::roles::{ROOT, change, exactly, show_role};
 use crate::failure::Failure;
 use crate::output::printer::print;
 use crate::session::{Client, Session, prompt_password};
+
+/// Time for which `user delete` waits for a member's list of certificates.
+const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
@@ -89,7 +96,16 @@ impl User {
                     "user delete command requires user name as its argument",
                 )?;
                 let request = AuthUserDeleteRequest { name: name.clone() };
-                change!(session, user_delete, request, "User {name} deleted\n")
+                change!(session, user_delete, request, "User {name} deleted\n")?;
+
+                if has_accepted_certificate(session, &name).await {
+                    let word = shell_quote(&name);
+                    eprintln!(
+                        "warning: a certificate of {name} is still accepted. An administrator's keeps all rights, and any \
+                         other gets those of the next user of that name.\nTo end its access, run: kvorum cert revoke --user {word}"
+                    );
+                }
+                Ok(())
             }
             Self::Get { args, detail } => {
                 let [name] = exactly(args, "user get command requires user name as its argument")?;
@@ -151,6 +167,25 @@ impl User {
             }
         }
     }
+}
+
+/// Returns `true` if the cluster CA is known to accept a certificate of this user. etcd has no such CA, and a caller who has
+/// logged in with a password cannot list its certificates.
+async fn has_accepted_certificate(session: &Session, user: &str) -> bool {
+    let is_accepted = |certificate: &Value| {
+        certificate["subject"] == user
+            && certificate["kind"] != "member"
+            && matches!(certificate["state"].as_str(), Some("valid" | "replaced"))
+    };
+
+    for endpoint in session.endpoints().unwrap_or_default() {
+        if let Ok(Ok(body)) = timeout(CERTIFICATES_TIMEOUT, endpoint.get("/admin/v1/ca")).await {
+            let response: Value = serde_json::from_str(&body).unwrap_or_default();
+            let certificates = response["cluster_ca"]["certificates"].as_array();
+            return certificates.into_iter().flatten().any(is_accepted);
+        }
+    }
+    false
 }
 
 impl Add {
