@@ -1,6 +1,6 @@
 //! Bulk operations: deleting a prefix, and the `BulkPermit` and `Batch` with which a plan is applied.
 //!
-//! A member runs one bulk operation at a time, in transactions of the size that any client may send. The operation
+//! A member runs one bulk operation per user, in transactions of the size that any client may send. The operation
 //! continues if the client disconnects, until it finishes, is stopped, or the user's session ends. Its start and end are
 //! recorded in the audit log.
 
@@ -29,6 +29,8 @@ const RECORDED_PREFIX_BYTES: usize = 1024;
 const PAGE_KEYS: usize = 1000;
 /// Maximum number of keys listed in an operation's status.
 const REPORTED_KEYS: usize = 100;
+/// Total length of the listed keys from which no more are added, in bytes.
+const REPORTED_BYTES: usize = 64 * 1024;
 /// Maximum number of imported keys listed in the audit event, which must stay short.
 const RECORDED_KEYS: usize = 5;
 
@@ -42,7 +44,7 @@ pub struct Requester {
     pub is_signed_in: Box<dyn Fn() -> bool + Send + Sync>,
 }
 
-/// Exclusive permit for a bulk operation. Dropping it marks a running operation as stopped.
+/// Permit for a user's one bulk operation. Dropping it marks a running operation as stopped.
 pub(crate) struct BulkPermit {
     store: KeyStore,
     requester: Requester,
@@ -86,7 +88,6 @@ impl BulkPermit {
             .start(Operation {
                 change,
                 author: requester.actor.name.clone(),
-                is_by_root: requester.is_root,
                 is_stopping: false,
                 has_written: false,
                 changed: Vec::new(),
@@ -118,11 +119,7 @@ impl BulkPermit {
 
     /// Lists a key in the operation's status, up to `REPORTED_KEYS`.
     pub(crate) fn report_key(&self, key: &[u8]) {
-        self.update(|change| {
-            if change.keys.len() < REPORTED_KEYS {
-                change.keys.push(ByteString::new(key));
-            }
-        });
+        self.update(|change| report(&mut change.keys, key));
     }
 
     /// Counts and reports a skipped key.
@@ -134,11 +131,7 @@ impl BulkPermit {
     /// Skips a key that has changed since it was read.
     fn skip_conflict(&self, key: &[u8]) {
         self.skip(key);
-        self.update(|change| {
-            if change.conflicts.len() < REPORTED_KEYS {
-                change.conflicts.push(ByteString::new(key));
-            }
-        });
+        self.update(|change| report(&mut change.conflicts, key));
     }
 
     /// Counts an applied step.
@@ -266,6 +259,14 @@ impl BulkPermit {
     }
 }
 
+/// Adds a key to a list in an operation's status, unless that is full.
+fn report(listed: &mut Vec<ByteString>, key: &[u8]) {
+    let bytes = || listed.iter().map(|key| key.base64.len()).sum::<usize>();
+    if listed.len() < REPORTED_KEYS && bytes() < REPORTED_BYTES {
+        listed.push(ByteString::new(key));
+    }
+}
+
 impl Drop for BulkPermit {
     fn drop(&mut self) {
         self.update(|change| {
@@ -284,9 +285,8 @@ pub fn status(
     user: Option<&str>,
     is_root: bool,
 ) -> Option<BulkChange> {
-    let progress = store.bulk.get(number)?;
-    let latest = progress.lock();
-    (is_root || user == Some(&latest.author)).then(|| latest.change.clone())
+    let operation = store.bulk.get(number, user, is_root)?;
+    Some(operation.lock().change.clone())
 }
 
 /// Stops operation `number` before its next transaction, if it is running and the user may see it. Returns the latest
@@ -297,11 +297,12 @@ pub async fn stop(
     is_root: bool,
     number: i64,
 ) -> Option<BulkChange> {
-    let operation = store.bulk.get(None)?;
-    let change = status(store, None, Some(&actor.name), is_root)?;
+    let operation = store.bulk.get(Some(number), Some(&actor.name), is_root);
+    let running = operation.filter(|found| found.lock().change.state == BulkChangeState::Running);
 
-    if change.number == number && change.state == BulkChangeState::Running {
+    if let Some(operation) = running {
         operation.lock().is_stopping = true;
+        let change = operation.lock().change.clone();
         let event = AuditEvent {
             operation: audit_operation(change.kind).into(),
             detail: format!("stop requested; {}", quote(&change.prefix.bytes())),

@@ -3,7 +3,7 @@
 //! | Module | Content |
 //! |---|---|
 //! | [`plan`] | rollback, import, copy and rename: compare with a source, preview, write |
-//! | [`bulk`] | operations of many transactions, one at a time |
+//! | [`bulk`] | operations of many transactions, one per user at a time |
 //! | [`values`] | how values are shown: masking, differences, JSON and Kubernetes objects |
 //! | [`store`] | reads and conditional writes with a user's permissions; start here |
 //! | [`inspect`] | reports on the store and its history, such as the list of changes |

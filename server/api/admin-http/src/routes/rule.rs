@@ -9,6 +9,7 @@ use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kvorum_admin::AdminError;
+use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
 use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
 use kvorum_member::{Admission, ConnectionInfo};
 use serde::Serialize;
@@ -157,21 +158,36 @@ impl RouteRule {
             self.route.is_compressed && compression::accepts(&head.headers, "gzip");
         let bytes_max = (self.body_bytes_max)(&console);
         let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
+        // Uploads wait in the line of the bulk operations, and are charged for what they buffer.
+        let takes_turns = !caller.is_root()
+            && self.route.input != Input::Upload
+            && KEY_COMMAND_ROUTES.contains(&self.route);
+        let limited_user = caller.user().filter(|_| takes_turns).map(str::to_owned);
+
         let call = Call {
-            console,
+            console: Arc::clone(&console),
             caller,
             peer,
             headers: head.headers,
             body,
         };
-        let response = admission
-            .scope((self.serve)(call, head.uri, bytes_max))
-            .await?;
+        let serving = async {
+            let response = admission
+                .scope((self.serve)(call, head.uri, bytes_max))
+                .await?;
+            if should_compress {
+                compression::gzip(response).await
+            } else {
+                Ok(response)
+            }
+        };
 
-        if should_compress {
-            compression::gzip(response).await
-        } else {
-            Ok(response)
+        match limited_user {
+            Some(user) => {
+                let pool = console.member.memory();
+                console.client_turns.serve(pool, &user, serving).await
+            }
+            None => serving.await,
         }
     }
 }

@@ -405,7 +405,7 @@ async fn import_deletes_only_with_a_prefix_and_a_complete_file() {
 }
 
 #[tokio::test]
-async fn upload_needs_a_role_and_yields_to_root() {
+async fn upload_needs_a_role_and_delays_no_other_user() {
     let console = TestConsole::with_ada().await;
     console.member.add_user("eve", "app/").await;
     let (mut ada, mut eve) = (console.browser(), console.browser());
@@ -441,5 +441,5 @@ async fn upload_needs_a_role_and_yields_to_root() {
     };
 
     let (slow, ()) = tokio::join!(import_body(&eve, None, body), as_root);
-    assert_eq!(slow.json::<BulkChange>().state, BulkChangeState::Stopped);
+    assert_eq!(slow.json::<BulkChange>().state, BulkChangeState::Done);
 }

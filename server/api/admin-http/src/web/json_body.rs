@@ -6,7 +6,7 @@ use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, header};
 use kvorum_admin_api::ErrorCode;
 use serde::de::DeserializeOwned;
-use serde_json::{Map, Value};
+use serde_json::Value;
 
 use crate::error::ApiError;
 
@@ -40,13 +40,23 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
         .map_err(|_| ApiError::invalid("timed out reading the request body"))?
         .map_err(|_| too_large())?;
 
-    // Parse into a map first, because serde would also accept an array for a struct. serde's error is discarded,
-    // because it may quote a password from the body.
-    let parsed = serde_json::from_slice(&body).and_then(|mut body: Map<String, Value>| {
-        body.values_mut().for_each(normalize_integers);
-        serde_json::from_value(body.into())
-    });
-    parsed.map_err(|_| ApiError::invalid("the body is not valid JSON for this route"))
+    // serde's error is discarded, because it may quote a password from the body.
+    parse(&body).ok_or_else(|| ApiError::invalid("the body is not valid JSON for this route"))
+}
+
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
+    // serde would also accept an array for a struct.
+    if !body.trim_ascii_start().starts_with(b"{") {
+        return None;
+    }
+    // A generic tree can take a hundred times the size of its text, so only small bodies get their numbers normalized.
+    if body.len() > FORM_BYTES_MAX {
+        return serde_json::from_slice(body).ok();
+    }
+
+    let mut tree = serde_json::from_slice(body).ok()?;
+    normalize_integers(&mut tree);
+    serde_json::from_value(tree).ok()
 }
 
 /// Converts numbers like `2.0` to integers. JSON Schema treats them as integers, but serde does not.

@@ -22,6 +22,7 @@ use crate::access::rule::not_administrator;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
+use crate::limits::client::DetachedPermit;
 use crate::options::AdminApi;
 
 /// Returns `true` for the paths of the admin API.
@@ -36,10 +37,13 @@ pub(super) async fn respond(
     request: Request<Incoming>,
 ) -> Response<ReplyBody> {
     let (mut head, body) = request.into_parts();
-    if let Err(status) = admit(cx, info, api, &mut head).await {
-        super::drain(Box::pin(body.map_err(Into::into))).await;
-        return error(&status);
-    }
+    let permit = match admit(cx, info, api, &mut head).await {
+        Ok(permit) => permit,
+        Err(status) => {
+            super::drain(Box::pin(body.map_err(Into::into))).await;
+            return error(&status);
+        }
+    };
 
     head.extensions.insert(kvorum_member::ConnectionInfo {
         address: info.from.unwrap_or(Ipv4Addr::UNSPECIFIED.into()),
@@ -48,20 +52,20 @@ pub(super) async fn respond(
     });
     let request = Request::from_parts(head, Body::new(body));
 
-    match api.runtime.spawn(serve(api.clone(), request)).await {
+    match api.runtime.spawn(serve(api.clone(), request, permit)).await {
         Ok(response) => response,
         Err(_) => return error(&Status::new(Code::Unavailable, "the member is stopping")),
     }
     .map(ReplyBody::new)
 }
 
-/// Adds the caller to the extensions of a request.
+/// Adds the caller to the extensions of a request. For a caller who is no administrator, waits for one of its call permits.
 async fn admit(
     cx: &IoContext,
     info: &ConnectionInfo,
     api: &AdminApi,
     head: &mut http::request::Parts,
-) -> Result<(), Status> {
+) -> Result<Option<DetachedPermit>, Status> {
     // A browser sends its certificate with the requests of any page. `--cors` does not apply: it is meant for etcd's API.
     if is_cross_site(info.is_tls, &head.uri, &head.headers) {
         let text = "cross-site requests are not allowed";
@@ -72,7 +76,7 @@ async fn admit(
     let caller = credentials.identify(&cx.handle).await?;
     if let Some(administrator) = caller.administrator {
         head.extensions.insert(administrator);
-        return Ok(());
+        return Ok(None);
     }
 
     // While authentication is disabled, a caller whose roles are not enforced would pass every permission check.
@@ -89,11 +93,17 @@ async fn admit(
     }
 
     head.extensions.insert(VerifiedUser(user.to_owned()));
-    Ok(())
+    Ok(Some(info.limiter.acquire_detached().await?))
 }
 
 /// Runs on the thread of the control plane. The body is produced there too, so that an export delays no client.
-async fn serve(api: AdminApi, request: Request<Body>) -> Response<Body> {
+///
+/// This task outlives a client that gives up, so it keeps the permit.
+async fn serve(
+    api: AdminApi,
+    request: Request<Body>,
+    _permit: Option<DetachedPermit>,
+) -> Response<Body> {
     let router = api.router.wait().await.clone();
     let Ok(response) = router.oneshot(request).await;
 

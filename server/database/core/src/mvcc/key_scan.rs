@@ -15,6 +15,8 @@ use crate::types::Revision;
 
 /// Cost of skipping a prefix, in visited keys. A skip searches the tree from its root.
 const SKIP_COST: usize = 8;
+/// Length of a key that costs as much as one more visit. This bounds the memory of a caller that keeps a page of keys.
+const KEY_BYTES_PER_VISIT: usize = 1024;
 
 /// Key that exists at the revision of the scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,6 +122,7 @@ impl KeyScan {
                     .latest()
                     .filter(|latest| latest.create_revision <= self.revision);
                 let key = key.to_vec();
+                budget = budget.saturating_sub(key.len() / KEY_BYTES_PER_VISIT);
                 let step = visit(LiveKey {
                     key: &key,
                     revision,

@@ -143,7 +143,7 @@ impl<'a> StoreReader<'a> {
     }
 
     /// Returns the latest `limit` retained changes of a key before a revision, including deletions, newest first. Returns
-    /// fewer if they would take more than a quarter of the memory pool. Also returns `true` if there are older ones.
+    /// fewer if they would take more than a sixteenth of the memory pool. Also returns `true` if there are older ones.
     ///
     /// # Errors
     /// Returns an error if the caller may not read the key or the state store has failed.
@@ -156,7 +156,7 @@ impl<'a> StoreReader<'a> {
     ) -> Result<(Vec<RetainedChange>, bool), Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
-        let bytes_max = self.handle.memory().capacity_bytes() / 4;
+        let bytes_max = self.handle.memory().capacity_bytes() / 16;
         let versions = StoreHistory(&self.handle.shared.store)
             .versions(key, before, limit, bytes_max)
             .map_err(|error| self.handle.storage_failed(error))?;

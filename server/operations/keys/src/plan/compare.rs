@@ -13,6 +13,11 @@ use crate::error::StoreError;
 use crate::store::KeyChange;
 use crate::values::masking::key_mask;
 
+/// Maximum number of exclusions. Each key is compared with all of them.
+const EXCLUSIONS_MAX: usize = 1000;
+/// Maximum total length of the prefix and the exclusions, in bytes.
+const NAME_BYTES_MAX: usize = 64 * 1024;
+
 /// Result for one key.
 pub(super) enum Compared {
     Unchanged,
@@ -75,6 +80,14 @@ impl<'a> Comparison<'a> {
         revision: i64,
         options: Options,
     ) -> Result<Self, StoreError> {
+        let name_bytes = scope.key.len() + options.except.iter().map(Vec::len).sum::<usize>();
+        if options.except.len() > EXCLUSIONS_MAX || name_bytes > NAME_BYTES_MAX {
+            return Err(StoreError::TooLarge(format!(
+                "the limit is {EXCLUSIONS_MAX} exclusions, and {} KiB for them and the prefix; exclude whole folders instead",
+                NAME_BYTES_MAX / 1024
+            )));
+        }
+
         if options.prune {
             if scope.key.is_empty() {
                 let message = "deleting keys requires a prefix that is not empty";

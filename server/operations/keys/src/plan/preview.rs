@@ -15,6 +15,8 @@ const LISTED_KEYS: u64 = 200;
 const OBSTACLES_MAX: usize = 1000;
 /// Maximum number of keys that are listed because they changed after the entry to roll back.
 const LATER_CHANGES_MAX: usize = 1000;
+/// Total length of the listed keys from which no more are listed, in bytes.
+const LISTED_KEY_BYTES: usize = 512 * 1024;
 /// Number of keys that are listed with up to `DETAILED_BYTES` of each value. Later ones have a short excerpt.
 const DETAILED_KEYS: usize = 50;
 const DETAILED_BYTES: usize = 8 * 1024;
@@ -35,6 +37,7 @@ pub(super) async fn describe(
     let (mut obstacles, mut has_permitted) = (0, false);
     let is_later = |changed: Option<i64>| undo_until.is_some() && changed > undo_until;
     let mut later_changes = 0;
+    let mut listed_bytes = 0;
     let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
     while let Some(compared) = comparison.next().await?
@@ -76,7 +79,10 @@ pub(super) async fn describe(
         let needs_warning = is_later(changed) && later_changes < LATER_CHANGES_MAX;
         later_changes += usize::from(needs_warning);
 
-        if count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() || needs_warning {
+        let is_wanted =
+            count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() || needs_warning;
+        if is_wanted && listed_bytes < LISTED_KEY_BYTES {
+            listed_bytes += difference.step.change.key.len();
             let is_detailed = plan.keys.len() < DETAILED_KEYS;
             plan.keys
                 .push(list(comparison, difference, obstacle, changed, is_detailed).await?);

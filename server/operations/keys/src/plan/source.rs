@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_member::AuthInfo;
 use kvorum_proto::mvccpb::KeyValue;
 
@@ -57,12 +58,12 @@ impl Reader {
 
     /// Returns `true` if a scope has a key, or had one since the last compaction. Checks no permissions.
     pub(super) fn has_had(&self, scope: &Scope) -> bool {
-        let mut is_found = false;
         let index = self.store.member.store().index();
-        index.visit_last_changes(&scope.key, b"", i64::MAX, |key, _| {
-            is_found |= scope.contains(key)
-        });
-        is_found
+        if scope.is_prefix {
+            UsageScan::new(&scope.key).extent(&index).is_some()
+        } else {
+            index.last_change(&scope.key, i64::MAX).is_some()
+        }
     }
 
     /// Returns the modification revision that a key had at a revision, without reading its value or checking permissions.

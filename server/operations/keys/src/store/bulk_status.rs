@@ -1,4 +1,6 @@
-//! The slot for a member's bulk operation, and the status of that operation.
+//! The bulk operations of a member, and their status.
+//!
+//! Each user runs one at a time. Different users do not wait for each other, or one could keep all others from deploying.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -13,25 +15,18 @@ use crate::error::StoreError;
 /// Longest wait for the operations ahead. It is shorter than a client's timeout for any request.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
 const WAIT_INTERVAL: Duration = Duration::from_millis(10);
-/// Time for which an administrator waits before displacing another user's upload.
-const DISPLACE_AFTER: Duration = Duration::from_secs(2);
-/// The same for one that has begun to write, and would be left incomplete.
-const DISPLACE_WRITER_AFTER: Duration = Duration::from_secs(30);
-/// Time for which a user waits before displacing an upload that has written nothing.
-const DISPLACE_AS_USER_AFTER: Duration = Duration::from_secs(20);
-/// Number of operations whose results are kept, because the next may start before a client has polled for its own.
-const RECENT_MAX: usize = 32;
+/// Time for which an operation waits before it displaces an upload that has written nothing, and may have stalled.
+const DISPLACE_AFTER: Duration = Duration::from_secs(20);
+/// Number of a user's operations whose results are kept, because the next may start before a client has polled for its own.
+const RECENT_MAX: usize = 16;
 
-/// The bulk operations of this member, which run one at a time.
+/// The running and recent bulk operations of this member.
 #[derive(Debug, Default)]
 pub(crate) struct BulkChanges {
-    /// Newest first. Only that one may be writing.
+    /// Newest first. Of each user's operations, only the first may be writing.
     recent: Mutex<VecDeque<Arc<Mutex<Operation>>>>,
-    /// Fair locks, held by the next in line. Administrators have their own, so that no user can make them wait long.
-    user_line: tokio::sync::Mutex<()>,
-    root_line: tokio::sync::Mutex<()>,
-    /// One more lock for each waiting user, so that a user with many uploads holds only one place in those lines.
-    own_lines: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
+    /// A fair lock for each waiting user, held by its next operation.
+    lines: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
 }
 
 #[derive(Debug)]
@@ -39,7 +34,6 @@ pub(crate) struct Operation {
     pub(crate) change: BulkChange,
     /// User who started the operation.
     pub(crate) author: String,
-    pub(crate) is_by_root: bool,
     pub(crate) is_stopping: bool,
     /// True once it has submitted a transaction.
     pub(crate) has_written: bool,
@@ -48,31 +42,31 @@ pub(crate) struct Operation {
 }
 
 impl Operation {
-    /// A client sets the pace of its upload, so it could otherwise keep others from deploying or rolling back.
-    fn yields_to(&self, other: &Self, waited: Duration) -> bool {
+    /// Returns `true` if the same user's next operation must wait longer than it has.
+    fn blocks_after(&self, waited: Duration) -> bool {
         let is_upload = matches!(
             self.change.kind,
             BulkChangeKind::Compare | BulkChangeKind::Import
         );
-        let grace = match (other.is_by_root, self.has_written) {
-            (true, true) => DISPLACE_WRITER_AFTER,
-            (true, false) => DISPLACE_AFTER,
-            // Also for the same user, whose next upload could otherwise block the line.
-            (false, false) => DISPLACE_AS_USER_AFTER,
-            (false, true) => return false,
-        };
-        !self.is_by_root && is_upload && waited >= grace
+        let is_displaced = is_upload && !self.has_written && waited >= DISPLACE_AFTER;
+        self.change.state == BulkChangeState::Running && !is_displaced
     }
 }
 
 impl BulkChanges {
-    /// Returns the recent operation with this number, or the latest.
-    pub(crate) fn get(&self, number: Option<i64>) -> Option<Arc<Mutex<Operation>>> {
-        let recent = self.recent.lock();
-        recent
-            .iter()
-            .find(|operation| number.is_none_or(|number| operation.lock().change.number == number))
-            .cloned()
+    /// Returns the recent operation with this number, or the latest. Only root sees those of other users.
+    pub(crate) fn get(
+        &self,
+        number: Option<i64>,
+        user: Option<&str>,
+        is_root: bool,
+    ) -> Option<Arc<Mutex<Operation>>> {
+        let is_selected = |operation: &&Arc<Mutex<Operation>>| {
+            let operation = operation.lock();
+            (is_root || user == Some(&operation.author))
+                && number.is_none_or(|number| operation.change.number == number)
+        };
+        self.recent.lock().iter().find(is_selected).cloned()
     }
 
     /// Waits for an operation's turn, numbers it, and makes it the latest.
@@ -80,49 +74,52 @@ impl BulkChanges {
         &self,
         operation: Operation,
     ) -> Result<Arc<Mutex<Operation>>, StoreError> {
-        let line = if operation.is_by_root {
-            &self.root_line
-        } else {
-            &self.user_line
-        };
-        let own_line = self.own_line(&operation.author);
+        let author = operation.author.clone();
+        let line = self.line(&author);
         let operation = Arc::new(Mutex::new(operation));
         let turn = async {
-            let _own = own_line.lock().await;
             let _first = line.lock().await;
             let since = Instant::now();
-            while !self.try_start(&operation, since.elapsed()) {
+            while !self.try_start(&operation, &author, since.elapsed()) {
                 sleep(WAIT_INTERVAL).await;
             }
         };
 
-        let message = "another bulk operation is in progress; wait for it to finish, or stop it";
+        let message =
+            "another bulk operation of this user is in progress; wait for it to finish, or stop it";
         timeout(WAIT_TIMEOUT, turn)
             .await
             .map_err(|_| StoreError::NotReady(message.to_owned()))?;
         Ok(operation)
     }
 
-    fn own_line(&self, user: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut lines = self.own_lines.lock();
+    fn line(&self, user: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut lines = self.lines.lock();
         lines.retain(|_, line| Arc::strong_count(line) > 1);
         Arc::clone(lines.entry(user.to_owned()).or_default())
     }
 
-    fn try_start(&self, operation: &Arc<Mutex<Operation>>, waited: Duration) -> bool {
+    fn try_start(&self, operation: &Arc<Mutex<Operation>>, author: &str, waited: Duration) -> bool {
         let mut recent = self.recent.lock();
-        if let Some(previous) = recent.front() {
-            let (mut previous, mut next) = (previous.lock(), operation.lock());
-            let is_displaced = previous.yields_to(&next, waited);
-            if previous.change.state == BulkChangeState::Running && !is_displaced {
+        if let Some(previous) = recent.iter().find(|other| other.lock().author == author) {
+            let mut previous = previous.lock();
+            if previous.blocks_after(waited) {
                 return false;
             }
             previous.is_stopping = true;
-            next.change.number = previous.change.number + 1;
         }
 
+        if let Some(latest) = recent.front() {
+            operation.lock().change.number = latest.lock().change.number + 1;
+        }
         recent.push_front(Arc::clone(operation));
-        recent.truncate(RECENT_MAX);
+
+        let mut own = 0;
+        recent.retain(|other| {
+            let is_own = other.lock().author == author;
+            own += usize::from(is_own);
+            !is_own || own <= RECENT_MAX
+        });
         true
     }
 }

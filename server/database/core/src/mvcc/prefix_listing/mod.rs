@@ -15,6 +15,8 @@ use crate::types::Revision;
 
 /// Number of deleted keys after which a page ends.
 const DELETED_KEYS_MAX: usize = 20_000;
+/// Total length of the listed keys at which a page ends, in bytes.
+const KEY_BYTES_MAX: usize = 1 << 20;
 
 /// Parameters of a listing page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -76,6 +78,8 @@ pub struct PrefixScan {
     scan_from: Option<Vec<u8>>,
     /// Number of deleted keys that the scan has passed.
     deleted_keys: usize,
+    /// Total length of the keys of the entries.
+    key_bytes: usize,
     /// Ranges that remain to be counted.
     uncounted: Vec<Uncounted>,
 }
@@ -115,6 +119,7 @@ impl PrefixScan {
             },
             scan_from: Some(request.from.clone().max(request.prefix.clone())),
             deleted_keys: 0,
+            key_bytes: 0,
             uncounted: vec![Uncounted::new(None, &request.prefix)],
             request,
         })
@@ -154,7 +159,8 @@ impl PrefixScan {
             *lock_budget -= 1;
 
             let revision = index.revision_at(self.page.revision);
-            let is_full = self.page.entries.len() >= self.request.limit.max(1);
+            let is_full = self.page.entries.len() >= self.request.limit.max(1)
+                || self.key_bytes >= KEY_BYTES_MAX;
             if self.deleted_keys == DELETED_KEYS_MAX || is_full && revision.is_some() {
                 self.page.next = Some(key.to_vec());
                 return None;
@@ -182,6 +188,7 @@ impl PrefixScan {
             self.request.skip -= 1;
             return;
         }
+        self.key_bytes += prefix.unwrap_or(key).len();
 
         let entry = match prefix {
             Some(prefix) => {
