@@ -371,6 +371,7 @@ impl Client<'_> {
 const NONE: &[&str] = &[];
 const APPLICATION: &[&str] = &[
     "ApplyPlan",
+    "DeletePrefix",
     "DownloadValue",
     "ExportKeys",
     "FindRevision",

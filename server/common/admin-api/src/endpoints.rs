@@ -53,8 +53,9 @@ const PLAN_TIMEOUT_S: u64 = 600;
 const IMPORT_TIMEOUT_S: u64 = 3600;
 
 /// The routes that `kvorum keys` needs. On the client port, only these admit users who are not administrators.
-pub const KEY_COMMAND_ROUTES: [Route; 12] = [
+pub const KEY_COMMAND_ROUTES: [Route; 13] = [
     ApplyPlan::ROUTE,
+    DeletePrefix::ROUTE,
     DownloadValue::ROUTE,
     ExportKeys::ROUTE,
     FindRevision::ROUTE,

@@ -25,6 +25,7 @@ const EXAMPLES: &[&str] = &[
     "kvorum keys changes /shop/ --since 1h",
     "kvorum keys rollback /shop/ --prefix --at 10m --prune",
     "kvorum keys copy /shop/ /staging/ --prefix",
+    "kvorum keys delete-prefix /staging/",
     "kvorum keys rename /shop/price /shop/cents",
     "kvorum keys rollback /shop/price --at 2026-12-01T14:05Z --overwrite",
     "kvorum keys revision-at 2026-12-01T14:05Z",

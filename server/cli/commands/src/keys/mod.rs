@@ -2,6 +2,7 @@
 
 mod changes;
 mod copy;
+mod delete_prefix;
 mod directory;
 mod export;
 mod history;
@@ -22,6 +23,8 @@ pub(crate) enum KeysCommand {
     Changes(changes::ChangesArgs),
     /// Duplicate a key or a prefix
     Copy(copy::CopyArgs),
+    /// Delete all keys with a prefix in batches, however many there are
+    DeletePrefix(delete_prefix::DeletePrefixArgs),
     /// Print keys and values as YAML, or write them to a directory
     Export(export::ExportArgs),
     /// Show who changed a key, and when
@@ -44,6 +47,7 @@ impl KeysCommand {
         match self {
             Self::Changes(args) => args.run(),
             Self::Copy(args) => args.run(KeySource::Copy),
+            Self::DeletePrefix(args) => args.run(),
             Self::Export(args) => args.run(),
             Self::History(args) => args.run(),
             Self::Import(args) => args.run(),

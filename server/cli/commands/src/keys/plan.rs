@@ -145,13 +145,21 @@ pub(super) fn apply(
         expected_revision: plan.expected_revision,
         exclude: Vec::new(),
     };
-    let mut change = client
+    let change = client
         .call(endpoints::ApplyPlan, &request)?
         .context("the member reports no operation")?;
+    follow(client, change, total(plan))
+}
 
+/// Waits until an operation that writes `total` keys has ended, and fails unless it is complete.
+pub(super) fn follow(
+    client: &AdminClient,
+    mut change: BulkChange,
+    total: u64,
+) -> Result<BulkChange> {
     let mut progress = Progress::new();
     while change.state == BulkChangeState::Running {
-        show_progress(&mut progress, &change, total(plan));
+        show_progress(&mut progress, &change, total);
         std::thread::sleep(POLL_INTERVAL);
         let number = Some(change.number);
         change = client
