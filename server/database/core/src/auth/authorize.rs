@@ -1,11 +1,13 @@
 //! Permission check for all requests.
 
 use super::auth_info::AuthInfo;
+use super::interval_set::IntervalSet;
 use super::required_permissions::RequiredPermission;
 use super::store::{AuthStore, UserPermissions};
 use crate::error::Error;
 use crate::lease::Lessor;
 use crate::mvcc::interval::Interval;
+use crate::types::LeaseId;
 
 impl AuthStore {
     /// Checks that the caller holds all `required` permissions. Lease permissions are granted to root only, because
@@ -100,15 +102,11 @@ impl Authorizer<'_> {
             }
             RequiredPermission::LeaseRead(id) => {
                 let lessor = lessor.ok_or(Error::PermissionDenied)?;
-                self.check_each_key(lessor.keys(id), |permissions, key| {
-                    permissions.read.covers(key)
-                })
+                self.check_lease(lessor, id, |permissions| &permissions.read)
             }
             RequiredPermission::LeaseWrite(id) => {
                 let lessor = lessor.ok_or(Error::PermissionDenied)?;
-                self.check_each_key(lessor.keys(id), |permissions, key| {
-                    permissions.write.covers(key)
-                })
+                self.check_lease(lessor, id, |permissions| &permissions.write)
             }
             RequiredPermission::AllLeasesRead => {
                 let lessor = lessor.ok_or(Error::PermissionDenied)?;
@@ -143,6 +141,30 @@ impl Authorizer<'_> {
             Some(permissions) if permissions.root || covered(permissions) => Ok(()),
             _ => Err(Error::PermissionDenied),
         }
+    }
+
+    /// Checks the keys of a lease. Every put with that lease does so, which would take quadratic time if each key were
+    /// visited. One granted interval usually spans them all.
+    fn check_lease(
+        &self,
+        lessor: &Lessor,
+        id: LeaseId,
+        granted: fn(&UserPermissions) -> &IntervalSet,
+    ) -> Result<(), Error> {
+        let mut keys = lessor.keys(id);
+        if let Some((first, last)) = keys.next().zip(keys.next_back()) {
+            let spans_all = |permissions: &UserPermissions| {
+                let granted = granted(permissions);
+                granted.covers(Interval::Range(first, last)) && granted.covers(Interval::Key(last))
+            };
+            if self.check_keys(spans_all).is_ok() {
+                return Ok(());
+            }
+        }
+
+        self.check_each_key(lessor.keys(id), |permissions, key| {
+            granted(permissions).covers(key)
+        })
     }
 
     fn check_each_key<'k>(

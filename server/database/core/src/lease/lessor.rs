@@ -142,8 +142,8 @@ impl Lessor {
         self.leases.contains_key(&id)
     }
 
-    /// Returns the keys attached to a lease.
-    pub fn keys(&self, id: LeaseId) -> impl Iterator<Item = &[u8]> {
+    /// Returns the keys attached to a lease, in order.
+    pub fn keys(&self, id: LeaseId) -> impl DoubleEndedIterator<Item = &[u8]> {
         let keys = self
             .leases
             .get(&id)
