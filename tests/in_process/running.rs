@@ -30,10 +30,14 @@ impl Running {
     }
 
     pub(crate) async fn start_in(directory: PathBuf) -> Self {
+        Self::start_with(directory, MemberOptions::default()).await
+    }
+
+    pub(crate) async fn start_with(directory: PathBuf, options: MemberOptions) -> Self {
         let options = MemberOptions {
             data_dir: directory.clone(),
             log_segment_bytes: 1 << 20,
-            ..Default::default()
+            ..options
         };
         let peers = Peers::start(PeerOptions::default()).expect("a thread");
         let member = Member::start(options, peers).expect("a member starts");

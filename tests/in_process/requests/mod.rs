@@ -5,3 +5,4 @@ use crate::running::Running;
 mod auth;
 mod damaged_files;
 mod large_responses;
+mod shares;

@@ -92,6 +92,7 @@ fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
         io_threads: budgets.io_threads,
         unflushed_bytes_max: budgets.unflushed_bytes_max,
         index_bytes_max: budgets.index_bytes_max,
+        has_shares: settings.etcd.is_none(),
         index_bytes_fatal: memory_limits::index_bytes_fatal(memory_limit_bytes),
         auth: settings.auth.clone(),
         local_settings: settings.local_settings(),

@@ -104,6 +104,12 @@ pub enum Error {
     /// More leases would not fit into the memory limit of a member.
     #[error("too many leases")]
     TooManyLeases,
+    /// The caller's keys have reached its share of the quota or of the key index, and the write would add to them.
+    #[error("the application has reached its share of the storage")]
+    StorageShareReached,
+    /// The caller's leases have reached its share of the memory.
+    #[error("the application has reached its share of the leases")]
+    LeaseShareReached,
     /// The request timed out.
     #[error("request timed out")]
     Timeout,
@@ -197,7 +203,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 80] = [
+const CODES: [Error; 82] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -278,6 +284,8 @@ const CODES: [Error; 80] = [
     Error::TooManyKeys,
     Error::TooManyWatchers,
     Error::TooManyLeases,
+    Error::StorageShareReached,
+    Error::LeaseShareReached,
 ];
 
 impl Error {

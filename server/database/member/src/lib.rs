@@ -51,6 +51,7 @@ pub use kv::auto_compaction;
 pub use kv::hash::StoreHash;
 pub use kv::large_range::{EncodedRange, RangeOutput};
 pub use kv::range_stream::{RangeChunk, RangeStream, RangeSummary};
+pub use kv::shares::{Holdings, ShareUse};
 pub use kv::store_reader::StoreReader;
 pub use kv::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::watch_stream::WatchStream;

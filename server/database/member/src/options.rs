@@ -90,6 +90,8 @@ pub struct MemberOptions {
     pub io_threads: usize,
     /// Size of the key index at which puts are rejected, in bytes. History is compacted earlier if the policy allows it.
     pub index_bytes_max: usize,
+    /// Whether the keys and leases of each application are limited to a share. etcd has no such limit.
+    pub has_shares: bool,
     /// Size of the key index in bytes above which the member does not start, because the host lacks the memory.
     pub index_bytes_fatal: usize,
     /// Amount of unflushed data in bytes above which proposals are delayed.
@@ -158,6 +160,7 @@ impl Default for MemberOptions {
             watch_buffer_bytes: 32 << 20,
             io_threads: 2,
             index_bytes_max: usize::MAX,
+            has_shares: true,
             index_bytes_fatal: usize::MAX,
             unflushed_bytes_max: 128 << 20,
             log_segment_bytes: 32 << 20,

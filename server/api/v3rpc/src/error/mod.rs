@@ -123,9 +123,11 @@ impl From<Error> for Status {
             Error::ResponseTooLarge => (ResourceExhausted, "kvorum: the response does not fit into the member's memory-limit: paginate with a limit"),
             // No client may take this code for a rejection, or retry after it.
             Error::ResponseOmitted => (Unknown, "kvorum: the request was applied, but its response does not fit into the member's memory, or has been compacted: read the keys separately"),
-            Error::TooManyKeys => (ResourceExhausted, "kvorum: the request deletes, copies or compares too many keys at once, and was not executed: split it into smaller ranges (an operator can raise memory-limit)"),
+            Error::TooManyKeys => (ResourceExhausted, "kvorum: the request deletes, copies or compares too many keys at once, and was not executed: split it into smaller ranges, or delete a prefix in batches with `kvorum keys delete-prefix PREFIX`"),
             Error::TooManyWatchers => (ResourceExhausted, "kvorum: too many watchers for the member's memory-limit"),
             Error::TooManyLeases => (ResourceExhausted, "kvorum: too many leases for the member's memory-limit: revoke unused leases, or share one among many keys"),
+            Error::StorageShareReached => (ResourceExhausted, "kvorum: this application has reached its share of the storage, and the rest is reserved for other applications: delete some of its keys (`kvorum status` names the limit to raise)"),
+            Error::LeaseShareReached => (ResourceExhausted, "kvorum: this application has reached its share of the leases, and the rest is reserved for other applications: revoke unused leases, or share one among many keys"),
             Error::Timeout => (Unavailable, "etcdserver: request timed out"),
             Error::LeaderChanged => (Unavailable, "etcdserver: leader changed"),
             Error::NoLeader => (Unavailable, "etcdserver: no leader"),

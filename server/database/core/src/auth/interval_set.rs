@@ -73,6 +73,10 @@ impl IntervalSet {
         Self(merged)
     }
 
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// Returns `true` if the set covers the whole interval. An empty interval is covered if its first key is.
     pub(super) fn covers(&self, interval: Interval<'_>) -> bool {
         let (Interval::Key(begin) | Interval::FromKey(begin) | Interval::Range(begin, _)) =

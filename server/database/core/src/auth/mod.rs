@@ -11,6 +11,7 @@ mod authorize;
 mod interval_set;
 pub mod required_permissions;
 mod store;
+mod writers;
 
 #[cfg(test)]
 mod tests;
@@ -20,3 +21,4 @@ pub use apply::{AuthApplyResult, AuthEvent};
 pub use auth_info::AuthInfo;
 pub use required_permissions::RequiredPermission;
 pub use store::{AuthStore, ROOT_ROLE, ROOT_USER};
+pub use writers::Writer;

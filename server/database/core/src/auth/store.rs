@@ -198,6 +198,11 @@ impl AuthStore {
         self.users.get(user).map(|entry| &entry.permissions)
     }
 
+    pub(super) fn all_permissions(&self) -> impl Iterator<Item = (&str, &UserPermissions)> {
+        let users = self.users.iter();
+        users.map(|(name, entry)| (name.as_str(), &entry.permissions))
+    }
+
     /// Applies validated mutations. Appends the metadata writes to persist to `writes`.
     pub(super) fn apply_mutations(
         &mut self,

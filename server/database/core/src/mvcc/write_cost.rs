@@ -29,12 +29,20 @@ const VISITS_PER_VALUE: usize = 500;
 /// largest value for each of etcd's 128 operations.
 const BYTES_PER_VISIT: usize = 64;
 
-/// Returns the memory that a write needs beyond its own size, in bytes: for the keys that it deletes, and for the values
-/// that it copies because of `ignore_value`. Both branches of a transaction count.
+/// What applying a write takes beyond its own size.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WriteCost {
+    /// Memory for the keys that it deletes, and for the values that it copies because of `ignore_value`, in bytes.
+    pub memory_bytes: usize,
+    /// Time, as the number of index entries that could be visited meanwhile.
+    pub visits: usize,
+}
+
+/// Estimates the cost of a write. Both branches of a transaction count.
 ///
 /// # Errors
 /// Returns `TooManyKeys` if it would hold up the log for too long, and an error if the state store cannot be read.
-pub fn memory_bytes(store: &MvccStore, op: &command::Op) -> Result<usize, ReadError> {
+pub fn estimate(store: &MvccStore, op: &command::Op) -> Result<WriteCost, ReadError> {
     let mut cost = Cost::new(store);
     match op {
         command::Op::Put(put) => cost.add_put(put)?,
@@ -45,8 +53,37 @@ pub fn memory_bytes(store: &MvccStore, op: &command::Op) -> Result<usize, ReadEr
 
     let live_keys = usize::try_from(store.key_count()).unwrap_or(usize::MAX);
     let mean_key_bytes = store.key_bytes / store.index.len().max(1);
-    Ok(cost.copied_bytes * COPIES_PER_VALUE
-        + cost.deleted.min(live_keys) * (DELETION_BYTES + 2 * mean_key_bytes))
+    Ok(WriteCost {
+        memory_bytes: cost.copied_bytes * COPIES_PER_VALUE
+            + cost.deleted.min(live_keys) * (DELETION_BYTES + 2 * mean_key_bytes),
+        visits: cost.visits,
+    })
+}
+
+/// Returns `true` if it may take long to estimate a transaction or to evaluate its compares, whatever the store holds now.
+/// The usual compare-and-swap does not.
+#[must_use]
+pub fn is_complex(txn: &pb::TxnRequest) -> bool {
+    count_lookups(txn) > 1
+}
+
+/// Counts the operations that load a value or count a range. A compare of a range, which visits all its keys, counts twice.
+fn count_lookups(txn: &pb::TxnRequest) -> usize {
+    let compares = txn.compare.iter().map(|compare| {
+        if compare.range_end.is_empty() {
+            usize::from(compare.target == CompareTarget::Value as i32)
+        } else {
+            2
+        }
+    });
+    let ops = txn.success.iter().chain(&txn.failure);
+    let ops = ops.map(|op| match &op.request {
+        Some(Op::RequestPut(put)) => usize::from(put.ignore_value),
+        Some(Op::RequestDeleteRange(delete)) => usize::from(!delete.range_end.is_empty()),
+        Some(Op::RequestTxn(nested)) => count_lookups(nested),
+        Some(Op::RequestRange(_)) | None => 0,
+    });
+    compares.chain(ops).sum()
 }
 
 /// Checks that the compares of a read-only transaction do not hold up writes for too long.
@@ -199,7 +236,7 @@ mod tests {
                 compare: vec![compare; compares],
                 ..Default::default()
             });
-            let cost = memory_bytes(&store, &txn);
+            let cost = estimate(&store, &txn);
             matches!(cost, Err(ReadError::Rejected(Error::TooManyKeys)))
         };
 

@@ -15,7 +15,7 @@ pub struct ReadPermit(Option<u64>);
 
 impl MemberHandle {
     /// Returns `true` if the permissions of this caller are checked.
-    fn is_checked(&self, caller: &AuthInfo) -> bool {
+    pub(crate) fn is_checked(&self, caller: &AuthInfo) -> bool {
         !caller.is_internal() && (self.auth().is_enabled() || caller.has_native_rules())
     }
 

@@ -15,7 +15,7 @@ use kvorum_core::mvcc::range::{
     strip_value,
 };
 use kvorum_core::mvcc::response::{ROW_BYTES, Slot, slots};
-use kvorum_core::mvcc::{RangeScan, ReadError, ReadTxn, txn, validate};
+use kvorum_core::mvcc::{RangeScan, ReadError, ReadTxn, txn, validate, write_cost};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use pb::response_op::Response;
@@ -26,6 +26,7 @@ use crate::handle::MemberHandle;
 use crate::kv::health_key::is_connection_test;
 use crate::state::memory::meter::ResponseMeter;
 use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
+use crate::state::turns::FULL_TURN;
 
 /// Chunk size of a large response. A larger key-value pair gets its own chunk.
 const CHUNK_BYTES: usize = 64 * 1024;
@@ -209,9 +210,20 @@ impl MemberHandle {
 
         let permit = self.begin_read(caller, || required_permissions::txn(request))?;
         let start = Instant::now();
+        let is_complex = write_cost::is_complex(request);
+        let account = reservation.account();
         let mut meter = ResponseMeter::new(reservation);
         let result = loop {
-            let result = Box::pin(self.read_txn_once(request, &mut meter)).await;
+            // The compares hold the lock of the store, for which all writes wait.
+            let turn = if is_complex {
+                Some(Box::pin(self.shared.turns.take(caller, account, FULL_TURN)).await)
+            } else {
+                None
+            };
+            let read_txn = ReadTxn::new(&self.shared.store.read(), request);
+            drop(turn);
+
+            let result = Box::pin(self.read_txn_once(read_txn, &mut meter)).await;
             // An explicitly requested revision is rejected at the start of the next pass.
             if let Some(result) = meter.end_pass(result, true).await {
                 break result;
@@ -226,10 +238,10 @@ impl MemberHandle {
 
     async fn read_txn_once(
         &self,
-        request: &pb::TxnRequest,
+        read_txn: Result<ReadTxn<'_>, ReadError>,
         meter: &mut ResponseMeter<'_>,
     ) -> Result<pb::TxnResponse, Error> {
-        let read_txn = self.read_result(ReadTxn::new(&self.shared.store.read(), request))?;
+        let read_txn = self.read_result(read_txn)?;
 
         let mut responses = Vec::new();
         for (range, scan) in read_txn.range_scans() {

@@ -3,6 +3,7 @@
 //! Start reading at [`proposals`] for writes and [`reads`] for reads.
 
 pub mod auto_compaction;
+mod expensive;
 mod full_disk;
 pub(crate) mod hash;
 mod health_key;
@@ -11,6 +12,7 @@ mod lease_report;
 pub(crate) mod proposals;
 pub(crate) mod range_stream;
 pub(crate) mod reads;
+pub(crate) mod shares;
 pub(crate) mod store_reader;
 pub(crate) mod watch_list;
 pub(crate) mod watch_stream;

@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::mvcc::{MvccStore, txn, validate, write_cost};
+use kvorum_core::mvcc::{MvccStore, txn, validate};
 use kvorum_core::{Error, LeaseId, alarm};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::Command;
@@ -15,10 +15,12 @@ use kvorum_telemetry::ClientOrigin;
 use pb::alarm_request::AlarmAction;
 use prost::Message;
 
+use super::expensive::{CHEAP_WORK, work};
 use crate::auth::request_credentials::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
 use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::state::turns::FULL_TURN;
 
 /// Memory for each lease while all are listed, in bytes: its ID, its sort key, and its part of the response.
 const LISTED_LEASE_BYTES: usize = 48;
@@ -78,14 +80,16 @@ impl MemberHandle {
         reservation: Option<&mut MemoryReservation>,
     ) -> impl Future<Output = Result<pb::PutResponse, Error>> {
         let validation = validate::put(&request);
-        let reads_value = request.prev_kv || request.ignore_value;
+        let is_large = request.key.len() + request.value.len() > CHEAP_WORK;
+        let may_be_expensive = is_large || request.prev_kv || request.ignore_value;
         // An `async fn` would store the request twice in its future.
         let op = Op::Put(request);
         async move {
             validation?;
+            let _pending = self.admit_to_share(caller, &op).await?;
             self.check_quota(caller, &op).await?;
             // Boxed to keep these rarely taken paths out of every put's future.
-            let result = match (reads_value, reservation) {
+            let result = match (may_be_expensive, reservation) {
                 (false, _) => self.propose(caller, op).await,
                 (true, Some(reservation)) => Box::pin(self.write(caller, op, reservation)).await,
                 (true, None) => {
@@ -172,6 +176,7 @@ impl MemberHandle {
             return self.read_txn(caller, &request, reservation).await;
         }
         let op = Op::Txn(request);
+        let _pending = self.admit_to_share(caller, &op).await?;
         self.check_quota(caller, &op).await?;
         expect_response!(self, self.write(caller, op, reservation).await?, Txn)
     }
@@ -186,17 +191,21 @@ impl MemberHandle {
         op: Op,
         reservation: &mut MemoryReservation,
     ) -> Result<CommandResult, Error> {
-        let cost = write_cost::memory_bytes(&self.shared.store.read(), &op);
-        let cost = self.read_result(cost);
-        if !cost.is_ok_and(|bytes| bytes <= REPLY_FREE_BYTES) {
-            // Permissions are normally checked when the write is applied. A large write may fail or wait for memory
-            // before that, so check now: an unauthorized client must neither learn the size of a range nor make others
-            // wait.
-            self.authorize_early(caller, &op).await?;
+        let request_bytes = op.encoded_len();
+        if request_bytes > self.shared.options.max_request_bytes {
+            return Err(Error::RequestTooLarge);
+        }
+
+        let cost = self.estimate_cost(caller, &op, reservation).await;
+        let work = cost.map_or(usize::MAX, |cost| work(request_bytes, cost));
+        if work > CHEAP_WORK {
+            // Permissions are normally checked when the write is applied. An expensive write may fail or wait before
+            // that, so check now: an unauthorized client must neither learn the size of a range nor make others wait.
+            Box::pin(self.authorize_early(caller, &op)).await?;
         }
 
         // The other members do not shrink their caches for it, and those take up to half of their unused memory.
-        let bytes = cost?;
+        let bytes = cost?.memory_bytes;
         if bytes > REPLY_FREE_BYTES
             && bytes > reservation.ceiling_bytes() / 2
             && self.members().len() > 1
@@ -208,21 +217,20 @@ impl MemberHandle {
             Error::ResponseTooLarge => Error::TooManyKeys,
             other => other,
         })?;
-        let result = self.propose(caller, op).await;
+        // The turn comes after the memory. Its holder could otherwise wait for the memory of the requests behind it.
+        let result = if work > CHEAP_WORK {
+            let propose =
+                |handle: Self, caller: AuthInfo| async move { handle.propose(&caller, op).await };
+            Box::pin(self.in_turn(caller, reservation, work, propose)).await
+        } else {
+            self.propose(caller, op).await
+        };
         reservation.shrink(bytes);
 
         match result? {
             CommandResult::Partial(partial) => Box::pin(self.complete(*partial, reservation)).await,
             complete => Ok(complete),
         }
-    }
-
-    /// Checks the permissions of a command before it is proposed. Those for leases are checked when it is applied.
-    async fn authorize_early(&self, caller: &AuthInfo, op: &Op) -> Result<(), Error> {
-        self.reject_anonymous(caller).await?;
-        let mut required = required_permissions::command(op);
-        required.retain(|permission| !matches!(permission, RequiredPermission::LeaseWrite(_)));
-        self.authorize(caller, &required)
     }
 
     /// Compacts the history. A `physical` compaction returns once this member has removed the old records.
@@ -260,11 +268,8 @@ impl MemberHandle {
         caller: &AuthInfo,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
+        self.admit_lease(caller, request.ttl)?;
         self.check_quota(caller, &Op::LeaseGrant(request)).await?;
-        let index_bytes = self.shared.store.read().index_bytes();
-        let stored = (index_bytes, self.shared.lease_count());
-        let memory = &self.shared.memory;
-        memory.admit_lease(self.local_checks(), stored, request.ttl, caller.user_name())?;
         let has_requested_id = request.id != 0;
 
         // A lease must be long enough to survive an election. (etcd: minLeaseTTL)
@@ -334,10 +339,19 @@ impl MemberHandle {
         caller: &AuthInfo,
         request: pb::LeaseTimeToLiveRequest,
     ) -> Result<pb::LeaseTimeToLiveResponse, Error> {
-        let query = |id| {
-            ReplicaRequest::LeaseTimeToLive(id, LeaseId(request.id), request.keys, caller.clone())
+        let query = move |handle: Self, caller: AuthInfo| async move {
+            let lease = LeaseId(request.id);
+            let query = |id| ReplicaRequest::LeaseTimeToLive(id, lease, request.keys, caller);
+            handle.call_replica(query).await
         };
-        let time_to_live = match self.call_replica(query).await? {
+        // The replica thread copies the keys, of which there may be any number.
+        let response = if request.keys && !caller.is_internal() {
+            let account = self.shared.memory.own.reserve();
+            self.in_turn(caller, &account, FULL_TURN / 4, query).await
+        } else {
+            query(self.clone(), caller.clone()).await
+        };
+        let time_to_live = match response? {
             ReplicaResponse::LeaseTimeToLive(time_to_live) => time_to_live,
             ReplicaResponse::Rejected(error) => return Err(error),
             _ => mismatched_response(),
@@ -371,10 +385,11 @@ impl MemberHandle {
         let bytes = self.shared.lease_count() * LISTED_LEASE_BYTES;
         reservation.grow(bytes).await?;
 
-        let ids = match self
-            .call_replica(|id| ReplicaRequest::Leases(id, caller.clone()))
-            .await?
-        {
+        let list = |handle: Self, caller: AuthInfo| async move {
+            let list = |id| ReplicaRequest::Leases(id, caller);
+            handle.call_replica(list).await
+        };
+        let ids = match self.in_turn(caller, &reservation, FULL_TURN, list).await? {
             ReplicaResponse::Leases(ids) => ids,
             ReplicaResponse::Rejected(error) => return Err(error),
             _ => mismatched_response(),

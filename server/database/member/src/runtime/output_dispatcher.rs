@@ -64,6 +64,8 @@ impl ApplyObserver for ApplyMetricsObserver {
         let end = Instant::now();
         let elapsed = end - std::mem::replace(&mut self.start, end);
         let Some(op) = &command.op else { return };
+        self.shared.shares.record(command, op, applied);
+
         let metrics = self.shared.telemetry.metrics();
         metrics.apply.record(op, applied.result.is_ok(), elapsed);
         metrics.ops.add(&applied.ops);

@@ -17,7 +17,9 @@ mod replicated;
 mod request_queue;
 mod run_state;
 pub(crate) mod settings;
+pub(crate) mod shares;
 pub(crate) mod store;
+pub(crate) mod turns;
 pub(crate) mod watch_service;
 mod write_attempts;
 
@@ -39,7 +41,7 @@ use tokio::sync::mpsc;
 
 use crate::exit_reason::{ExitReason, can_be_replaced};
 use crate::identity::MemberIdentity;
-use crate::options::MemberOptions;
+use crate::options::{CompactionPolicy, MemberOptions};
 use auth::authenticator::Authenticator;
 use auth::shared_store::SharedAuthStore;
 use batch_queue::BatchQueue;
@@ -75,6 +77,8 @@ pub(crate) struct MemberState {
     pub(crate) disk_pressure: DiskPressure,
     pub(crate) peer_disks: PeerDisks,
     pub(crate) memory: MemberMemory,
+    pub(crate) shares: shares::Shares,
+    pub(crate) turns: turns::Turns,
 
     pub(crate) published: PublishedStatus,
     pub(crate) writes: write_attempts::WriteAttempts,
@@ -118,6 +122,8 @@ impl MemberState {
             peers,
             telemetry,
             memory: MemberMemory::new(&options, &recovered.store),
+            shares: shares::Shares::default(),
+            turns: turns::Turns::default(),
             store: recovered.store,
             log: SharedLog::new(recovered.log),
             disk: DiskGate::default(),
@@ -158,6 +164,13 @@ impl MemberState {
         let members = self.replicated.view().members.clone();
         self.memory
             .report(&self.telemetry, stored, &self.identity.name, &members);
+
+        let store = self.store.read();
+        let can_compact = self.settings.compaction() == CompactionPolicy::BySize
+            && (store.compacted() < store.current() || self.store.compactions().is_pending());
+        drop(store);
+        let checks = self.telemetry.local_checks();
+        self.memory.report_full_index(checks, stored.0, can_compact);
     }
 
     pub(crate) fn wall_clock(&self) -> &WallClock {

@@ -27,6 +27,8 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const LEASE_BYTES: usize = 320;
 /// Number of leases up to which short ones are granted even if a pool is full, so that locks keep working.
 const ESSENTIAL_LEASES: usize = 2048;
+/// Number of leases that a user with a share gets even if others have filled a pool.
+const ESSENTIAL_OWN_LEASES: usize = 256;
 /// Longest TTL of an ordinary lease, in seconds. Such leases do not pile up.
 const SHORT_TTL_MAX_S: i64 = 600;
 /// Number of watchers up to which a stream is ordinary.
@@ -56,6 +58,24 @@ const TOO_MANY_LEASES: Condition = Condition::new(
     "Too many leases",
 )
 .with_link("View leases", "/leases");
+
+const INDEX_FULL: Condition = Condition::new(
+    CheckName::MemoryLimit,
+    CheckSeverity::Critical,
+    "Key index full",
+)
+.with_link("View storage", "/storage");
+
+/// Client that requests a lease.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct LeaseHolder<'a> {
+    /// Empty for a client without a user.
+    pub(crate) user: &'a str,
+    /// Number of leases that count as its own.
+    pub(crate) leases: usize,
+    /// True if it shares the store with other users.
+    pub(crate) has_share: bool,
+}
 
 /// The pool of a member, with what the member knows about the pools of the others.
 #[derive(Debug)]
@@ -133,7 +153,7 @@ impl MemberMemory {
         checks: &LocalChecks,
         (index_bytes, leases): (usize, usize),
         ttl_s: i64,
-        user: Option<&str>,
+        holder: LeaseHolder<'_>,
     ) -> Result<(), Error> {
         let priority = if ttl_s <= SHORT_TTL_MAX_S {
             Priority::Ordinary
@@ -142,9 +162,15 @@ impl MemberMemory {
         };
         let lease_bytes = leases * LEASE_BYTES;
         let members = self.members(index_bytes + lease_bytes);
-        let fits = |member: &MemoryUsage| member.admits(lease_bytes, LEASE_BYTES, priority);
-        if members.iter().all(fits) || priority == Priority::Ordinary && leases < ESSENTIAL_LEASES {
+        let held_bytes = holder.leases * LEASE_BYTES;
+        let fits = |member: &MemoryUsage| member.admits(held_bytes, LEASE_BYTES, priority);
+        let is_essential = priority == Priority::Ordinary && leases < ESSENTIAL_LEASES
+            || holder.has_share && holder.leases < ESSENTIAL_OWN_LEASES;
+        if is_essential || members.iter().all(fits) {
             return Ok(());
+        }
+        if holder.has_share {
+            return Err(Error::LeaseShareReached);
         }
 
         // Otherwise this client is not the cause, which the general warning names.
@@ -153,7 +179,7 @@ impl MemberMemory {
             .all(|member| lease_bytes >= index_bytes.max(member.standing_bytes));
         if is_largest_use && !checks.is_set(TOO_MANY_LEASES) {
             let client = ClientOrigin {
-                user: user.unwrap_or_default().to_owned(),
+                user: holder.user.to_owned(),
                 ..ClientOrigin::default()
             };
             let detail = format!(
@@ -165,6 +191,51 @@ impl MemberMemory {
             checks.set(TOO_MANY_LEASES, Some(detail));
         }
         Err(Error::TooManyLeases)
+    }
+
+    /// Returns how close a user with `own_leases` is to its limit, in percent.
+    pub(crate) fn lease_share_percent(
+        &self,
+        (index_bytes, leases): (usize, usize),
+        own_leases: usize,
+    ) -> u64 {
+        if own_leases < ESSENTIAL_OWN_LEASES {
+            return 0;
+        }
+
+        // With one more, a user whose next lease is rejected is at 100.
+        let members = self.members(index_bytes + (leases + 1) * LEASE_BYTES);
+        let percent = |member: &MemoryUsage| member.share_percent((own_leases + 1) * LEASE_BYTES);
+        members.iter().map(percent).max().unwrap_or_default()
+    }
+
+    /// Returns the size of the key index that users with a share divide among them, in bytes. In a small pool, a full index
+    /// would leave nothing for the leases and watchers of the others.
+    pub(crate) fn shared_index_bytes(&self) -> usize {
+        let pool = MemoryUsage {
+            capacity_bytes: self.pool.capacity_bytes(),
+            ..MemoryUsage::default()
+        };
+        self.index_bytes_max()
+            .min(pool.capacity_bytes - pool.headroom_bytes())
+    }
+
+    /// Reports a key index that rejects all puts. One that a write can shrink by compacting does not.
+    pub(crate) fn report_full_index(
+        &self,
+        checks: &LocalChecks,
+        index_bytes: usize,
+        can_compact: bool,
+    ) {
+        let is_full = index_bytes >= self.index_bytes_max() && !can_compact;
+        let detail = is_full.then(|| {
+            format!(
+                "The key index has reached its limit of {}, so all puts are rejected. Delete keys with `kvorum keys \
+                 delete-prefix PREFIX` and compact, or raise memory-limit.",
+                format::bytes(self.index_bytes_max() as u64)
+            )
+        });
+        checks.set(INDEX_FULL, detail);
     }
 
     /// Sets the metrics, and warns before anything is rejected. A member that is down still limits the others, and cannot

@@ -267,6 +267,11 @@ impl MemoryReservation {
         self.bytes
     }
 
+    /// Returns the number of its client's account.
+    pub(crate) fn account(&self) -> u64 {
+        self.client.id.0
+    }
+
     /// Returns `true` if it exceeds [`REPLY_FREE_BYTES`].
     #[must_use]
     pub const fn is_large(&self) -> bool {

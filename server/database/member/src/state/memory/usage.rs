@@ -30,7 +30,7 @@ impl MemoryUsage {
         self.capacity_bytes.saturating_sub(used_bytes)
     }
 
-    fn headroom_bytes(self) -> usize {
+    pub(super) fn headroom_bytes(self) -> usize {
         (self.capacity_bytes / 8)
             .max(HEADROOM_BYTES_MIN)
             .min(self.capacity_bytes / 2)
@@ -53,6 +53,13 @@ impl MemoryUsage {
         let margin_bytes = lease_bytes.max(self.standing_bytes) / 4;
         let used_bytes = self.stored_bytes + self.standing_bytes + margin_bytes;
         used_bytes / ((self.capacity_bytes - self.headroom_bytes()) / 100).max(1)
+    }
+
+    /// Returns how close a holder of `held_bytes` is to its first rejection, in percent.
+    pub(super) fn share_percent(self, held_bytes: usize) -> u64 {
+        let spare_bytes = self.free_bytes().saturating_sub(self.headroom_bytes());
+        let needed_bytes = (held_bytes + held_bytes / 4) as u64;
+        needed_bytes * 100 / (held_bytes + spare_bytes).max(1) as u64
     }
 
     /// Returns the standing memory up to which nothing is rejected, even if it all belongs to one client, in bytes.

@@ -1,0 +1,54 @@
+//! Which users share the store, and which keys count as theirs.
+
+use super::interval_set::IntervalSet;
+use super::store::{AuthStore, UserPermissions, name_to_string};
+use crate::mvcc::interval::Interval;
+
+/// User without the root role who may write some keys.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Writer {
+    /// Name of the user.
+    pub name: String,
+    keys: IntervalSet,
+}
+
+impl Writer {
+    /// Returns `true` if the user may write `key`.
+    #[must_use]
+    pub fn may_write(&self, key: &[u8]) -> bool {
+        self.keys.covers(Interval::Key(key))
+    }
+}
+
+impl AuthStore {
+    /// Returns the users without the root role who may write some keys, sorted by name.
+    #[must_use]
+    pub fn writers(&self) -> Vec<Writer> {
+        let writers = self.users().filter_map(|user| {
+            let name = name_to_string(&user.name);
+            let permissions = self.user_permissions(&name)?;
+            let is_writer = !permissions.root && !permissions.write.is_empty();
+            is_writer.then(|| Writer {
+                keys: permissions.write.clone(),
+                name,
+            })
+        });
+        writers.collect()
+    }
+
+    /// Returns `true` if a user must leave space for others. That excludes root, a user who may write all keys, and a user
+    /// beside whom only root has any access.
+    #[must_use]
+    pub fn has_share(&self, user: &str) -> bool {
+        let owns_store = |permissions: &UserPermissions| {
+            permissions.root || permissions.write.covers(Interval::FromKey(&[0]))
+        };
+        let is_neighbor = |(name, permissions): (&str, &UserPermissions)| {
+            let has_access = !permissions.read.is_empty() || !permissions.write.is_empty();
+            name != user && !permissions.root && has_access
+        };
+
+        !self.user_permissions(user).is_some_and(owns_store)
+            && self.all_permissions().any(is_neighbor)
+    }
+}
