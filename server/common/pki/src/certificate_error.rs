@@ -119,6 +119,15 @@ pub enum CertificateError {
 }
 
 impl CertificateError {
+    /// Returns `true` if the certificate is revoked or expired. These errors follow the check of its signature, or of the
+    /// record of its key, so the name in it is genuine.
+    pub(crate) const fn is_ended_access(&self) -> bool {
+        matches!(
+            self,
+            Self::Expired { .. } | Self::Revoked(_) | Self::UserRevoked(_)
+        )
+    }
+
     /// Converts to a rustls error, which determines the TLS alert that the peer sees.
     pub(crate) fn into_tls(self) -> rustls::Error {
         rustls::Error::InvalidCertificate(match self {

@@ -7,7 +7,7 @@ use prometheus::Registry;
 use prometheus::proto::MetricFamily;
 
 use crate::clients::slow_requests::SlowRequests;
-use crate::clients::{CompletedRequest, DeletionSeries, Denials, RecentRenewals, Traffic};
+use crate::clients::{CompletedRequest, DeletionSeries, Denials, KeyUses, RecentRenewals, Traffic};
 use crate::history::History;
 use crate::local_checks::LocalChecks;
 use crate::metrics::collector::MetricsCollector;
@@ -23,6 +23,7 @@ pub struct Telemetry {
     traffic: Traffic,
     slow_requests: SlowRequests,
     denials: Denials,
+    key_uses: KeyUses,
     deletions: DeletionSeries,
     renewals: RecentRenewals,
 }
@@ -39,6 +40,7 @@ impl Telemetry {
             traffic: Traffic::default(),
             slow_requests: SlowRequests::default(),
             denials: Denials::default(),
+            key_uses: KeyUses::default(),
             deletions: DeletionSeries::default(),
             renewals: RecentRenewals::default(),
         }
@@ -92,6 +94,12 @@ impl Telemetry {
     #[must_use]
     pub const fn denials(&self) -> &Denials {
         &self.denials
+    }
+
+    /// Returns the keys with which clients have connected.
+    #[must_use]
+    pub const fn key_uses(&self) -> &KeyUses {
+        &self.key_uses
     }
 
     /// Returns the series of small deletions that are in progress.

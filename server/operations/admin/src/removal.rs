@@ -36,6 +36,14 @@ pub(crate) async fn remove(admin: &Admin, actor: &Actor, name: &str) -> Result<(
                 .change(&AuthInfo::internal(), deletion)
                 .await?;
         }
+
+        // There may be millions, so the caller does not wait for them.
+        let (member, user) = (member.clone(), name.to_owned());
+        tokio::spawn(async move {
+            if let Err(error) = member.revoke_unused_leases(&user).await {
+                tracing::warn!(%error, user, "failed to revoke the leases of a removed user");
+            }
+        });
         Ok(())
     };
     Admission::default().scope(rest).await

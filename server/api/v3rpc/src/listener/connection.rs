@@ -11,8 +11,9 @@ use axum::Router;
 use bytes::{Bytes, BytesMut};
 use kvorum_member::MemoryReservation;
 use kvorum_net::{ConnectionSlot, stream_socket};
-use kvorum_pki::tls::describe_io_error;
+use kvorum_pki::tls::{describe_io_error, with_ended_chain};
 use rustls::server::Acceptor;
+use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::time::{Instant, timeout, timeout_at};
@@ -181,15 +182,18 @@ async fn serve_socket(
             let Some(hello) = hello else { return Ok(()) };
 
             let accepting = hello.into_stream(Arc::clone(&tls.borrow()));
-            let stream = setup_step(deadline, &mut stop, accepting)
-                .await
-                .map_err(handshake_error)?;
+            let (stream, ended) =
+                with_ended_chain(setup_step(deadline, &mut stop, accepting)).await;
+            record_rejection(cx, ended.as_deref(), remote);
+            let stream = stream.map_err(handshake_error)?;
             drop(memory);
 
             let chain = stream.get_ref().1.peer_certificates();
             let identified = cx.cert_connections.identify(chain, remote.ip());
-            client.identity =
-                identified.map_err(|reason| reject(cx, config, remote, &reason.to_string()))?;
+            client.identity = identified.map_err(|reason| {
+                record_rejection(cx, chain, remote);
+                reject(cx, config, remote, &reason.to_string())
+            })?;
             serve_protocol(cx, config, client, stream, stop).await
         }
         _ if !is_tls && config.allow_plaintext => {
@@ -310,6 +314,19 @@ async fn setup_step<T>(
         biased;
         result = timeout_at(deadline, step) => result?,
         () = stop.wait() => Err(io::ErrorKind::ConnectionAborted.into()),
+    }
+}
+
+/// Counts a rejected certificate against its application, so that an administrator sees why that does not work.
+fn record_rejection(
+    cx: &ConnectionContext,
+    chain: Option<&[CertificateDer<'static>]>,
+    remote: SocketAddr,
+) {
+    if let (Service::Api(api), Some(authenticator), Some(chain)) =
+        (&cx.service, &cx.options.client_authenticator, chain)
+    {
+        authenticator.record_rejection(&api.handle, chain, remote.ip());
     }
 }
 

@@ -83,7 +83,7 @@ impl UpdateArgs {
 
         let client = self.cluster.client()?;
         let Empty {} = client.call(endpoints::UpdateApplicationAccess, &request)?;
-        Ok(super::applications_table(
+        Ok(super::list::access_table(
             find(&client, &request.name)?.as_slice(),
         ))
     }

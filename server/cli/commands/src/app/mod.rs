@@ -4,6 +4,7 @@
 
 mod access;
 mod groups;
+mod list;
 mod password;
 mod password_files;
 
@@ -11,14 +12,13 @@ use access::{AccessArgs, UpdateArgs};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteApplicationRequest};
-use kvorum_admin_api::{Empty, GrantedAccess, endpoints};
-use kvorum_types::Timestamp;
+use kvorum_admin_api::{Empty, endpoints};
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
 use crate::output::confirm::YesFlag;
 use crate::output::escape::escape_for_terminal;
-use crate::output::report::{JsonFlag, table};
+use crate::output::report::JsonFlag;
 
 const ADD_HELP: &str = "\
 Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
@@ -39,7 +39,7 @@ pub(crate) enum AppCommand {
     /// Create an application and its credentials
     #[command(after_help = ADD_HELP)]
     Add(AddArgs),
-    /// List applications with their access, and the requests that were denied recently
+    /// List applications with their status, access and certificates, and recent denials
     List {
         #[command(flatten)]
         json: JsonFlag,
@@ -80,9 +80,7 @@ impl AppCommand {
             Self::List { json, cluster } => {
                 let response = cluster.client()?.get(endpoints::ListApplications)?;
                 warn_if_unenforced(&response);
-                json.render(&response.applications, |applications| {
-                    applications_table(applications) + &denials_table(&response)
-                })
+                json.render(&response.applications, |_| list::describe(&response))
             }
             Self::Update(args) => args.run(),
             Self::Renew(args) => renew(args),
@@ -149,67 +147,4 @@ fn warn_if_unenforced(response: &ApplicationsResponse) {
     if let Some(warning) = &response.auth_warning {
         eprintln!("warning: {}", escape_for_terminal(warning));
     }
-}
-
-fn applications_table(applications: &[Application]) -> String {
-    let header = ["NAME", "ACCESS", "KEYS", "CREDENTIALS"];
-    table(header, applications.iter().map(row))
-}
-
-fn denials_table(response: &ApplicationsResponse) -> String {
-    if response.denials().next().is_none() {
-        return String::new();
-    }
-
-    let rows = response.denials().map(|denial| {
-        [
-            denial.user.clone(),
-            denial.operation.clone(),
-            denial.describe_missing(),
-            denial.count.to_string(),
-            Timestamp::from_unix_ms(denial.last_unix_ms).to_string(),
-            denial.address.clone(),
-        ]
-    });
-    let table = table(
-        ["USER", "OPERATION", "NEEDS", "COUNT", "LAST", "FROM"],
-        rows,
-    );
-    format!(
-        "\nDenied in the last day (`kvorum app update` changes an application's access):\n{table}"
-    )
-}
-
-const fn access_name(access: GrantedAccess) -> &'static str {
-    match access {
-        GrantedAccess::Read => "read",
-        GrantedAccess::Write => "write",
-        GrantedAccess::ReadWrite => "readwrite",
-    }
-}
-
-fn row(application: &Application) -> [String; 4] {
-    let effective = application.effective_access().into_iter();
-    let (keys, mut access): (Vec<_>, Vec<_>) = effective
-        .map(|(keys, access)| (keys, access_name(access)))
-        .unzip();
-    if access.iter().all(|other| *other == access[0]) {
-        access.truncate(1);
-    }
-
-    let credentials = match application.expires_unix_s.map(Timestamp::from_unix_s) {
-        _ if !application.has_user => "incomplete".to_owned(),
-        _ if application.has_password => "password".to_owned(),
-        Some(end) if end < Timestamp::now().whole_second() => {
-            format!("certificate expired {end}")
-        }
-        Some(end) => format!("certificate, access until {end}"),
-        None => "no certificate".to_owned(),
-    };
-    [
-        application.name.clone(),
-        access.join(", "),
-        keys.join(", "),
-        credentials,
-    ]
 }

@@ -2,13 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ByteString, GrantedAccess, KeyPermission, KeyRange, Secret};
+use crate::{ByteString, CertificateSummary, GrantedAccess, KeyPermission, KeyRange, Secret};
 
 /// Longest lifetime of a client certificate, in seconds.
 pub const CERTIFICATE_TTL_MAX_S: i64 = 3650 * 24 * 3600;
 
 /// Response of `ListApplications`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct ApplicationsResponse {
     /// Applications, sorted by name.
@@ -19,6 +19,11 @@ pub struct ApplicationsResponse {
     pub auth_warning: Option<String>,
     /// Recent denials of the users that are not applications, newest first.
     pub other_denials: Vec<Denial>,
+    /// Quota of the database, in bytes; `None` if there is none.
+    pub quota_bytes: Option<u64>,
+    /// Names of the members that did not respond. Their connections, requests, watchers and denials are missing.
+    #[serde(default)]
+    pub unreachable_members: Vec<String>,
 }
 
 /// Start of the name of an application's role. The application's name follows.
@@ -32,11 +37,14 @@ pub const ROLE_PREFIX: &str = "app:";
 pub struct Denial {
     /// Name of the user.
     pub user: String,
-    /// RPC method, such as `Put` or `Watch`.
+    /// RPC method, such as `Put` or `Watch`, or `Connect` for a rejected certificate.
     pub operation: String,
     /// The first permission that the request lacked, with keys cut off after 256 bytes. `None` if it was denied for
     /// another reason, such as a lease with foreign keys, or an operation for administrators.
     pub missing: Option<KeyPermission>,
+    /// The certificate, if a connection was rejected for it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub certificate: Option<RejectedCertificate>,
     /// Number of these requests.
     pub count: u64,
     /// Time of the last one, in Unix milliseconds.
@@ -45,17 +53,53 @@ pub struct Denial {
     pub address: String,
 }
 
+/// Certificate of the cluster CA whose access has ended.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RejectedCertificate {
+    /// Serial number of the first certificate in its series of renewals, in hexadecimal.
+    pub series: String,
+    /// True if it has expired, false if it is revoked.
+    pub is_expired: bool,
+}
+
+impl RejectedCertificate {
+    /// Returns `expired` or `revoked`.
+    #[must_use]
+    pub const fn reason(&self) -> &'static str {
+        if self.is_expired {
+            "expired"
+        } else {
+            "revoked"
+        }
+    }
+}
+
 impl Denial {
-    /// Returns `true` if the user, the operation and the keys are the same.
+    /// Returns `true` if the user, the operation, the keys and the certificate are the same.
     #[must_use]
     pub fn is_like(&self, other: &Self) -> bool {
-        (&self.user, &self.operation, &self.missing)
-            == (&other.user, &other.operation, &other.missing)
+        (
+            &self.user,
+            &self.operation,
+            &self.missing,
+            &self.certificate,
+        ) == (
+            &other.user,
+            &other.operation,
+            &other.missing,
+            &other.certificate,
+        )
     }
 
-    /// Describes the missing permission, such as `read key config` or `write prefix /jobs/`; empty without one.
+    /// Describes the missing permission, such as `read key config` or `write prefix /jobs/`, or the certificate; empty
+    /// without either.
     #[must_use]
     pub fn describe_missing(&self) -> String {
+        if let Some(certificate) = &self.certificate {
+            let (series, reason) = (&certificate.series, certificate.reason());
+            return format!("a valid certificate ({series} is {reason})");
+        }
         let Some(KeyPermission { keys, access }) = &self.missing else {
             return String::new();
         };
@@ -71,8 +115,8 @@ impl Denial {
     }
 }
 
-/// Application and the state of its credentials.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Application, the state of its credentials, and whether it works.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct Application {
     /// Name of the application and of its user.
@@ -91,6 +135,86 @@ pub struct Application {
     pub declared_in: Option<String>,
     /// Its recent denials on the members that are reachable, newest first.
     pub denials: Vec<Denial>,
+    /// Whether it works, and what it uses.
+    #[serde(default)]
+    pub activity: Activity,
+}
+
+/// What an application does on the members that are reachable, and what it holds.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Activity {
+    /// The most urgent fact about it.
+    pub status: ApplicationStatus,
+    /// Open connections with an accepted certificate of the cluster CA. Those with a password are not counted.
+    pub connections: u64,
+    /// Requests per second over the last minute. A lower bound if there are many clients.
+    pub requests_per_s: f64,
+    /// Open watchers.
+    pub watchers: u64,
+    /// Leases that it was granted. The responding member forgets their owners when it restarts.
+    pub leases: u64,
+    /// Size of the latest versions of the keys that it may write, in bytes; `None` if it may write none, or if they are still
+    /// being measured.
+    pub storage_bytes: Option<u64>,
+    /// The latest certificate of each of its keys, newest first.
+    pub certificates: Vec<CertificateUse>,
+}
+
+/// Whether an application works, least urgent first.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ApplicationStatus {
+    /// It has no connection, and has sent no request in the last minute.
+    #[default]
+    NotConnected,
+    /// It has a connection, or has sent requests in the last minute.
+    Active,
+    /// Its keys or leases are close to its share.
+    NearLimit,
+    /// Its leases have reached its share.
+    LeaseLimitReached,
+    /// Its keys have reached its share.
+    StorageLimitReached,
+    /// It connects with an expired certificate, and has no working connection.
+    CertificateExpired,
+    /// It connects with a revoked certificate, and has no working connection.
+    CertificateRevoked,
+}
+
+impl Activity {
+    /// Describes the status in a few words.
+    #[must_use]
+    pub fn describe_status(&self) -> String {
+        let text = match self.status {
+            ApplicationStatus::Active if self.connections > 0 => {
+                return crate::format::plural(self.connections, "connection", "connections");
+            }
+            ApplicationStatus::Active => "Active",
+            ApplicationStatus::NotConnected => "Not connected",
+            ApplicationStatus::NearLimit => "Near its limit",
+            ApplicationStatus::LeaseLimitReached => "Lease limit reached",
+            ApplicationStatus::StorageLimitReached => "Storage limit reached",
+            ApplicationStatus::CertificateExpired => "Rejected: certificate expired",
+            ApplicationStatus::CertificateRevoked => "Rejected: certificate revoked",
+        };
+        text.to_owned()
+    }
+}
+
+/// Certificate of an application, and whether a client uses it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct CertificateUse {
+    /// The certificate.
+    pub certificate: CertificateSummary,
+    /// When it was issued, in Unix seconds.
+    pub issued_unix_s: i64,
+    /// Open connections with its key.
+    pub connections: u64,
+    /// Last time at which a connection was open, in Unix seconds; `None` if no running member has seen one in the last day.
+    pub last_used_unix_s: Option<i64>,
 }
 
 impl ApplicationsResponse {

@@ -7,6 +7,7 @@
 //! because a resumed session was verified only when it was created.
 
 mod bootstrap_secret;
+mod ended_chain;
 mod operator_files;
 mod peer;
 mod pinned;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 pub use bootstrap_secret::{BootstrapSecret, BootstrapSecretError};
+pub use ended_chain::with_ended_chain;
 pub use operator_files::{
     CertificateFileError, CertificateFiles, PeerCheck, TrustedCa, server_verifier,
 };

@@ -56,6 +56,12 @@ impl ChainVerifier {
     pub(super) fn of_clients(trust_store: Arc<TrustStore>) -> Self {
         Self::new(move |chain, now| {
             let verified = trust_store.verify_client(chain, now);
+            if verified
+                .as_ref()
+                .is_err_and(CertificateError::is_ended_access)
+            {
+                super::ended_chain::report(chain);
+            }
             verified.map(drop).map_err(CertificateError::into_tls)
         })
     }

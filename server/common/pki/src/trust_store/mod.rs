@@ -158,6 +158,25 @@ impl TrustStore {
         }
     }
 
+    /// Returns the holder of a client's chain that is revoked or expired, and `true` if it is expired. Returns `None` if the
+    /// chain is accepted, or is not of this cluster. The client has not proven that it has the key.
+    #[must_use]
+    pub fn ended_client(
+        &self,
+        chain: &[CertificateDer<'_>],
+        now: Timestamp,
+    ) -> Option<(CertificateIdentity, bool)> {
+        let error = self.verify_client(chain, now).err();
+        let error = error.filter(CertificateError::is_ended_access)?;
+
+        let leaf = parsed(chain.first()?).ok()?;
+        let mut identity = CertificateIdentity::read(&leaf, self.domain).ok()?;
+        if let Some(record) = self.client_keys.get(&identity.key_sha256[..]) {
+            identity.serial = record.series.clone();
+        }
+        Some((identity, matches!(error, CertificateError::Expired { .. })))
+    }
+
     /// Verifies signatures, revocations and purpose of a chain, leaf first, and returns the identity of its holder. An
     /// error contains the recommended action.
     ///

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use kvorum_admin_api::applications::Denial;
+use kvorum_admin_api::applications::{Denial, RejectedCertificate};
 use kvorum_admin_api::{ByteString, GrantedAccess, KeyPermission, KeyRange};
 use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use kvorum_core::mvcc::interval::Interval;
@@ -54,6 +54,7 @@ impl Denials {
             user: user.chars().take(KEY_BYTES_MAX).collect(),
             operation: operation.to_owned(),
             missing: first_missing(store, user, required),
+            certificate: None,
             count: 1,
             last_unix_ms: now.whole_second().unix_ms(),
             address: address
@@ -70,6 +71,25 @@ impl Denials {
                 "permission denied"
             );
         }
+    }
+
+    /// Records a connection that was rejected for a user's certificate. The listener has logged it.
+    pub fn record_certificate(
+        &self,
+        user: &str,
+        certificate: RejectedCertificate,
+        address: IpAddr,
+        now: Timestamp,
+    ) {
+        self.0.lock().add(Denial {
+            user: user.to_owned(),
+            operation: "Connect".to_owned(),
+            missing: None,
+            certificate: Some(certificate),
+            count: 1,
+            last_unix_ms: now.whole_second().unix_ms(),
+            address: address.to_canonical().to_string(),
+        });
     }
 
     /// Returns the denials of the last day that would happen again with the permissions in `store`.

@@ -2,6 +2,7 @@
 
 pub(crate) mod deletions;
 pub(crate) mod denials;
+mod key_uses;
 mod origin;
 pub(crate) mod renewals;
 pub(crate) mod slow_requests;
@@ -9,6 +10,7 @@ mod traffic;
 
 pub use deletions::{DeletingClient, Deletion, DeletionSeries};
 pub use denials::{Denials, DeniedRequest};
+pub use key_uses::{KeyConnections, KeyUses};
 pub use origin::ClientOrigin;
 pub use renewals::{RecentRenewals, Renewal};
 pub use slow_requests::{CompletedRequest, SLOW_REQUEST};

@@ -195,8 +195,7 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
             has_user: user.is_some(),
             has_password: user.is_some_and(|user| !user.password.is_empty()),
             expires_unix_s: keys(ca_state, name).map(access_end).max(),
-            declared_in: None,
-            denials: Vec::new(),
+            ..Application::default()
         })
     });
     applications.collect()

@@ -7,8 +7,10 @@ mod credentials;
 mod declared;
 mod endpoints;
 pub mod key_group;
+pub(crate) mod list;
 mod operations;
 mod snippets;
 
 pub use declared::{check_declared, reconcile_declared};
-pub use operations::{create, delete, grant, list, reissue, setup_progress, update_access};
+pub use list::list;
+pub use operations::{create, delete, grant, reissue, setup_progress, update_access};

@@ -1,14 +1,12 @@
-//! Operations that list, create, change and delete applications and reissue their credentials. Every attempted change is recorded in
+//! Operations that create, change and delete applications and reissue their credentials. Every attempted change is recorded in
 //! the audit log, without the credentials.
 
-use std::cmp::Reverse;
-
+use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::{
-    ApplicationCredentials, ApplicationsResponse, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
-    DeleteApplicationRequest, Denial, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
+    ApplicationCredentials, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
+    DeleteApplicationRequest, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
     SetupProgress, UpdateAccessRequest,
 };
-use kvorum_admin_api::{ErrorCode, MemberReport};
 use kvorum_keys::text::quote;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::CertificateKind;
@@ -21,54 +19,9 @@ use super::snippets::Connection;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 use crate::error::AdminError;
-use crate::queries::MemberQuery;
 
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
-
-/// Returns the applications with their access, credentials and recent denials.
-pub async fn list(admin: Admin) -> ApplicationsResponse {
-    let member = &admin.member;
-    let mut applications = accounts::list(&member.auth().store(), &member.ca_state());
-    let mut denials = denials(&admin).await;
-    for application in &mut applications {
-        let own = denials.extract_if(.., |denial| denial.user == application.name);
-        application.denials = own.collect();
-        application.declared_in = admin.declaration_of(&application.name);
-    }
-
-    ApplicationsResponse {
-        applications,
-        uses_certificates: Endpoints::of(member, admin.process.host.client_tls)
-            .accept_certificates(),
-        auth_warning: accounts::auth_warning(&admin),
-        other_denials: denials,
-    }
-}
-
-/// Returns the recent denials of all members that respond, newest first.
-async fn denials(admin: &Admin) -> Vec<Denial> {
-    let reports = admin
-        .queries
-        .query_all::<Vec<Denial>>(MemberQuery::Denials)
-        .await;
-    let mut all: Vec<Denial> = reports
-        .iter()
-        .filter_map(MemberReport::report)
-        .flatten()
-        .cloned()
-        .collect();
-    all.sort_by_key(|denial| Reverse(denial.last_unix_ms));
-
-    let mut merged: Vec<Denial> = Vec::new();
-    for denial in all {
-        match merged.iter_mut().find(|newer| newer.is_like(&denial)) {
-            Some(newer) => newer.count += denial.count,
-            None => merged.push(denial),
-        }
-    }
-    merged
-}
 
 /// Returns which steps of setting up the cluster are done.
 #[must_use]

@@ -24,6 +24,7 @@ use crate::context::Admin;
 use crate::error::AdminError;
 use crate::session_epoch;
 
+pub(crate) use status::key_summary;
 pub use status::status;
 pub(crate) use status::{issuer, origin};
 

@@ -141,7 +141,11 @@ fn certificates(ca_state: &CaState, members: &[Member], now: Timestamp) -> Vec<C
     member_certificates.chain(user_certificates).collect()
 }
 
-fn key_summary(ca_state: &CaState, key: &ClientKey, now: Timestamp) -> CertificateSummary {
+pub(crate) fn key_summary(
+    ca_state: &CaState,
+    key: &ClientKey,
+    now: Timestamp,
+) -> CertificateSummary {
     let state = if ca_state.is_issued_by_removed_member(&key.series) {
         CertificateState::MemberRemoved
     } else if ca_state.is_key_revoked(key) {

@@ -26,7 +26,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) clock_notice: Option<String>,
     /// Description of the users whose last certificate is about to expire, if there are any.
     pub(super) last_certificates: Option<String>,
-    /// Checks that report past events: the last lockout until it is dismissed, and recent replacements.
+    /// Checks that were evaluated elsewhere: the last lockout until it is dismissed, recent replacements, and those of
+    /// single applications.
     pub(super) events: Vec<HealthCheck>,
     /// True if a notification channel is configured.
     pub(super) has_channels: bool,

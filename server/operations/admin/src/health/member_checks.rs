@@ -21,6 +21,7 @@ use super::error_rate::error_rate;
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
+use crate::applications::list::is_recent_rejection;
 use crate::process::ProcessInfo;
 use crate::process::member_health::MemberHealth;
 
@@ -154,7 +155,10 @@ impl MemberChecks {
         results.extend(warming_up.map(HealthCheck::unknown));
 
         let settings = self.handle.settings().view();
+        let is_rejection = |denial| is_recent_rejection(denial, self.handle.time().now);
+        let denials = inspector.denials();
         MemberHealth {
+            has_rejected_certificate: denials.iter().any(is_rejection),
             checks: self.tracker.update(results, now),
             db_size,
             quota,

@@ -4,6 +4,7 @@
 //! and adds the checks of the cluster (`cluster_checks`). A `tracker` supplies the start times and the last known
 //! values. Start reading at [`monitor()`].
 
+mod applications;
 mod availability;
 mod backups;
 mod cluster_checks;

@@ -17,7 +17,7 @@ use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
 use super::declared_hosts::{self, Absences};
 use super::member_checks::MemberChecks;
-use super::{forced_recovery, formation};
+use super::{applications, forced_recovery, formation};
 use crate::context::Admin;
 use crate::process::member_health::MemberHealth;
 use crate::queries::MemberQuery;
@@ -50,12 +50,21 @@ pub async fn monitor(admin: Admin) {
             .filter_map(|member| Some(member.report()?.outages))
             .collect()
     };
+    let (rejected_sender, rejected) = watch::channel(Vec::new());
+    let reports = receiver.clone();
+    let has_rejections = move || {
+        let reports = reports.borrow();
+        let mut reports = reports.members.iter().filter_map(MemberReport::report);
+        reports.any(|report| report.has_rejected_certificate)
+    };
     tokio::join!(
+        applications::measure(&admin.member),
+        applications::watch_rejections(&admin, has_rejections, rejected_sender),
         crate::availability::exchange(&admin, outage_versions),
         admin.member.withdraw_while_full(),
         declared_hosts::explain_absences(&admin.member, absences_sender),
         collect_reports(&admin, absences, backups_failed_for, sender),
-        evaluate_cluster(&admin, receiver, failed_for_sender)
+        evaluate_cluster(&admin, receiver, rejected, failed_for_sender)
     );
 }
 
@@ -100,6 +109,7 @@ fn share_peer_resources(member: &MemberHandle, reports: &[MemberReport<MemberHea
 async fn evaluate_cluster(
     admin: &Admin,
     mut reports: watch::Receiver<Reports>,
+    rejected: watch::Receiver<Vec<HealthCheck>>,
     backups_failed_for: watch::Sender<Duration>,
 ) {
     let (handle, process) = (&admin.member, &admin.process);
@@ -111,13 +121,16 @@ async fn evaluate_cluster(
     );
     let mut cluster = ClusterChecks::default();
     let started = Instant::now();
+    let mut shares = Vec::new();
 
     loop {
+        shares = applications::shares(handle, &shares);
         let (request, checks) = {
             let reports = reports.borrow_and_update();
             let mut events = formation::replacements(handle);
             events.extend(crate::lockout::health_check(admin));
             events.extend(forced_recovery::check(handle));
+            events.extend(shares.iter().chain(rejected.borrow().iter()).cloned());
             let input = ClusterInput {
                 overview: &admin.overview(),
                 reports: &reports.members,

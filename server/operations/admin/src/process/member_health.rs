@@ -46,6 +46,9 @@ pub(crate) struct MemberHealth {
     pub(crate) is_starting: bool,
     /// Changes whenever this member has seen something that may be an outage.
     pub(crate) outages: u64,
+    /// True if this member has recently rejected a user's certificate as revoked or expired.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_rejected_certificate: bool,
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle

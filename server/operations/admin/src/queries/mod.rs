@@ -1,6 +1,7 @@
 //! Queries that each member serves from its local state. They are sent to all members concurrently, and need no
 //! quorum.
 
+pub(crate) mod activity;
 pub mod backups;
 pub(crate) mod recovery;
 pub(crate) mod watches;
@@ -64,6 +65,8 @@ pub enum MemberQuery {
     SlowRequests,
     /// Recently denied requests, as a list of `Denial`.
     Denials,
+    /// Requests, watchers and connections of each user, as an `ActivityReport`.
+    Activity,
     /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago, as a `TrafficReport`.
     Traffic { span_s: u64, age_s: Option<u64> },
     /// Storage usage under a prefix.
@@ -190,6 +193,7 @@ async fn serve_locally(
         MemberQuery::Availability => json(handle.availability_record()),
         MemberQuery::SlowRequests => json(handle.telemetry().slow_requests()),
         MemberQuery::Denials => json(inspector.denials()),
+        MemberQuery::Activity => json(activity::ActivityReport::of(handle)),
         MemberQuery::Traffic { span_s, age_s } => {
             json(handle.telemetry().traffic().report(span_s, age_s))
         }
