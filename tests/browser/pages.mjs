@@ -144,7 +144,7 @@ await check("reaches every page by keyboard", async () => {
     if (!letter) continue;
     await page.keyboard.press("g");
     await page.keyboard.press(letter);
-    await heading(name === "Access" ? "Applications" : name).waitFor();
+    await heading(name === "Access" ? "Users and roles" : name).waitFor();
   }
   await page.keyboard.press("Control+k");
   await page.keyboard.type("memb");

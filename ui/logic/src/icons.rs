@@ -29,6 +29,7 @@ pub enum IconName {
     Menu,
     More,
     Search,
+    Grid,
 }
 
 impl IconName {
@@ -81,6 +82,7 @@ impl IconName {
                 "M4.4 10a.6.6 0 1 0 1.2 0 .6.6 0 0 0-1.2 0M9.4 10a.6.6 0 1 0 1.2 0 .6.6 0 0 0-1.2 0M14.4 10a.6.6 0 1 0 1.2 0 .6.6 0 0 0-1.2 0"
             }
             Self::Search => "M9 14A5 5 0 1 0 9 4a5 5 0 0 0 0 10M12.7 12.7 16.5 16.5",
+            Self::Grid => "M3.5 3.5h5v5h-5ZM11.5 3.5h5v5h-5ZM3.5 11.5h5v5h-5ZM11.5 11.5h5v5h-5Z",
             Self::Back => "M11.5 5l-5 5 5 5",
         }
     }

@@ -14,7 +14,9 @@ use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
-use crate::components::{CommandLine, ConfirmContext, CopyButton, Menu, PolledView, Timestamp};
+use crate::components::{
+    CommandLine, ConfirmContext, CopyButton, Menu, PolledView, Timestamp, UsageBar,
+};
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
 
@@ -279,6 +281,12 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
         }
         .into_any(),
         Cell::Quantity(_, cell) => self::cell(*cell, column),
+        Cell::Usage(text, fraction) => view! {
+            <td data-column=column>
+                <div class="usage-cell">{text}<UsageBar label="Part of the quota" used=fraction allocated=fraction/></div>
+            </td>
+        }
+        .into_any(),
         Cell::Time(unix_ms) => view! { <td data-column=column><Timestamp unix_ms/></td> }.into_any(),
         Cell::Abbreviated(shown, full) => view! {
             <td data-column=column>

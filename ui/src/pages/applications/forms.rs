@@ -194,6 +194,14 @@ fn create_command(values: &FormValues) -> String {
     )
 }
 
+pub(super) const fn reissue_label(application: &Application) -> &'static str {
+    if application.has_password {
+        "New password"
+    } else {
+        "New certificate"
+    }
+}
+
 pub(super) fn reissue(application: &Application) -> Form {
     let (fields, text) = if application.has_password {
         (
@@ -201,8 +209,7 @@ pub(super) fn reissue(application: &Application) -> Form {
             "Generates a new password. The old one stops working immediately.",
         )
     } else {
-        let text = "Generates a new key and certificate. The old certificate stays valid until it expires or you revoke \
-                    it on the Certificates page.";
+        let text = "Generates a new key and certificate. The old certificate stays valid until it expires or you revoke it.";
         (vec![lifetime_field()], text)
     };
 
@@ -213,8 +220,8 @@ pub(super) fn reissue(application: &Application) -> Form {
         format!("kvorum app add {name}")
     };
     Form::new(
-        &format!("Reissue credentials of {name}"),
-        "Reissue",
+        &format!("{} for {name}", reissue_label(application)),
+        "Generate",
         fields,
         move |values| {
             let request = ReissueCredentialsRequest {

@@ -1,26 +1,52 @@
-//! Applications page: the list of applications, and the dialog that creates one.
+//! Applications page: whether each application works, the details of one, and the dialog that creates one.
 
 mod credentials;
+mod details;
 mod forms;
 mod table;
 
+use kvorum_admin_api::applications::Application;
 use kvorum_admin_api::endpoints;
 use leptos::prelude::*;
 
 use crate::api;
-use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader};
+use crate::components::{ConfirmContext, ConfirmDialog, PageHeader, PolledView, table_card};
 use crate::last_response::{self, use_polled_value};
+use crate::polling::poll_while_mounted;
+use crate::query::use_query;
 
-const REFRESH_MS: u32 = 10_000;
+const REFRESH_MS: u32 = 5000;
 
 #[component]
 pub(crate) fn ApplicationsPage() -> impl IntoView {
     let confirm = ConfirmContext::provide();
     let refresh = RwSignal::new(0);
     let params = Memo::new(|_| String::new());
-    let state = last_response::response(use_polled_value(params, refresh, |_| {
-        api::get(endpoints::ListApplications)
-    }));
+    poll_while_mounted(refresh, REFRESH_MS);
+    let polled = use_polled_value(params, refresh, |_| api::get(endpoints::ListApplications));
+    let (state, status) = (
+        last_response::response(polled),
+        last_response::status(polled),
+    );
+
+    // Without a selection, the application that needs attention most is shown.
+    let query = use_query();
+    let selected = Memo::new(move |_| {
+        let name = query.with(|query| query.get("name"));
+        let rank = |application: &&Application| {
+            (
+                name.as_ref() == Some(&application.name),
+                application.activity.status,
+            )
+        };
+        state
+            .get()?
+            .applications
+            .iter()
+            .rev()
+            .max_by_key(rank)
+            .cloned()
+    });
 
     confirm.open_on_query("add", move || {
         state.get().map(|state| forms::create(&state).into())
@@ -44,6 +70,39 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
         })
     };
 
+    let content = move || {
+        let list = move |_: Option<&_>| Some(table::table(&*state.get()?));
+        let list = table_card(
+            Memo::new_with_compare(list, |_, _| true).into(),
+            true,
+            confirm,
+        );
+
+        let has_selection = Memo::new(move |_| selected.with(Option::is_some));
+        let details = move || {
+            has_selection
+                .get()
+                .then(|| details::details(selected, confirm))
+        };
+
+        let others = Memo::new(move |_| {
+            state
+                .get()
+                .map(|state| state.other_denials.clone())
+                .unwrap_or_default()
+        });
+        let has_others = Memo::new(move |_| !others.with(Vec::is_empty));
+        let other_denials = move || {
+            let table = move || {
+                Some(others.with(|others| details::denials("Denials of other users", others, true)))
+            };
+            has_others
+                .get()
+                .then(|| table_card(Signal::derive(table), true, confirm))
+        };
+        view! { {list}{details}{other_denials} }
+    };
+
     view! {
         <div class="page">
             <PageHeader help="Give each application its own credentials and key prefix.">
@@ -52,7 +111,7 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
                 </button>
             </PageHeader>
             {notice}
-            <DataTables params fetch=table::fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
+            <PolledView status refresh lines=5>{content}</PolledView>
             <ConfirmDialog confirm refresh/>
         </div>
     }

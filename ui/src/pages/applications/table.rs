@@ -1,125 +1,97 @@
-//! Table of applications.
+//! Table of applications, which shows whether each one works.
 
-use kvorum_admin_api::applications::{Application, Denial};
-use kvorum_admin_api::{GrantedAccess, endpoints, format};
+use kvorum_admin_api::applications::{Application, ApplicationStatus, ApplicationsResponse};
+use kvorum_admin_api::{GrantedAccess, format};
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 
 use super::forms;
-use crate::api;
-use crate::components::TablesFuture;
 
 /// A certificate is highlighted this long before it expires.
 const EXPIRY_WARNING_MS: i64 = 30 * 24 * 3600 * 1000;
 
-pub(super) fn fetch(_: String) -> TablesFuture {
-    Box::pin(async {
-        let response = api::get(endpoints::ListApplications).await?;
-        let now_ms = api::now_ms().cast_signed();
-        let mut tables = vec![DataTable {
-            title: "Applications".to_owned(),
-            notes: Vec::new(),
-            columns: &["Name", "Keys", "Access", "Credentials", "Denied"],
-            rows: response.applications.iter().map(|application| row(application, now_ms)).collect(),
-            empty: "No applications yet. Each one gets a user, a role, credentials to download and example code."
-                .to_owned(),
-        }];
+pub(super) fn table(response: &ApplicationsResponse) -> DataTable {
+    let row = |application| row(application, response.quota_bytes);
+    let missing = |name| format!("No data from {name}, so its clients are not counted.");
 
-        if response.denials().next().is_some() {
-            tables.push(DataTable {
-                title: "Denied requests in the last day".to_owned(),
-                columns: &["User", "Operation", "Needs", "Count", "Last", "From"],
-                rows: response.denials().map(denial_row).collect(),
-                ..DataTable::default()
-            });
-        }
-        Ok(tables)
-    })
-}
-
-fn denial_row(denial: &Denial) -> TableRow {
-    let missing = denial.describe_missing();
-    TableRow {
-        id: format!("{} {} {missing}", denial.user, denial.operation),
-        cells: vec![
-            Cell::Code(denial.user.clone()),
-            Cell::text(denial.operation.clone()),
-            Cell::Code(missing),
-            Cell::text(denial.count.to_string()).sorted_by(denial.count as f64),
-            Cell::Time(denial.last_unix_ms.unsigned_abs()),
-            Cell::text(denial.address.clone()),
-        ],
-        actions: Vec::new(),
+    DataTable {
+        title: "Applications".to_owned(),
+        notes: response.unreachable_members.iter().map(missing).collect(),
+        columns: &["Name", "Status", "Keys", "Requests/s", "Watchers", "Leases", "Storage"],
+        rows: response.applications.iter().map(row).collect(),
+        empty: "No applications yet. Each one gets a user, a role, credentials to download and example code."
+            .to_owned(),
     }
 }
 
-fn row(application: &Application, now_ms: i64) -> TableRow {
-    let effective = application.effective_access().into_iter();
-    let described = effective.map(|(keys, access)| match access {
-        GrantedAccess::Read => (keys, "Read only"),
-        GrantedAccess::Write => (keys, "Write only"),
-        GrantedAccess::ReadWrite => (keys, "Read and write"),
+fn row(application: &Application, quota_bytes: Option<u64>) -> TableRow {
+    let Application { name, activity, .. } = application;
+    let keys = application.effective_access().into_iter();
+    let keys = keys.map(|(keys, access)| match access {
+        GrantedAccess::Read => format!("{keys} (read only)"),
+        GrantedAccess::Write => format!("{keys} (write only)"),
+        GrantedAccess::ReadWrite => keys,
     });
-    let (keys, mut access): (Vec<_>, Vec<_>) = described.unzip();
-    if access.iter().all(|other| *other == access[0]) {
-        access.truncate(1);
-    }
 
-    let mut actions = Vec::new();
-    if application.has_user {
-        actions.push(("Reissue", forms::reissue(application).into()));
-    }
-    let name = if let Some(source) = &application.declared_in {
-        actions.push((
-            "Change access",
-            forms::show_declaration(application, source),
-        ));
-        Cell::Text(application.name.clone(), format!("declared in {source}"))
-    } else {
-        actions.push(("Change access", forms::change_access(application).into()));
-        actions.push(("Delete", forms::delete(&application.name)));
-        Cell::Code(application.name.clone())
-    };
+    let storage = activity.storage_bytes.map_or(Cell::text("–"), |bytes| {
+        let text = format::bytes(bytes);
+        let cell = match quota_bytes {
+            Some(quota) => Cell::Usage(text, bytes as f64 / quota as f64),
+            None => Cell::text(text),
+        };
+        cell.sorted_by(bytes as f64)
+    });
+    let watchers = Cell::Link(
+        format::count(activity.watchers),
+        format!("/watches?filter={name}"),
+    );
 
+    let is_removable = application.declared_in.is_none();
     TableRow {
-        id: application.name.clone(),
+        id: name.clone(),
         cells: vec![
-            name,
-            Cell::Code(keys.join(", ")),
-            Cell::text(access.join(", ")),
-            credentials(application, now_ms),
-            denials(application),
+            Cell::Link(name.clone(), format!("/applications?name={name}")),
+            status(application),
+            Cell::Code(Vec::from_iter(keys).join(", ")),
+            Cell::text(format::rate(activity.requests_per_s)).sorted_by(activity.requests_per_s),
+            watchers.sorted_by(activity.watchers as f64),
+            Cell::text(format::count(activity.leases)).sorted_by(activity.leases as f64),
+            storage,
         ],
-        actions,
+        actions: Vec::from_iter(is_removable.then(|| ("Delete", forms::delete(name)))),
     }
 }
 
-/// Counts the requests that were denied in the last day, and describes the last one.
-fn denials(application: &Application) -> Cell {
-    let Some(last) = application.denials.first() else {
-        return Cell::text("");
+fn status(application: &Application) -> Cell {
+    let level = match application.activity.status {
+        ApplicationStatus::NotConnected => "neutral",
+        ApplicationStatus::Active => "good",
+        ApplicationStatus::NearLimit
+        | ApplicationStatus::LeaseLimitReached
+        | ApplicationStatus::StorageLimitReached => "warning",
+        ApplicationStatus::CertificateExpired | ApplicationStatus::CertificateRevoked => "critical",
     };
-    let count: u64 = application.denials.iter().map(|denial| denial.count).sum();
-    Cell::Warning(
-        format!("{} denied", format::count(count)),
-        format!("{} {}", last.operation, last.describe_missing()),
-    )
-    .sorted_by(count as f64)
+
+    let denied: u64 = application.denials.iter().map(|denial| denial.count).sum();
+    let note = match credentials_problem(application) {
+        _ if level == "critical" => String::new(),
+        Some(problem) => problem.to_owned(),
+        None if denied > 0 => format!("{} denied", format::count(denied)),
+        None => String::new(),
+    };
+    Cell::Badge(level, application.activity.describe_status(), note)
 }
 
-fn credentials(application: &Application, now_ms: i64) -> Cell {
+fn credentials_problem(application: &Application) -> Option<&'static str> {
     let expires_ms = match application.expires_unix_s {
-        _ if !application.has_user => {
-            return Cell::Warning("Incomplete".into(), "no user has its role".into());
-        }
-        _ if application.has_password => return Cell::text("Password"),
-        None => return Cell::Warning("No certificate".into(), String::new()),
+        _ if !application.has_user => return Some("no user has its role"),
+        _ if application.has_password => return None,
+        None => return Some("no certificate"),
         Some(unix_s) => unix_s.saturating_mul(1000),
     };
 
-    let (date, _) = crate::time_zone::day_and_time(expires_ms);
-    match expires_ms - now_ms {
-        ..=0 => Cell::Badge("critical", "Certificate expired".into(), date),
-        1..EXPIRY_WARNING_MS => Cell::Warning("Certificate expires soon".into(), date),
-        _ => Cell::Text("Certificate".into(), format!("access until {date}")),
+    match expires_ms - crate::api::now_ms().cast_signed() {
+        ..=0 => Some("certificate expired"),
+        1..EXPIRY_WARNING_MS => Some("certificate expires soon"),
+        _ => None,
     }
 }

@@ -1,5 +1,6 @@
 //! Issued certificates and revocations.
 
+use kvorum_admin_api::applications::CertificateUse;
 use kvorum_admin_api::{
     CertificateKind, CertificateState, CertificateSummary, Revocation, RevocationScopes,
     RevocationTarget, endpoints, format,
@@ -24,9 +25,13 @@ pub(super) fn fetch(_: String) -> TablesFuture {
             return Ok(Vec::new());
         };
 
+        let applications = api::get(endpoints::ListApplications).await?.applications;
+        let uses = applications.into_iter();
+        let uses = Vec::from_iter(uses.flat_map(|application| application.activity.certificates));
+
         let now_ms = api::now_ms();
         let scopes = RevocationScopes::new(&ca.certificates);
-        let row = |certificate| certificate_row(certificate, &scopes, now_ms);
+        let row = |certificate| certificate_row(certificate, &scopes, &uses, now_ms);
         let mut tables = vec![DataTable {
             title: "Certificates".to_owned(),
             columns: &[
@@ -58,6 +63,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
 fn certificate_row(
     certificate: &CertificateSummary,
     scopes: &RevocationScopes<'_>,
+    uses: &[CertificateUse],
     now_ms: u64,
 ) -> TableRow {
     let CertificateSummary {
@@ -105,12 +111,17 @@ fn certificate_row(
         actions: if certificate.state.is_revoked() {
             Vec::new()
         } else {
-            vec![("Revoke", revoke_action(certificate, scopes).into())]
+            vec![("Revoke", revoke_action(certificate, scopes, uses))]
         },
     }
 }
 
-fn revoke_action(certificate: &CertificateSummary, scopes: &RevocationScopes<'_>) -> CaAction {
+/// Returns the dialog that revokes a certificate. It warns if `uses` shows that a client depends on it.
+pub(crate) fn revoke_action(
+    certificate: &CertificateSummary,
+    scopes: &RevocationScopes<'_>,
+    uses: &[CertificateUse],
+) -> Confirmation {
     let serial = certificate.serial.clone();
     let affected = scopes.affected(&RevocationTarget::Serial(serial.clone()));
     let others = affected.into_iter().filter(|other| other.serial != serial);
@@ -122,13 +133,33 @@ fn revoke_action(certificate: &CertificateSummary, scopes: &RevocationScopes<'_>
         _ => format!("the replaced certificate {}", abbreviate(&other.serial)),
     };
 
-    CaAction::Revoke {
+    let mut dialog = Confirmation::from(CaAction::Revoke {
         others: others.map(describe).collect(),
         with_renewals: scopes.current_renewal(&serial).is_some(),
         subject: certificate.subject.clone(),
         is_member: certificate.kind == CertificateKind::Member,
         serial,
-    }
+    });
+
+    let mut series = uses
+        .iter()
+        .filter(|used| used.certificate.series == certificate.series);
+    let connections: u64 = series.clone().map(|used| used.connections).sum();
+    let usage = if connections > 0 {
+        format!(
+            "is in use by {}",
+            format::plural(connections, "connection", "connections")
+        )
+    } else if series.any(|used| used.last_used_unix_s.is_some()) {
+        "was used in the last day".to_owned()
+    } else {
+        return dialog;
+    };
+    dialog.text = format!(
+        "This certificate {usage}. Unless you install another one first, that client stops working. {}",
+        dialog.text
+    );
+    dialog
 }
 
 fn revocation_row(revocation: &Revocation) -> TableRow {

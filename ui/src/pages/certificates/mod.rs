@@ -2,7 +2,7 @@
 
 mod ca;
 mod confirm;
-mod issued;
+pub(super) mod issued;
 mod public_certificate;
 mod root_ca;
 pub(super) mod tokens;

@@ -25,6 +25,8 @@ pub enum Cell {
     Link(String, String),
     /// Several links, followed by a muted note.
     Links(Vec<(String, String)>, String),
+    /// Size as text, followed by a bar that shows this fraction of the quota.
+    Usage(String, f64),
     /// Any other cell, with the number by which it is sorted.
     Quantity(f64, Box<Cell>),
 }
