@@ -2,7 +2,9 @@
 //!
 //! There is one module per kind of load. Start with `large_ranges`.
 
+mod faulty_application;
 mod hostile_requests;
+mod key_routes;
 mod large_ranges;
 mod large_values;
 pub(crate) mod memory_usage;

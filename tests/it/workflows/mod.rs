@@ -2,6 +2,7 @@
 //! quorum loss, upgrading, and collecting a support bundle.
 
 mod access;
+mod application_status;
 mod applications;
 mod backup_faults;
 mod demo;

@@ -18,6 +18,7 @@ const HEAVY_TESTS: &[&str] = &[
     "arbiter::lagging_server_gets_all_writes_and_leads",
     "auth::cluster::",
     "cluster::",
+    "limits::faulty_application::",
     "storage::durability::follower_syncs_before_acknowledging",
 ];
 
