@@ -7,7 +7,7 @@ use kvorum_admin_api::availability::{Downtime, HostAvailability, Outage, OutageC
 use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 use kvorum_types::Timestamp;
 
-use super::record::Pause;
+use super::record::{Pause, UNSEEN};
 
 const HOSTS_MAX: usize = 31;
 const PAUSES_MAX: usize = 96;
@@ -79,6 +79,10 @@ impl Journal {
                 && pause.outage.start_unix_ms < known.end_unix_ms
         };
         if let Some(known) = self.pauses.iter_mut().rfind(is_same_stall) {
+            if known.outage.cause == UNSEEN {
+                known.outage.cause = pause.outage.cause;
+            }
+            known.outage.start_unix_ms = known.outage.start_unix_ms.min(pause.outage.start_unix_ms);
             known.end_unix_ms = known.end_unix_ms.max(pause.end_unix_ms);
             known.outage.duration_ms = Some(known.end_unix_ms - known.outage.start_unix_ms);
             return;

@@ -87,6 +87,7 @@ fn join_overlapping(mut pauses: Vec<Pause>) -> Vec<Pause> {
     for mut pause in pauses {
         for part in Vec::from_iter(joined.extract_if(.., |other| overlaps(other, &pause))) {
             let outage = &mut pause.outage;
+            let own_ms = outage.duration_ms;
             pause.term = pause.term.max(part.term);
             pause.end_unix_ms = pause.end_unix_ms.max(part.end_unix_ms);
             outage.start_unix_ms = outage.start_unix_ms.min(part.outage.start_unix_ms);
@@ -94,7 +95,10 @@ fn join_overlapping(mut pauses: Vec<Pause>) -> Vec<Pause> {
             outage.is_ongoing |= part.outage.is_ongoing;
             outage.is_upper_bound |= part.outage.is_upper_bound;
             // The cause of a short part would blame its members for all of it.
-            if part.outage.duration_ms.map(|ms| 2 * ms) > outage.duration_ms {
+            let is_long = |ms: Option<u64>| ms.map(|ms| 2 * ms) > outage.duration_ms;
+            let is_explained =
+                is_long(own_ms) && outage.cause != UNSEEN && part.outage.cause == UNSEEN;
+            if is_long(part.outage.duration_ms) && !is_explained {
                 outage.cause = part.outage.cause;
             }
         }

@@ -40,9 +40,11 @@ pub struct Pause {
 }
 
 impl Pause {
-    /// Returns `true` if neither an election nor a lost member has delimited it.
+    /// Returns `true` if it has ended, and only the return of commits has ended it, not an election.
     pub(super) fn is_stall(&self) -> bool {
-        self.term.is_none() && self.outage.cause == UNSEEN && !self.outage.is_ongoing
+        self.term.is_none()
+            && matches!(self.outage.cause, OutageCause::NoQuorum { .. })
+            && !self.outage.is_ongoing
     }
 
     /// Returns a number that is the same on all members, and differs between the ended pauses of a cluster.
@@ -86,9 +88,12 @@ pub(super) struct WriteRecord {
     pub(super) waits: Vec<WaitRecord>,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct WaitRecord {
     pub(super) period: Period,
     /// True if a failure of only this member cannot explain it.
     pub(super) is_shared: bool,
+    /// Names of the voters that were not online, if the quorum was missing for at least half of it.
+    #[serde(default)]
+    pub(super) offline: Vec<String>,
 }

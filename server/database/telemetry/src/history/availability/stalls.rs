@@ -4,13 +4,13 @@
 //! clients waited, and no member of a majority applied anything. These periods are kept in memory only, so an idle site
 //! writes nothing. The leader adds a stall to its journal, and extends it there while it lasts.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 
-use kvorum_admin_api::availability::Outage;
+use kvorum_admin_api::availability::{Outage, OutageCause};
 
 use super::observation::{ClusterView, Moment, WriteCounts};
-use super::record::{Pause, Period, UNSEEN, WaitRecord, WriteRecord};
+use super::record::{Pause, Period, WaitRecord, WriteRecord};
 
 /// Shortest stall, and longest time between two attempts that belong to the same one.
 const STALL_MIN: Duration = Duration::from_secs(5);
@@ -22,13 +22,27 @@ const PERIODS_MAX: usize = 32;
 const FAILOVER_TIMEOUTS: u32 = 3;
 
 /// A period in which clients of one member waited, and it applied no write.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 struct Wait {
     start: Duration,
     end: Duration,
     leading_s: u32,
     elections: u32,
     is_shared: bool,
+    /// The voters that were not online when the quorum was last missing, and for how long it had been missing then.
+    offline: (Vec<String>, Duration),
+}
+
+impl Wait {
+    /// Returns the voters whose absence explains it. Those that were absent only briefly do not.
+    fn culprits(&self) -> Vec<String> {
+        let (names, missing_for) = &self.offline;
+        if *missing_for * 2 >= self.end - self.start {
+            names.clone()
+        } else {
+            Vec::new()
+        }
+    }
 }
 
 /// The writes of one member. Times are uptimes.
@@ -89,6 +103,7 @@ impl WriteObserver {
                 leading_s: 0,
                 elections: 0,
                 is_shared: false,
+                offline: (Vec::new(), Duration::ZERO),
             });
         wait.end = uptime;
         wait.leading_s += u32::from(view.is_leader);
@@ -97,6 +112,9 @@ impl WriteObserver {
             || wait.elections > 1
             || Duration::from_secs(wait.leading_s.into())
                 > view.election_timeout * FAILOVER_TIMEOUTS;
+        if let Some(OutageCause::NoQuorum { unreachable }) = view.obstacle() {
+            wait.offline = (unreachable, view.majority_lost_for().unwrap_or_default());
+        }
         push_bounded(&mut self.waits, wait);
     }
 
@@ -118,6 +136,7 @@ impl WriteObserver {
         let wait = |wait: &Wait| WaitRecord {
             period: (unix_ms(wait.start), unix_ms(wait.end + HALF_INTERVAL)),
             is_shared: wait.is_shared,
+            offline: wait.culprits(),
         };
 
         Some(WriteRecord {
@@ -176,7 +195,9 @@ pub(super) fn find(records: &[&WriteRecord]) -> Vec<Pause> {
                     is_upper_bound: false,
                     is_ongoing: quiet.1 == u64::MAX && end + STALL_MIN_MS > now_ms,
                     is_unconfirmed: false,
-                    cause: UNSEEN,
+                    cause: OutageCause::NoQuorum {
+                        unreachable: waits.offline.into_iter().collect(),
+                    },
                 },
             });
         }
@@ -216,6 +237,8 @@ struct JoinedWaits {
     members: BTreeMap<usize, Period>,
     /// The waits that a failure of their member cannot explain.
     shared: Vec<Period>,
+    /// The voters that those waits blame. A member that has failed itself would blame all others.
+    offline: BTreeSet<String>,
 }
 
 impl JoinedWaits {
@@ -246,18 +269,21 @@ fn joined_waits(records: &[&WriteRecord], within: Period) -> Vec<JoinedWaits> {
             record
                 .waits
                 .iter()
-                .filter_map(|wait| Some((intersect(wait.period, within)?, wait.is_shared, member))),
+                .filter_map(|wait| Some((intersect(wait.period, within)?, wait, member))),
         );
     }
-    waits.sort_unstable();
+    waits.sort_by_key(|(period, ..)| *period);
 
     let mut joined: Vec<JoinedWaits> = Vec::new();
-    for (period, is_shared, member) in waits {
+    for (period, wait, member) in waits {
         let mut group = joined
             .pop_if(|last| period.0 <= last.end + STALL_MIN_MS)
             .unwrap_or_default();
         group.end = group.end.max(period.1);
-        group.shared.extend(is_shared.then_some(period));
+        if wait.is_shared {
+            group.shared.push(period);
+            group.offline.extend(wait.offline.iter().cloned());
+        }
         let own = group.members.entry(member).or_insert(period);
         *own = span(*own, period);
         joined.push(group);

@@ -472,6 +472,30 @@ fn elections_do_not_end_a_time_without_commits_and_every_member_keeps_it() {
     assert_eq!(site.outages(), expected);
 }
 
+/// A leader that commits nothing is elected again and again, which ends each pause before it can count as an outage.
+#[test]
+fn time_without_commits_names_the_voters_that_were_offline() {
+    let mut site = Site::new();
+    site.write(5, &ALL, &ALL);
+    site.kill(&[2], 0);
+    site.hosts[1].offline_since_s = Some(site.now_s);
+    for _ in 0..10 {
+        site.write(3, &[0], &[]);
+        site.term += 1;
+        site.report(0, 0, Some(1), true);
+        site.exchange();
+    }
+    site.hosts[1].offline_since_s = None;
+    site.write(10, &[0], &[0, 1]);
+    site.exchange();
+
+    let expected = ["Down for 29 s: no quorum, because b and c were unavailable"];
+    assert_eq!(site.outages(), expected);
+    site.kill(&[0, 1], 0);
+    site.start(&[0]);
+    assert_eq!(site.outages(), expected);
+}
+
 #[test]
 fn writes_that_fail_on_one_member_or_briefly_are_no_outage() {
     let mut site = Site::new();
