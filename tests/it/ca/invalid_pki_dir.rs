@@ -224,6 +224,38 @@ fn moved_data_dir_gets_certificates_for_new_names() {
 }
 
 #[test]
+fn join_replaces_files_only_if_it_succeeds_and_saves_the_console_url() {
+    let dir = TestDir::new("replace-files");
+    let member = Member::with_ca(&dir, "a").started();
+    let mut other = Member::with_ca(&dir, "b");
+    initialize(&mut other);
+    let identity = || std::fs::read(other.data_dir.join("member.json")).expect("has a member");
+    let earlier = identity();
+    let create_token = || token_of(&member.run_ok(&["token", "create"])).to_owned();
+    let join = |token: &str| {
+        let mut command = other.cli_with_settings(&["join", token, "--replace-files"]);
+        command.output().expect("starts")
+    };
+
+    let revoked = create_token();
+    member.run_ok(&["token", "revoke", revoked.split('.').nth(1).expect("an ID")]);
+    let rejected = join(&revoked);
+    assert!(!rejected.status.success(), "{}", text(&rejected));
+    assert_eq!(identity(), earlier);
+
+    let joined = join(&create_token());
+    assert!(joined.status.success(), "{}", text(&joined));
+    assert_ne!(identity(), earlier);
+    let kept = std::fs::read(other.data_dir.join("replaced/kept-1/member.json"));
+    assert_eq!(kept.expect("the files are kept"), earlier);
+    let saved = std::fs::read(other.data_dir.join("pki/listen-console-url"));
+    assert_eq!(saved.expect("the URL is saved"), b"none");
+
+    other.run_ok(&["recover", "set-aside"]);
+    assert!(!other.data_dir.join("member.json").exists());
+}
+
+#[test]
 fn join_requires_empty_data_dir() {
     let dir = TestDir::new("not-empty");
     let member = Member::with_ca(&dir, "a").started();

@@ -1,5 +1,6 @@
 //! Kills two of three members and runs the commands that `kvorum recover plan` prints.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -78,6 +79,10 @@ fn follow_plan(title: &str) {
         assert!(plan.contains(part), "{part}: {plan}");
     }
 
+    // A data directory may be a mount point, which cannot be renamed.
+    let inode = |member: &Member| std::fs::metadata(&member.data_dir).expect("exists").ino();
+    let original = inode(survivor);
+
     let background = Background(dir.path().join("pid"));
     let script = script(&plan, title, &background.0);
     let output = std::thread::scope(|scope| {
@@ -90,6 +95,7 @@ fn follow_plan(title: &str) {
         output.expect("the shell starts")
     });
     assert!(output.status.success(), "{script}\n{}", text(&output));
+    assert_eq!(inode(survivor), original);
     assert!(survivor.run_ok(&["get", "greeting"]).contains("hello"));
 
     // The plan's manual step for a lost host.
@@ -97,8 +103,11 @@ fn follow_plan(title: &str) {
     let line = printed
         .lines()
         .find(|line| line.starts_with("kvorum join "));
-    std::fs::rename(&members[1].data_dir, dir.path().join("b.old")).expect("a directory");
-    let joined = members[1].join(token_of(line.expect("a join command")));
+    let token = token_of(line.expect("a join command"));
+    let joined = members[1]
+        .cli_with_settings(&["join", token, "--replace-files"])
+        .output()
+        .expect("starts");
     assert!(joined.status.success(), "{}", text(&joined));
     let rejoined = &mut members[1];
     rejoined.start();

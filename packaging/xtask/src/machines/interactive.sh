@@ -56,12 +56,11 @@ on a 'install -d -o kvorum /mnt/backups
     kvorum backup setup /mnt/backups --member a --recovery-key /root/recovery.key
     until kvorum status | grep "last verified 2"; do sleep 0.2; done'
 cut_power c
-on a 'systemctl stop kvorum; mv /var/lib/kvorum /var/lib/kvorum.old'
-on a 'kvorum restore --from /mnt/backups --recovery-key /root/recovery.key --original-is-gone'
+on a 'systemctl stop kvorum'
+on a 'kvorum restore --from /mnt/backups --recovery-key /root/recovery.key --original-is-gone --replace-files'
 on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
-mv "$dir/c/var/lib/kvorum" "$dir/c/var/lib/kvorum.old"
 boot c
-on c "$(on a 'kvorum token create')"
+on c "systemctl stop kvorum; $(on a 'kvorum token create') --replace-files"
 echo 'machines: restored the lost cluster from its backups, and joined it again'
 
 cut_power c
@@ -70,10 +69,9 @@ on a "$(on a 'sed -n "/^== Recover/,/^== Restore/s/^      //p" /root/plan')"
 on a "systemctl is-active kvorum; $request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: recovered from a lost quorum with the printed commands'
 
-# The commands of the console's page "Snapshot file".
-on a 'cd /root; cp /var/lib/kvorum/pki/ca.pem .; kvorum snapshot save site-revision-2.db; rm -r /var/lib/kvorum.old
-    sudo systemctl stop kvorum && sudo mv -T /var/lib/kvorum /var/lib/kvorum.old
-    sudo kvorum restore --from ./*-revision-*.db --pki-dir /var/lib/kvorum.old/pki
+on a 'cd /root; cp /var/lib/kvorum/pki/ca.pem .; kvorum snapshot save site.db
+    sudo systemctl stop kvorum
+    sudo kvorum restore --from site.db --pki-dir /var/lib/kvorum/pki --replace-files
     cmp ca.pem /var/lib/kvorum/pki/ca.pem'
 retry_on a "$request/range -d '{\"key\":\"YQ==\"}' | grep Yg=="
 echo 'machines: restored a snapshot file with its CA'

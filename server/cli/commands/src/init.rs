@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, bail};
+use anyhow::{Result, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::{CreateSetupLinkRequest, Empty, endpoints};
 use kvorum_daemon::config::{Flags, HostSettings, SingleAddress};
@@ -11,13 +11,15 @@ use kvorum_daemon::host::network::HostNetwork;
 use kvorum_daemon::host::sudo;
 use kvorum_daemon::listeners::AdvertisedUrls;
 use kvorum_daemon::startup::{bind, transport};
-use kvorum_daemon::{address_monitor, config, welcome};
+use kvorum_daemon::{config, welcome};
 use kvorum_pki::secret_files;
+use kvorum_settings::LISTEN_CONSOLE_URL;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 
 use crate::admin::setup_link;
 use crate::client::AdminClient;
 use crate::service;
+use crate::setting_flags::save_for_later_starts;
 
 const AFTER_HELP: &str = "\
 Run as root on the first host only. Add other hosts with `kvorum token create` and `kvorum join`.
@@ -30,6 +32,10 @@ pub(crate) struct InitArgs {
     /// advertises that of the default route]
     #[arg(long, value_name = "HOSTS")]
     advertise: Option<String>,
+    /// URL for the web console, which is saved for later starts; https://0.0.0.0:2382 lets workstations reach it
+    /// [default: https://127.0.0.1:2382]
+    #[arg(long, value_name = "URL", conflicts_with = "start_empty")]
+    listen_console_url: Option<String>,
     /// On a host in the members setting: create a new cluster, although backups or certificates of an earlier one exist
     #[arg(long, conflicts_with = "advertise")]
     start_empty: bool,
@@ -44,8 +50,11 @@ impl InitArgs {
             return start_empty(&self.data_dir.unwrap_or_else(config::default_data_dir));
         }
 
-        let flag = self.advertise.map(|hosts| (config::ADVERTISE, hosts));
-        init(flag.into_iter().collect())
+        let flags = [
+            self.advertise.map(|hosts| (config::ADVERTISE, hosts)),
+            self.listen_console_url.map(|url| (LISTEN_CONSOLE_URL, url)),
+        ];
+        init(flags.into_iter().flatten().collect())
     }
 }
 
@@ -58,7 +67,8 @@ fn start_empty(data_dir: &Path) -> Result<String> {
     Ok("The hosts create a new cluster once all of them are reachable and empty. `kvorum status` shows the progress.\n".to_owned())
 }
 
-/// Returns the result of `init` or `join` on a host that is a member. Fails if the flags request something else.
+/// Returns the result of `init` or `join` on a host that is a member. Saves a new URL of the console, and fails if
+/// the flags request another name or address.
 pub(crate) fn already_member(flags: &Flags) -> Result<String> {
     let current = service::settings(&Vec::new())?;
     let requested = service::settings(flags)?;
@@ -73,6 +83,18 @@ pub(crate) fn already_member(flags: &Flags) -> Result<String> {
             config::service::CONFIG_FILE
         );
     }
+
+    if requested.listen.console != current.listen.console {
+        owner::as_owner(&current.data_dir, || {
+            Ok(config::save_console_url(&requested)?)
+        })?;
+        return Ok(format!(
+            "This host is already member {:?}. The console's new URL is saved; to apply it, run:\n  {}systemctl restart kvorum\n",
+            current.name,
+            sudo::prefix()
+        ));
+    }
+
     Ok(format!(
         "This host is already member {:?}; {}.\n",
         current.name,
@@ -96,9 +118,16 @@ fn init(flags: Flags) -> Result<String> {
         return already_member(&flags);
     }
 
+    let has_console_flag = flags.iter().any(|(name, _)| *name == LISTEN_CONSOLE_URL);
     let settings = settings(flags)?;
     let data_dir = &settings.data_dir;
     if settings.formation.is_some() {
+        // A fleet host replaces its files by itself, so it would lose a saved URL.
+        ensure!(
+            !has_console_flag,
+            "this host is in the members setting; set {LISTEN_CONSOLE_URL} beside it in {}, and retry without the flag",
+            config::service::CONFIG_FILE
+        );
         return Ok(format!(
             "This host forms its cluster with the others in the members setting; {}. `kvorum status` shows the progress.\n",
             service::ensure_running()?
@@ -109,8 +138,7 @@ fn init(flags: Flags) -> Result<String> {
     owner::as_owner(data_dir, || {
         // `serve --existing` treats this directory as the sign of an initialized member.
         secret_files::create_dir(&data_dir.join(PKI))?;
-        address_monitor::save_address(&settings);
-        Ok(())
+        save_for_later_starts(&settings)
     })?;
 
     let started = service::start(&settings, |_| true)?;
@@ -129,8 +157,9 @@ fn init(flags: Flags) -> Result<String> {
         None => "Its addresses are configured in /etc/kvorum/kvorum.toml.".to_owned(),
     };
     Ok(format!(
-        "This host is member {:?} of a new cluster. {addresses}\n{}",
+        "This host is member {:?} of a new cluster. {addresses}\n{}{}",
         started.overview.identity.member_name,
+        describe_console(&settings, true),
         welcome::next_steps(
             &settings,
             &urls,
@@ -139,6 +168,32 @@ fn init(flags: Flags) -> Result<String> {
             sudo::prefix()
         )
     ))
+}
+
+/// Says from where a new member's console can be reached, and how to reach it from a workstation.
+pub(crate) fn describe_console(settings: &HostSettings, is_service: bool) -> String {
+    let Some(url) = settings.listen.console else {
+        return String::new();
+    };
+
+    let port = url.address.port();
+    if !url.address.ip().is_loopback() {
+        return format!(
+            "\nThe console listens on {url}. To reach it from a workstation, allow port {port} in the firewall.\n"
+        );
+    }
+
+    let flag = format!("--{LISTEN_CONSOLE_URL} https://0.0.0.0:{port}");
+    let sudo = sudo::prefix();
+    let remedy = if is_service {
+        format!(
+            "run this, and pass the same flag to `kvorum join` on further hosts:\n  \
+             {sudo}kvorum init {flag} && {sudo}systemctl restart kvorum"
+        )
+    } else {
+        format!("start the member with {flag}.")
+    };
+    format!("\nThe console listens only on this host. To reach it from a workstation, {remedy}\n")
 }
 
 /// Reads the service's settings. If they contain no address, this host's address is detected and added.

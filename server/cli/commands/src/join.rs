@@ -1,24 +1,26 @@
 //! `kvorum join` and `kvorum member rejoin`: use a join token to add this host to a cluster or to replace its
 //! member's certificate.
 
+use std::fs;
 use std::net::IpAddr;
+use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
 use kvorum_admin_api::{MemberRole, StatusReport, endpoints};
-use kvorum_daemon::config::{Flags, HostSettings, SingleAddress};
+use kvorum_daemon::config::{self, Flags, HostSettings, SingleAddress};
 use kvorum_daemon::data_dir::owner;
 use kvorum_daemon::host::{network, sudo};
 use kvorum_daemon::startup::{bind, certificates, transport};
-use kvorum_daemon::{address_monitor, config};
 use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
+use kvorum_storage::DataDir;
 use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
 use kvorum_trust::{JoinError, JoinOptions, JoinedMember};
 
 use crate::client::AdminClient;
 use crate::join_token::{JOIN_TIMEOUT, read_token};
-use crate::setting_flags::SettingFlags;
-use crate::{init, read_settings, service};
+use crate::setting_flags::{SettingFlags, save_for_later_starts};
+use crate::{init, read_settings, service, set_aside};
 
 pub(crate) const JOIN_HELP: &str = "\
 As root on a host with the kvorum package, this reads /etc/kvorum/kvorum.toml, starts the service
@@ -27,6 +29,9 @@ other than the one it connects from.
 
 Otherwise, or with --data-dir, pass the member's settings and then start it with the same settings.
 
+--name, --advertise and --listen-console-url are saved for later starts. To reach the console from a
+workstation, pass --listen-console-url https://0.0.0.0:2382.
+
 A token is single-use, but the same command can be retried if the response was lost.";
 
 pub(crate) const REJOIN_HELP: &str = "\
@@ -34,26 +39,41 @@ Create the token with `kvorum token create --role rejoin --member ID`. The membe
 not modified. This is also how a member that ran without certificates gets its first one, after
 `kvorum ca create` on another member.";
 
+const RESTORED_HINT: &str = "If the cluster was restored or recovered without this member, stop it, and repeat this command \
+                             with --replace-files.\n";
+
+/// Arguments of `join` and `member rejoin`.
 #[derive(Debug, Args)]
-pub(crate) struct JoinArgs {
+pub(crate) struct TokenArgs {
     /// Join token (kv1.…), or - to read it from standard input
     pub(crate) token: String,
     #[command(flatten)]
     pub(crate) settings: SettingFlags,
 }
 
+#[derive(Debug, Args)]
+pub(crate) struct JoinArgs {
+    /// Move the files of the stopped member in the data directory to its folder `replaced`
+    #[arg(long)]
+    replace_files: bool,
+    #[command(flatten)]
+    pub(crate) member: TokenArgs,
+}
+
 impl JoinArgs {
     pub(crate) fn run(self) -> Result<String> {
-        let token = read_token(&self.token)?;
-        let flags = self.settings.flags;
+        let token = read_token(&self.member.token)?;
+        let flags = self.member.settings.flags;
 
         if service::can_manage() && service::is_targeted_by(&flags) {
-            join_service(flags, &token)
+            join_service(flags, &token, self.replace_files)
         } else {
-            join(flags, &token)
+            join(flags, &token, self.replace_files)
         }
     }
+}
 
+impl TokenArgs {
     pub(crate) fn rejoin(self) -> Result<String> {
         let token = read_token(&self.token)?;
         let settings = read_settings(&self.settings.flags)?;
@@ -68,14 +88,12 @@ impl JoinArgs {
     }
 }
 
-fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
+fn join(mut flags: Flags, token: &JoinToken, replace_files: bool) -> Result<String> {
     let settings = read_settings(&flags)?;
-    // A member that has run and is stopped may have been removed.
-    let dir = &settings.data_dir;
-    let is_current =
-        || !dir.join(STATE).exists() || AdminClient::local(dir).get(endpoints::GetStatus).is_ok();
-    if is_member_of(&settings, token) && is_current() {
-        return Ok("this host is already a member of that cluster; nothing changed\n".to_owned());
+    if !replace_files && is_current_member(&settings, token) {
+        return Ok(format!(
+            "this host is already a member of that cluster; nothing changed\n{RESTORED_HINT}"
+        ));
     }
 
     let reread = |flags: &Flags| read_settings(flags).map_err(|error| anyhow!("{error}"));
@@ -84,13 +102,15 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
         &settings.data_dir,
         &format!("join{} TOKEN", format_flags(&flags)),
     )?;
-    certificates::check_new(&settings.data_dir)?;
+    if !replace_files {
+        certificates::check_new(&settings.data_dir)?;
+    }
 
     let JoinedMember {
         identity: joined,
         stays_learner,
         is_arbiter,
-    } = use_token(token, settings)?;
+    } = use_token(token, settings, replace_files)?;
     let role = if stays_learner {
         "it stays a non-voting learner"
     } else if is_arbiter {
@@ -99,31 +119,34 @@ fn join(mut flags: Flags, token: &JoinToken) -> Result<String> {
         "it becomes a voter once it has caught up"
     };
     Ok(format!(
-        "this host is member {:x} of cluster {:x}, named {}; {role}\n\n\
+        "this host is member {:x} of cluster {:x}, named {}; {role}\n{}\n\
          start it:\n  {}\n",
         joined.member_id.0,
         joined.cluster_id.0,
         joined.name,
+        init::describe_console(settings, false),
         start_command(flags, settings.advertise.is_some()),
     ))
 }
 
 /// Joins as the installed service, starts it, and waits until it is a voter (unless the token is for a learner).
-fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
+fn join_service(mut flags: Flags, token: &JoinToken, replace_files: bool) -> Result<String> {
     let settings = service::settings(&flags)?;
-    if is_member_of(&settings, token) {
-        return init::already_member(&flags);
+    if !replace_files && is_current_member(&settings, token) {
+        return Ok(init::already_member(&flags)? + RESTORED_HINT);
     }
 
     let settings = &with_address(&mut flags, settings, token, service::settings)?;
-    certificates::check_new(&settings.data_dir)?;
+    if !replace_files {
+        certificates::check_new(&settings.data_dir)?;
+    }
     service::prepare(settings)?;
 
     let JoinedMember {
         identity: joined,
         stays_learner,
         is_arbiter,
-    } = use_token(token, settings)?;
+    } = use_token(token, settings, replace_files)?;
     let has_joined = |report: &StatusReport| {
         let mut members = report.overview.members.iter();
         let own = members.find(|member| member.is_self);
@@ -140,23 +163,30 @@ fn join_service(mut flags: Flags, token: &JoinToken) -> Result<String> {
         "a voter"
     };
     Ok(format!(
-        "This host is member {:?} of the cluster and {role}. The cluster has {} members.\n\n\
+        "This host is member {:?} of the cluster and {role}. The cluster has {} members.\n{}\n\
          Check the cluster status:\n  {}kvorum status\n",
         joined.name,
         report.overview.members.len(),
+        init::describe_console(settings, true),
         sudo::prefix()
     ))
 }
 
-/// Returns `true` if the data directory has a usable member of the cluster that created the token.
-fn is_member_of(settings: &HostSettings, token: &JoinToken) -> bool {
+/// Returns `true` if the data directory has a usable member with the CA of the token.
+///
+/// A member that has run and is stopped does not count. It may have been removed, or belong to the cluster before a restore,
+/// which has the same CA and must not be started again.
+fn is_current_member(settings: &HostSettings, token: &JoinToken) -> bool {
     let dir = &settings.data_dir;
     let roots = safe_path::read(&dir.join(PKI).join(secret_files::CA_PEM)).unwrap_or_default();
     let roots = certificates_from_pem(&roots).unwrap_or_default();
     let is_pinned = roots
         .iter()
         .any(|root| RootPin::from_certificate(root).is_ok_and(|pin| pin == token.pin));
-    is_pinned && dir.join(IDENTITY).exists() && !Marker::Fenced.is_set(dir)
+
+    let is_stopped =
+        || dir.join(STATE).exists() && AdminClient::local(dir).get(endpoints::GetStatus).is_err();
+    is_pinned && dir.join(IDENTITY).exists() && !Marker::Fenced.is_set(dir) && !is_stopped()
 }
 
 /// If the settings have no peer URL, advertises the local address from which this host reaches the cluster.
@@ -177,14 +207,49 @@ fn with_address(
 }
 
 /// Redeems the token for the new member's certificates and writes its files.
-fn use_token(token: &JoinToken, settings: &HostSettings) -> Result<JoinedMember> {
+fn use_token(
+    token: &JoinToken,
+    settings: &HostSettings,
+    replace_files: bool,
+) -> Result<JoinedMember> {
     // The name may resolve to a NAT gateway, so it need not be a local address.
     bind::check_resolvable(settings)?;
-    owner::as_owner(&settings.data_dir, || {
-        let joined = kvorum_trust::join(token, &options(settings))?;
-        address_monitor::save_address(settings);
+
+    // The key of an interrupted attempt must stay, because its token can be redeemed again only with that key.
+    let dir = &settings.data_dir;
+    let is_retry =
+        !dir.join(IDENTITY).exists() && dir.join(PKI).join(secret_files::JOINING_KEY).exists();
+    let kept = if replace_files && !is_retry {
+        set_aside::move_member(dir)?
+    } else {
+        None
+    };
+
+    owner::as_owner(dir, || {
+        let joined = kvorum_trust::join(token, &options(settings));
+        if let Some(kept) = kept.filter(|kept| joined.is_err() && kept.join(IDENTITY).exists()) {
+            move_back(dir, &kept);
+        }
+
+        let joined = joined?;
+        save_for_later_starts(settings)?;
         Ok(joined)
     })
+}
+
+/// Reinstates the earlier member after a failed attempt, because the cluster may have rejected this host for being that
+/// member.
+fn move_back(data_dir: &Path, kept: &Path) {
+    let reinstate = || -> Result<()> {
+        // All that the attempt has written is its key.
+        let attempt = DataDir::open_without_identity(data_dir)?.reinstate(kept)?;
+        Ok(attempt.map_or(Ok(()), fs::remove_dir_all)?)
+    };
+
+    match reinstate() {
+        Ok(()) => eprintln!("Moved the member's files back."),
+        Err(error) => eprintln!("warning: failed to move the member's files back: {error:#}"),
+    }
 }
 
 fn options(settings: &HostSettings) -> JoinOptions {
@@ -252,8 +317,8 @@ mod tests {
             "--data-dir",
             "/var/lib/my kvorum",
         ];
-        let matches = JoinArgs::augment_args(clap::Command::new("join")).get_matches_from(args);
-        let join: JoinArgs =
+        let matches = TokenArgs::augment_args(clap::Command::new("join")).get_matches_from(args);
+        let join: TokenArgs =
             clap::FromArgMatches::from_arg_matches(&matches).expect("valid arguments");
         let line = |is_address_saved| start_command(join.settings.flags.clone(), is_address_saved);
         assert_eq!(line(true), "kvorum --data-dir '/var/lib/my kvorum'");

@@ -34,6 +34,7 @@ mod output;
 mod recover;
 mod restore;
 mod service;
+mod set_aside;
 mod setting_flags;
 mod snapshot;
 mod status;

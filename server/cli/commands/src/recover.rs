@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use crate::client::{ClientError, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
-use crate::{member_dir_parser, service};
+use crate::{member_dir_parser, service, set_aside};
 
 const AFTER_HELP: &str = "\
 While a member is still running, `kvorum recover plan` on its host compares the reachable members
@@ -50,7 +50,13 @@ pub(crate) enum RecoverCommand {
     },
     /// Form a new single-member cluster from the data of a stopped member
     ForceSingle(ForceSingleArgs),
-    /// Make files that a fleet host has moved aside its member again
+    /// Move the files of a stopped member to the folder `replaced`, so that its host can join a cluster again
+    SetAside {
+        /// Data directory of the stopped member [default: the service's]
+        #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
+        data_dir: Option<PathBuf>,
+    },
+    /// Make files that were moved aside the host's member again
     Reinstate {
         /// Directory in `replaced` of the stopped member, such as /var/lib/kvorum/replaced/kept-1
         #[arg(value_name = "DIR")]
@@ -84,6 +90,13 @@ impl RecoverCommand {
                 json.render(&summary_json(&files), |_| format!("{files}\n"))
             }
             Self::ForceSingle(args) => args.run(),
+            Self::SetAside { data_dir } => {
+                let data_dir = data_dir.unwrap_or_else(config::default_data_dir);
+                Ok(match set_aside::move_member(&data_dir)? {
+                    Some(_) => String::new(),
+                    None => format!("{} has no member; nothing changed.\n", data_dir.display()),
+                })
+            }
             Self::Reinstate { dir } => reinstate(&dir),
         }
     }
@@ -218,7 +231,7 @@ fn check_survivors(known: &[SurvivorLog], data_dir: &Path) -> Result<()> {
         if *cluster != own_cluster {
             bail!(
                 "--other-survivors: that member belongs to cluster {cluster}, but this one belongs to {own_cluster}. \
-                 If {cluster} was already recovered from that member, move this data directory aside and join that cluster"
+                 If {cluster} was already recovered from that member, join that cluster with `kvorum join --replace-files`"
             );
         }
         if *member == own_member {
@@ -272,8 +285,8 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
          1. start this member: {start}\n\
          2. verify the data with your clients, and save a snapshot\n\
          3. for each other host, run here: kvorum token create --data-dir {dir}\n   \
-            then move that host's data directory aside and run the printed command there; in a cluster without \
-            certificates, use etcdctl member add instead; hosts in the members setting need no token\n",
+            then run the printed command on that host, with --replace-files; hosts in the members setting need only \
+            `kvorum recover set-aside` before they start; in a cluster without certificates, run that too, and etcdctl member add\n",
         recovered.member_id.0,
         recovered.cluster_id.0,
         recovered.old_cluster_id.0,

@@ -12,23 +12,22 @@ use kvorum_backup::{
     TimelineId, check_empty, restore_snapshot_file,
 };
 use kvorum_core::formation::HostList;
-use kvorum_daemon::address_monitor;
 use kvorum_daemon::backup::first_member;
 use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
 use kvorum_settings::BACKUP_TARGET;
-use kvorum_storage::DataDir;
+use kvorum_storage::data_dir::{IDENTITY, PKI};
 use kvorum_types::Timestamp;
 
 use crate::backup::setup::read_recovery_key;
 use crate::output::escape::escape_for_terminal;
 use crate::output::progress::{Progress, Unit};
 use crate::output::time::parse_time;
-use crate::setting_flags::SettingFlags;
-use crate::{confirm, init, print, read_settings, service};
+use crate::setting_flags::{SettingFlags, save_for_later_starts};
+use crate::{confirm, init, print, read_settings, service, set_aside};
 
 const JOIN_INSTRUCTIONS: &str = "  kvorum token create     on this host\n  kvorum join TOKEN       on each other host, \
-                                 with an empty data directory\n";
+                                 with --replace-files if it has old data\n";
 
 const AFTER_HELP: &str = "\
 Creates a new cluster; to restore keys into a running one, use `kvorum keys rollback`.
@@ -83,7 +82,7 @@ pub(crate) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub(crate) fn run(self) -> Result<String> {
+    pub(crate) fn run(mut self) -> Result<String> {
         service::adopt_environment()?;
 
         let flags = &self.settings.flags;
@@ -133,6 +132,11 @@ impl RestoreArgs {
         if self.dry_run {
             return Ok(String::new());
         }
+        ensure!(
+            self.replace_files || !current.data_dir.join(IDENTITY).exists(),
+            "{} is not empty: it contains a member\nTo replace that member, stop it and add --replace-files.",
+            current.data_dir.display()
+        );
 
         let mut is_drill = !self.original_is_gone;
         if io::stdin().is_terminal() {
@@ -147,7 +151,17 @@ impl RestoreArgs {
                 .is_none_or(|prepared| prepared.setting(BACKUP_TARGET).is_some());
         let mut flags = flags.clone();
         if self.replace_files {
-            set_files_aside(&current, &mut flags)?;
+            let own_pki = current.data_dir.join(PKI).canonicalize().ok();
+            let uses_own_pki = self
+                .pki_dir
+                .as_ref()
+                .is_some_and(|dir| dir.canonicalize().ok() == own_pki);
+
+            set_aside::add_saved_settings(&current, &mut flags);
+            let kept = set_aside::move_member(&current.data_dir)?;
+            if let Some(kept) = kept.filter(|_| uses_own_pki) {
+                self.pki_dir = Some(kept.join(PKI));
+            }
         }
         create_first_member(&flags, |settings| {
             let restored = self.restore(
@@ -211,7 +225,7 @@ impl RestoreArgs {
         };
         drop(progress);
 
-        address_monitor::save_address(settings);
+        save_for_later_starts(settings)?;
         Ok(restored)
     }
 }
@@ -226,28 +240,6 @@ fn show_step(progress: &mut Progress, step: RestoreStep) {
     }
 }
 
-/// Moves the member's files aside, and adds the name and the address that they had saved to `flags`.
-fn set_files_aside(settings: &HostSettings, flags: &mut Flags) -> Result<()> {
-    let dir = &settings.data_dir;
-    if check_empty(dir).is_ok() {
-        return Ok(());
-    }
-
-    let kept = owner::as_owner(dir, || {
-        Ok(DataDir::open_without_identity(dir)?.set_aside(true)?)
-    })?;
-    print(&format!(
-        "Moved the member's files to {}.\n",
-        kept.display()
-    ));
-
-    let given = settings.explicit_flags();
-    let mut saved = settings.flags_for_new_data_dir();
-    saved.retain(|flag| !given.contains(flag));
-    flags.extend(saved);
-    Ok(())
-}
-
 /// Calls `create` to write the data directory of a new cluster's first member. If the flags refer to the installed
 /// service, this also starts the service.
 pub(crate) fn create_first_member(
@@ -256,7 +248,7 @@ pub(crate) fn create_first_member(
 ) -> Result<String> {
     let instructions = |settings: &HostSettings| match settings.formation {
         Some(_) => {
-            "  start kvorum with an empty data directory on the hosts in the members setting; they join by themselves\n"
+            "  on the other hosts in the members setting, run `kvorum recover set-aside` and start kvorum; they join by themselves\n"
         }
         None => JOIN_INSTRUCTIONS,
     };

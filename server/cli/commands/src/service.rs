@@ -17,7 +17,9 @@ use kvorum_daemon::host::file_owner::{ids, user};
 use kvorum_daemon::startup::{bind, decide};
 use kvorum_daemon::{config, listeners};
 use kvorum_pki::{safe_path, shell_quote};
-use kvorum_settings::{CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
+use kvorum_settings::{
+    CONFIG, LISTEN_CONSOLE_URL, SettingDefinition, VARIABLE_PREFIX, host_settings,
+};
 
 use crate::client::AdminClient;
 use crate::output::progress::Progress;
@@ -59,10 +61,16 @@ pub(crate) fn is_targeted_by(flags: &Flags) -> bool {
         && !host_settings().any(is_in_env)
 }
 
-/// Reads the settings that the service will run with. Only the address and name are saved for its later starts, so
-/// other flags are rejected.
+/// Reads the settings that the service will run with. Only the name, the address and the console's URL are saved
+/// for its later starts, so other flags are rejected.
 pub(crate) fn settings(flags: &Flags) -> Result<HostSettings> {
-    let allowed = [CONFIG.name, DATA_DIR, config::NAME, config::ADVERTISE];
+    let allowed = [
+        CONFIG.name,
+        DATA_DIR,
+        config::NAME,
+        config::ADVERTISE,
+        LISTEN_CONSOLE_URL,
+    ];
     if let Some((name, _)) = flags.iter().find(|(name, _)| !allowed.contains(name)) {
         bail!(
             "--{name}: the service does not take flags; set {name} in {CONFIG_FILE} and retry without --{name}"
@@ -169,13 +177,9 @@ pub(crate) fn start_with(
 ) -> Result<String> {
     let dir = &settings.data_dir;
     if check_empty(dir).is_err() {
-        let free = |name: &String| !Path::new(name).exists();
-        let mut names = (1..).map(|number| format!("{}.old{number}", dir.display()));
         bail!(
-            "{} is not empty. To replace its data, move it first:\n  systemctl stop kvorum\n  mv {} {}",
-            dir.display(),
-            shell_quote(&dir.to_string_lossy()),
-            shell_quote(&names.find(free).unwrap_or_default())
+            "{} is not empty. To replace its data, set it aside first:\n  systemctl stop kvorum\n  kvorum recover set-aside",
+            dir.display()
         );
     }
 

@@ -1,7 +1,8 @@
 //! Command-line flags generated from the table of settings.
 
 use clap::{Arg, ArgAction, ArgMatches, Args, Command, FromArgMatches};
-use kvorum_daemon::config::Flags;
+use kvorum_daemon::address_monitor;
+use kvorum_daemon::config::{self, Flags, HostSettings};
 use kvorum_settings::{CONFIG, SettingDefinition, host_settings};
 
 /// Flag that prints the help with all settings instead of only the common ones.
@@ -44,6 +45,12 @@ impl FromArgMatches for SettingFlags {
         *self = Self::from_arg_matches(matches)?;
         Ok(())
     }
+}
+
+/// Saves the address and the console's URL in a new member's data directory, so that its starts need no flags for them.
+pub(crate) fn save_for_later_starts(settings: &HostSettings) -> anyhow::Result<()> {
+    address_monitor::save_address(settings);
+    Ok(config::save_console_url(settings)?)
 }
 
 /// Unhides all settings in the help of a command and its subcommands.

@@ -157,8 +157,8 @@ fn find_split(views: &[(String, Overview)]) -> Option<String> {
             (!is_one_cluster).then(|| {
                 format!(
                     "{a} and {b} have the same cluster ID, but separate data: their data directories are copies of \
-                     one member, as from a disk image\nKeep one. Move the data directory of the other aside, and join \
-                     it with `kvorum token create`"
+                     one member, as from a disk image\nKeep one. Stop the other, and join it with a token from \
+                     `kvorum token create` and --replace-files"
                 )
             })
         }

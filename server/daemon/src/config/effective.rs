@@ -107,7 +107,7 @@ impl HostSettings {
         flags
     }
 
-    /// Like [`explicit_flags`](Self::explicit_flags), but adds the name and address that the data directory has saved.
+    /// Like [`explicit_flags`](Self::explicit_flags), but adds the name, address and console URL that the data directory has saved.
     pub fn flags_for_new_data_dir(&self) -> super::Flags {
         let all = self.given.iter();
         let saved = all.filter(|(_, given)| matches!(given.source, ConfigSource::Saved(_)));

@@ -27,6 +27,7 @@ mod parser;
 mod peers;
 mod reloaded;
 mod saved_address;
+mod saved_console_url;
 mod saved_name;
 pub mod service;
 mod settings;
@@ -45,6 +46,7 @@ pub(crate) use error::InvalidValue;
 pub use kvorum_settings::{ADVERTISE, DATA_DIR, DATA_DIR_DEFAULT, NAME};
 pub use saved_address::SingleAddress;
 pub(crate) use saved_address::{SAVED_ADDRESS_FILE, SAVED_INTERFACE_FILE, saved_interface};
+pub use saved_console_url::save_console_url;
 pub(crate) use settings::EtcdSettings;
 pub use settings::HostSettings;
 pub use sources::CLIENT_VARIABLES;
@@ -114,6 +116,7 @@ fn complete(
     saved_name::add(&mut merged, etcd.is_some());
     formation::add_own_entry(&mut merged);
     saved_address::add(&mut merged);
+    saved_console_url::add(&mut merged);
     settings::check(parser::ConfigParser::new(merged, etcd))
 }
 

@@ -187,7 +187,8 @@ pub struct ListenUrls {
     pub clients: Vec<ClientAddress>,
     /// Listeners for metrics and health checks.
     pub(crate) metrics: Vec<ListenUrl>,
-    pub(crate) console: Option<ListenUrl>,
+    /// Listener of the console; `None` if it is disabled.
+    pub console: Option<ListenUrl>,
     pub peers: Vec<ListenUrl>,
     /// Unix sockets for clients.
     pub(crate) unix_clients: Vec<UnixUrl>,

@@ -27,15 +27,16 @@ pub fn check_new(data_dir: &Path) -> Result<()> {
     let path = data_dir.display();
     if data_dir.join(IDENTITY).exists() {
         bail!(
-            "{path} already contains a member. To get a new certificate for it, use `kvorum member rejoin`. If it was \
-             removed from the cluster, delete {path} first. To join as an additional member, specify another --data-dir"
+            "{path} already contains a member. If it still belongs to the cluster, start it. To get a new certificate \
+             for it, use `kvorum member rejoin`. If it was \
+             removed from the cluster, or the cluster was restored, stop it and add --replace-files. To join as an additional member, specify another --data-dir"
         );
     }
 
     let pki = data_dir.join(PKI);
     if pki.join(secret_files::DOMAIN).exists() && !pki.join(JOINING_KEY).exists() {
         bail!(
-            "{path} contains the certificates of a member that has not started yet; start it, or delete {path}/{PKI} \
+            "{path} contains the certificates of a member that has not started yet; start it, or add --replace-files \
              to join again"
         );
     }

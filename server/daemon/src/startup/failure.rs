@@ -121,7 +121,7 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             let data_dir = settings.data_dir.display();
             error!(
                 %data_dir,
-                "{REMOVED}; move its data directory aside before this host joins a cluster again"
+                "{REMOVED}; run `kvorum recover set-aside` before this host joins a cluster again"
             );
             removed(settings)
         }

@@ -24,7 +24,7 @@ use serde_json::{Value, json};
 use verify::VerifyArgs;
 
 use crate::client::{AdminClient, EndpointArgs, split_list, warn_if_stale};
-use crate::join::{JoinArgs, REJOIN_HELP};
+use crate::join::{REJOIN_HELP, TokenArgs};
 use crate::output::confirm::YesFlag;
 use crate::output::report::{JsonFlag, table};
 
@@ -45,7 +45,7 @@ pub(crate) enum MemberCommand {
     CanRestart(Box<CanRestartArgs>),
     /// Obtain a new certificate for the local member if its key is missing, lost or revoked
     #[command(after_help = REJOIN_HELP)]
-    Rejoin(JoinArgs),
+    Rejoin(TokenArgs),
     /// Check the files of a stopped member for corruption (read-only)
     Verify(VerifyArgs),
 }

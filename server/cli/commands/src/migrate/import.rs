@@ -11,7 +11,6 @@ use kvorum_backup::{
     is_database_copy, restore,
 };
 use kvorum_ctl::{Endpoint, save_snapshot};
-use kvorum_daemon::address_monitor;
 use kvorum_daemon::backup::first_member;
 use kvorum_daemon::config::HostSettings;
 use kvorum_daemon::data_dir::etcd::EtcdDir;
@@ -20,7 +19,7 @@ use kvorum_daemon::data_dir::owner;
 use crate::block_on;
 use crate::output::progress::Progress;
 use crate::restore::create_first_member;
-use crate::setting_flags::SettingFlags;
+use crate::setting_flags::{SettingFlags, save_for_later_starts};
 use crate::snapshot::show_download;
 
 /// Keep-alive interval and timeout of the connection to etcd.
@@ -92,7 +91,7 @@ fn import(args: &ImportArgs, settings: &HostSettings) -> Result<String> {
         (restore_file(path, settings)?, 1)
     };
     drop(progress);
-    address_monitor::save_address(settings);
+    save_for_later_starts(settings)?;
 
     let mut text = describe(&restored, settings, start);
     if members > 1 {

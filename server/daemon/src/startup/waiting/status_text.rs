@@ -9,8 +9,7 @@ use crate::config::HostSettings;
 /// Every other listed host, with its last response.
 type Responses = [(FleetHost, HostState)];
 
-const AFTER_RECOVERY: &str =
-    "After that, stop kvorum on each host that still waits, and move its data directory aside.";
+const AFTER_RECOVERY: &str = "After that, stop kvorum on each host that still waits, and run `kvorum recover set-aside` there.";
 
 pub(super) fn own_list(settings: &HostSettings) -> String {
     settings
@@ -109,7 +108,7 @@ fn advice(reason: &WaitReason, responses: &Responses, own_list: &str) -> Vec<Str
             ];
         }
         WaitReason::TwoClusters(..) => {
-            "Stop the member that is outdated or from another site, and move its data directory aside."
+            "Stop the member that is outdated or from another site, and run `kvorum recover set-aside` on its host."
         }
         WaitReason::WrongHost(..) => "Check DNS, and the names of both hosts.",
         WaitReason::EarlierCluster(..) => {
@@ -175,7 +174,7 @@ fn last_resort(responses: &Responses) -> Option<String> {
     let running = names(responses, |state| matches!(state, HostState::Member(_)));
     Some(if let Some(name) = serving.first() {
         format!(
-            "To join the cluster of {name} without a majority, stop kvorum here, move its data directory aside, and \
+            "To join the cluster of {name} without a majority, stop kvorum here, run `kvorum recover set-aside`, and \
              start it again."
         )
     } else if let Some(name) = running.first() {

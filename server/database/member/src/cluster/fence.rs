@@ -40,7 +40,7 @@ fn rejoin_steps(member: &str, options: &MemberOptions) -> String {
     }
 
     format!(
-        "run `kvorum member replace {} --name {} --peer-urls {}` on one of them, move this directory aside, and start \
+        "run `kvorum member replace {} --name {} --peer-urls {}` on one of them, move the files out of this directory, and start \
          with --initial-cluster-state existing",
         shell_quote(member),
         shell_quote(&options.name),
@@ -61,8 +61,8 @@ pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
         ""
     };
     format!(
-        "run `kvorum member remove {}` and `kvorum token create{role}` on one of them, move this directory aside, and run \
-         the printed command here",
+        "run `kvorum member remove {}` and `kvorum token create{role}` on one of them, and run the printed command \
+         here with --replace-files",
         shell_quote(member)
     )
 }

@@ -302,7 +302,7 @@ fn missing_file_error(options: &MemberOptions, evidence: &StartEvidence) -> Star
 fn only_certificates_error(options: &MemberOptions) -> StartError {
     StartError::Recovery(format!(
         "{} contains the certificates of a member, but not its data. If the cluster has other members, {}. \
-         Otherwise move it aside and restore a backup with `kvorum restore`",
+         Otherwise restore a backup with `kvorum restore --replace-files`",
         options.data_dir.display(),
         fence::join_again(&options.name, options)
     ))

@@ -41,7 +41,7 @@ pub(super) fn check(handle: &MemberHandle) -> Option<HealthCheck> {
     } = progress(handle)?;
     let detail = format!(
         "After a forced recovery, the cluster has {voters} of its former {former_voters} voters. Verify the data with \
-         your applications and take a backup. Then move the old data directory aside on each other host, and add the \
+         your applications and take a backup. Then run `kvorum recover set-aside` on each other host, and add the \
          host as a new member."
     );
 

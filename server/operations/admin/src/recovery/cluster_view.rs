@@ -50,6 +50,11 @@ impl Participant {
         self.status.unreachable_since_unix_ms.is_none()
     }
 
+    /// Returns `true` if it did not respond, or if its disk has stalled, so that no command could use its files.
+    pub(super) const fn is_missing(&self) -> bool {
+        self.report.is_none() || self.status.is_disk_stalled
+    }
+
     pub(super) fn is(&self, other: &Self) -> bool {
         self.status.id == other.status.id
     }
@@ -78,15 +83,22 @@ impl ClusterView {
         })
     }
 
-    /// Returns the survivors whose data is not known to be corrupt.
+    /// Returns the survivors whose data is accessible, and not known to be corrupt.
     pub(super) fn intact(&self) -> impl Iterator<Item = Survivor<'_>> {
         self.survivors()
-            .filter(|survivor| !survivor.report.is_corrupt)
+            .filter(|survivor| !survivor.report.is_corrupt && !survivor.member.is_missing())
     }
 
-    /// Returns the members that did not respond.
+    /// Returns the members whose disks have stalled.
+    pub(super) fn stalled(&self) -> impl Iterator<Item = &Participant> {
+        self.members
+            .iter()
+            .filter(|member| member.status.is_disk_stalled)
+    }
+
+    /// Returns the members that did not respond, or whose disks have stalled.
     pub(super) fn missing(&self) -> impl Iterator<Item = &Participant> {
-        self.members.iter().filter(|member| member.report.is_none())
+        self.members.iter().filter(|member| member.is_missing())
     }
 
     /// Describes the missing members whose hosts respond, but fail to authenticate, if there are such.
@@ -99,7 +111,8 @@ impl ClusterView {
     pub(super) fn uncompared_voters(&self) -> impl Iterator<Item = &Participant> {
         self.members.iter().filter(|member| {
             let report = member.report.as_ref();
-            member.is_voter() && report.is_none_or(|report| report.is_corrupt)
+            member.is_voter()
+                && (member.is_missing() || report.is_some_and(|report| report.is_corrupt))
         })
     }
 
@@ -126,7 +139,12 @@ impl ClusterView {
         backups
             .filter(|(_, backup)| backup.archived_revision > 0)
             .max_by_key(|(survivor, backup)| {
-                (backup.archived_revision, survivor.member.status.is_self)
+                let member = survivor.member;
+                (
+                    !member.is_missing(),
+                    backup.archived_revision,
+                    member.status.is_self,
+                )
             })
     }
 

@@ -28,19 +28,24 @@ pub(super) fn plan(cluster: &ClusterView) -> RecoveryPlan {
         ..RecoveryPlan::default()
     };
 
-    if has_leader(cluster) {
+    if has_leader(cluster) && quorum.is_met() {
         plan.title = "Nothing needs recovery".to_owned();
-        plan.advice = if quorum.is_met() {
-            format!(
-                "The cluster has a leader, with {}: {}.",
-                quorum.describe(),
-                quorum.describe_tolerance()
-            )
-        } else {
-            "A leader is still known, but this member cannot reach a majority. Check the network; if the leader has \
-             failed, a recovery plan follows within seconds."
-                .to_owned()
-        };
+        plan.advice = format!(
+            "The cluster has a leader, with {}: {}.",
+            quorum.describe(),
+            quorum.describe_tolerance()
+        );
+        return plan;
+    }
+
+    // A stalled disk keeps a leader in office that commits nothing. Without one, the leader may have a quorum that only this
+    // member cannot reach.
+    if has_leader(cluster) && cluster.stalled().next().is_none() {
+        plan.title = format!("No quorum on this member: {}", quorum.describe());
+        plan.advice = "A leader is still known, but this member cannot reach a majority. Check the network; if the leader has \
+                       failed, a recovery plan follows within seconds."
+            .to_owned();
+        plan.options.push(wait(cluster));
         return plan;
     }
 
@@ -87,6 +92,7 @@ fn row(cluster: &ClusterView, member: &Participant) -> RecoveryMember {
     let is_best = cluster.best().is_some_and(|best| best.member.is(member));
     let is_compared = !has_leader(cluster) && cluster.rejection().is_none();
     let state = match &member.report {
+        _ if member.status.is_disk_stalled => "disk stalled",
         None if member.status.is_awaiting_replacement => "corrupt, waiting for replacement",
         None if member.is_reachable() => "no report",
         None if member.status.is_untrusted => "certificate rejected",
@@ -174,7 +180,7 @@ fn recommend(cluster: &ClusterView, is_recent: bool) -> (RecoveryAction, String)
         (action, advice)
     } else if is_recent {
         let advice = format!(
-            "Wait for {missing}: contact was lost less than {RESTART_MINUTES} minutes ago, and waiting loses nothing. \
+            "Wait for {missing}: the quorum was lost less than {RESTART_MINUTES} minutes ago, and waiting loses nothing. \
              If the loss is permanent, {last_resort}."
         );
         (RecoveryAction::Wait, advice)

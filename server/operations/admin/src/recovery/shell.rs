@@ -1,6 +1,5 @@
 //! Shell commands that manage one member, depending on how it was started.
 
-use kvorum_admin_api::ClusterId;
 use kvorum_pki::shell_quote;
 
 use crate::process::host::{Launch, Supervisor};
@@ -41,7 +40,7 @@ impl HostShell<'_> {
     }
 
     /// Returns a kvorum command that runs as the member's user. `variables` are passed through `sudo`.
-    pub(super) fn kvorum_with(self, variables: &[&str], args: &str) -> String {
+    fn kvorum_with(self, variables: &[&str], args: &str) -> String {
         let command = format!("{} {args}", shell_quote(&self.0.program));
         if !self.uses_sudo() {
             return command;
@@ -115,28 +114,18 @@ impl HostShell<'_> {
         format!("cd {}", shell_quote(&self.0.working_dir))
     }
 
-    /// Returns the commands that move the data to `old_dir` and leave an empty data directory.
-    pub(super) fn move_data(self, old_dir: &str) -> Vec<String> {
-        let dir = self.data_dir();
-        let old_dir = shell_quote(old_dir);
+    /// Returns the commands that run kvorum with the member's settings, which `args` must include.
+    pub(super) fn with_settings(self, variables: &[&str], args: &str) -> Vec<String> {
+        let command = self.kvorum_with(variables, args);
         if self.uses_sudo() {
-            let user = shell_quote(&self.0.user);
-            return vec![
-                format!("sudo mv -T {dir} {old_dir}"),
-                format!("sudo install -d -o {user} -m 700 {dir}"),
-            ];
+            vec![command]
+        } else {
+            vec![self.change_dir(), command]
         }
-
-        vec![self.change_dir(), format!("mv -T {dir} {old_dir}")]
     }
 
-    /// Returns the path to which the data of the old cluster is moved.
-    pub(super) fn old_dir(self, cluster_id: ClusterId) -> String {
-        format!("{}.old-{cluster_id}", self.0.data_dir)
-    }
-
-    /// Returns the flags with the member's settings, or `None` if its data directory cannot be replaced by a command:
-    /// in etcd's layout, or on a container's volume.
+    /// Returns the flags with the member's settings, or `None` if they cannot be passed to a command: in etcd mode, or
+    /// in a container.
     pub(super) fn setting_flags(self) -> Option<String> {
         let flags = self.0.setting_flags.as_ref()?;
         (self.0.supervisor != Supervisor::Container).then(|| join(flags))

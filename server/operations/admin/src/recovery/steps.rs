@@ -48,7 +48,18 @@ pub(super) fn wait(cluster: &ClusterView) -> Vec<RecoveryStep> {
          resumes by itself with {}.",
         format::plural(needed as u64, "more voter", "more voters")
     );
-    vec![manual_step(names(cluster.missing()), text)]
+
+    let stalled = names(cluster.stalled());
+    let unreachable = names(
+        cluster
+            .missing()
+            .filter(|member| !member.status.is_disk_stalled),
+    );
+    let disk = "The member runs, but its disk completes no write. Check the kernel log with `dmesg`, and the storage behind the \
+                data directory. The member continues by itself once the disk responds.";
+    let mut steps = vec![manual_step(stalled, disk), manual_step(unreachable, text)];
+    steps.retain(|step| !step.host.is_empty());
+    steps
 }
 
 /// Returns the steps that end a failure to authenticate, for which there is this `advice`.
@@ -110,16 +121,17 @@ pub(super) fn restore(
     backup: &BackupReport,
 ) -> Vec<RecoveryStep> {
     let mut steps = stop_all(cluster, host);
-    steps.push(restore_step(cluster, host, backup));
+    steps.push(restore_step(host, backup));
     steps.extend(start_and_grow(cluster, host));
     steps
 }
 
-fn restore_step(cluster: &ClusterView, host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
+fn restore_step(host: Survivor<'_>, backup: &BackupReport) -> RecoveryStep {
     let shell = host.shell();
     let source = shell_quote(backup.folder.as_ref().unwrap_or(&backup.target));
-    let args =
-        format!("restore --from {source} --recovery-key \"$RECOVERY_KEY\" --original-is-gone");
+    let args = format!(
+        "restore --from {source} --recovery-key \"$RECOVERY_KEY\" --original-is-gone --replace-files"
+    );
     let mut notes = " Set RECOVERY_KEY to the path of the recovery key, which this command must be able to read.".to_owned();
     let is_s3 = backup.target.starts_with("s3://");
     if is_s3 {
@@ -132,20 +144,15 @@ fn restore_step(cluster: &ClusterView, host: Survivor<'_>, backup: &BackupReport
 
     let Some(flags) = shell.setting_flags() else {
         let text = format!(
-            "Move the contents of {} aside. Then run `kvorum {args}` with this member's data directory, name and peer \
-             URLs.{notes}",
-            shell.data_dir()
+            "Run `kvorum {args}` with this member's data directory, name and peer URLs.{notes}"
         );
         return host.step(text, Vec::new());
     };
 
-    let old_dir = shell.old_dir(cluster.cluster_id);
     let variables: &[&str] = if is_s3 { &S3_VARIABLES } else { &[] };
-    let mut commands = shell.move_data(&old_dir);
-    commands.push(shell.kvorum_with(variables, &format!("{args} {flags}")));
     host.step(
-        format!("Move the old data aside and restore the backup.{notes}"),
-        commands,
+        format!("Restore the backup. The old files move to the folder `replaced` of the data directory.{notes}"),
+        shell.with_settings(variables, &format!("{args} {flags}")),
     )
 }
 
@@ -159,7 +166,7 @@ fn stop_all(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoveryStep> {
 
     let others = cluster
         .survivors()
-        .filter(|other| !other.member.is(first.member));
+        .filter(|other| !other.member.is(first.member) && !other.member.is_missing());
     for survivor in others.chain([first]) {
         let (text, commands) = survivor.shell().stop();
         steps.push(survivor.step(text, commands));
@@ -184,7 +191,7 @@ fn start_and_grow(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoverySte
             .members
             .iter()
             .filter(|other| !other.is(first.member));
-        let join = "If the host has old data, move its data directory aside. Start the member, with the kvorum package by \
+        let join = "If the host has old data, run `sudo kvorum recover set-aside`. Start the member, with the kvorum package by \
                     `sudo systemctl enable --now kvorum`. It joins by itself.";
         return vec![
             first.step(text, commands),
@@ -205,7 +212,7 @@ fn start_and_grow(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoverySte
     others.sort_by_key(|other| (other.status.is_arbiter, other.report.is_none()));
     for other in others {
         if cluster.has_ca {
-            steps.extend(join_with_token(cluster, first, other));
+            steps.extend(join_with_token(first, other));
         } else {
             steps.extend(join_without_ca(first, other));
         }
@@ -214,11 +221,7 @@ fn start_and_grow(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoverySte
     steps
 }
 
-fn join_with_token(
-    cluster: &ClusterView,
-    first: Survivor<'_>,
-    member: &Participant,
-) -> [RecoveryStep; 2] {
+fn join_with_token(first: Survivor<'_>, member: &Participant) -> [RecoveryStep; 2] {
     let role = match (member.status.is_arbiter, member.is_voter()) {
         (true, _) => " --role arbiter",
         (false, true) => "",
@@ -237,7 +240,7 @@ fn join_with_token(
         .map(|report| Survivor { member, report });
     let known = survivor.and_then(|survivor| Some((survivor, survivor.shell().setting_flags()?)));
     let Some((survivor, flags)) = known else {
-        let text = "Move the old data directory aside, and run the `kvorum join` command that the previous step printed. \
+        let text = "Run the `kvorum join` command that the previous step printed, and add `--replace-files`. \
                     With the kvorum package, run it with sudo, which also starts the service. Otherwise, add the \
                     member's settings and then start it.";
         return [
@@ -247,14 +250,13 @@ fn join_with_token(
     };
 
     let shell = survivor.shell();
-    let mut commands = shell.move_data(&shell.old_dir(cluster.cluster_id));
-    commands.push(shell.kvorum(&format!("join TOKEN {flags}")));
+    let mut commands = shell.with_settings(&[], &format!("join TOKEN --replace-files {flags}"));
     for command in shell.start().1 {
         if !commands.contains(&command) {
             commands.push(command);
         }
     }
-    let text = "Move the old data aside, join the new cluster and start the member. Replace TOKEN with the token from \
+    let text = "Join the new cluster and start the member. Replace TOKEN with the token from \
                 the previous step.";
     [create, survivor.step(text, commands)]
 }
@@ -280,7 +282,7 @@ fn join_without_ca(first: Survivor<'_>, member: &Participant) -> [RecoveryStep; 
         ),
         manual_step(
             format!("{name} or its replacement"),
-            "Move the old data directory aside, and start the member with the settings that the previous step printed.",
+            "Move the old files out of the data directory, and start the member with the settings that the previous step printed.",
         ),
     ]
 }

@@ -92,11 +92,36 @@ fn recommends_the_action_that_loses_least() {
     assert_eq!(recommended(corrupt(), 0), Some(Wait));
     assert_eq!(
         recommended(with(a(), |report| report.has_leader = true), 0),
-        None
+        Some(Wait)
     );
 
     let electing = plan_for(vec![a(), alive("b", 2, 50), lost("c", 0)]);
     assert!(electing.options.is_empty(), "{electing:?}");
+}
+
+#[test]
+fn leader_does_not_hide_a_quorum_lost_to_a_stalled_disk() {
+    let led = |name, last_index| {
+        with(alive(name, 2, last_index), |report| {
+            report.has_leader = true
+        })
+    };
+    let mut stalled = led("b", 60);
+    stalled.status.is_disk_stalled = true;
+    stalled.status.unreachable_since_unix_ms = Some(HOUR_MS - 20_000);
+
+    let text = plan_for(vec![led("a", 50), stalled, lost("c", 0)]).to_text();
+
+    for part in [
+        "Quorum lost: 1 of 3 voters online",
+        "disk stalled",
+        "== Wait for b and c (recommended)",
+        "On b: The member runs, but its disk",
+        "== Recover from a",
+        "Any writes that reached only b and c",
+    ] {
+        assert!(text.contains(part), "{part}\n{text}");
+    }
 }
 
 #[test]
@@ -119,8 +144,7 @@ fn recovers_from_highest_term_and_avoids_arbiter() {
         "sudo systemctl stop kvorum.service",
         "sudo -u kvorum kvorum recover force-single --data-dir '/my data' --other-survivors 40.2\n",
         "token create --role arbiter",
-        "sudo mv -T '/my data' '/my data.old-c1'",
-        "sudo -u kvorum kvorum join TOKEN --name=z\n",
+        "sudo -u kvorum kvorum join TOKEN --replace-files --name=z\n",
     ] {
         assert!(equal.contains(part), "{part}\n{equal}");
     }

@@ -401,7 +401,7 @@ fn request_until_accepted<T>(
             },
             Err(PeerRequestError::UnknownMember(reason)) => {
                 return Err(StartError::Recovery(format!(
-                    "the cluster no longer knows this member ({reason}): move the data directory aside, add a new \
+                    "the cluster no longer knows this member ({reason}): move the files out of the data directory, add a new \
                      member, and start it with --initial-cluster-state existing"
                 )));
             }

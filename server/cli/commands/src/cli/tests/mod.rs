@@ -80,8 +80,11 @@ fn bool_flag_does_not_consume_positional() {
         panic!("expected join, got {command:?}");
     };
 
-    assert_eq!(join.token, "kv1.x");
-    assert_eq!(join.settings.flags, [("auto-promote", "true".to_owned())]);
+    assert_eq!(join.member.token, "kv1.x");
+    assert_eq!(
+        join.member.settings.flags,
+        [("auto-promote", "true".to_owned())]
+    );
 }
 
 #[test]

@@ -285,7 +285,7 @@ fn cluster_mismatch(
         )
     } else {
         "that cluster has never had a leader: if that member was first started with a different initial-cluster, stop \
-                 it, move its data directory aside, and start it again"
+                 it, move the files out of its data directory, and start it again"
             .to_owned()
     };
 
@@ -304,7 +304,7 @@ fn is_started(member: &pb::Member, response: &PeerMembersResponse) -> bool {
 
 fn removed(id: MemberId) -> BootstrapError {
     BootstrapError::Removed(format!(
-        "member {:x} was removed from its cluster, and its ID cannot be reused: move the data directory aside, add a \
+        "member {:x} was removed from its cluster, and its ID cannot be reused: move the files out of the data directory, add a \
          new member with `kvorum member add`, and start it with --initial-cluster-state existing",
         id.0
     ))
@@ -470,7 +470,7 @@ pub(crate) fn verify_existing_member(
     let dir = options.data_dir.display();
     Err(BootstrapError::AlreadyStarted(format!(
         "{dir} holds the files of member {:x} ({}), but this process is configured as {} at {}, which is member {:x}: \
-         a member cannot use another member's files. Restore its own files. If they are lost, move {dir} aside, run \
+         a member cannot use another member's files. Restore its own files. If they are lost, move the files out of {dir}, run \
          `kvorum member replace {:x} --name {} --peer-urls {}` on a running member, then start here with \
          --initial-cluster-state existing",
         identity.member_id.0,

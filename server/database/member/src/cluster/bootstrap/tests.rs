@@ -191,7 +191,7 @@ fn rejects_bootstrap_that_contradicts_running_cluster() {
         response(|response| (response.cluster_id, response.cluster_version) = (5, String::new()));
     let misconfigured = error_text(new(&misconfigured));
     assert!(
-        misconfigured.contains("move its data directory aside"),
+        misconfigured.contains("move the files out of its data directory"),
         "{misconfigured}"
     );
 }

@@ -1,0 +1,36 @@
+//! Empties a data directory by moving its member into the folder `replaced`. Unlike renaming the directory, this also works
+//! if it is a mount point, and the files stay on their volume, which may be an encrypted one.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Result;
+use kvorum_backup::check_empty;
+use kvorum_daemon::config::{Flags, HostSettings};
+use kvorum_daemon::data_dir::owner;
+use kvorum_storage::DataDir;
+
+use crate::print;
+
+/// Moves the files of a stopped member aside, and returns where they are; `None` if there were none.
+pub(crate) fn move_member(data_dir: &Path) -> Result<Option<PathBuf>> {
+    if check_empty(data_dir).is_ok() {
+        return Ok(None);
+    }
+
+    let kept = owner::as_owner(data_dir, || {
+        Ok(DataDir::open_without_identity(data_dir)?.set_aside(true)?)
+    })?;
+    print(&format!(
+        "Moved the member's files to {}.\n",
+        kept.display()
+    ));
+    Ok(Some(kept))
+}
+
+/// Adds the settings that the data directory has saved, such as the name and the address, so that they outlast its member.
+pub(crate) fn add_saved_settings(settings: &HostSettings, flags: &mut Flags) {
+    let given = settings.explicit_flags();
+    let mut saved = settings.flags_for_new_data_dir();
+    saved.retain(|flag| !given.contains(flag));
+    flags.extend(saved);
+}
