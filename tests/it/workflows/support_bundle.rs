@@ -1,6 +1,7 @@
-//! `kvorum doctor --bundle`: the archive is useful, private, and free of planted secrets.
+//! The support bundle of `kvorum doctor` and of the console: the archive is useful, private, and free of planted secrets.
 
 use std::fs;
+use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
@@ -45,28 +46,45 @@ fn bundle_contains_no_keys_values_or_secrets() {
         text(&command.output().expect("starts"))
     };
     let report = doctor();
-    assert!(report.contains("SKIP 1.1.7 "), "{report}");
     assert!(!report.contains("not included"), "{report}");
     let mode = fs::metadata(&path).expect("written").permissions().mode();
     assert_eq!(mode & 0o777, 0o600);
     assert!(doctor().contains("failed to create"));
 
-    let content = Command::new("tar").arg("-xzOf").arg(&path).output();
-    let content = text(&content.expect("tar starts"));
-    for expected in [
-        "\"kernel\"",
-        "median fsync latency",
-        "\"leader_id\"",
-        "\"checks\"",
-        "\"log-level\": \"debug\"",
-        "etcd_server_has_leader 1",
-        "leader elected leader=a ",
-    ] {
-        assert!(content.contains(expected), "{expected}: {content}");
-    }
+    let downloaded = dir.path().join("downloaded.tar.gz");
+    fs::write(&downloaded, download(&member)).expect("writes");
 
-    let token_parts = token_of(&token).split('.').skip(1).take(2);
-    for secret in token_parts.chain(["canary", "PRIVATE KEY", link_secret]) {
-        assert!(!content.contains(secret), "{secret}: {content}");
+    for (archive, own_part) in [(path, "median fsync latency"), (downloaded, "\"version\"")] {
+        let content = Command::new("tar").arg("-xzOf").arg(archive).output();
+        let content = text(&content.expect("tar starts"));
+        for expected in [
+            own_part,
+            "\"kernel\"",
+            "\"leader_id\"",
+            "\"checks\"",
+            "\"log-level\": \"debug\"",
+            "etcd_server_has_leader 1",
+            "leader elected leader=a ",
+        ] {
+            assert!(content.contains(expected), "{expected}: {content}");
+        }
+
+        let token_parts = token_of(&token).split('.').skip(1).take(2);
+        for secret in token_parts.chain(["canary", "PRIVATE KEY", link_secret]) {
+            assert!(!content.contains(secret), "{secret}: {content}");
+        }
     }
+}
+
+/// Returns the bundle that the console offers.
+fn download(member: &Member) -> Vec<u8> {
+    let mut socket = member.admin_socket();
+    let request =
+        b"GET /admin/v1/support-bundle HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
+    socket.write_all(request).expect("sends");
+    let mut response = Vec::new();
+    socket.read_to_end(&mut response).expect("receives");
+
+    let head_end = memchr::memmem::find(&response, b"\r\n\r\n").expect("a response");
+    response.split_off(head_end + 4)
 }

@@ -1,7 +1,9 @@
-//! Routes for the effective settings, backup status and recent log lines of all members.
+//! Routes for the effective settings, backup status and recent log lines of all members, and the support bundle.
 
 use std::collections::BTreeMap;
 
+use axum::http::header;
+use axum::response::{IntoResponse as _, Response};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{BackupReport, Empty, LogPage, LogRequest, MemberReport, SettingReport};
@@ -61,6 +63,24 @@ pub(crate) async fn log(
         .queries
         .query_each::<LogPage>(member_query)
         .await)
+}
+
+/// Returns the support bundle of this member.
+pub(crate) async fn support_bundle(
+    Call { console, .. }: Call,
+    _: Empty,
+) -> Result<Response, ApiError> {
+    let archive = kvorum_admin::support_bundle::create(&console.admin).await?;
+
+    let headers = [
+        (header::CONTENT_TYPE, "application/gzip"),
+        (
+            header::CONTENT_DISPOSITION,
+            "attachment; filename=\"kvorum-support.tar.gz\"",
+        ),
+        (header::CACHE_CONTROL, "no-store"),
+    ];
+    Ok((headers, archive).into_response())
 }
 
 fn positions(text: &str) -> Option<BTreeMap<MemberId, u64>> {

@@ -145,6 +145,8 @@ endpoints! {
     ListDisks: Get "/disk" (Empty) -> Vec<MemberReport<DiskReport>>;
     /// Recent log lines of the members
     ListLogLines: Get "/logs" (LogQuery) -> Vec<MemberReport<LogPage>>, compressed;
+    /// Archive for a support request, without keys, values or secrets
+    DownloadSupportBundle: Get "/support-bundle" (Empty) -> Download, media_type("application/gzip");
 
     // Members
     /// Members of the cluster

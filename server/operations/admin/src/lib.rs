@@ -27,6 +27,7 @@ pub mod session_epoch;
 pub mod settings;
 pub mod setup_links;
 pub mod status;
+pub mod support_bundle;
 pub mod upgrade;
 pub mod users;
 

@@ -87,6 +87,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(GetTraffic, SignedIn, traffic::traffic),
     with_query(ListDisks, SignedIn, history::disk),
     with_query(ListLogLines, Root, process_reports::log),
+    with_query(DownloadSupportBundle, Root, process_reports::support_bundle),
 
     // Members
     with_query(ListMembers, Root, members::list),

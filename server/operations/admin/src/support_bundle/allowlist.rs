@@ -2,12 +2,8 @@
 
 use kvorum_telemetry::member_names;
 
-use crate::doctor::finding::{Finding, Outcome};
-
-const OMITTED: &str = "<omitted>";
-
-/// Host checks with safe details. The others quote health checks, backup targets or the journal.
-const FINDINGS: [&str; 4] = ["disk", "encryption", "clock", "ports"];
+/// Stands for text that a bundle may not contain.
+pub const OMITTED: &str = "<omitted>";
 
 /// Types of settings, by their placeholder in the help. `URL`, `TARGET`, `TOKEN` and `TYPE` can contain secrets.
 const SETTING_TYPES: [&str; 15] = [
@@ -93,16 +89,6 @@ const LOG_FIELDS: [&str; 10] = [
 ];
 /// Suffixes of log fields with sizes and durations.
 const LOG_FIELD_UNITS: [&str; 3] = ["_bytes", "_ms", "_s"];
-
-/// Formats a finding of the host checks.
-pub(in crate::doctor) fn filter_finding(finding: &Finding) -> String {
-    if FINDINGS.contains(&finding.subject.as_str()) {
-        return finding.to_string();
-    }
-
-    let label = Outcome::of(&finding.verdict).label();
-    format!("{label} {}: {OMITTED}", finding.subject)
-}
 
 pub(super) fn setting<'a>(name: &str, value: &'a str) -> &'a str {
     let option = kvorum_settings::host_setting(name);
@@ -211,13 +197,7 @@ mod tests {
     }
 
     #[test]
-    fn unlisted_findings_settings_and_labels_are_omitted() {
-        let health = Finding {
-            subject: "notifications".to_owned(),
-            verdict: Err(anyhow::anyhow!("https://hooks.example/canary")),
-        };
-        assert_eq!(filter_finding(&health), "FAIL notifications: <omitted>");
-
+    fn unlisted_settings_and_labels_are_omitted() {
         assert_eq!(setting("election-timeout", "1s"), "1s");
         assert_eq!(setting("backup-target", "s3://canary"), OMITTED);
         assert_eq!(

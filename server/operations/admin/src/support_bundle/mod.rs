@@ -1,80 +1,135 @@
-//! `kvorum doctor --bundle`: a support archive without keys, values or secrets.
+//! A support archive without keys, values or secrets, for `kvorum doctor --bundle` and for the console.
 //!
-//! No response is copied as a whole. Each file is built from named fields, and text passes through [`allowlist`].
+//! No response is copied as a whole. Each file is built from named fields, and text passes through `allowlist`.
 
 mod allowlist;
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Read as _, Write as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, ensure};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use kvorum_admin_api::queries::LogQuery;
-use kvorum_admin_api::{LogLevel, LogPage, MemberReport, SettingReport, StatusReport, endpoints};
-use kvorum_daemon::config::HostSettings;
-use kvorum_host::durable;
+use kvorum_admin_api::{
+    ErrorCode, LogLevel, LogPage, LogRequest, MemberReport, SettingReport, StatusReport,
+};
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
-use kvorum_pki::safe_path;
 use kvorum_types::Timestamp;
 use serde_json::{Map, Value, json};
 
-use crate::client::AdminClient;
+use crate::context::Admin;
+use crate::error::AdminError;
+use crate::queries::MemberQuery;
 
-pub(super) use allowlist::filter_finding;
+pub use allowlist::OMITTED;
 
 const MODE: u32 = 0o600;
 const METRICS_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Writes the archive to a new file. Returns the names of the files that a running member would have provided.
-pub(super) fn write(
-    path: &Path,
-    settings: &HostSettings,
-    findings: String,
-) -> Result<Vec<&'static str>> {
-    let data_dir = &settings.data_dir;
-    let version = format!("kvorum {}\n", env!("CARGO_PKG_VERSION"));
-    let report = AdminClient::local(data_dir).get(endpoints::GetStatus).ok();
-    let report = report.as_ref();
-    let json = |value: Value| format!("{value:#}\n");
-
-    // Do not wait again for a member that has not responded.
-    let files = [
-        ("version.txt", Some(version)),
-        ("host.json", Some(json(host(data_dir)))),
-        ("findings.txt", Some(findings)),
-        (
-            "local-settings.json",
-            Some(json(setting_values(&settings.effective()))),
-        ),
-        ("status.json", report.map(status).map(json)),
-        ("health.json", report.map(health).map(json)),
-        (
-            "settings.json",
-            report
-                .and_then(|_| member_settings(data_dir).ok())
-                .map(json),
-        ),
-        ("metrics.txt", report.and_then(|_| metrics(data_dir).ok())),
-        ("log.txt", report.and_then(|_| log(data_dir).ok())),
-    ];
-
-    let file = safe_path::create_new(path)
-        .with_context(|| format!("failed to create {}", path.display()))?;
-    let written = archive(file, &files).and_then(|file| durable::sync_output(&file, path));
-    if let Err(error) = written {
-        let _ = safe_path::remove_file(path);
-        return Err(error).with_context(|| format!("failed to write {}", path.display()));
-    }
-
-    let missing = files.iter().filter(|(_, content)| content.is_none());
-    Ok(missing.map(|(name, _)| *name).collect())
+/// The sources of a bundle. Those of a running member are `None` if it did not respond.
+#[derive(Debug)]
+pub struct SupportBundle {
+    /// Data directory of the local member.
+    pub data_dir: PathBuf,
+    /// Names and contents of further files, which the caller has filtered.
+    pub extra_files: Vec<(&'static str, String)>,
+    /// Status of the cluster.
+    pub status: Option<StatusReport>,
+    /// Effective settings of all members.
+    pub settings: Option<Vec<MemberReport<Vec<SettingReport>>>>,
+    /// Recent log lines of all members.
+    pub log: Option<Vec<MemberReport<LogPage>>>,
 }
 
-fn archive(file: File, files: &[(&str, Option<String>)]) -> io::Result<File> {
-    let mut archive = tar::Builder::new(GzEncoder::new(file, Compression::default()));
+impl SupportBundle {
+    /// Returns the archive as .tar.gz, and the names of the files that it lacks because the member did not respond. Blocks
+    /// while it requests the local member's metrics.
+    ///
+    /// # Errors
+    /// Fails if a file's name does not fit into the archive.
+    pub fn archive(self) -> io::Result<(Vec<u8>, Vec<&'static str>)> {
+        let version = format!("kvorum {}\n", env!("CARGO_PKG_VERSION"));
+        let report = self.status.as_ref();
+        let mut files = vec![
+            ("version.txt", Some(version)),
+            ("host.json", Some(pretty(host(&self.data_dir)))),
+            ("status.json", report.map(status).map(pretty)),
+            ("health.json", report.map(health).map(pretty)),
+            (
+                "settings.json",
+                self.settings.as_deref().map(member_settings).map(pretty),
+            ),
+            // Do not wait again for a member that has not responded.
+            (
+                "metrics.txt",
+                report.and_then(|_| metrics(&self.data_dir).ok()),
+            ),
+            ("log.txt", self.log.as_deref().map(log)),
+        ];
+        files.extend(
+            self.extra_files
+                .into_iter()
+                .map(|(name, content)| (name, Some(content))),
+        );
+
+        let missing = files.iter().filter(|(_, content)| content.is_none());
+        let missing: Vec<_> = missing.map(|(name, _)| *name).collect();
+        let note = format!("The member did not provide {}.\n", missing.join(", "));
+        files.push(("missing.txt", (!missing.is_empty()).then_some(note)));
+
+        Ok((compress(&files)?, missing))
+    }
+}
+
+/// Returns the bundle of this member as .tar.gz. Needs no quorum.
+///
+/// # Errors
+/// Returns an error if the member is shutting down.
+pub async fn create(admin: &Admin) -> Result<Vec<u8>, AdminError> {
+    let all_lines = LogRequest {
+        level: LogLevel::Debug,
+        ..LogRequest::default()
+    };
+    // Concurrently, because each query to an unresponsive member takes the full timeout.
+    let (status, settings, log) = tokio::join!(
+        crate::status::report(admin),
+        admin.queries.query_all(MemberQuery::Settings),
+        admin.queries.query_all(MemberQuery::Log(all_lines))
+    );
+
+    let bundle = SupportBundle {
+        data_dir: admin.process.host.launch.data_dir.clone().into(),
+        extra_files: Vec::new(),
+        status: Some(status),
+        settings: Some(settings),
+        log: Some(log),
+    };
+    let archived = tokio::task::spawn_blocking(move || bundle.archive()).await;
+    let (archive, _) = archived
+        .map_err(io::Error::other)
+        .flatten()
+        .map_err(|error| {
+            AdminError::new(
+                ErrorCode::Unavailable,
+                format!("failed to create the support bundle: {error}"),
+            )
+        })?;
+    Ok(archive)
+}
+
+/// Formats settings as a file of a bundle, without the values that can contain secrets.
+#[must_use]
+pub fn settings_file(settings: &[SettingReport]) -> String {
+    pretty(setting_values(settings))
+}
+
+fn pretty(value: Value) -> String {
+    format!("{value:#}\n")
+}
+
+fn compress(files: &[(&str, Option<String>)]) -> io::Result<Vec<u8>> {
+    let mut archive = tar::Builder::new(GzEncoder::new(Vec::new(), Compression::default()));
     for (name, content) in files {
         let Some(content) = content else { continue };
         let mut header = tar::Header::new_ustar();
@@ -176,13 +231,12 @@ fn health(report: &StatusReport) -> Value {
 }
 
 /// Returns the effective settings of each member, or null for one that did not respond.
-fn member_settings(data_dir: &Path) -> Result<Value> {
-    let reports = AdminClient::local(data_dir).get(endpoints::ListSettings)?;
+fn member_settings(reports: &[MemberReport<Vec<SettingReport>>]) -> Value {
     let members = reports.iter().map(|member| {
         let settings = member.report().map(|settings| setting_values(settings));
         json!({ "member": member.member_name, "settings": settings })
     });
-    Ok(members.collect())
+    members.collect()
 }
 
 fn setting_values(settings: &[SettingReport]) -> Value {
@@ -197,7 +251,7 @@ fn setting_values(settings: &[SettingReport]) -> Value {
 }
 
 /// Returns the Prometheus metrics of the local member.
-fn metrics(data_dir: &Path) -> Result<String> {
+fn metrics(data_dir: &Path) -> io::Result<String> {
     let mut socket = local_socket::connect(data_dir, CLIENT_SOCKET)?;
     socket.set_read_timeout(Some(METRICS_TIMEOUT))?;
     socket.write_all(b"GET /metrics HTTP/1.0\r\nHost: localhost\r\n\r\n")?;
@@ -205,7 +259,10 @@ fn metrics(data_dir: &Path) -> Result<String> {
     socket.read_to_string(&mut response)?;
 
     let (head, body) = response.split_once("\r\n\r\n").unwrap_or_default();
-    ensure!(head.starts_with("HTTP/1.0 200"), "failed to read metrics");
+    if !head.starts_with("HTTP/1.0 200") {
+        return Err(io::Error::other("failed to read metrics"));
+    }
+
     let samples = body
         .lines()
         .filter(|line| allowlist::is_allowed_sample(line));
@@ -213,17 +270,9 @@ fn metrics(data_dir: &Path) -> Result<String> {
 }
 
 /// Returns the recent log lines of all members, oldest first.
-fn log(data_dir: &Path) -> Result<String> {
-    let reports: Vec<MemberReport<LogPage>> = AdminClient::local(data_dir).call(
-        endpoints::ListLogLines,
-        &LogQuery {
-            level: LogLevel::Debug,
-            ..LogQuery::default()
-        },
-    )?;
-
+fn log(reports: &[MemberReport<LogPage>]) -> String {
     let mut lines = Vec::new();
-    for member in &reports {
+    for member in reports {
         for line in member.report().into_iter().flat_map(|page| &page.lines) {
             lines.push(format!(
                 "{} {:<5} {} {}: {}\n",
@@ -237,5 +286,5 @@ fn log(data_dir: &Path) -> Result<String> {
     }
 
     lines.sort();
-    Ok(lines.concat())
+    lines.concat()
 }
