@@ -121,12 +121,13 @@ fn edited_export_overwrites_only_on_request() {
         assert!(
             member
                 .run_ok(&["keys", "import", &file, "--dry-run"])
-                .contains("Overwrite  app/limit")
+                .contains("+++ app/limit")
         );
 
-        assert_eq!(
-            member.run_ok(&["keys", "import", &file, "--overwrite"]),
-            "Imported: 0 new, 1 changed, 0 unchanged, 0 skipped\n"
+        let imported = member.run_ok(&["keys", "import", &file, "--overwrite"]);
+        assert!(
+            imported.starts_with("Imported: 0 new, 1 changed, 0 unchanged, 0 skipped\n"),
+            "{imported}"
         );
         assert_eq!(
             member.run_ok(&["keys", "export"]),
@@ -134,7 +135,7 @@ fn edited_export_overwrites_only_on_request() {
         );
     }
 
-    // Only --prune deletes, and `keys changes` says how to take that back.
+    // Only --prune deletes, and it says how to take that back.
     let run = |line: &str| member.run_ok(&line.split(' ').collect::<Vec<_>>());
     let from_etcdctl = run("get app/ --prefix -w json");
     fs::write(&file, from_etcdctl).expect("the directory is writable");
@@ -166,7 +167,7 @@ fn edited_export_overwrites_only_on_request() {
             .status
             .success()
     );
-    run(&format!("{prune} --yes"));
+    let pruned = run(&format!("{prune} --yes"));
     assert_eq!(
         run("keys export"),
         "# kvorum export\n'app/limit': '10'\n# end of the export\n"
@@ -176,8 +177,7 @@ fn edited_export_overwrites_only_on_request() {
         "keys", "rollback", "app/", "--prefix", "--at", "1d", "--prune", "--yes",
     ]);
     assert!(!too_early.status.success(), "{too_early:?}");
-    let changes = run("keys changes app/ --since 10m");
-    let (_, advice) = changes.trim_end().rsplit_once("kvorum ").expect(&changes);
+    let (_, advice) = pruned.trim_end().rsplit_once("kvorum ").expect(&pruned);
     run(&format!("{advice} --yes"));
     let (_, revisions) = advice.rsplit_once(' ').expect(advice);
     let first = revisions.split('-').next().expect(advice);

@@ -80,6 +80,32 @@ fn nothing_beside_the_folder_or_in_an_exclusion_is_deleted() {
 }
 
 #[test]
+fn exclusion_without_keys_only_protects_whole_folders() {
+    let member = Member::plain(&TestDir::new("keys-empty-exclusion")).started();
+    let deploy = "keys import file --prefix /shop/ --prune --exclude /shop/orders/";
+    write_file(
+        &member,
+        "/shop/mode: a\n/shop/db/old: 1\n/shop/db/eu/pool: 1\n",
+    );
+    run(&member, &format!("{deploy} --yes")).expect("deploys to a new site");
+
+    write_file(&member, "/shop/db/eu/new: 1\n");
+    run(&member, &format!("{deploy} --yes")).expect("prunes the folders that the file has");
+    assert_eq!(names(&member), "/shop/db/eu/new");
+
+    member.run_ok(&["put", "/shop/orders/1", "paid"]);
+    for typo in ["/shop/order/", "orders/"] {
+        for command in ["keys import file", "keys rollback --revision 3"] {
+            let line = format!("{command} --prefix /shop/ --prune --exclude {typo}");
+            assert_rejected(&member, &line, r#"whole folder "/shop/orders/""#);
+        }
+    }
+
+    write_file(&member, "db/eu/new: 1\n");
+    assert_rejected(&member, deploy, "write each key in full");
+}
+
+#[test]
 fn plan_that_does_not_fit_keeps_its_source() {
     let flags = ["--quota-backend-bytes=4MiB", "--max-request-bytes=200000"];
     let member = Member::plain(&TestDir::new("keys-quota"))
@@ -126,21 +152,14 @@ fn undoing_a_rename_keeps_the_values_and_other_keys() {
     member.run_ok(&["compaction", "2"]);
     run(&member, "keys rename --prefix /old/ /new/ --yes").expect("renames");
 
-    let changes = member.run_ok(&["keys", "changes", "/new/"]);
-    assert!(
-        changes.contains("/old/a") && !changes.contains("keys rollback"),
-        "{changes}"
-    );
     assert_rejected(
         &member,
         "keys rollback --prefix /new/ --undo 3",
         "could lose values",
     );
 
-    let changes = member.run_ok(&["keys", "changes", "/"]);
-    let (_, advised) = changes.trim().rsplit_once("kvorum ").expect("a command");
     member.run_ok(&["put", "/other", "1"]);
-    run(&member, &format!("{advised} --yes")).expect(advised);
+    run(&member, "keys rollback --prefix / --undo 3 --yes").expect("undoes");
     assert_eq!(names(&member), "/old/a /other");
 }
 

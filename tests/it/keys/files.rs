@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_test_support::{hostile_text, scaled, seeded_rng};
 use kvorum_tests::cli::{output, succeeded, text};
@@ -223,6 +224,118 @@ fn pipeline_deploys_with_the_certificate_of_an_application() {
         assert!(
             !is_ok && result.contains("permission denied"),
             "{line}: {result}"
+        );
+    }
+}
+
+/// Returns the command that an import or a rollback has printed, without the program's name.
+fn printed_undo(output: &str) -> String {
+    let (_, command) = output.trim_end().rsplit_once("  kvorum ").expect(output);
+    format!("{command} --yes")
+}
+
+#[test]
+fn printed_command_undoes_only_its_own_import() {
+    let dir = TestDir::new("keys-printed-undo");
+    let member = Member::plain(&dir).started();
+    let value = |key: &str| member.run_ok(&["get", key, "--print-value-only"]);
+    let deploy = |name: &str, value: &str| {
+        write(&dir, format!("config/{name}"), value);
+        let line = "keys import config --prefix /shop/ --exclude /shop/orders/ --prune --yes";
+        printed_undo(&run(&member, line).expect("deploys"))
+    };
+
+    // All of these have one user and follow each other closely, so that they form one entry of the changes.
+    let undo_first = deploy("discount", "10");
+    let undo_second = deploy("discount", "90");
+    member.run_ok(&["put", "/shop/orders/1", "paid"]);
+    assert!(
+        !member
+            .run_ok(&["keys", "changes", "/shop/"])
+            .contains("--undo")
+    );
+    assert!(run(&member, &undo_first).is_err_and(|error| error.contains("changed since")));
+
+    let redo = printed_undo(&run(&member, &undo_second).expect("undoes"));
+    assert_eq!(value("/shop/discount"), "10\n");
+    member.run_ok(&["put", "/shop/orders/2", "paid"]);
+    run(&member, &redo).expect("undoes the rollback");
+    assert_eq!(value("/shop/discount"), "90\n");
+    assert_eq!(
+        names(&member),
+        "/shop/discount /shop/orders/1 /shop/orders/2"
+    );
+}
+
+#[test]
+fn undo_of_a_large_import_keeps_what_its_user_wrote_in_between() {
+    let dir = TestDir::new("keys-interleaved-undo");
+    let member = Member::plain(&dir).flag("--max-txn-ops=2").started();
+    let is_done = AtomicBool::new(false);
+
+    let (undo, orders) = std::thread::scope(|scope| {
+        let application = scope.spawn(|| {
+            let numbers = (0..).take_while(|_| !is_done.load(Ordering::Relaxed));
+            numbers
+                .map(|number| member.run_ok(&["put", &format!("/shop/orders/{number}"), "paid"]))
+                .count()
+        });
+
+        // A comma shows that an order has come between two transactions of the import.
+        let undo = (0..10).find_map(|attempt| {
+            let file = String::from_iter((0..100).map(|key| format!("/shop/{attempt}/{key}: v\n")));
+            write(&dir, "file", file);
+            run(&member, "keys import file --prefix /shop/")
+                .ok()
+                .filter(|output| output.contains("--undo ") && printed_undo(output).contains(','))
+        });
+        is_done.store(true, Ordering::Relaxed);
+        (undo, application.join().expect("writes"))
+    });
+
+    let undone = run(
+        &member,
+        &printed_undo(&undo.expect("the writes interleave")),
+    )
+    .expect("undoes");
+    assert!(undone.contains(" 100 deleted"), "{undone}");
+    assert_eq!(names(&member).matches("/orders/").count(), orders);
+}
+
+#[test]
+fn commands_name_what_they_leave_out() {
+    let dir = TestDir::new("keys-omissions");
+    let member = Member::plain(&dir).started();
+    let granted = member.run_ok(&["lease", "grant", "600"]);
+    let lease = granted.split(' ').nth(1).expect("an ID");
+    member.run_ok(&["put", "/f/session", "1", "--lease", lease]);
+    member.run_ok(&["put", "/f/.lock", "1"]);
+    write(&dir, "in/a", "1");
+    write(&dir, "in/sub/.env", "1");
+    write(&dir, "yaml", member.run_ok(&["keys", "export"]));
+
+    for (line, omitted) in [
+        (
+            "keys import in --prefix /f/ --prune --yes --exclude /f/none/",
+            &["in/sub/.env", "/f/.lock", "/f/session", "/f/none/"][..],
+        ),
+        ("keys import yaml", &["/f/session"]),
+        ("keys copy --prefix /f/ /g/ --yes", &["/g/session"]),
+        (
+            "keys rollback --prefix /f/ --revision 2 --yes",
+            &["/f/session"],
+        ),
+    ] {
+        let result = output(
+            member
+                .cli(&Vec::from_iter(line.split(' ')))
+                .current_dir(dir.path()),
+        );
+        let warnings = String::from_utf8_lossy(&result.stderr);
+        assert!(result.status.success(), "{line}: {warnings}");
+        assert!(
+            omitted.iter().all(|name| warnings.contains(name)),
+            "{line}: {warnings}"
         );
     }
 }

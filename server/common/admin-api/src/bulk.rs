@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use crate::ByteString;
+use crate::changes::RevisionRange;
 use crate::plan::KeyPlan;
 
 /// Request to delete all keys with a prefix.
@@ -103,6 +104,9 @@ pub struct BulkChange {
     /// Up to 100 of the keys that were not written because they had changed after the preview.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub conflicts: Vec<ByteString>,
+    /// The revisions of its transactions, oldest first. Those in between belong to other clients.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub written_revisions: Vec<RevisionRange>,
 }
 
 impl BulkChange {

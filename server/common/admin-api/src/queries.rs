@@ -416,7 +416,7 @@ pub struct ImportQuery {
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
     /// Keys and folders to leave out of the comparison and the import, in the same form as `exclude64`. A name that ends with
-    /// a slash covers that folder, and one that matches no key is an error.
+    /// a slash covers that folder. While a name matches no key, it is an error to prune a whole folder.
     pub except64: Option<String>,
     /// Do not prune keys in which a name below the prefix starts with a dot, as the import of a directory skips those.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::display::{escaped, name_keys};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -14,7 +14,11 @@ use crate::{FileError, map, yaml};
 pub const FAILED_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
 
 const INCOMPLETE: &str = "the export failed or was cut off; export the keys again";
+const CUT_OFF: &str = "the export was cut off here, so it may lack keys";
 const UNENCODED: &str = r#""key" and "value" must be base64. Write text as a map, such as {"/app/log": "info"}; for a binary key, add "binary": true"#;
+
+/// Number of keys that a warning names.
+const NAMED_KEYS: usize = 100;
 
 /// The keys of an import.
 #[derive(Debug)]
@@ -24,6 +28,8 @@ pub struct Import {
     /// The same in a format that a member reads.
     pub upload: Vec<u8>,
     doubt: Option<FileError>,
+    /// Keys that an export has turned into comments, because they had a lease.
+    leased: Vec<Vec<u8>>,
 }
 
 /// Output of `etcdctl get -w json`.
@@ -41,6 +47,7 @@ impl Import {
             upload: String::from_iter(entries.iter().map(FileLine::to_json)).into_bytes(),
             entries,
             doubt: None,
+            leased: Vec::new(),
         }
     }
 
@@ -52,6 +59,17 @@ impl Import {
         let text = crate::text(file)?;
         check_complete(text)?;
 
+        let comments = text
+            .lines()
+            .filter_map(|line| line.strip_prefix(yaml::LEASED));
+        let leased = comments.filter_map(|line| Some(FileLine::parse(line.as_bytes())?.line.key));
+        Ok(Self {
+            leased: leased.collect(),
+            ..Self::from_text(text)?
+        })
+    }
+
+    fn from_text(text: &str) -> Result<Self, FileError> {
         if let Ok(RangeResponse { header, kvs }) = serde_json::from_str(text)
             && (header.is_some() || kvs.is_some())
         {
@@ -74,7 +92,7 @@ impl Import {
         }
     }
 
-    /// Returns what the user should see before the import: lines that may be misread, and files that do not parse.
+    /// Returns what the user should see before the import: lines that may be misread or are left out, and files that do not parse.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
         let invalid = self.entries.iter().filter_map(|entry| {
@@ -86,9 +104,18 @@ impl Import {
                 syntax.name()
             ))
         });
+        let leased = (!self.leased.is_empty()).then(|| {
+            let names = name_keys(
+                self.leased.iter().take(NAMED_KEYS),
+                self.leased.len() as u64,
+            );
+            format!("left out because of a lease at the time of the export: {names}")
+        });
+
         self.doubt
             .iter()
             .map(FileError::to_string)
+            .chain(leased)
             .chain(invalid)
             .collect()
     }
@@ -98,16 +125,22 @@ impl Import {
             entries: lines.map(|parsed| parsed.line).collect(),
             upload: text.into(),
             doubt: None,
+            leased: Vec::new(),
         }
     }
 
     fn from_lines(text: &str, lines: Vec<(usize, ParsedLine)>) -> Result<Self, FileError> {
+        // The member rejects such a file if the import would delete the keys that it lacks.
+        let open_exports: i64 = lines.iter().map(|(_, line)| line.marks.balance()).sum();
+        let last = lines.last().filter(|_| open_exports > 0);
+        let cut_off = last.map(|(number, _)| FileError::new(*number, CUT_OFF));
+
         let doubtful = lines.iter().find(|(_, line)| line.may_be_unencoded);
         match doubtful.map(|(number, _)| FileError::new(*number, UNENCODED)) {
             // Other tools do not mark binary keys, so other lines in base64 make it only a warning.
             Some(error) if lines.iter().all(|(_, line)| line.may_be_unencoded) => Err(error),
             doubt => Ok(Self {
-                doubt,
+                doubt: cut_off.or(doubt),
                 ..Self::unconverted(text, lines.into_iter().map(|(_, line)| line))
             }),
         }

@@ -9,6 +9,27 @@ use serde::Deserialize;
 /// Line length limit, in bytes. Fits the largest value that a member accepts by default, in base64.
 pub const LINE_BYTES_MAX: usize = 4 << 20;
 
+/// Size of the largest file that fits into a line in base64, together with its path.
+pub const FILE_BYTES_MAX: usize = LINE_BYTES_MAX / 4 * 3 - 8192;
+
+/// Position of a line in an export.
+///
+/// JSON Lines stay valid when they are cut off after a line, and other tools expect a key on every line. An export
+/// therefore marks its first and its last key with an extra field.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ExportMarks {
+    pub is_first: bool,
+    pub is_last: bool,
+}
+
+impl ExportMarks {
+    /// Returns by how much this line changes the number of exports that have begun, but not ended.
+    #[must_use]
+    pub fn balance(self) -> i64 {
+        i64::from(self.is_first) - i64::from(self.is_last)
+    }
+}
+
 /// Key with its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FileLine {
@@ -31,6 +52,10 @@ pub struct JsonLine {
     binary: bool,
     /// Set by etcdctl.
     mod_revision: Option<i64>,
+    #[serde(default)]
+    first_of_export: bool,
+    #[serde(default)]
+    last_of_export: bool,
 }
 
 impl JsonLine {
@@ -52,6 +77,10 @@ impl JsonLine {
             line,
             may_be_unencoded: !is_encoded,
             has_value: self.value.is_some(),
+            marks: ExportMarks {
+                is_first: self.first_of_export,
+                is_last: self.last_of_export,
+            },
         })
     }
 }
@@ -64,23 +93,37 @@ pub struct ParsedLine {
     pub has_value: bool,
     /// True if nothing shows that the line is base64 on purpose. A name such as `/app/log` is valid base64 too.
     pub may_be_unencoded: bool,
+    pub marks: ExportMarks,
 }
 
 impl FileLine {
     /// Returns the key in JSON Lines, with its line break.
     #[must_use]
     pub fn to_json(&self) -> String {
+        self.to_marked_json(ExportMarks::default())
+    }
+
+    /// Like [`Self::to_json`], for a line of an export.
+    #[must_use]
+    pub fn to_marked_json(&self, marks: ExportMarks) -> String {
         let [key, value] = [&self.key, &self.value].map(|bytes| base64::encode(bytes));
         let lease = match self.lease {
             0 => String::new(),
             lease => format!(r#","lease":{lease}"#),
         };
-        let binary = if is_text(&self.key) {
-            ""
-        } else {
-            r#","binary":true"#
-        };
-        format!(r#"{{"key":"{key}","value":"{value}"{lease}{binary}}}"#) + "\n"
+        let flags = [
+            (!is_text(&self.key), r#","binary":true"#),
+            (marks.is_first, r#","first_of_export":true"#),
+            (marks.is_last, r#","last_of_export":true"#),
+        ];
+        let flags = String::from_iter(
+            flags
+                .iter()
+                .filter(|(is_set, _)| *is_set)
+                .map(|(_, field)| *field),
+        );
+
+        format!(r#"{{"key":"{key}","value":"{value}"{lease}{flags}}}"#) + "\n"
     }
 
     /// Parses a line in either format.
@@ -100,6 +143,7 @@ impl FileLine {
             },
             has_value: true,
             may_be_unencoded: false,
+            marks: ExportMarks::default(),
         })
     }
 }

@@ -11,8 +11,7 @@ use serde_json::value::RawValue;
 
 use crate::FileError;
 
-const NESTED: &str =
-    "a value is nested; write it as a string, or import a directory to store whole files";
+const NESTED: &str = "a value is nested; write it as a string, or store whole files: import their directory, or choose Upload in the console";
 const NOT_A_MAP: &str = "expected one map of keys and values, such as `/shop/mode: safe`";
 const ALIASES_TOO_LARGE: &str =
     "the aliases expand to more than 16 MiB; split the file, or write the values out";

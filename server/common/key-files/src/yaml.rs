@@ -11,6 +11,9 @@ pub const START: &str = "# kvorum export\n";
 /// Last line of a complete export.
 pub const END: &str = "# end of the export\n";
 
+/// Start of the comment that holds a key with a lease.
+pub(crate) const LEASED: &str = "# leased: ";
+
 /// YAML requires a question mark before a key of more than 1,024 characters.
 const IMPLICIT_KEY_BYTES_MAX: usize = 1000;
 
@@ -20,7 +23,7 @@ pub fn entry(line: &FileLine, is_multiline: bool) -> String {
     let key = inline(&line.key);
     // An import skips keys with a lease.
     if line.lease != 0 {
-        return format!("# leased: {key}: {}\n", inline(&line.value));
+        return format!("{LEASED}{key}: {}\n", inline(&line.value));
     }
 
     let value = match as_text(&line.value) {

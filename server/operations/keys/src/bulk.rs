@@ -6,6 +6,7 @@
 
 use std::sync::Arc;
 
+use kvorum_admin_api::changes::RevisionRange;
 use kvorum_admin_api::plan::TxnSize;
 use kvorum_admin_api::{
     BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, format,
@@ -81,6 +82,7 @@ impl BulkPermit {
             skipped: 0,
             keys: Vec::new(),
             conflicts: Vec::new(),
+            written_revisions: Vec::new(),
             plan: None,
         };
         let operation = store
@@ -146,6 +148,17 @@ impl BulkPermit {
         if latest.changed.len() < RECORDED_KEYS {
             latest.changed.push(quote(&applied.key));
         }
+    }
+
+    /// Records the revision of a transaction, so that exactly this operation can be undone.
+    fn record_revision(&self, revision: i64) {
+        self.update(|change| match change.written_revisions.last_mut() {
+            Some(range) if range.last + 1 == revision => range.last = revision,
+            _ => change.written_revisions.push(RevisionRange {
+                first: revision,
+                last: revision,
+            }),
+        });
     }
 
     /// Returns `true` if a stop was requested.
@@ -554,7 +567,8 @@ impl<'a> Batch<'a> {
         let changes = steps.iter().flat_map(Step::changes).cloned().collect();
 
         match store.change(&requester.actor, changes).await {
-            Ok(_) => {
+            Ok(revision) => {
+                self.permit.record_revision(revision);
                 steps.iter().for_each(|step| self.permit.count(step));
                 Ok(true)
             }

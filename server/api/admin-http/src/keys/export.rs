@@ -13,7 +13,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream;
 use kvorum_admin_api::queries::{ExportQuery, FileFormat};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_key_files::line::FileLine;
+use kvorum_key_files::line::{ExportMarks, FileLine};
 use kvorum_key_files::yaml;
 use kvorum_keys::StoreError;
 use kvorum_keys::store::{ListedKey, listed_keys};
@@ -44,6 +44,7 @@ struct Export {
     is_multiline: bool,
     /// Keys that were listed but not yet sent.
     pending: VecDeque<ListedKey>,
+    is_first_key: bool,
     is_last_page: bool,
     is_audited: bool,
 }
@@ -68,6 +69,7 @@ pub(crate) async fn export(
         format,
         is_multiline,
         pending: VecDeque::new(),
+        is_first_key: true,
         is_last_page: false,
         is_audited: false,
         console,
@@ -152,6 +154,15 @@ impl Export {
                 continue;
             };
 
+            // The last page may be empty, so only that page can show that this key is the last one.
+            while self.pending.is_empty() && !self.is_last_page {
+                self.list().await?;
+            }
+            let marks = ExportMarks {
+                is_first: std::mem::take(&mut self.is_first_key),
+                is_last: self.pending.is_empty(),
+            };
+
             let store = &self.console.store;
             let auth_info = self.caller.auth_info();
             let line = FileLine {
@@ -163,7 +174,7 @@ impl Export {
                     .into(),
             };
             let entry = match self.format {
-                FileFormat::Jsonl => line.to_json(),
+                FileFormat::Jsonl => line.to_marked_json(marks),
                 FileFormat::Yaml => yaml::entry(&line, self.is_multiline),
             };
             chunk.extend(entry.into_bytes());

@@ -118,7 +118,11 @@ async fn undo_restores_only_deleted_keys() {
     let written: BulkChange = import(&browser, Some(9), &file).await.json();
     assert_eq!(counts(&written), [1500, 0, 0, 0, 0]);
 
-    let before = exported(&browser, "prefix=many/").await;
+    let without_marks = |export: String| {
+        let export = export.replacen(r#","first_of_export":true"#, "", 1);
+        export.replacen(r#","last_of_export":true"#, "", 1)
+    };
+    let before = without_marks(exported(&browser, "prefix=many/").await);
     assert_eq!(before, file);
     console.member.grant_lease(1, 600).await;
     console
@@ -165,7 +169,7 @@ async fn undo_restores_only_deleted_keys() {
     assert_eq!(deletions(&browser).await, []);
     assert_eq!(counts(&end), [1497, 0, 0, 4, 0]);
 
-    let after = exported(&browser, "prefix=many/").await;
+    let after = without_marks(exported(&browser, "prefix=many/").await);
     let differing = before.lines().filter(|line| !after.contains(line)).count();
     assert_eq!((differing, after.lines().count()), (3, 1500));
     assert!(changed > seen);
@@ -364,6 +368,8 @@ async fn import_deletes_only_with_a_prefix_and_a_complete_file() {
     let path = "/admin/v1/keys/import?expected_revision=9&prune=true&prefix=app/";
 
     let pair = json!({"key": base64::encode(b"app/a"), "value": base64::encode(b"new")});
+    let export = exported(&browser, "prefix=app/").await;
+    let (cut_export, _) = export.trim_end().rsplit_once('\n').expect("several lines");
     let key_only = json!({"key": pair["key"]});
     for (file, problem) in [
         (String::new(), "has no keys"),
@@ -384,6 +390,7 @@ async fn import_deletes_only_with_a_prefix_and_a_complete_file() {
             "not the output",
         ),
         (format!("{pair}\n{pair}"), "is repeated"),
+        (cut_export.to_owned(), "was cut off"),
         (format!("{pair}\n'motd': ''"), "is not under"),
     ] {
         let change: BulkChange = browser.post_file(path, file.into()).await.json();

@@ -6,16 +6,18 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
 use clap::{Args, value_parser};
-use kvorum_admin_api::changes::{ChangeDetail, ChangeEntry, ChangeList};
-use kvorum_admin_api::display::escaped;
-use kvorum_admin_api::queries::{ChangeQuery, ChangesQuery};
+use kvorum_admin_api::changes::{ChangeEntry, ChangeList, RevisionRange};
+use kvorum_admin_api::display::{escaped, name_keys};
+use kvorum_admin_api::queries::ChangesQuery;
 use kvorum_admin_api::{base64, endpoints, format};
 use kvorum_types::Timestamp;
 
-use crate::client::{AdminClient, EndpointArgs};
-use crate::output::escape::{escape_for_terminal, shell_key};
+use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
 use crate::output::time::parse_past;
+
+/// Number of constantly changing keys that are named.
+const BUSY_KEYS_NAMED: usize = 5;
 
 #[derive(Debug, Args)]
 pub(crate) struct ChangesArgs {
@@ -66,14 +68,7 @@ impl ChangesArgs {
         list.next = first_omitted.map(|entry| entry.last_revision + 1);
         list.entries.truncate(limit);
 
-        let is_undoable = |newest: &&ChangeEntry| !newest.is_partial && !self.json.is_set;
-        let newest = list
-            .entries
-            .first()
-            .filter(is_undoable)
-            .map(|newest| entry(&client, prefix, newest.last_revision));
-
-        let text = describe(&list, prefix, newest.transpose()?)?;
+        let text = describe(&list, prefix)?;
         self.json.render(&list, |_| text)
     }
 
@@ -83,59 +78,21 @@ impl ChangesArgs {
     }
 }
 
-/// Requests the entry that ends at a revision.
-pub(super) fn entry(client: &AdminClient, prefix: &[u8], revision: i64) -> Result<ChangeDetail> {
-    let query = ChangeQuery {
-        prefix: None,
-        prefix64: Some(base64::encode_url(prefix)),
-        revision,
-    };
-    Ok(client.call(endpoints::GetChange, &query)?)
-}
-
-fn describe(list: &ChangeList, prefix: &[u8], newest: Option<ChangeDetail>) -> Result<String> {
+fn describe(list: &ChangeList, prefix: &[u8]) -> Result<String> {
     let rows = list.entries.iter().map(|entry| row(entry, prefix));
     let mut text = table(["REVISIONS", "TIME", "USER", "CHANGE", "KEYS"], rows);
 
     let mut notes = String::new();
-    for constant in &list.constant_keys {
-        let key = escaped(&constant.key.bytes());
-        let author = escape_for_terminal(&constant.author.to_string());
+    if list.constant_count > 0 {
+        let named = list.constant_keys.iter().take(BUSY_KEYS_NAMED);
+        let names = name_keys(named.map(|busy| busy.key.bytes()), list.constant_count);
         writeln!(
             notes,
-            "{key} {} by {author}; {}:\n  kvorum keys history {}",
-            constant.describe_rate(),
-            constant.describe_omitted(),
-            shell_key(&constant.key.bytes())
-        )?;
-    }
-    let unlisted = list.constant_count - list.constant_keys.len() as u64;
-    if unlisted > 0 {
-        writeln!(
-            notes,
-            "{} more keys change constantly; to see them, use a longer prefix.",
-            format::count(unlisted)
+            "Keys that change constantly are not listed in full; see `kvorum keys history` for {names}."
         )?;
     }
     if list.next.is_some() {
         writeln!(notes, "Older entries are not shown; raise --limit.")?;
-    }
-
-    if let Some(newest) = newest {
-        match newest.undo_obstacle() {
-            Some(reason) => writeln!(
-                notes,
-                "The newest entry cannot be rolled back here: {reason}."
-            )?,
-            None => {
-                let (prefix, revisions) = (shell_key(prefix), revisions(&newest.entry));
-                writeln!(notes, "To roll back the newest entry:")?;
-                writeln!(
-                    notes,
-                    "  kvorum keys rollback --prefix {prefix} --undo {revisions}"
-                )?;
-            }
-        }
     }
 
     if !notes.is_empty() {
@@ -145,10 +102,14 @@ fn describe(list: &ChangeList, prefix: &[u8], newest: Option<ChangeDetail>) -> R
 }
 
 fn revisions(entry: &ChangeEntry) -> String {
-    match (entry.first_revision, entry.last_revision) {
-        (first, last) if entry.is_partial => format!("<{first}-{last}"),
-        (first, last) if first == last => first.to_string(),
-        (first, last) => format!("{first}-{last}"),
+    let range = RevisionRange {
+        first: entry.first_revision,
+        last: entry.last_revision,
+    };
+    if entry.is_partial {
+        format!("<{}-{}", range.first, range.last)
+    } else {
+        range.to_string()
     }
 }
 

@@ -42,6 +42,7 @@ impl CopyArgs {
             prune: false,
             except: self.plan.excluded(),
             undo_until: None,
+            undo_only: Vec::new(),
         };
 
         let plan = request_plan(&client, &request)?;

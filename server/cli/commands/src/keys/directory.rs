@@ -10,12 +10,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use kvorum_admin_api::display::escaped;
 use kvorum_key_files::is_hidden;
-use kvorum_key_files::line::{FileLine, LINE_BYTES_MAX};
+use kvorum_key_files::line::{FILE_BYTES_MAX, FileLine};
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
-
-/// Size of the largest file that fits into a line of an upload in base64, together with its path.
-const FILE_BYTES_MAX: usize = LINE_BYTES_MAX / 4 * 3 - 8192;
 
 /// Fails if a file or directory is a link, or is reached through one below the working directory, where a pull request could plant it.
 pub(super) fn reject_links(dir: &Path) -> Result<()> {
@@ -36,13 +33,12 @@ pub(super) fn reject_links(dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the files below `dir` as the keys of the folder `prefix`, without hidden entries.
+/// Returns the files below `dir` as the keys of the folder `prefix`. Names the hidden entries, which it omits.
 pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<Vec<FileLine>> {
     let failed = |path: &Path| format!("failed to read {}", path.display());
     let mut entries = fs::read_dir(dir)
         .and_then(Iterator::collect::<io::Result<Vec<_>>>)
         .with_context(|| failed(dir))?;
-    entries.retain(|entry| !is_hidden(entry.file_name().as_bytes()));
     entries.sort_by_key(fs::DirEntry::file_name);
 
     let mut files = Vec::new();
@@ -51,6 +47,11 @@ pub(super) fn read(dir: &Path, prefix: &[u8]) -> Result<Vec<FileLine>> {
             entry.path(),
             [prefix, entry.file_name().as_bytes()].concat(),
         );
+        if is_hidden(entry.file_name().as_bytes()) {
+            eprintln!("omitted (hidden): {}", escaped(path.as_os_str().as_bytes()));
+            continue;
+        }
+
         let kind = entry.file_type().with_context(|| failed(&path))?;
         if kind.is_dir() {
             files.extend(read(&path, &[&key[..], b"/"].concat())?);

@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::Args;
 use kvorum_admin_api::queries::ExportQuery;
 use kvorum_admin_api::{endpoints, format};
-use kvorum_key_files::line::FileLine;
+use kvorum_key_files::line::{FileLine, ParsedLine};
 use kvorum_key_files::{FAILED_EXPORT, yaml};
 
 use super::directory::NewDirectory;
@@ -47,7 +47,7 @@ impl ExportArgs {
         );
 
         let mut directory = NewDirectory::create(dir, prefix.as_bytes())?;
-        self.download(|line| directory.add(&line))?;
+        self.download(|parsed| directory.add(&parsed.line))?;
         let files = format::plural(directory.finish()?, "key", "keys");
         Ok(format!("Exported {files} to {}\n", dir.display()))
     }
@@ -60,9 +60,9 @@ impl ExportArgs {
         };
         let mut start = Some(start);
 
-        let result = self.download(|line| {
+        let result = self.download(|ParsedLine { line, marks, .. }| {
             let entry = if self.json {
-                line.to_json()
+                line.to_marked_json(marks)
             } else {
                 yaml::entry(&line, true)
             };
@@ -77,7 +77,7 @@ impl ExportArgs {
         result
     }
 
-    fn download(&self, accept: impl FnMut(FileLine) -> io::Result<()> + Send) -> Result<()> {
+    fn download(&self, accept: impl FnMut(ParsedLine) -> io::Result<()> + Send) -> Result<()> {
         let query = ExportQuery {
             prefix: self.prefix.clone(),
             revision: self.revision,
@@ -105,14 +105,14 @@ struct Lines<F> {
     accept: F,
 }
 
-impl<F: FnMut(FileLine) -> io::Result<()>> Write for Lines<F> {
+impl<F: FnMut(ParsedLine) -> io::Result<()>> Write for Lines<F> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.partial.extend_from_slice(part);
             if part.ends_with(b"\n") {
                 let parsed = FileLine::parse(&std::mem::take(&mut self.partial))
                     .ok_or_else(|| io::Error::other("the member has sent an invalid line"))?;
-                (self.accept)(parsed.line)?;
+                (self.accept)(parsed)?;
             }
         }
         Ok(bytes.len())

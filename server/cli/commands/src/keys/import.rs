@@ -8,14 +8,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
 use clap::Args;
-use kvorum_admin_api::display::escaped;
+use kvorum_admin_api::changes::common_folder;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
 use kvorum_key_files::Import;
 use kvorum_pki::safe_path;
 use rustix::fs::OFlags;
 
-use super::plan::{PlanArgs, check_ended, check_skipped, show_progress};
+use super::plan::{
+    PlanArgs, check_ended, check_skipped, show_progress, undo_advice, warn_of_omissions,
+};
 use super::{directory, unified_diff};
 use crate::backup::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
@@ -26,7 +28,7 @@ use crate::output::progress::Progress;
 pub(crate) struct ImportArgs {
     /// Directory with one file per key, a flat map in YAML or JSON, or the output of `etcdctl get -w json`; - for standard input
     file: PathBuf,
-    /// Folder of keys that a directory stands for, or prefix that all keys of a file must have
+    /// Folder of keys that a directory stands for, or prefix that all keys of a file must already have
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
     /// Allow the import to change the values of existing keys
@@ -64,12 +66,14 @@ impl ImportArgs {
         let compared = send(&client, &query, &file).context("nothing was imported")?;
         drop(progress);
 
-        let is_previewed = self.prune || !self.plan.is_plain_script();
-        if let Some(plan) = compared.plan.as_ref().filter(|_| is_previewed) {
+        if let Some(plan) = &compared.plan {
+            warn_of_omissions(plan);
             if self.plan.dry_run && !self.plan.json.is_set {
                 unified_diff::print(&client, plan, &import.entries)?;
+                self.plan.summarize(plan)?;
+            } else if self.prune || !self.plan.is_plain_script() {
+                self.plan.preview(plan)?;
             }
-            self.plan.preview(plan)?;
         }
         for warning in import.warnings() {
             eprintln!("warning: {}", escape_for_terminal(&warning));
@@ -104,12 +108,19 @@ impl ImportArgs {
         check_skipped(&change, compared.skipped)?;
 
         self.plan.json.render(&change, |change| {
-            let skipped = change
-                .keys
-                .iter()
-                .map(|key| format!("skipped: {}\n", escaped(&key.bytes())));
-            summary("Imported", change) + &skipped.collect::<Vec<_>>().concat()
+            summary("Imported", change) + &undo_advice(self.scope(&import), change)
         })
+    }
+
+    /// Returns a prefix of all imported keys. It is narrow, because the user may not be allowed to read other keys.
+    fn scope<'a>(&'a self, import: &'a Import) -> &'a [u8] {
+        if let Some(prefix) = &self.prefix {
+            return prefix.as_bytes();
+        }
+
+        let keys = import.entries.iter().map(|entry| &entry.key[..]);
+        let ends = keys.clone().min().zip(keys.max());
+        ends.map_or(&[], |(first, last)| common_folder(first, last))
     }
 
     fn is_directory(&self) -> bool {

@@ -50,6 +50,15 @@ impl PlanArgs {
 
     /// Prints a plan unless the output is JSON.
     pub(super) fn preview(&self, plan: &KeyPlan) -> Result<()> {
+        if !self.json.is_set && !plan.keys.is_empty() {
+            let rows = plan.keys.iter().map(row);
+            crate::print(&table(["ACTION", "KEY", "DIFFERENCE"], rows));
+        }
+        self.summarize(plan)
+    }
+
+    /// Like [`Self::preview`], without the table of the keys.
+    pub(super) fn summarize(&self, plan: &KeyPlan) -> Result<()> {
         if !self.json.is_set {
             crate::print(&describe(plan)?);
         }
@@ -77,12 +86,7 @@ impl PlanArgs {
 }
 
 fn describe(plan: &KeyPlan) -> Result<String> {
-    let mut text = String::new();
-    if !plan.keys.is_empty() {
-        let rows = plan.keys.iter().map(row);
-        text += &table(["ACTION", "KEY", "DIFFERENCE"], rows);
-    }
-    text += &describe_unlisted(plan);
+    let mut text = describe_unlisted(plan);
 
     let selection = plan.select(&[]);
     let counts = [
@@ -129,9 +133,35 @@ pub(super) fn total(plan: &KeyPlan) -> u64 {
     plan.select(&[]).keys
 }
 
-/// Returns what a request would change.
+/// Returns what a request would change, and warns of what it leaves out.
 pub(super) fn request_plan(client: &AdminClient, request: &PlanRequest) -> Result<KeyPlan> {
-    Ok(client.call(endpoints::PlanKeys, request)?)
+    let plan = client.call(endpoints::PlanKeys, request)?;
+    warn_of_omissions(&plan);
+    Ok(plan)
+}
+
+/// Names the keys that a plan leaves out by itself, and the exclusions that have no effect.
+pub(super) fn warn_of_omissions(plan: &KeyPlan) {
+    for omission in plan.describe_omissions() {
+        eprintln!("warning: {omission}");
+    }
+}
+
+/// Returns the command that undoes an operation on the keys with `prefix`; empty if it has written nothing.
+///
+/// The command lists the revisions of the operation's own transactions. It therefore touches no excluded key, and
+/// nothing that other clients or other operations have written, even under the same user.
+pub(super) fn undo_advice(prefix: &[u8], change: &BulkChange) -> String {
+    if change.written_revisions.is_empty() {
+        return String::new();
+    }
+
+    let revisions = Vec::from_iter(change.written_revisions.iter().map(ToString::to_string));
+    format!(
+        "To roll this back:\n  kvorum keys rollback --prefix {} --undo {}\n",
+        shell_key(prefix),
+        revisions.join(",")
+    )
 }
 
 /// Applies the plan that `request` returned, and waits until the member has written all of it.

@@ -5,15 +5,19 @@ use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
+use kvorum_admin_api::changes::{ChangeDetail, RevisionRange};
 use kvorum_admin_api::display::escaped;
-use kvorum_admin_api::plan::{KeyPlan, KeySource, PlanAction, PlanRequest, PlannedKey};
-use kvorum_admin_api::queries::RevisionQuery;
-use kvorum_admin_api::{ByteString, ErrorCode, PrefixDeletion, endpoints, format};
+use kvorum_admin_api::plan::{KeyPlan, KeySource, LastChange, PlanAction, PlanRequest, PlannedKey};
+use kvorum_admin_api::queries::{ChangeQuery, RevisionQuery};
+use kvorum_admin_api::{
+    ByteString, ChangeAuthor, ErrorCode, PrefixDeletion, base64, endpoints, format,
+};
 use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
-use super::changes::entry;
-use super::plan::{PlanArgs, apply, counts, describe_unlisted, exclude_flags, request_plan, total};
+use super::plan::{
+    PlanArgs, apply, counts, describe_unlisted, exclude_flags, request_plan, total, undo_advice,
+};
 use crate::backup::browse::PointArgs;
 use crate::client::{AdminClient, ClientError};
 use crate::output::escape::escape_for_terminal;
@@ -43,10 +47,10 @@ pub(crate) struct RollbackArgs {
     /// Roll back completely: also overwrite, and delete the keys that did not exist then
     #[arg(long)]
     prune: bool,
-    /// Roll back one entry of `kvorum keys changes KEY`, such as 12-15, and touch only its keys
-    #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, requires = "prefix")]
+    /// Undo the changes of these revisions, such as 12-15, and touch only their keys. An import prints its revisions, and `kvorum keys changes KEY` lists all
+    #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, value_delimiter = ',', requires = "prefix")]
     #[arg(conflicts_with_all = ["at", "revision", "timeline", "prune"])]
-    undo: Option<(i64, i64)>,
+    undo: Vec<RevisionRange>,
     /// Has no effect, because no key is left out unless --exclude names it
     #[arg(long, value_name = "KEY", hide = true)]
     include: Vec<OsString>,
@@ -78,10 +82,15 @@ impl RollbackArgs {
     pub(super) fn run(mut self) -> Result<String> {
         let client = self.point.cluster.client()?;
         self.choose_default_point(&client)?;
+        ensure!(
+            self.undo
+                .is_sorted_by(|earlier, later| earlier.last < later.first),
+            "--undo: list the revisions in ascending order"
+        );
 
         // The backup stays open until the end.
         let view;
-        let (revision, source) = if let Some((first, _)) = self.undo {
+        let (revision, source) = if let Some(RevisionRange { first, .. }) = self.undo.first() {
             (first - 1, KeySource::Revision(first - 1))
         } else {
             match self.locate(&client)? {
@@ -101,12 +110,19 @@ impl RollbackArgs {
             source,
             overwrite: self.overwrite || self.deletes(),
             except: self.plan.excluded(),
-            undo_until: self.undo.map(|(_, last)| last),
+            undo_until: self.undo.last().map(|range| range.last),
+            undo_only: self.undo.clone(),
             prune: self.prune,
         };
 
         let plan = request_plan(&client, &request)?;
-        self.check_undo(&client, &plan)?;
+        let undone = request
+            .undo_until
+            .map(|last| entry(&client, self.key.as_bytes(), last))
+            .transpose()?;
+        if let Some(undone) = &undone {
+            self.check_later_changes(&request, &plan, &undone.entry.author)?;
+        }
         ensure!(
             plan.differing() + plan.unchanged + plan.leased + plan.excluded > 0,
             "{} does not exist at revision {revision}\n{}If it was deleted, choose an earlier time or revision, which \
@@ -119,7 +135,7 @@ impl RollbackArgs {
             }
         );
         let is_script = self.plan.is_plain_script() && !self.deletes() && self.include.is_empty();
-        self.show_preview(&client, &plan, revision, is_script)?;
+        self.show_preview(&plan, undone.as_ref(), revision, is_script)?;
 
         let mut report = RollbackReport {
             revision,
@@ -154,29 +170,25 @@ impl RollbackArgs {
                 // Scripts may match this line, so it keeps its released wording.
                 return format!("Restored: {}.\n", counts(&change));
             }
-            let advice = self.undo_advice(plan.expected_revision);
+            let advice = undo_advice(self.key.as_bytes(), &change);
             format!("Rolled back: {}.\n{advice}", counts(&change))
         })
     }
 
-    /// Rejects an undo of only the end of an entry, or one that would also undo later changes.
-    fn check_undo(&self, client: &AdminClient, plan: &KeyPlan) -> Result<()> {
-        let Some((first, last)) = self.undo else {
-            return Ok(());
+    /// Rejects an undo of `author`'s changes that would also undo later ones.
+    fn check_later_changes(
+        &self,
+        request: &PlanRequest,
+        plan: &KeyPlan,
+        author: &ChangeAuthor,
+    ) -> Result<()> {
+        let is_later = |change: &LastChange| {
+            request.is_later_change(change.revision) || change.author != *author
         };
-        let start = entry(client, self.key.as_bytes(), last)?
-            .entry
-            .first_revision;
-        ensure!(
-            first <= start,
-            "this entry begins at revision {start}; use --undo {start}-{last}"
-        );
-
-        let later = plan.keys.iter().filter(|key| {
-            key.last_change
-                .as_ref()
-                .is_some_and(|change| change.revision > last)
-        });
+        let later = plan
+            .keys
+            .iter()
+            .filter(|key| key.last_change.as_ref().is_some_and(is_later));
         let later = Vec::from_iter(later.map(|key| key.diff.key.clone()));
         ensure!(
             self.overwrite || later.is_empty(),
@@ -187,14 +199,14 @@ impl RollbackArgs {
     }
 
     const fn deletes(&self) -> bool {
-        self.prune || self.undo.is_some()
+        self.prune || !self.undo.is_empty()
     }
 
     /// Prints where the keys come from, and the plan.
     fn show_preview(
         &self,
-        client: &AdminClient,
         plan: &KeyPlan,
+        undone: Option<&ChangeDetail>,
         revision: i64,
         is_script: bool,
     ) -> Result<()> {
@@ -213,8 +225,7 @@ impl RollbackArgs {
             return Ok(());
         }
 
-        if let Some((_, last)) = self.undo {
-            let detail = entry(client, self.key.as_bytes(), last)?;
+        if let Some(detail) = undone {
             let author = escape_for_terminal(&detail.entry.author.to_string());
             crate::print(&format!("Rolling back the changes of {author}.\n"));
             if let Some(outside) = detail.describe_outside() {
@@ -225,19 +236,9 @@ impl RollbackArgs {
         self.plan.preview(plan)
     }
 
-    /// Says how to get back to revision `before`, if that takes no wider request than this one.
-    fn undo_advice(&self, before: i64) -> String {
-        if self.prune && self.point.timeline.is_none() {
-            let excluded = exclude_flags(&self.plan.excluded());
-            format!("To roll this back, use --revision {before} --prune{excluded}\n")
-        } else {
-            "To roll this back, find it with `kvorum keys changes`.\n".to_owned()
-        }
-    }
-
     /// Selects the revision before the latest large deletion, unless the user has chosen a point.
     fn choose_default_point(&mut self, client: &AdminClient) -> Result<()> {
-        if self.point.at.is_some() || self.point.revision.is_some() || self.undo.is_some() {
+        if self.point.at.is_some() || self.point.revision.is_some() || !self.undo.is_empty() {
             return Ok(());
         }
         ensure!(!self.prune, "--prune requires --at or --revision");
@@ -299,13 +300,24 @@ impl RollbackArgs {
     }
 }
 
-/// Parses the column REVISIONS of `kvorum keys changes`.
-fn parse_revisions(text: &str) -> Result<(i64, i64), &'static str> {
+/// Requests the entry that ends at a revision.
+fn entry(client: &AdminClient, prefix: &[u8], revision: i64) -> Result<ChangeDetail> {
+    let query = ChangeQuery {
+        prefix: None,
+        prefix64: Some(base64::encode_url(prefix)),
+        revision,
+    };
+    Ok(client.call(endpoints::GetChange, &query)?)
+}
+
+/// Parses one range, as in the column REVISIONS of `kvorum keys changes`.
+fn parse_revisions(text: &str) -> Result<RevisionRange, &'static str> {
     let (first, last) = text.split_once('-').unwrap_or((text, text));
     let range = first.parse().ok().zip(last.parse().ok());
     range
         .filter(|(first, last)| (2..=*last).contains(first))
-        .ok_or("expected the revisions of an entry, such as 12 or 12-15")
+        .map(|(first, last)| RevisionRange { first, last })
+        .ok_or("expected revisions, such as 12, 12-15 or 12-15,17")
 }
 
 /// Lists the keys of a plan without their values, for scripts.

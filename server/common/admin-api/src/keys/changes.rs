@@ -119,6 +119,36 @@ impl ChangeEntry {
     }
 }
 
+/// Consecutive revisions, including both ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RevisionRange {
+    /// The earliest revision.
+    pub first: i64,
+    /// The latest revision.
+    pub last: i64,
+}
+
+impl RevisionRange {
+    /// Returns `true` if one of the ascending `ranges` contains `revision`. An empty list selects every revision.
+    #[must_use]
+    pub fn select(ranges: &[Self], revision: i64) -> bool {
+        let position = ranges.partition_point(|range| range.last < revision);
+        let found = ranges.get(position);
+        ranges.is_empty() || found.is_some_and(|range| range.first <= revision)
+    }
+}
+
+impl std::fmt::Display for RevisionRange {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        if self.first == self.last {
+            write!(f, "{}", self.first)
+        } else {
+            write!(f, "{}-{}", self.first, self.last)
+        }
+    }
+}
+
 /// Appends the entries of the next page, and joins those that the end of a page has split. A key that was changed on
 /// both pages then counts twice.
 pub fn append_entries(entries: &mut Vec<ChangeEntry>, older: Vec<ChangeEntry>) {

@@ -68,6 +68,17 @@ pub fn is_invisible(character: char) -> bool {
         )
 }
 
+/// Lists keys on one line, and counts those of `total` that are not among them, as in `a, b, and 7 more`.
+#[must_use]
+pub fn name_keys(keys: impl IntoIterator<Item: AsRef<[u8]>>, total: u64) -> String {
+    let mut names = Vec::from_iter(keys.into_iter().map(|key| escaped(key.as_ref())));
+    let unnamed = total.saturating_sub(names.len() as u64);
+    if unnamed > 0 {
+        names.push(format!("and {} more", crate::format::count(unnamed)));
+    }
+    names.join(", ")
+}
+
 /// Formats the start of a value.
 #[must_use]
 pub fn excerpt(value: &[u8]) -> String {

@@ -7,7 +7,8 @@ use std::ops::Add;
 use serde::{Deserialize, Serialize};
 
 use super::ChangeAuthor;
-use super::changes::KeyDiff;
+use super::changes::{KeyDiff, RevisionRange};
+use super::display::name_keys;
 use crate::{ByteString, format};
 
 /// Where the wanted keys come from.
@@ -42,13 +43,29 @@ pub struct PlanRequest {
     /// True to also delete the keys that the source lacks. Not with an empty prefix, a copy or a rename.
     #[serde(default)]
     pub prune: bool,
-    /// Keys to leave out. A name that ends with a slash covers that folder, and one that matches no key is an error.
+    /// Keys to leave out. A name that ends with a slash covers that folder. While a name matches no key, it is an
+    /// error to prune a whole folder, because that folder may have been meant.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub except: Vec<ByteString>,
     /// Undoes one entry of the changes: this is its `last_revision`, and the source is the revision before its first. Only
     /// the entry's keys are written or deleted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub undo_until: Option<i64>,
+    /// Limits an undo to these revisions, in ascending order, such as the `written_revisions` of a bulk operation. By
+    /// default, it covers all revisions of the entry's author.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub undo_only: Vec<RevisionRange>,
+}
+
+impl PlanRequest {
+    /// Returns `true` if the request is an undo, and the change at `revision` is later than what it undoes, or in between.
+    #[must_use]
+    pub fn is_later_change(&self, revision: i64) -> bool {
+        let (KeySource::Revision(before), Some(last)) = (&self.source, self.undo_until) else {
+            return false;
+        };
+        revision > last || revision > *before && !RevisionRange::select(&self.undo_only, revision)
+    }
 }
 
 /// Request to apply a plan.
@@ -158,6 +175,18 @@ pub struct KeyPlan {
     /// For a rollback, the state that it restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<PastState>,
+    /// The first 100 of the keys that `leased` counts.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leased_keys: Vec<ByteString>,
+    /// Number of keys that are not pruned, because a part of their name starts with a dot.
+    #[serde(default)]
+    pub hidden: u64,
+    /// The first 100 of those.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub hidden_keys: Vec<ByteString>,
+    /// The names in `except` that match no key.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unmatched_exclusions: Vec<ByteString>,
 }
 
 /// An earlier state of the store.
@@ -278,6 +307,38 @@ impl KeyPlan {
             keys: self.create + self.overwrite + self.delete - left_out.len() as u64,
             is_atomic: size.fits(self.limit),
         }
+    }
+
+    /// Returns sentences that name the keys that are left out although the user did not exclude them, and the exclusions
+    /// that have no effect.
+    #[must_use]
+    pub fn describe_omissions(&self) -> Vec<String> {
+        let unmatched = &self.unmatched_exclusions;
+        let all = [
+            (
+                "left alone because of a lease",
+                &self.leased_keys,
+                self.leased,
+            ),
+            (
+                "kept because a name starts with a dot",
+                &self.hidden_keys,
+                self.hidden,
+            ),
+            (
+                "excluded, but matching no key",
+                unmatched,
+                unmatched.len() as u64,
+            ),
+        ];
+
+        all.into_iter()
+            .filter(|(_, keys, _)| !keys.is_empty())
+            .map(|(reason, keys, total)| {
+                let names = name_keys(keys.iter().map(ByteString::bytes), total);
+                format!("{reason}: {names}")
+            })
+            .collect()
     }
 
     /// Counts the keys that need no decision, such as `249 unchanged, 2 with a lease left alone`. Empty for none.

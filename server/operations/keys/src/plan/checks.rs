@@ -52,16 +52,10 @@ impl Exclusions {
         Ok(())
     }
 
-    /// Rejects a name that is in neither the store nor the source, because it does not protect the keys that were meant.
-    pub(super) fn check_matched(&self) -> Result<(), StoreError> {
-        let Some((name, _)) = self.0.iter().find(|(_, has_matched)| !has_matched) else {
-            return Ok(());
-        };
-
-        Err(StoreError::Invalid(format!(
-            "the exclusion {} matches none of the selected keys; use a full key, or a folder with its final slash",
-            quote(&name.key)
-        )))
+    /// Returns the names that are neither in the store nor in the part of the source that has been read.
+    pub(super) fn unmatched(&self) -> impl Iterator<Item = &[u8]> {
+        let unmatched = self.0.iter().filter(|(_, has_matched)| !has_matched);
+        unmatched.map(|(name, _)| &name.key[..])
     }
 }
 

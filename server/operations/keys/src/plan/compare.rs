@@ -7,6 +7,7 @@ use kvorum_key_files::is_hidden;
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::checks::{Exclusions, MissingSlash};
+use super::lost_folders::SourceFolders;
 use super::source::{Reader, Scope, Source, SourceKey, StoredKeys, Wanted};
 use crate::bulk::Step;
 use crate::error::StoreError;
@@ -25,6 +26,8 @@ pub(super) enum Compared {
     Excluded,
     /// It has a lease, now or in the source. Its owner manages it, and without the lease it would never expire.
     Leased(Vec<u8>),
+    /// The source lacks it, but cannot have it, because the import of a directory skips names that start with a dot.
+    Hidden(Vec<u8>),
     Different(Box<Difference>),
 }
 
@@ -60,7 +63,10 @@ pub(super) struct Comparison<'a> {
     prunable: Option<StoredKeys>,
     keep_hidden: bool,
     is_source_read: bool,
-    exclusions: Exclusions,
+    pub(super) exclusions: Exclusions,
+    source_folders: SourceFolders,
+    /// An exclusion that matches no key; known once the source has been read.
+    unmatched_exclusion: Option<Vec<u8>>,
     missing_slash: Option<MissingSlash>,
 }
 
@@ -107,6 +113,8 @@ impl<'a> Comparison<'a> {
 
         Ok(Self {
             exclusions: Exclusions::new(options.except, &reader, &scopes),
+            source_folders: SourceFolders::default(),
+            unmatched_exclusion: None,
             missing_slash: deletable.and_then(|scope| MissingSlash::new(scope, &reader)),
             mask: key_mask(&reader.store.member),
             overwrite: options.overwrite,
@@ -132,6 +140,11 @@ impl<'a> Comparison<'a> {
         let compared = match key {
             _ if self.is_excluded(&key) => Compared::Excluded,
             SourceKey::Wanted(wanted) => self.compare(wanted).await?,
+            SourceKey::Unwanted(key)
+                if self.keep_hidden && is_hidden(&key[self.scope.key.len()..]) =>
+            {
+                Compared::Hidden(key)
+            }
             SourceKey::Unwanted(key) => self.remove(key).await?,
             SourceKey::Untouched {
                 key,
@@ -145,6 +158,11 @@ impl<'a> Comparison<'a> {
             if let Some(slash) = &mut self.missing_slash {
                 slash.check(&difference.step)?;
             }
+            // Only pruned keys follow the source.
+            if let Some(unmatched) = &self.unmatched_exclusion {
+                self.source_folders
+                    .check_deletion(&difference.step.change.key, unmatched)?;
+            }
         }
         Ok(Some(compared))
     }
@@ -154,17 +172,19 @@ impl<'a> Comparison<'a> {
         if !self.is_source_read {
             let next = self.source.next(&self.reader, &self.scope, self.revision);
             if let Some(key) = next.await? {
+                if self.prunable.is_some() {
+                    self.source_folders.add(key.name());
+                }
                 return Ok(Some(key));
             }
             self.is_source_read = true;
-            self.exclusions.check_matched()?;
+            self.unmatched_exclusion = self.exclusions.unmatched().next().map(<[u8]>::to_vec);
         }
 
         while let Some(keys) = &mut self.prunable
             && let Some(key) = keys.next(&self.reader).await?
         {
-            let is_kept = self.keep_hidden && is_hidden(&key[self.scope.key.len()..]);
-            if !is_kept && !self.source.contains(&self.reader, &key).await? {
+            if !self.source.contains(&self.reader, &key).await? {
                 return Ok(Some(SourceKey::Unwanted(key)));
             }
         }

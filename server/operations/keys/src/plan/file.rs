@@ -63,6 +63,8 @@ pub(super) struct KeyFile<'a> {
     keys: HashSet<[u8; 16]>,
     has_values: bool,
     has_unleased_keys: bool,
+    /// Number of exports whose first key has been read, but not their last one.
+    open_exports: i64,
 }
 
 impl<'a> KeyFile<'a> {
@@ -87,6 +89,7 @@ impl<'a> KeyFile<'a> {
             keys: HashSet::new(),
             has_values: false,
             has_unleased_keys: false,
+            open_exports: 0,
         }
     }
 
@@ -125,7 +128,10 @@ impl<'a> KeyFile<'a> {
         let invalid = |problem: String| Err(StoreError::Invalid(format!("{place}{problem}")));
 
         let Some(ParsedLine {
-            line, has_value, ..
+            line,
+            has_value,
+            marks,
+            ..
         }) = parsed.filter(|parsed| !parsed.line.key.is_empty())
         else {
             let expected =
@@ -133,9 +139,11 @@ impl<'a> KeyFile<'a> {
             return invalid(expected.to_owned());
         };
         if !line.key.starts_with(&self.prefix) {
+            // A shorter prefix is no remedy: no prefix fits relative keys, and pruning would delete more.
             let (key, prefix) = (quote(&line.key), quote(&self.prefix));
             return invalid(format!(
-                ": key {key} is not under {prefix}; choose a shorter prefix"
+                ": key {key} is not under {prefix}. The prefix is not added to the keys of a file, so write each key in \
+                 full, starting with {prefix}, and remove those that belong elsewhere"
             ));
         }
         if self.contains(&line.key) {
@@ -151,6 +159,7 @@ impl<'a> KeyFile<'a> {
             let problem = ": an import that deletes keys is limited to a million; import each subfolder by itself";
             return invalid(problem.to_owned());
         }
+        self.open_exports += marks.balance();
         self.has_values |= has_value;
         self.has_unleased_keys |= line.lease == 0;
         Ok(line)
@@ -159,6 +168,9 @@ impl<'a> KeyFile<'a> {
     fn check_end(&self) -> Result<(), StoreError> {
         let problem = if !self.has_unleased_keys && self.must_be_complete {
             "the file has no keys to import, so all keys under the prefix would be deleted; check the command that wrote it"
+        } else if self.open_exports > 0 && self.must_be_complete {
+            "the export was cut off, so the keys that it lacks would be deleted; export the keys again. If you removed its \
+             last line on purpose, remove the field first_of_export from its first line"
         } else if !self.keys.is_empty() && !self.has_values {
             "the file has keys, but no values; write it without --keys-only"
         } else {

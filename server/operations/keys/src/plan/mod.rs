@@ -11,6 +11,7 @@
 mod checks;
 mod compare;
 mod file;
+mod lost_folders;
 mod preview;
 mod source;
 mod upload;
@@ -28,6 +29,7 @@ use kvorum_types::Timestamp;
 
 use crate::bulk::{BulkPermit, Requester};
 use crate::error::StoreError;
+use crate::inspect::changes::EntryRevisions;
 use crate::store::KeyStore;
 use crate::store::input::{decode_bytes, not_empty, positive_revision};
 use crate::text::quote;
@@ -72,10 +74,11 @@ pub async fn preview(
 ) -> Result<KeyPlan, StoreError> {
     let revision = comparison_revision(store, None).await?;
     let mut comparison = open(store, requester, request, revision).await?;
+    let is_later_change = |changed| request.is_later_change(changed);
 
     Ok(KeyPlan {
         source: past_state(&comparison, request).await?,
-        ..preview::describe(&mut comparison, request.undo_until, || true).await?
+        ..preview::describe(&mut comparison, is_later_change, || true).await?
     })
 }
 
@@ -177,7 +180,7 @@ async fn receive(
     let mut comparison = Comparison::new(reader, Source::File(file), scope, revision, options)?;
 
     if kind == BulkChangeKind::Compare {
-        let plan = preview::describe(&mut comparison, None, || !permit.is_stopping()).await;
+        let plan = preview::describe(&mut comparison, |_| false, || !permit.is_stopping()).await;
         return Ok(finish_comparison(&permit, plan));
     }
 
@@ -251,7 +254,12 @@ async fn open(
             Source::History(past)
         }
         (KeySource::Revision(past), Some(last)) if request.is_prefix && !request.prune => {
-            entry_source(&reader, &scope, past + 1, last).await?
+            let revisions = EntryRevisions {
+                first: Some(past + 1),
+                last,
+                only: request.undo_only.clone(),
+            };
+            entry_source(&reader, &scope, revisions).await?
         }
         (_, Some(_)) => {
             let message =
@@ -282,23 +290,16 @@ async fn open(
     Comparison::new(reader, source, scope, revision, options)
 }
 
-/// Returns the source that undoes one user's changes in the revisions `first..=last`.
+/// Returns the source that undoes one user's changes in these revisions.
 async fn entry_source(
     reader: &Reader,
     scope: &Scope,
-    first: i64,
-    last: i64,
+    revisions: EntryRevisions,
 ) -> Result<Source<'static>, StoreError> {
     let store = &reader.store;
     let mask = key_mask(&store.member);
     let mut found = store
-        .entry(
-            reader.auth_info.clone(),
-            scope.key.clone(),
-            mask,
-            Some(first),
-            last,
-        )
+        .entry(reader.auth_info.clone(), scope.key.clone(), mask, revisions)
         .await?;
 
     if let Some(reason) = found.detail.undo_obstacle() {

@@ -1,7 +1,7 @@
 //! Describes a comparison, without changing anything.
 
-use kvorum_admin_api::KUBERNETES_PREFIX;
 use kvorum_admin_api::plan::{KeyPlan, LastChange, Obstacle, PlanAction, PlannedKey};
+use kvorum_admin_api::{ByteString, KUBERNETES_PREFIX};
 
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
@@ -17,16 +17,18 @@ const OBSTACLES_MAX: usize = 1000;
 const LATER_CHANGES_MAX: usize = 1000;
 /// Total length of the listed keys from which no more are listed, in bytes.
 const LISTED_KEY_BYTES: usize = 512 * 1024;
+/// Maximum number of keys that are named for each reason to leave them alone.
+const OMITTED_KEYS_MAX: usize = 100;
 /// Number of keys that are listed with up to `DETAILED_BYTES` of each value. Later ones have a short excerpt.
 const DETAILED_KEYS: usize = 50;
 const DETAILED_BYTES: usize = 8 * 1024;
 
 /// Returns the plan, or what it has so far once `should_continue` returns `false`.
 ///
-/// If the plan rolls back an entry, `undo_until` is the entry's last revision.
+/// If the plan rolls back an entry, `is_later_change` selects the revisions that changed its keys again.
 pub(super) async fn describe(
     comparison: &mut Comparison<'_>,
-    undo_until: Option<i64>,
+    is_later_change: impl Fn(i64) -> bool,
     should_continue: impl Fn() -> bool,
 ) -> Result<KeyPlan, StoreError> {
     let mut plan = KeyPlan {
@@ -35,7 +37,7 @@ pub(super) async fn describe(
         ..KeyPlan::default()
     };
     let (mut obstacles, mut has_permitted) = (0, false);
-    let is_later = |changed: Option<i64>| undo_until.is_some() && changed > undo_until;
+    let is_later = |changed: Option<i64>| changed.is_some_and(&is_later_change);
     let mut later_changes = 0;
     let mut listed_bytes = 0;
     let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
@@ -53,8 +55,14 @@ pub(super) async fn describe(
                 plan.excluded += 1;
                 continue;
             }
-            Compared::Leased(_) => {
+            Compared::Leased(key) => {
                 plan.leased += 1;
+                name_omitted(&mut plan.leased_keys, &key);
+                continue;
+            }
+            Compared::Hidden(key) => {
+                plan.hidden += 1;
+                name_omitted(&mut plan.hidden_keys, &key);
                 continue;
             }
         };
@@ -91,6 +99,12 @@ pub(super) async fn describe(
         }
     }
 
+    plan.unmatched_exclusions = comparison
+        .exclusions
+        .unmatched()
+        .map(ByteString::new)
+        .collect();
+
     // Later changes come first, and what is left out comes last.
     plan.keys.sort_by_key(|key| {
         let is_left_out = key.obstacle.is_some() || key.action == PlanAction::Keep;
@@ -98,6 +112,12 @@ pub(super) async fn describe(
         (is_left_out, !is_later(changed))
     });
     Ok(plan)
+}
+
+fn name_omitted(named: &mut Vec<ByteString>, key: &[u8]) {
+    if named.len() < OMITTED_KEYS_MAX {
+        named.push(ByteString::new(key));
+    }
 }
 
 /// Counts a key, and returns the number of keys with its action.

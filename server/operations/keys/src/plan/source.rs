@@ -154,6 +154,16 @@ pub(super) enum SourceKey {
     },
 }
 
+impl SourceKey {
+    pub(super) fn name(&self) -> &[u8] {
+        match self {
+            Self::Wanted(Wanted { key, .. })
+            | Self::Unwanted(key)
+            | Self::Untouched { key, .. } => key,
+        }
+    }
+}
+
 /// The keys of a scope in an open backup.
 pub(super) struct BackupKeys {
     pub(super) view: Arc<OpenView>,

@@ -65,6 +65,7 @@ impl Writer {
                     permit.skip(&key);
                     continue;
                 }
+                Compared::Hidden(_) => continue,
                 _ => {
                     permit.update(|change| change.unchanged += 1);
                     continue;

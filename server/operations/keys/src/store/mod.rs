@@ -31,7 +31,7 @@ use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use crate::error::StoreError;
-use crate::inspect::changes::EntryKeys;
+use crate::inspect::changes::{EntryKeys, EntryRevisions};
 use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
 use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry};
 use crate::inspect::{Inspector, RevisionAtTime};
@@ -446,9 +446,9 @@ impl KeyStore {
         auth_info: AuthInfo,
         prefix: Vec<u8>,
         mask: KeyMask,
-        first: Option<i64>,
-        last: i64,
+        revisions: EntryRevisions,
     ) -> Result<EntryKeys, StoreError> {
+        let EntryRevisions { first, last, .. } = revisions;
         let (store, user) = (self.clone(), self.current(auth_info.clone()));
         let may_read = move |key: &[u8]| {
             store
@@ -458,7 +458,7 @@ impl KeyStore {
 
         let range = KeyInterval::prefix(&prefix);
         let found = self.inspect(auth_info, &range, move |inspector| {
-            inspector.change_entry(&prefix, &mask, (first, last), may_read)
+            inspector.change_entry(&prefix, &mask, &revisions, may_read)
         });
 
         found.await?.ok_or_else(|| {

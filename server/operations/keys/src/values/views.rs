@@ -12,6 +12,7 @@ use kvorum_proto::mvccpb::KeyValue;
 
 use crate::error::StoreError;
 use crate::inspect::changes::EntryKeys;
+use crate::inspect::changes::EntryRevisions;
 use crate::inspect::key_search::KeySearchResult;
 use crate::inspect::prefix_listing::KeyListingEntry;
 use crate::inspect::{prefix_listing, stamps};
@@ -140,7 +141,12 @@ pub async fn change(
     revision: i64,
 ) -> Result<ChangeDetail, StoreError> {
     let mask = key_mask(&store.member);
-    let found = store.entry(auth_info.clone(), prefix, mask.clone(), None, revision);
+    let revisions = EntryRevisions {
+        first: None,
+        last: revision,
+        only: Vec::new(),
+    };
+    let found = store.entry(auth_info.clone(), prefix, mask.clone(), revisions);
     let EntryKeys { mut detail, keys } = found.await?;
 
     for (key, span) in keys.into_iter().take(DIFFS_MAX) {

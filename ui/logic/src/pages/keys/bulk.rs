@@ -108,6 +108,7 @@ mod tests {
             keys: Vec::new(),
             plan: None,
             conflicts: Vec::new(),
+            written_revisions: Vec::new(),
         };
 
         let text = "Deletion of keys under app/ in progress.";

@@ -193,6 +193,7 @@ impl Job {
                 prune: !option && !rollback.key.is_empty() && rollback.entry.is_none(),
                 except: Vec::new(),
                 undo_until: rollback.entry.as_ref().map(|entry| entry.last_revision),
+                undo_only: Vec::new(),
             },
             Self::Copy {
                 from,
@@ -213,6 +214,7 @@ impl Job {
                     prune: false,
                     except: Vec::new(),
                     undo_until: None,
+                    undo_only: Vec::new(),
                 }
             }
             Self::Import { prefix, .. } => {

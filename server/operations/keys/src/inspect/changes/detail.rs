@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use kvorum_admin_api::changes::{ChangeDetail, OutsideWrites};
+use kvorum_admin_api::changes::{ChangeDetail, OutsideWrites, RevisionRange};
 use kvorum_admin_api::{ByteString, KeyMask};
 use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::{Error, Revision};
@@ -25,10 +25,19 @@ pub struct EntryKeys {
     pub keys: Vec<(Vec<u8>, KeySpan)>,
 }
 
+/// Selects an entry.
+#[derive(Debug)]
+pub struct EntryRevisions {
+    /// Without it, the entry begins where it does in the list.
+    pub(crate) first: Option<i64>,
+    pub(crate) last: i64,
+    /// Unless empty, the entry has only these revisions, although its author may have written others in between.
+    pub(crate) only: Vec<RevisionRange>,
+}
+
 impl Inspector {
     /// Returns all that the author of revision `last` changed under `prefix` from revision `first` on, including busy keys.
-    /// Without `first`, the entry begins where it does in the list. Returns `None` unless the author made a change there
-    /// at both revisions.
+    /// Returns `None` unless the author made a change there at both revisions.
     ///
     /// # Errors
     /// Returns an error if the entry is compacted, or the state store has failed.
@@ -36,9 +45,10 @@ impl Inspector {
         &self,
         prefix: &[u8],
         mask: &KeyMask,
-        (first, last): (Option<i64>, i64),
+        selected: &EntryRevisions,
         may_read: impl Fn(&[u8]) -> bool,
     ) -> Result<Option<EntryKeys>, Error> {
+        let EntryRevisions { first, last, .. } = *selected;
         let (current, oldest) = self.history_bounds();
         if first.unwrap_or(last) <= oldest {
             return Err(Error::Compacted);
@@ -48,7 +58,7 @@ impl Inspector {
         let mut entry = Entry::new(examiner.origin(last)?);
         let floor = first.map_or(oldest, |first| first - 1);
         let walk = Walk::new(self.store(), prefix, last.min(current), floor);
-        let (changes, is_complete) = collect(&mut entry, walk, first.is_some(), &mut examiner)?;
+        let (changes, is_complete) = collect(&mut entry, walk, selected, &mut examiner)?;
 
         let mut revisions = BTreeSet::new();
         for change in changes {
@@ -81,14 +91,15 @@ impl Inspector {
     }
 }
 
-/// Extends an entry toward the past: to the end of the walk if `is_bounded`, or else to its author's first pause. Returns that
+/// Extends an entry toward the past: to the end of the walk if its first revision is given, or else to its author's first pause. Returns that
 /// author's changes, which may go back further, and `false` if the budget did not suffice.
 fn collect(
     entry: &mut Entry,
     mut walk: Walk<'_>,
-    is_bounded: bool,
+    selected: &EntryRevisions,
     examiner: &mut Examiner<'_>,
 ) -> Result<(Vec<Examined>, bool), Error> {
+    let is_bounded = selected.first.is_some();
     let mut changes = Vec::new();
 
     while let Some(revision) = walk.position() {
@@ -100,8 +111,10 @@ fn collect(
             return Ok((changes, false));
         }
 
+        let is_selected =
+            origin.author == entry.last.author && RevisionRange::select(&selected.only, revision);
         let found = match walk.step()? {
-            Step::Found(found) if origin.author == entry.last.author => found,
+            Step::Found(found) if is_selected => found,
             _ => continue,
         };
         let change = examiner.examine(found.clone())?;

@@ -23,7 +23,7 @@ use entry::{Entry, Origin};
 use examine::{ENTRY_BUDGET, Examined, Examiner, Kind, PAGE_BUDGET};
 use walk::{Change, Step, Walk};
 
-pub use detail::EntryKeys;
+pub use detail::{EntryKeys, EntryRevisions};
 pub use entry::KeySpan;
 
 /// Number of busy keys that a page names.
