@@ -67,7 +67,7 @@ await check("sets up backups after a connection test", async () => {
   await button("Test connection").click();
   await dialog.getByText(/Connection test passed/).waitFor();
   await button("Save").click();
-  await page.getByRole("link", { name: "Download" }).waitFor();
+  await page.getByRole("link", { name: "Download", exact: true }).waitFor();
 });
 
 await check("backs up on request and downloads the snapshot", async () => {
@@ -78,12 +78,22 @@ await check("backs up on request and downloads the snapshot", async () => {
   await change("compactions", { revision: (await read("keys")).revision, clear_alarm: false });
 
   await button("Back up now").click();
-  await page.getByRole("link", { name: "Download" }).nth(1).waitFor();
+  await page.getByRole("link", { name: "Download", exact: true }).nth(1).waitFor();
   await capture("status");
   const download = page.waitForEvent("download");
-  await page.getByRole("link", { name: "Download" }).first().click();
+  await page.getByRole("link", { name: "Download", exact: true }).first().click();
   const file = readFileSync(await (await download).path(), "latin1");
   expect(file.startsWith("age-encryption.org/v1"), "the download is not the encrypted snapshot");
+});
+
+await check("shows the steps of a restore, also on a phone", async () => {
+  const { state } = await read("backups/overview");
+  const steps = page.getByRole("region", { name: "Restore the cluster" });
+  await steps.getByText(`kvorum restore --from ${state.report.folder} `).waitFor();
+  await page.setViewportSize({ width: 390, height: 844 });
+  const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
+  await page.setViewportSize({ width: 1440, height: 900 });
+  expect(overflow <= 0, `the page is ${overflow} px too wide`);
 });
 
 await check("finds the deleted prefix", async () => {

@@ -82,8 +82,31 @@ export async function checkEditing(browser, base, capture) {
     await button("Save anyway").click();
     await link("Edit").waitFor();
     expect(text(await read(key)) === `${original.slice(0, end)}\n    retries: a: b${original.slice(end)}`, "other bytes have changed");
-    await page.goto(`${base}/keys?prefix=shop/&key=${KEY}`);
+    const section = await panel.getByRole("region", { name: "Value" }).boundingBox();
+    expect(section.width > 1000, `the value is read at a width of ${section.width} px`);
     return auditResult;
+  });
+
+  await check("keeps an edit when the editor is closed immediately, and asks before the tab is", async () => {
+    await link("Edit").click();
+    await page.waitForFunction(() => document.activeElement.id === "new-value");
+    await value.evaluate((area) => {
+      document.execCommand("insertText", false, "# unsaved\n");
+      area.closest("article").querySelector("[aria-label=Close]").click();
+    });
+    const unsaved = page.getByRole("status").filter({ hasText: "Unsaved edits" });
+    await unsaved.waitFor();
+
+    const asked = page.waitForEvent("dialog").then((question) => question.dismiss());
+    await page.close({ runBeforeUnload: true });
+    await asked;
+
+    await unsaved.getByRole("link", { name: "files/routes.yaml" }).click();
+    expect((await value.inputValue()).startsWith("# unsaved\n"), "the edit was lost");
+    await link("Discard").click();
+    await link("Edit").waitFor();
+    expect((await unsaved.count()) === 0, "the draft was not discarded");
+    await page.goto(`${base}/keys?prefix=shop/&key=${KEY}`);
   });
 
   await check("shows both sides of a conflict", async () => {
@@ -218,6 +241,7 @@ export async function checkEditing(browser, base, capture) {
     const saved = await read(key);
     expect(text(saved) === '{"limit":1.50,"open":false}', text(saved));
     expect(saved.summary.lease !== null, "no lease is attached");
+    await panel.getByText(/· 1[45] min.* left/).waitFor();
     await page.request.post(`${base}/admin/v1/leases/revoke`, {
       headers: { origin: base, "x-kvorum": "1" },
       data: { id: saved.summary.lease },
@@ -225,7 +249,7 @@ export async function checkEditing(browser, base, capture) {
     return auditResult;
   });
 
-  await check("masks a prefix until a value is revealed, and keeps no draft of it", async () => {
+  await check("masks a prefix until a value is revealed, and keeps its draft only in memory", async () => {
     const key = "shop/vault/password";
     await write(key, "hunter2");
     await page.goto(`${base}/keys?prefix=shop/vault/&key=${key}`);
@@ -240,6 +264,9 @@ export async function checkEditing(browser, base, capture) {
     await value.fill((await value.inputValue()) + "!");
     const drafts = await page.evaluate(() => JSON.stringify({ ...sessionStorage }));
     expect(!drafts.includes("hunter2"), "the draft is stored");
+    await link("Close").click();
+    await page.getByRole("status").getByRole("link", { name: key }).click();
+    await button("Reveal").click();
     await button("Save").click();
     await panel.getByRole("region", { name: "Value" }).getByText("hunter2!").waitFor();
     await button("Hide").click();

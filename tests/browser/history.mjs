@@ -61,22 +61,24 @@ export async function checkHistory(browser, base, out) {
     return audit(page);
   });
 
-  await check("marks alerts in the charts, but not routine events", async () => {
+  await check("marks only leader changes, and only in the latency chart", async () => {
     await page.goto(base);
     const marks = page.locator(".plot").first().locator(".event-mark");
     await marks.first().waitFor({ state: "attached" });
-    expect((await marks.count()) === 1, "the deletion is marked too");
+    expect((await page.locator(".event-mark").count()) === 1, "other events or other charts are marked too");
     const { x, y } = await marks.boundingBox();
     await page.mouse.move(x, y + 40);
-    await page.locator(".tooltip").getByText("Slow disk").waitFor();
+    await page.locator(".tooltip").getByText("b took over").waitFor();
   });
 
-  await check("names an unreachable member on each metrics page", async () => {
+  await check("names an unreachable member once on each metrics page", async () => {
     // Overview has a table of the members instead.
     for (const [path, name] of PAGES.slice(1)) {
       await page.goto(`${base}${path}`);
       await heading(name).waitFor();
       await page.getByText("No data from c: no response.").first().waitFor();
+      await page.waitForFunction(() => !document.querySelector(".skeleton"));
+      expect((await page.getByText("No data from c").count()) === 1, `${name} repeats the notice`);
     }
   });
 
@@ -201,7 +203,8 @@ async function mockCluster(page, base) {
     "leader-changes": () => changes,
     events: () => ({
       events: [
-        { id: "2", unix_ms: started, kind: "alert", severity: "warning", title: "Slow disk" },
+        { id: "3", unix_ms: started, kind: "leader", severity: "warning", title: "Leader changed", detail: "b took over" },
+        { id: "2", unix_ms: started - 300_000, kind: "alert", severity: "warning", title: "Slow disk" },
         { id: "1", unix_ms: started - 600_000, kind: "deletion", title: "keys deleted" },
       ].map((event) => ({ detail: "", user: "", source: "", ...event })),
       is_truncated: false,

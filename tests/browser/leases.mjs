@@ -1,4 +1,4 @@
-// Grants, renews and revokes leases, and releases a lock. Requires a signed-in administrator.
+// Lists and revokes leases, and releases a lock. Requires a signed-in administrator.
 
 import { chooseRowAction, pageHeading } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
@@ -14,7 +14,6 @@ const hexId = (id) => id.toString(16).padStart(16, "0");
 export async function checkLeases(browser, base, capture) {
   const { page } = browser;
   const heading = (level, name) => page.getByRole("heading", { level, name, exact: true });
-  const button = (name) => page.getByRole("button", { name, exact: true });
   const row = (id) => page.getByRole("row").filter({ hasText: hexId(id) });
   const dialog = page.getByRole("dialog");
   const overview = await (await page.request.get(`${base}/admin/v1/overview`)).json();
@@ -31,7 +30,7 @@ export async function checkLeases(browser, base, capture) {
     return auditResult;
   };
 
-  await check("lists and grants leases", async () => {
+  await check("lists leases", async () => {
     await page.keyboard.press("g");
     await page.keyboard.press("l");
     await heading(1, "Leases and locks").waitFor();
@@ -42,24 +41,16 @@ export async function checkLeases(browser, base, capture) {
     await row(SESSION).getByText("of 10 min").waitFor();
     await row(SESSION).getByText("127.0.0.1").waitFor();
     await row(SESSION).getByRole("link", { name: "sessions/ada" }).waitFor();
-    await button("Grant lease").click();
-    await page.getByLabel("TTL (seconds)").fill("3600");
-    await page.getByText("etcdctl lease grant 3600").waitFor();
-    await page.getByLabel("ID", { exact: true }).fill("cafe");
-    await button("Grant").click();
+    await grant(0xcafe);
     await row(0xcafe).getByText("no renewal recorded").waitFor();
     return [await capture("leases"), await narrow("leases")].join("; ");
   });
 
-  await check("finds, renews and revokes a lease", async () => {
+  await check("finds and revokes a lease", async () => {
     await page.getByLabel("Lease ID").fill(SESSION.toString(16));
     await page.keyboard.press("Enter");
     await page.waitForURL(/id=5e551/);
     await row(0xcafe).waitFor({ state: "detached" });
-    await button(`Renew: ${hexId(SESSION)}`).click();
-    await dialog.getByText(`etcdctl lease keep-alive --once ${hexId(SESSION)}`).waitFor();
-    await dialog.getByRole("button", { name: "Renew", exact: true }).click();
-    await row(SESSION).getByText("console").waitFor();
     await chooseRowAction(page, "Revoke", hexId(SESSION));
     await dialog.getByText("This deletes the key sessions/ada.").waitFor();
     await dialog.getByRole("button", { name: "Revoke", exact: true }).click();

@@ -150,7 +150,7 @@ await checkPrefixes(browser, base, capture);
 await checkUsers(browser, base, capture);
 await checkSettings(browser, base, capture);
 await checkLogs(browser, base, capture);
-await checkStorage(browser, base, capture);
+await checkStorage(browser, base);
 
 await check("shows the account", async () => {
   await chooseFromMenu(page, "Account menu", "root Account");
@@ -183,7 +183,17 @@ await check("password change requires the current password", async () => {
   return notes;
 });
 
-await check("sign-out invalidates the session and drafts", async () => {
+await check("sign-out asks about drafts, and invalidates them and the session", async () => {
+  await page.goto(`${base}/keys?edit=1`);
+  await field("Key").fill("unsaved");
+  const declined = page.waitForEvent("dialog").then((question) => question.dismiss());
+  await chooseFromMenu(page, "Account menu", "Sign out");
+  await declined;
+  expect(await sessionCookie(), "signed out without a confirmation");
+
+  await page.goto(`${base}/account`);
+  await heading("Account").waitFor();
+  page.once("dialog", (question) => question.accept());
   const before = await sessionCookie();
   await delayResponse("logout");
   await chooseFromMenu(page, "Account menu", "Sign out");

@@ -122,7 +122,6 @@ await check("command palette opens dialogs by synonym", async () => {
     ["s3", "Set up backups", /backup/i],
     ["webhook", "Add notification channel", /channel/i],
     ["free space", "Compact history", "Compact history"],
-    ["ttl", "Grant lease", "Grant lease"],
   ]) {
     await page.keyboard.press("Control+k");
     await page.keyboard.type(text);
@@ -330,7 +329,7 @@ await check("offers a lock's release only to a user who may write its key, and m
   expect(toReader === "", `a reader is offered ${toReader}`);
   await switchUser("bob");
   const toWriter = await offered();
-  expect(toWriter === "Grant lease, Release, Grant lease, Renew, Revoke", `a writer is offered ${toWriter}`);
+  expect(toWriter === "Release, Revoke", `a writer is offered ${toWriter}`);
 });
 
 await check("no browser errors", async () => {

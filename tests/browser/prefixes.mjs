@@ -1,6 +1,8 @@
-// Bulk operations: import, search, pagination, export, delete and undo. Requires a signed-in administrator.
+// Bulk operations: import, upload, search, pagination, export, delete and undo. Requires a signed-in administrator.
 
-import { readFile } from "node:fs/promises";
+import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
 import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
@@ -26,14 +28,14 @@ export async function checkPrefixes(browser, base, capture) {
   };
   const exported = async () => {
     const [download] = await Promise.all([page.waitForEvent("download"), link("Export JSON Lines").click()]);
-    return (await readFile(await download.path(), "utf8")).trim();
+    return (await readFile(await download.path(), "utf8")).trim().replace(/,"(first|last)_of_export":true/g, "");
   };
 
   await check("previews and imports a file", async () => {
     await page.goto(`${base}/keys?prefix=${PREFIX}`);
     await chooseFromMenu(page, "More actions", "Bulk actions");
     await panel.getByText("No keys.", { exact: true }).waitFor();
-    await field("Import from file").setInputFiles({
+    await page.getByLabel("Import an export").setInputFiles({
       name: "keys.jsonl",
       mimeType: "application/json",
       buffer: Buffer.from(file),
@@ -120,6 +122,49 @@ export async function checkPrefixes(browser, base, capture) {
     await page.getByRole("dialog").waitFor({ state: "hidden" });
     const stored = await page.request.get(`${base}/admin/v1/key/value?key=${key(0)}`);
     expect(buffer.equals(await stored.body()), "the value differs from the file");
+  });
+
+  await check("uploads a picked and a dropped folder, without its hidden entries", async () => {
+    // Chromium lists a dropped folder in pages of 100.
+    const files = new Map(Array.from({ length: 120 }, (_, number) => [`sites/${number}.conf`, Buffer.from(`# ${number}\r\nä\n`)]));
+    files.set("empty", Buffer.alloc(0)).set("db/eu/key.der", Buffer.from([0, 255, 13, 10]));
+    const temporary = await mkdtemp(join(tmpdir(), "kvorum-upload-"));
+    const folder = join(temporary, "config");
+    for (const [path, content] of [...files, [".git/HEAD", "main"]]) {
+      await mkdir(dirname(join(folder, path)), { recursive: true });
+      await writeFile(join(folder, path), content);
+    }
+
+    const pick = async () => {
+      const [chooser] = await Promise.all([page.waitForEvent("filechooser"), chooseFromMenu(page, "Upload", "Folder…")]);
+      await chooser.setFiles(folder);
+    };
+    const drop = async () => {
+      const protocol = await page.context().newCDPSession(page);
+      const data = { items: [], files: [folder], dragOperationsMask: 1 };
+      for (const type of ["dragEnter", "dragOver", "drop"]) await protocol.send("Input.dispatchDragEvent", { type, x: 700, y: 500, data });
+    };
+
+    let auditResult;
+    for (const [prefix, choose] of [["picked/", pick], ["dropped/", drop]]) {
+      await page.goto(`${base}/keys?prefix=${prefix}`);
+      await button("Upload").waitFor();
+      await choose();
+      expect((await field("Destination folder").inputValue()) === `${prefix}config/`, "another folder is suggested");
+      await field("Destination folder").fill(prefix);
+      await button("Preview").click();
+      await page.getByText("a name starts with a dot: config/.git").waitFor();
+      auditResult ??= await capture("upload");
+      await button(`Import ${files.size} keys`).click();
+      await page.getByText(`Done: ${files.size} created.`).waitFor();
+
+      const lines = (await (await page.request.get(`${base}/admin/v1/keys/export?prefix=${prefix}`)).text()).trim().split("\n");
+      const stored = lines.map((line) => JSON.parse(line)).map(({ key, value }) => `${key} ${value}`);
+      const expected = [...files].map(([path, content]) => `${base64(prefix + path)} ${base64(content)}`);
+      expect(stored.sort().join() === expected.sort().join(), `the export of ${prefix} differs from the files`);
+    }
+    await rm(temporary, { recursive: true });
+    return auditResult;
   });
 
   await page.goto(base);

@@ -1,11 +1,9 @@
-// Compaction and snapshot files. Requires a signed-in administrator.
+// Compaction, and the downloads of a snapshot and of the support bundle. Requires a signed-in administrator.
 
-import { readFile } from "node:fs/promises";
 import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
-/** `capture(name)` audits the page in both themes and takes screenshots. */
-export async function checkStorage(browser, base, capture) {
+export async function checkStorage(browser, base) {
   const { page } = browser;
   const heading = (name) => page.getByRole("heading", { level: 1, name });
   const button = (name) => page.getByRole("button", { name, exact: true });
@@ -24,41 +22,16 @@ export async function checkStorage(browser, base, capture) {
     expect(!plans.some((plan) => plan.retention.revisions === 3), JSON.stringify(plans));
   });
 
-  await check("downloads and verifies a snapshot, and rejects a corrupt one", async () => {
-    await page.goto(`${base}/backups/snapshots`);
-    const [download] = await Promise.all([
-      page.waitForEvent("download"),
-      page.getByRole("link", { name: "Download snapshot" }).click(),
-    ]);
-    const name = download.suggestedFilename();
-    expect(/-revision-\d+-\w+\.db$/.test(name), name);
-    const buffer = await readFile(await download.path());
-    const upload = async () => {
-      const file = { name, mimeType: "application/octet-stream", buffer };
-      await page.getByLabel("Verify snapshot").setInputFiles(file);
-    };
-    await upload();
-    await page.getByText(`${name} is valid`).waitFor();
-    const auditResult = await capture("snapshot");
-    buffer[buffer.length >> 1] ^= 1;
-    await browser.expectingErrors(async () => {
-      await upload();
-      await page.getByRole("alert").getByText(/expected sha256/).waitFor();
-    });
-    return auditResult;
-  });
-
-  await check("restore guide covers each member and fits a phone", async () => {
-    const { members } = await read("overview");
-    await page.getByText(/kvorum restore --from .*-revision-/).waitFor();
-    const stops = await page.getByText(/systemctl stop kvorum && sudo mv/).count();
-    expect(stops === members.length, `${stops} commands for ${members.length} members`);
-    await page.setViewportSize({ width: 390, height: 844 });
-    const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
-    const auditResult = await capture("snapshot-phone");
-    await page.setViewportSize({ width: 1440, height: 900 });
-    expect(overflow <= 0, `the page is ${overflow} px too wide`);
-    return auditResult;
+  await check("downloads a snapshot and the support bundle", async () => {
+    for (const [path, name, file] of [
+      ["backups", "Download snapshot", /-revision-\d+-\w+\.db$/],
+      ["logs", "Support bundle", /^kvorum-support\.tar\.gz$/],
+    ]) {
+      await page.goto(`${base}/${path}`);
+      const [download] = await Promise.all([page.waitForEvent("download"), page.getByRole("link", { name }).click()]);
+      expect(file.test(download.suggestedFilename()), download.suggestedFilename());
+      expect((await download.failure()) === null, `the download of ${name} failed`);
+    }
   });
 
   await page.goto(base);

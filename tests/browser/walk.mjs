@@ -183,7 +183,6 @@ await step("clears the alarm and accepts writes again", "8-compacted", async () 
 
 await step("etcdutl accepts a downloaded snapshot", "9-snapshot", async () => {
   await anchor("Backups").click();
-  await anchor("Snapshot file").click();
   const [download] = await Promise.all([page.waitForEvent("download"), anchor("Download snapshot").click()]);
   const file = join(out, "walk.db");
   await download.saveAs(file);

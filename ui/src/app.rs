@@ -17,11 +17,12 @@ use crate::pages::{
     AccountPage, ApplicationsPage, BackupsPage, CertificatesPage, ChangesPage, ClientsPage,
     DiskPage, EventsPage, KeysPage, LatencyPage, LeasesPage, LoginPage, LogsPage, MembersPage,
     MetricsPage, NotFoundPage, NotificationsPage, OverviewPage, RecoveryPage, SettingsPage,
-    SetupPage, SnapshotPage, StoragePage, UpgradePage, UsersPage, WatchesPage,
+    SetupPage, StoragePage, UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
 use crate::shell::{CommandPalette, IdleTopBar, Nav, OtherConsoles, ShortcutDialog, TopBar};
 use crate::shortcuts::{self, EscapeTarget};
+use crate::tab_storage;
 
 /// Replaces the loading screen with the app.
 pub(crate) fn mount() {
@@ -43,6 +44,8 @@ fn App() -> impl IntoView {
     };
     provide_context(context);
     provide_context(EscapeTarget(RwSignal::new(None)));
+
+    tab_storage::warn_before_closing();
 
     let auth = AuthContext::provide();
     let (authorized, is_idle) = (auth.can_view(), auth.is_idle());
@@ -178,7 +181,6 @@ fn page(path: &str) -> AnyView {
         "/settings" => view! { <SettingsPage/> }.into_any(),
         "/events" => view! { <EventsPage/> }.into_any(),
         "/backups" => view! { <BackupsPage/> }.into_any(),
-        "/backups/snapshots" => view! { <SnapshotPage/> }.into_any(),
         "/clients" => view! { <ClientsPage/> }.into_any(),
         "/applications" => view! { <ApplicationsPage/> }.into_any(),
         "/logs" => view! { <LogsPage/> }.into_any(),

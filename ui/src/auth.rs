@@ -90,6 +90,11 @@ impl AuthContext {
 
     /// Signs out, without showing the message for an expired session.
     pub(crate) fn sign_out(self) {
+        let question = "Sign out, and discard your unsaved edits of keys?";
+        if !tab_storage::edits().is_empty() && window().confirm_with_message(question) != Ok(true) {
+            return;
+        }
+
         spawn_local(async move {
             match api::sign_out().await {
                 Ok(state) => {

@@ -63,7 +63,6 @@ pub(crate) static PAGES: &[PageInfo] = &[
     page("/storage", "Storage", Menu("Storage", IconName::Disk, "s")),
     page("/storage/disks", "Disk metrics", Tab),
     root("/backups", "Backups", Menu("Backups", IconName::Archive, "b")),
-    root("/backups/snapshots", "Snapshot file", Tab),
     root("/users", "Users and roles", Menu("Access", IconName::Shield, "u")),
     root("/certificates", "Certificates", Tab),
     root("/settings", "Settings", Menu("Settings", IconName::Sliders, "t")),
@@ -88,7 +87,6 @@ const VIEWS: &[(&str, &str)] = &[
     ("/events", "Timeline"),
     ("/events?kind=leader", "Leader changes"),
     ("/storage", "Usage"),
-    ("/backups", "Continuous"),
     ("/settings", "Cluster"),
     ("/settings?tab=members", "Per member"),
 ];

@@ -19,15 +19,13 @@ pub(crate) async fn leases(id: &str) -> Result<LeaseReport, ApiError> {
     call(endpoints::ListLeases, &LeasesQuery { id }).await
 }
 
-/// Grants a lease. If `id` is empty, the member generates one.
-pub(crate) async fn grant_lease(ttl_s: i64, id: &str) -> Result<LeaseRef, ApiError> {
-    let id = parse_optional_id(id)?;
-    call(endpoints::GrantLease, &GrantLeaseRequest { ttl_s, id }).await
-}
-
-/// Renews a lease once.
-pub(crate) async fn renew_lease(id: LeaseId) -> Result<Empty, ApiError> {
-    call(endpoints::RenewLease, &LeaseRef { id }).await
+/// Grants a lease, whose ID the member generates.
+pub(crate) async fn grant_lease(ttl_s: i64) -> Result<LeaseRef, ApiError> {
+    call(
+        endpoints::GrantLease,
+        &GrantLeaseRequest { ttl_s, id: None },
+    )
+    .await
 }
 
 /// Revokes a lease, which deletes its keys.

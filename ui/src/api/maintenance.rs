@@ -1,11 +1,10 @@
-//! Compaction, alarm and snapshot requests.
+//! Compaction and alarm requests.
 
 use kvorum_admin_api::queries::CompactionQuery;
-use kvorum_admin_api::{Alarm, CompactRequest, CompactionPlan, Empty, SnapshotSummary, endpoints};
+use kvorum_admin_api::{Alarm, CompactRequest, CompactionPlan, Empty, endpoints};
 use kvorum_ui_logic::api::ApiError;
-use web_sys::File;
 
-use super::{call, upload};
+use super::call;
 
 /// Returns the available compaction plans, including one that retains `keep` revisions.
 pub(crate) async fn compactions(keep: u64) -> Result<Vec<CompactionPlan>, ApiError> {
@@ -24,9 +23,4 @@ pub(crate) async fn compact(revision: i64, clear_alarm: bool) -> Result<Empty, A
 
 pub(crate) async fn clear_alarm(alarm: Alarm) -> Result<Empty, ApiError> {
     call(endpoints::ClearAlarm, &alarm).await
-}
-
-/// Uploads a snapshot file for verification.
-pub(crate) async fn check_snapshot(file: File) -> Result<SnapshotSummary, ApiError> {
-    upload(endpoints::VerifySnapshot, &Empty {}, file).await
 }

@@ -37,8 +37,8 @@ use web_sys::{EventSource, File, MessageEvent};
 use crate::polling::use_hidden;
 
 pub(crate) use health::{dismiss_advice, set_quota};
-pub(crate) use leases::{grant_lease, leases, renew_lease, revoke_lease};
-pub(crate) use maintenance::{check_snapshot, clear_alarm, compact, compactions};
+pub(crate) use leases::{grant_lease, leases, revoke_lease};
+pub(crate) use maintenance::{clear_alarm, compact, compactions};
 pub(crate) use members::{change_member, dismiss_lockout, lockout_review};
 pub(crate) use metrics::{metrics_history, prefix_usage};
 pub(crate) use notifications::{remove_channel, test_channel};

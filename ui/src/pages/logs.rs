@@ -1,5 +1,6 @@
 //! Logs page: a live view of the members' logs, oldest line first.
 
+use kvorum_admin_api::Endpoint as _;
 use kvorum_admin_api::health::member_label;
 use kvorum_admin_api::{base64, endpoints};
 use kvorum_ui_logic::keys_url::escape;
@@ -124,6 +125,8 @@ pub(crate) fn LogsPage() -> impl IntoView {
     let filter = RwSignal::new(String::new());
     let paused = state.is_paused;
 
+    let hint =
+        "Status, settings, metrics and logs for a support request, without keys, values or secrets";
     let pause = move |_| paused.update(|paused| *paused = !*paused);
     let download = move |event: MouseEvent| state.download(&event);
 
@@ -131,6 +134,7 @@ pub(crate) fn LogsPage() -> impl IntoView {
         <div class="page filters">
             <PageHeader help="Recent log lines of all members, merged by time.">
                 <button on:click=pause>{move || if paused.get() { "Resume" } else { "Pause" }}</button>
+                <a class="button" href=endpoints::DownloadSupportBundle::ROUTE.path download="" rel="external" title=hint>"Support bundle"</a>
                 <a class="button primary" href="data:," download="kvorum-log.txt" on:click=download>"Export"</a>
             </PageHeader>
             <RangeNotice/>

@@ -27,7 +27,7 @@ mod watches;
 
 pub(crate) use account::AccountPage;
 pub(crate) use applications::ApplicationsPage;
-pub(crate) use backups::{BackupsPage, SnapshotPage};
+pub(crate) use backups::BackupsPage;
 pub(crate) use certificates::CertificatesPage;
 pub(crate) use clients::ClientsPage;
 pub(crate) use events::EventsPage;

@@ -100,7 +100,7 @@ fn summary(plan: &RecoveryPlan) -> AnyView {
 fn member_row(member: &RecoveryMember) -> AnyView {
     let [name, role, state, log @ .., last_contact] = member.cells();
     let [_, _, _, log_columns @ .., last_column] = RecoveryMember::COLUMNS;
-    let level = if member.log.is_some() {
+    let level = if member.log.is_some() && member.last_contact_unix_ms.is_none() {
         "good"
     } else {
         "critical"
@@ -175,6 +175,19 @@ fn steps(option: &RecoveryOption, warnings: &[String]) -> AnyView {
     };
     let warning =
         |text: &String| view! { <p class="inline-notice"><span>{with_code(text)}</span></p> };
+
+    view! {
+        <section class="card table-card">
+            <header><h2>{option.title.clone()}</h2></header>
+            {warnings.iter().map(warning).collect_view()}
+            {step_list(&option.steps)}
+        </section>
+    }
+    .into_any()
+}
+
+/// Renders numbered steps, each with its host and its commands.
+pub(super) fn step_list(steps: &[RecoveryStep]) -> AnyView {
     let step = |step: &RecoveryStep| {
         let text = step.commands.join("\n");
         let commands = (!text.is_empty()).then(|| view! { <CodeBlock text subject="commands"/> });
@@ -186,13 +199,5 @@ fn steps(option: &RecoveryOption, warnings: &[String]) -> AnyView {
             </li>
         }
     };
-
-    view! {
-        <section class="card table-card">
-            <header><h2>{option.title.clone()}</h2></header>
-            {warnings.iter().map(warning).collect_view()}
-            <ol class="recovery-steps">{option.steps.iter().map(step).collect_view()}</ol>
-        </section>
-    }
-    .into_any()
+    view! { <ol class="recovery-steps">{steps.iter().map(step).collect_view()}</ol> }.into_any()
 }

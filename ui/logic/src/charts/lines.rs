@@ -156,7 +156,37 @@ impl<'a> Members<'a> {
 
     /// Returns the quantiles of the members' samples in the whole range.
     pub fn quantiles(self, latency: Latency) -> Option<LatencyQuantiles> {
-        latency.over(self.reports().flatten(), self.step_s())
+        self.quantiles_between(latency, 0, u64::MAX)
+    }
+
+    /// Returns the quantiles from one time of a line to another, inclusive.
+    ///
+    /// A stage has no histogram, and its samples are log batches, including those whose writes have timed out. Its estimate can
+    /// therefore exceed the commit latency. No write spends longer in a stage than in total, so the total limits the estimate.
+    fn quantiles_between(
+        self,
+        latency: Latency,
+        first_ms: u64,
+        last_ms: u64,
+    ) -> Option<LatencyQuantiles> {
+        let of = |members: Self, latency: Latency| {
+            latency.over(members.between(first_ms, last_ms), self.step_s())
+        };
+        let own = of(self, latency)?;
+        if !latency.is_stage() {
+            return Some(own);
+        }
+
+        // A member without clients of its own takes part in the writes of the others.
+        let all = Self {
+            selected: None,
+            ..self
+        };
+        let total = of(self, Latency::Commit).or_else(|| of(all, Latency::Commit))?;
+        Some(LatencyQuantiles {
+            p50_ms: own.p50_ms.min(total.p50_ms),
+            p99_ms: own.p99_ms.min(total.p99_ms),
+        })
     }
 
     /// Returns the name and the p99 of the member whose p99 in the whole range is highest.
@@ -177,8 +207,8 @@ impl<'a> Members<'a> {
     ) -> Line {
         let step_s = self.step_s();
         let value = |interval: &[(u64, Option<f64>)]| {
-            let points = self.between(interval.first()?.0, interval.last()?.0);
-            let quantiles = latency.over(points, step_s)?;
+            let quantiles =
+                self.quantiles_between(latency, interval.first()?.0, interval.last()?.0)?;
             Some(match quantile {
                 Quantile::Median => quantiles.p50_ms,
                 Quantile::P99 => quantiles.p99_ms,

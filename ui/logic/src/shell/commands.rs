@@ -71,7 +71,6 @@ const ACTIONS: &[Action] = &[
         "/events?kind=leader",
         "election failover timeline",
     ),
-    ("Grant lease", "/leases?add=1", "new add create ttl"),
     (
         "Release lock",
         "/leases?view=locks",
@@ -93,11 +92,8 @@ const ROOT_ACTIONS: &[Action] = &[
         "/backups?setup=1",
         "configure s3 bucket directory target",
     ),
-    (
-        "Download snapshot",
-        "/backups/snapshots",
-        "backup save verify restore",
-    ),
+    ("Download snapshot", "/backups", "backup save"),
+    ("Download support bundle", "/logs", "doctor diagnostics"),
     (
         "Add notification channel",
         "/notifications?add=1",
@@ -177,7 +173,7 @@ pub fn find(text: &str, rights: Rights) -> Vec<(String, String)> {
 /// Returns `true` if a user with these rights can complete the action with this URL.
 fn is_permitted(href: &str, rights: Rights) -> bool {
     match href {
-        "/keys?edit=1" | "/leases?add=1" | "/leases?view=locks" => rights.can_write,
+        "/keys?edit=1" | "/leases?view=locks" => rights.can_write,
         "/account?password=1" => rights.has_password,
         _ => true,
     }
@@ -241,7 +237,7 @@ mod tests {
 
     #[test]
     fn reader_is_offered_no_changes() {
-        for name in ["Create key", "Grant lease", "Release lock", "Clients"] {
+        for name in ["Create key", "Release lock", "Clients"] {
             let is_offered = |is_root| names(name, is_root).iter().any(|found| found == name);
             assert!(is_offered(true) && !is_offered(false), "{name}");
         }

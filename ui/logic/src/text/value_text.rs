@@ -91,6 +91,13 @@ impl Notation {
     }
 }
 
+/// Returns `true` if a text has too many lines for the side panel, so that it is shown and edited at the full width.
+pub fn is_long(text: &str) -> bool {
+    const PANEL_LINES_MAX: usize = 10;
+
+    text.lines().nth(PANEL_LINES_MAX).is_some()
+}
+
 /// Gives each line of `text` the ending of the corresponding line of `original`. An added line ends like the line
 /// before it.
 fn restore_line_endings(text: &str, original: &str) -> String {

@@ -23,8 +23,6 @@ const MARK_REACH: f64 = 9.0;
 #[derive(Clone, Copy)]
 pub(crate) struct ChartGroup {
     pub(crate) time: Memo<TimeRange>,
-
-    pub(crate) marks: Memo<Vec<Mark>>,
     pub(crate) outages: Memo<Vec<Shade>>,
     /// Position of the cursor as a fraction of the width.
     pub(crate) cursor: RwSignal<Option<f64>>,
@@ -90,6 +88,9 @@ pub(crate) fn Chart(
     /// Value above which the lines deserve attention.
     #[prop(optional_no_strip)]
     threshold: Option<f64>,
+    /// Events to mark.
+    #[prop(optional, into)]
+    marks: Signal<Vec<Mark>>,
 ) -> impl IntoView {
     let group: ChartGroup = expect_context();
     let tops = Memo::new(move |_| {
@@ -163,7 +164,7 @@ view! { <span class="legend"><i class="threshold"></i>{text}{move || limit().is_
     let outliers = move || lines.with(|lines| outlier_marks(lines, range.get(), unit));
     let overlay = view! { {outliers}{toggle} }.into_any();
     view! {
-        <ChartFrame title note summary scale legend overlay tooltip=values>
+        <ChartFrame title note summary scale legend overlay marks tooltip=values>
             {series}
             <path class="threshold" d=limit/>
         </ChartFrame>
@@ -186,6 +187,7 @@ pub(crate) fn ChartFrame(
     /// HTML elements on top of the plot.
     #[prop(optional)]
     overlay: Option<AnyView>,
+    #[prop(optional)] marks: Signal<Vec<Mark>>,
     children: Children,
 ) -> impl IntoView {
     let group: ChartGroup = expect_context();
@@ -214,7 +216,7 @@ pub(crate) fn ChartFrame(
     let tooltip = move || {
         has_tooltip
             .get()
-            .then(|| view! { <Tooltip top=pointer_top values=tooltip.run()/> })
+            .then(|| view! { <Tooltip top=pointer_top marks values=tooltip.run()/> })
     };
 
     let under_cursor = move || {
@@ -263,7 +265,7 @@ pub(crate) fn ChartFrame(
                 </svg>
                 {move || group.outages.get().into_iter().map(shade).collect_view()}
                 {overlay}
-                {move || group.marks.get().into_iter().map(mark).collect_view()}
+                {move || marks.get().into_iter().map(mark).collect_view()}
                 {move || scale.get().into_iter().map(label).collect_view()}
                 <TimeAxis/>
                 {tooltip}
@@ -283,11 +285,11 @@ fn shade(outage: Shade) -> impl IntoView {
 
 /// Time, values and events at the cursor. `top` is the pointer's distance from the top of the plot, in pixels.
 #[component]
-fn Tooltip(top: RwSignal<f64>, values: AnyView) -> impl IntoView {
+fn Tooltip(top: RwSignal<f64>, marks: Signal<Vec<Mark>>, values: AnyView) -> impl IntoView {
     let group: ChartGroup = expect_context();
     let fraction = move || group.cursor.get().unwrap_or_default();
     let events = move || {
-        let marks = group.marks.get().into_iter();
+        let marks = marks.get().into_iter();
         let near = marks.filter(|mark| (mark.x - fraction() * WIDTH).abs() < MARK_REACH);
         near.map(|mark| view! { <p class="tooltip-event" data-level=mark.severity.word()>{mark.title}</p> }).collect_view()
     };

@@ -1,10 +1,10 @@
 //! Container for metrics charts: zoom controls, shared cursor, and notices about unreachable members.
 
 use kvorum_admin_api::endpoints;
-use kvorum_admin_api::events::{ClusterEvent, EventKind};
-use kvorum_admin_api::health::Severity;
+use kvorum_admin_api::events::EventKind;
 use kvorum_ui_logic::charts::lines::member_name;
-use kvorum_ui_logic::charts::{outages, plot, time_axis};
+use kvorum_ui_logic::charts::plot::{self, Mark};
+use kvorum_ui_logic::charts::{outages, time_axis};
 use leptos::prelude::*;
 
 use super::chart::ChartGroup;
@@ -17,7 +17,7 @@ use crate::time_zone::offset_ms;
 
 /// Seconds before and after a member's last point that "Zoom to last minute" shows.
 const LAST_MINUTE_S: (u64, u64) = (60, 10);
-/// Number of the newest events that are marked.
+/// Number of the newest leader changes that are marked.
 const MARKS_MAX: usize = 100;
 
 /// Number of cursor positions for keyboard navigation.
@@ -100,28 +100,9 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
 
     let format_time =
         move |unix_ms| time_axis::format_cursor_time(unix_ms, time.get().span_ms, offset_ms);
-    // Sign-ins and edits of single keys would bury the events that explain a chart.
-    let query = Memo::new(move |_| {
-        let range = history.span.get().absolute_query().unwrap_or_default();
-        format!("except=audit&limit={MARKS_MAX}&{range}")
-    });
-    let fetch =
-        |query: String| async move { api::get_filtered(endpoints::ListEvents, &query).await };
-    let list = last_response::response(use_polled_value(query, history.refresh, fetch));
-    let marks = Memo::new(move |_| {
-        let list = list.get();
-        let events = list
-            .iter()
-            .flat_map(|list| &list.events)
-            .filter(|event| !event.is_part_of_outage)
-            .filter_map(mark);
-        plot::marks(events, time.get())
-    });
-
     let cursor = RwSignal::new(None);
     let group = ChartGroup {
         time,
-        marks,
         outages: Memo::new(move |_| match history.availability.get() {
             Some(availability) => outages::shades(&availability, time.get()),
             None => Vec::new(),
@@ -140,14 +121,25 @@ fn provide_group(history: HistoryContext) -> ChartGroup {
     group
 }
 
-/// Returns the time, severity and text of a leader change or an alert. Other events are not marked.
-fn mark(event: &ClusterEvent) -> Option<(u64, Severity, String)> {
-    let text = match event.kind {
-        EventKind::Leader => &event.detail,
-        EventKind::Alert => &event.title,
-        _ => return None,
-    };
-    Some((event.unix_ms, event.severity?, text.clone()))
+/// Returns markers for the leader changes in the displayed range. One that ended an outage is part of that outage's shade.
+pub(crate) fn leader_marks(history: HistoryContext) -> Memo<Vec<Mark>> {
+    let query = Memo::new(move |_| {
+        let range = history.span.get().absolute_query().unwrap_or_default();
+        format!("kind=leader&limit={MARKS_MAX}&{range}")
+    });
+    let fetch =
+        |query: String| async move { api::get_filtered(endpoints::ListEvents, &query).await };
+    let list = last_response::response(use_polled_value(query, history.refresh, fetch));
+
+    Memo::new(move |_| {
+        let list = list.get();
+        let changes = list
+            .iter()
+            .flat_map(|list| &list.events)
+            .filter(|event| event.kind == EventKind::Leader && !event.is_part_of_outage)
+            .filter_map(|event| Some((event.unix_ms, event.severity?, event.detail.clone())));
+        plot::marks(changes, history.time.get())
+    })
 }
 
 /// Slider that moves the chart cursor by keyboard. Visible only while focused.

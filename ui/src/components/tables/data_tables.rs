@@ -14,9 +14,7 @@ use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
 use crate::auth::use_auth;
-use crate::components::{
-    CommandLine, ConfirmContext, CopyButton, Menu, PolledView, Timestamp, UsageBar,
-};
+use crate::components::{ConfirmContext, CopyButton, Menu, PolledView, Timestamp, UsageBar};
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
 
@@ -93,7 +91,7 @@ pub(crate) fn table_card(
     });
 
     let header = Memo::new(move |_| {
-        let header = |table: &DataTable| (table.columns, is_sortable(table));
+        let header = |table: &DataTable| (table.columns, table.rows.len() > 1);
         table.with(|table| table.as_ref().map(header).unwrap_or_default())
     });
     let columns = move || {
@@ -145,12 +143,6 @@ pub(crate) fn table_card(
         </section>
     }
     .into_any()
-}
-
-/// Returns `true` if a table has several rows, unless they are commands that must run in the given order.
-fn is_sortable(table: &DataTable) -> bool {
-    let mut cells = table.rows.iter().flat_map(|row| &row.cells);
-    table.rows.len() > 1 && !cells.any(|cell| matches!(cell, Cell::Command(_)))
 }
 
 fn filter_input(title: Memo<String>, filter: RwSignal<String>) -> AnyView {
@@ -294,7 +286,7 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
             </td>
         }
         .into_any(),
-        Cell::Command(text) => view! { <td class="wrap"><CommandLine text/></td> }.into_any(),
+
         Cell::Link(text, href) => {
             view! { <td class="wrap" data-column=column><a href=href>{text}</a></td> }.into_any()
         }

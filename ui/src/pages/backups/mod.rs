@@ -1,32 +1,35 @@
-//! Backups page: setup, status and snapshots.
+//! Backups page: setup, status, snapshots, and the steps of a restore.
 
 mod recovery_key;
-mod restore_guide;
 mod setup;
-mod snapshots;
 mod status;
 
 use std::sync::Arc;
 
 use kvorum_admin_api::backups::BackupOverview;
-use kvorum_admin_api::endpoints;
+use kvorum_admin_api::{Endpoint as _, endpoints};
 use kvorum_settings::BACKUP_TARGET;
 use kvorum_ui_logic::api::ApiError;
+use kvorum_ui_logic::pages::backups::restore_guide;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
+use super::recovery::step_list;
 use crate::api;
+use crate::auth::use_auth;
 use crate::components::{
     ConfirmContext, ConfirmDialog, DataTables, FormError, PageHeader, PolledView, PrimaryLink,
 };
 use crate::last_response::{self, use_polled_value};
+use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
-use snapshots::Snapshots;
 
 const POLL_MS: u32 = 2000;
 /// The snapshot table is also refreshed whenever the inventory changes.
 const TABLE_POLL_MS: u32 = 60_000;
 const SETUP: &str = "/backups?setup=1";
+const SNAPSHOT_HINT: &str =
+    "All current keys, leases, users and roles as one unencrypted file in etcd's format";
 
 type Overview = Memo<Option<Arc<BackupOverview>>>;
 
@@ -64,6 +67,7 @@ pub(crate) fn BackupsPage() -> impl IntoView {
             not_configured()
         }
     };
+    let user = use_auth().current_user();
     let failure = RwSignal::new(None);
     let actions = move || {
         is_configured
@@ -74,6 +78,9 @@ pub(crate) fn BackupsPage() -> impl IntoView {
     view! {
         <div class="page backups">
             <PageHeader help="Snapshots and a continuous log of changes, from which any point in time can be restored.">
+                <Show when=move || user.with(Option::is_some)>
+                    <a href=endpoints::DownloadSnapshot::ROUTE.path class="button" download="" rel="external" title=SNAPSHOT_HINT>"Download snapshot"</a>
+                </Show>
                 {actions}
             </PageHeader>
             <FormError failure/>
@@ -84,16 +91,28 @@ pub(crate) fn BackupsPage() -> impl IntoView {
     .into_any()
 }
 
-#[component]
-pub(crate) fn SnapshotPage() -> impl IntoView {
-    let confirm = ConfirmContext::provide();
-    let params = Memo::new(|_| String::new());
+/// Renders the steps that restore this cluster from its backups.
+fn restore_steps(overview: Overview) -> AnyView {
+    let is_in_fleet = use_live().select(|overview| overview.identity.is_in_fleet);
+    let source = select(overview, |overview| {
+        let report = overview.state.as_ref().map(|state| &state.report);
+        let reported = report.map(|report| report.folder.as_ref().unwrap_or(&report.target));
+        reported
+            .or(overview.setting(BACKUP_TARGET).map(|target| &target.value))
+            .cloned()
+            .unwrap_or_default()
+    });
+
     view! {
-        <div class="page">
-            <PageHeader help="A single file in etcd's format, independent of the backups."/>
-            <Snapshots/>
-            <DataTables params fetch=restore_guide::fetch refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
-        </div>
+        <section class="card table-card" aria-labelledby="restore">
+            <header><h2 id="restore">"Restore the cluster"</h2></header>
+            <p class="muted">
+                "A restore replaces the whole cluster, and stops this console, so save these steps first. They are for hosts with "
+                "the kvorum package; the "<a href="/manual/backup/restore-cluster" rel="external">"manual"</a>" covers other cases. "
+                "If only some keys are wrong, "<a href="/keys/changes">"roll them back"</a>" instead."
+            </p>
+            {move || step_list(&restore_guide::steps(&source.get(), is_in_fleet.get()))}
+        </section>
     }
     .into_any()
 }
@@ -157,6 +176,7 @@ fn summary(overview: Overview, confirm: ConfirmContext) -> AnyView {
         {status::tiles(overview)}
         {status::target(overview, confirm)}
         <DataTables params fetch=status::fetch_snapshots refresh_ms=TABLE_POLL_MS refresh=RwSignal::new(0) confirm/>
+        {restore_steps(overview)}
     }
     .into_any()
 }

@@ -1,15 +1,18 @@
-//! Unsaved edit of a key. It is kept in session storage until the user signs out, so that it survives a reload or a
-//! session expiry. The draft of a revealed value is never stored.
+//! Unsaved edit of a key. It is kept until the user saves or discards it, or signs out, so that it survives leaving the
+//! editor, a reload or a session expiry. The draft of a revealed value is kept only in memory, which a reload clears.
 
-use kvorum_admin_api::base64;
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::pages::keys::changes::parent;
+use kvorum_ui_logic::text::bytes;
 use kvorum_ui_logic::text::value_text::Notation;
+use leptos::prelude::*;
 use serde::{Deserialize, Serialize};
 
+use super::KeysContext;
 use super::lease_field::LeaseChoice;
 use super::version_diff::{Version, version};
-use crate::tab_storage;
+use crate::tab_storage::{self, EDIT_PREFIX};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Draft {
@@ -23,7 +26,7 @@ pub(super) struct Draft {
     /// Version from which the text was derived.
     pub(super) start: Version,
     pub(super) lease: LeaseChoice,
-    /// Whether the draft was restored from session storage.
+    /// Whether the draft was kept from an earlier visit of the editor.
     #[serde(skip)]
     pub(super) is_kept: bool,
 }
@@ -35,7 +38,11 @@ impl Draft {
     /// # Errors
     /// Returns an error if the key cannot be read, or is too large for a text field.
     pub(super) async fn open(url: &KeysUrl, reveal: bool) -> Result<Option<Self>, ApiError> {
-        if !reveal && let Some(saved) = Self::load(url) {
+        if let Some(saved) = Self::load(url).filter(|saved| reveal || !saved.is_revealed()) {
+            // Showing a masked value again is audited, like any read of it.
+            if let Some(key) = url.key.as_ref().filter(|_| saved.is_revealed()) {
+                version(key, None, true).await?;
+            }
             return Ok(Some(Self {
                 is_kept: true,
                 ..saved
@@ -71,26 +78,75 @@ impl Draft {
         self.base.is_revealed || self.start.is_revealed
     }
 
-    fn load(url: &KeysUrl) -> Option<Self> {
-        serde_json::from_str(&tab_storage::load(&storage_key(url))?).ok()
+    fn is_edited(&self, url: &KeysUrl) -> bool {
+        let value = self.notation.read(&self.text, &self.start.value);
+        let is_named = url.key.is_none() && self.new_key.as_bytes() != url.prefix;
+        value.ok().as_ref() != Some(&self.start.value)
+            || self.lease != LeaseChoice::Keep
+            || is_named
     }
 
-    /// Saves the draft. If storage is unavailable, as in private browsing, it lasts only until the page is closed.
-    pub(super) fn save(&self, url: &KeysUrl) {
-        if !self.is_revealed()
-            && let Ok(text) = serde_json::to_string(self)
-        {
-            tab_storage::save(&storage_key(url), &text);
+    fn load(url: &KeysUrl) -> Option<Self> {
+        let name = storage_name(url);
+        tab_storage::held(&name).or_else(|| serde_json::from_str(&tab_storage::load(&name)?).ok())
+    }
+
+    /// Keeps the draft in memory, which is fast enough for each keystroke.
+    pub(super) fn hold(self, url: &KeysUrl) {
+        tab_storage::hold(&storage_name(url), self);
+    }
+
+    /// Keeps the draft in memory and in session storage, or discards it if it changes nothing.
+    pub(super) fn save(self, url: &KeysUrl) {
+        // If the storage is full, it must not keep an earlier draft.
+        discard(url);
+        if !self.is_edited(url) {
+            return;
         }
+
+        if !self.is_revealed()
+            && let Ok(text) = serde_json::to_string(&self)
+        {
+            tab_storage::save(&storage_name(url), &text);
+        }
+        self.hold(url);
     }
 }
 
 /// Deletes the saved draft for this URL.
 pub(super) fn discard(url: &KeysUrl) {
-    tab_storage::remove(&storage_key(url));
+    tab_storage::remove(&storage_name(url));
 }
 
-fn storage_key(url: &KeysUrl) -> String {
-    let key = base64::encode_url(url.key.as_deref().unwrap_or_default());
-    format!("{key}.{}", url.at.unwrap_or_default())
+/// The name consists of the link that opens the draft, a space, and the link's text.
+fn storage_name(url: &KeysUrl) -> String {
+    let (prefix, label) = match &url.key {
+        Some(key) => (parent(key), bytes::escaped(key)),
+        None => (&url.prefix[..], bytes::escaped(&url.prefix) + " (new key)"),
+    };
+    let editor = KeysUrl {
+        prefix: prefix.to_vec(),
+        key: url.key.clone(),
+        at: url.at,
+        edit: true,
+        ..KeysUrl::default()
+    };
+    format!("{EDIT_PREFIX}{} {label}", editor.href())
+}
+
+/// Links to the drafts while the editor is closed, so that no one takes an edit for saved.
+#[component]
+pub(super) fn UnsavedEdits() -> impl IntoView {
+    let url = expect_context::<KeysContext>().url;
+    let link = |name: &String| {
+        let (href, label) = name.split_once(' ')?;
+        Some(view! { " "<a class="key" href=href.to_owned()>{label.to_owned()}</a> })
+    };
+
+    move || {
+        let edits = tab_storage::edits();
+        (!url.with(|url| url.edit) && !edits.is_empty()).then(|| {
+            view! { <p class="inline-notice" role="status"><span>"Unsaved edits:"{edits.iter().map(link).collect_view()}</span></p> }
+        })
+    }
 }

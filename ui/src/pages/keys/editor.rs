@@ -39,9 +39,7 @@ use crate::components::{
 
 /// Number of changes that are searched for the author of a conflicting one.
 const CONFLICT_HISTORY: i64 = 5;
-/// Number of lines above which the editor takes the full width.
-const PANEL_LINES_MAX: usize = 10;
-/// A text of more than this size is compared, checked and kept as a draft only after a pause in the typing.
+/// A text of more than this size is compared, checked and written to session storage only after a pause in the typing.
 const INSTANT_BYTES_MAX: usize = 4096;
 const TYPING_PAUSE: Duration = Duration::from_millis(400);
 
@@ -155,6 +153,7 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
         failure: RwSignal::new(None),
     };
     Effect::new(move |pending: Option<Option<TimeoutHandle>>| {
+        let is_edited = pending.is_some();
         if let Some(pending) = pending.flatten() {
             pending.clear();
         }
@@ -162,16 +161,18 @@ fn Form(url: KeysUrl, draft: Draft) -> impl IntoView {
             state.settled.notify();
             return None;
         }
+
+        // The user may leave before the pause.
+        if is_edited {
+            state
+                .url
+                .with_value(|url| untrack(|| state.draft()).hold(url));
+        }
         set_timeout_with_handle(move || state.settled.notify(), TYPING_PAUSE).ok()
     });
-    Effect::new(move |before: Option<Draft>| {
+    Effect::new(move || {
         state.settled.track();
-        let draft = state.draft();
-        // Save a draft only after an actual edit.
-        if before.is_some_and(|before| before != draft) {
-            state.url.with_value(|url| draft.save(url));
-        }
-        draft
+        state.url.with_value(|url| state.draft().save(url));
     });
     Effect::new(move |before: Option<()>| {
         state.step.track();
@@ -461,10 +462,7 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
     });
     // It does not shrink again, which would move the text under the cursor.
     let is_long = Memo::new(move |was_long: Option<&bool>| {
-        was_long == Some(&true)
-            || state
-                .text
-                .with(|text| text.lines().count() > PANEL_LINES_MAX)
+        was_long == Some(&true) || state.text.with(|text| value_text::is_long(text))
     });
 
     let name = state.is_new().then(|| {

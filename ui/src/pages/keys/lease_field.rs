@@ -51,7 +51,7 @@ impl LeaseChoice {
             Self::Keep => None,
             Self::Detach => Some(LeaseId(0)),
             Self::Existing(id) => Some(id),
-            Self::New(ttl_s) => Some(api::grant_lease(ttl_s, "").await?.id),
+            Self::New(ttl_s) => Some(api::grant_lease(ttl_s).await?.id),
         })
     }
 

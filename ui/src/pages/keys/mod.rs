@@ -6,6 +6,8 @@ mod changes;
 mod code;
 mod draft;
 mod editor;
+mod file_selection;
+mod file_upload;
 mod follow;
 mod history;
 mod jump_controls;
@@ -47,7 +49,9 @@ use crate::components::{
 };
 use crate::query::use_query;
 use crate::shortcuts::{self, EscapeTarget};
+use draft::UnsavedEdits;
 use editor::KeyEditor;
+use file_upload::UploadMenu;
 use listing::Listing;
 use masking::MaskedPrefixesButton;
 use panel::KeyPanel;
@@ -125,7 +129,8 @@ pub(crate) fn KeysPage() -> impl IntoView {
     // Mask the value again when another key is selected.
     let selected = Memo::new(move |_| url.with(|url| url.key.clone()));
     Effect::new(move || {
-        selected.track();
+        // A memo that is only tracked, and never read, does not follow its sources.
+        selected.with(|_| ());
         revealed.set(None);
     });
 
@@ -154,10 +159,12 @@ pub(crate) fn KeysPage() -> impl IntoView {
         <div class="page keys" class:opened=move || opened.with(Option::is_some)>
             <PageHeader>
                 <ViewAsOfButton/>
+                {auth.can_write_any().then(|| view! { <UploadMenu/> })}
                 <PageMenu/>
                 {auth.can_write_any().then(|| view! { <a href=new_href class="button primary">"New key"</a> })}
             </PageHeader>
             <PastBanner/>
+            <UnsavedEdits/>
             <Toolbar/>
             <div class="columns">
                 <section class="browser" aria-label="Key browser">

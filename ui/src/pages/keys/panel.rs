@@ -1,6 +1,6 @@
 //! Side panel for the selected key: metadata, value and history.
 
-use kvorum_admin_api::{KeyDetail, KeySummary, format};
+use kvorum_admin_api::{KeyDetail, KeySummary, LeaseId, format};
 use kvorum_ui_logic::async_value::AsyncValue;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
@@ -24,6 +24,9 @@ use crate::components::{
     ConfirmContext, CopyButton, ErrorView, Icon, Menu, RelativeTime, Skeleton, author_badge,
 };
 use crate::live_context::use_live;
+use crate::polling::poll_while_mounted;
+
+const LEASE_REFRESH_MS: u32 = 2000;
 
 /// The fetched key, or `None` if it does not exist.
 type FetchedKey = AsyncValue<Option<KeyDetail>>;
@@ -283,12 +286,29 @@ fn OldVersion(view: RwSignal<FetchedKey>) -> impl IntoView {
     }
 }
 
+/// Renders a link to a lease, with its remaining time. That is polled, because the lease's client may renew it.
+fn lease(id: LeaseId) -> AnyView {
+    let refresh = RwSignal::new(0);
+    poll_while_mounted(refresh, LEASE_REFRESH_MS);
+    let remaining_ms = use_async_value(Memo::new(|_| ()), refresh, move |()| async move {
+        let report = api::leases(&id.to_string()).await?;
+        Ok(report.leases.first().map(|lease| lease.remaining_ms))
+    });
+    let remaining = move || {
+        let remaining_ms =
+            remaining_ms.with(|state| state.value.flatten().filter(|_| state.failure.is_none()))?;
+        Some(format!(" · {} left", format::duration(remaining_ms)))
+    };
+
+    view! { <a href=format!("/leases?id={id}")>{id.to_string()}</a>{remaining} }.into_any()
+}
+
 #[component]
 fn Metadata(view: KeyDetail) -> impl IntoView {
     let row = view.summary;
     let lease = match row.lease {
         None => "none".into_any(),
-        Some(id) => view! { <a href=format!("/leases?id={id}")>{id.to_string()}</a> }.into_any(),
+        Some(id) => lease(id),
     };
     let fact =
         |name: &'static str, value: String| view! { <div><dt>{name}</dt><dd>{value}</dd></div> };

@@ -139,7 +139,7 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
                 <Show when=move || can_write>
                     {(!is_empty).then(|| view! { <button class="destructive" on:click=delete>"Delete all"</button> })}
                     <label class="file">
-                        <span>"Import from file"</span>
+                        <span>"Import an export, or a flat map in YAML or JSON"</span>
                         <input type="file" on:change=compare/>
                     </label>
                 </Show>

@@ -6,7 +6,7 @@ use kvorum_admin_api::{ByteString, CommonPrefix, KeySummary, format};
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
 use kvorum_ui_logic::keys_url::KeysUrl;
-use kvorum_ui_logic::pages::keys::rows::{preview, split_at_matches};
+use kvorum_ui_logic::pages::keys::rows::{excerpt, preview, split_at_matches};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -167,7 +167,7 @@ fn key_row(
         Memo::new(move |_| url.with(|url| (url.find.clone().unwrap_or_default(), url.in_values)));
     let name = move || marked(short_name(&key.get_value(), &parent.get()), &found.get().0);
     let value = move || match found.get() {
-        (text, true) => marked(row.with(preview), &text),
+        (text, true) => marked(row.with(excerpt), &text),
         (_, false) => row.with(preview).into_any(),
     };
 

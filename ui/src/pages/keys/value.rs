@@ -5,12 +5,16 @@ use kvorum_admin_api::format;
 use kvorum_ui_logic::keys_url::{DELIMITER, KeysUrl};
 use kvorum_ui_logic::text::bytes;
 use kvorum_ui_logic::text::value_format::{self, ValueFormat};
+use kvorum_ui_logic::text::value_text;
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::code::highlighted;
 use crate::api;
 use crate::components::{CopyButton, LinkTab, LinkTabs};
+
+/// Size above which a text takes the full width even if it has few lines, as compact JSON does.
+const PANEL_BYTES_MAX: usize = 1024;
 
 #[component]
 pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
@@ -61,8 +65,13 @@ pub(super) fn ValueSection(view: KeyDetail) -> impl IntoView {
         }
     });
 
+    let is_long = value.with_value(|value| {
+        bytes::readable(value)
+            .is_some_and(|text| text.len() > PANEL_BYTES_MAX || value_text::is_long(text))
+    });
+
     view! {
-        <section class="value" aria-label="Value">
+        <section class="value" class:long=is_long aria-label="Value">
             <header>
                 <h3 class="sr-only">"Value"</h3>
                 {copy}

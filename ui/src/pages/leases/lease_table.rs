@@ -1,7 +1,7 @@
-//! Lease table and the confirmations for its actions.
+//! Lease table and the confirmation for revoking a lease.
 
-use kvorum_admin_api::{LeaseId, LeaseReport, LeaseSummary, format};
-use kvorum_ui_logic::components::dialogs::confirm::{ChangeFuture, Confirmation};
+use kvorum_admin_api::{LeaseId, LeaseReport, LeaseSummary};
+use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::leases::lease_href;
 use kvorum_ui_logic::pages::leases::lease_table::{
@@ -43,33 +43,11 @@ fn row(lease: &LeaseSummary) -> TableRow {
             client(lease),
             keys(lease),
         ],
-        actions: vec![
-            ("Renew", confirm_renew(lease)),
-            ("Revoke", confirm_revoke(lease, send_revoke)),
-        ],
+        actions: vec![("Revoke", confirm_revoke(lease, send_revoke))],
     }
 }
 
 /// Sends the request that revokes a lease.
 pub(super) fn send_revoke(id: LeaseId) -> ChangeFuture {
     Box::pin(async move { api::revoke_lease(id).await.map(drop) })
-}
-
-fn confirm_renew(lease: &LeaseSummary) -> Confirmation {
-    let id = lease.id;
-    let time = format::duration(lease.ttl_s.saturating_mul(1000));
-    Confirmation::new(
-        format!("Renew lease {id}?"),
-        format!(
-            "This resets the TTL to {time} once. The client must keep renewing the lease afterward."
-        ),
-        "Renew",
-        format!("etcdctl lease keep-alive --once {id}"),
-        move || {
-            let renewed = api::renew_lease(id);
-            async move { renewed.await.map(drop) }
-        },
-    )
-    .non_destructive()
-    .writing(&lease.keys)
 }

@@ -3,20 +3,15 @@
 mod lease_table;
 mod lock_tables;
 
-use kvorum_ui_logic::api::ApiError;
-use kvorum_ui_logic::components::dialogs::confirm::form::{
-    Form, FormField, FormOutcome, FormValues,
-};
-use kvorum_ui_logic::pages::leases::{HREF, grant_command, lease_href};
+use kvorum_ui_logic::pages::leases::{HREF, lease_href};
 use leptos::ev::SubmitEvent;
 use leptos::html::Input;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
 
-use crate::api;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader, PrimaryLink};
+use crate::components::{ConfirmContext, ConfirmDialog, DataTables, PageHeader};
 use crate::query::use_query;
 use crate::shortcuts::SEARCH_ID;
 
@@ -39,7 +34,6 @@ pub(crate) fn LeasesPage() -> impl IntoView {
     let id = Memo::new(move |_| parameter("id"));
     let refresh = RwSignal::new(0);
     let confirm = ConfirmContext::provide();
-    confirm.open_on_query("add", || Some(grant_form().into()));
 
     let body = move || {
         if selected.get() == LOCKS_HREF {
@@ -59,9 +53,7 @@ pub(crate) fn LeasesPage() -> impl IntoView {
 
     view! {
         <div class="page">
-            <PageHeader view=selected help="Keys that expire unless their client renews them, and the locks built on them.">
-                {use_auth().can_write_any().then(|| view! { <PrimaryLink label="Grant lease" href="/leases?add=1"/> })}
-            </PageHeader>
+            <PageHeader view=selected help="Keys that expire unless their client renews them, and the locks built on them."/>
             {(!use_auth().can_read_all()).then(|| view! {
                 <p class="inline-notice"><span>"Leases and locks on keys that you may not read are hidden."</span></p>
             })}
@@ -99,25 +91,4 @@ fn IdBox(id: Memo<String>) -> impl IntoView {
         </form>
     }
     .into_any()
-}
-
-fn grant_form() -> Form {
-    let fields = vec![
-        FormField::text("ttl", "TTL (seconds)")
-            .hint("The lease expires after this time unless it is renewed."),
-        FormField::text("id", "ID")
-            .hint("Up to 16 hex digits. Leave empty to generate one.")
-            .optional(),
-    ];
-    let grant = |values: FormValues| async move {
-        let ttl_s =
-            values.get("ttl").trim().parse().map_err(|_| {
-                ApiError::invalid_input("the TTL must be a whole number of seconds")
-            })?;
-        api::grant_lease(ttl_s, values.get("id")).await?;
-        Ok(FormOutcome::Close)
-    };
-    Form::new("Grant lease", "Grant", fields, grant)
-        .command(grant_command)
-        .keep_draft()
 }

@@ -50,14 +50,25 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
         })
     };
 
+    let is_other = Memo::new(move |_| {
+        context
+            .live
+            .with(|live| find_member(live, id).is_some_and(|member| !member.is_self))
+    });
+    // A console can never remove its own member, so only the button's tooltip says that.
     let blockers = Memo::new(move |_| {
-        let mut blockers: Vec<String> = actions.get().iter().copied().filter_map(blocker).collect();
+        let actions = actions
+            .get()
+            .iter()
+            .copied()
+            .filter(|action| is_other.get() || *action != MemberAction::Remove);
+        let mut blockers: Vec<String> = actions.filter_map(blocker).collect();
         blockers.dedup();
         blockers
     });
 
     let button = move |action: MemberAction| {
-        let is_blocked = Memo::new(move |_| blocker(action).is_some());
+        let reason = Memo::new(move |_| blocker(action));
         let on_click = move |_| {
             let confirmation = context.live.with_untracked(|live| {
                 confirm_action(live.overview.as_ref()?, id, action, send_action)
@@ -78,7 +89,8 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
             <button
                 class:destructive=action == MemberAction::Remove
                 aria-label=move || name().map(|name| format!("{}: {name}", label(action)))
-                disabled=is_blocked
+                disabled=move || reason.with(Option::is_some)
+                title=reason
                 on:click=on_click
             >
                 {label(action)}
@@ -96,11 +108,6 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
         })
     };
 
-    let is_other = Memo::new(move |_| {
-        context
-            .live
-            .with(|live| find_member(live, id).is_some_and(|member| !member.is_self))
-    });
     let lock_out = move || {
         is_other.get().then(|| {
             let href = Guide::LockOut(id).href();

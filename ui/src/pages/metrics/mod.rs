@@ -11,7 +11,9 @@ use leptos::prelude::*;
 
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
-use crate::components::{Chart, HeatmapChart, HistoryCharts, MemberTabs, PageHeader, SpanTabs};
+use crate::components::{
+    Chart, HeatmapChart, HistoryCharts, MemberTabs, PageHeader, SpanTabs, leader_marks,
+};
 use latency_summary::LatencySummary;
 use slow_requests::SlowRequests;
 
@@ -130,13 +132,15 @@ pub(crate) fn LatencyPage() -> impl IntoView {
     let history = HistoryContext::provide(LATENCY_SERIES);
     let p99 = history.lines(|members| members.each_latency(Latency::Commit, Quantile::P99));
     let median = history.lines(|members| members.each_latency(Latency::Commit, Quantile::Median));
+    let marks = leader_marks(history);
+
     view! {
         <div class="page latency">
             <PageHeader help="How long writes take, and where the time goes."><SpanTabs/></PageHeader>
             <MemberTabs/>
             <HistoryCharts label="Commit latency">
                 <div class="full"><LatencySummary/></div>
-                <div class="half"><Chart title="Commit latency (p99)" lines=p99 unit=Unit::Millis threshold=Some(SLOW_MS)/></div>
+                <div class="half"><Chart title="Commit latency (p99)" lines=p99 unit=Unit::Millis threshold=Some(SLOW_MS) marks/></div>
                 <div class="half"><Chart title="Commit latency (p50)" lines=median unit=Unit::Millis/></div>
                 <div class="full"><HeatmapChart/></div>
                 <h2 class="full">"Latency breakdown (p99)"</h2>

@@ -1,14 +1,13 @@
-//! Table of slow requests from all members, with client and latency breakdown.
+//! Table of the slowest requests from all members, with client and latency breakdown.
 
 use kvorum_admin_api::{ByteString, ClientOrigin, SlowRequest, endpoints, format};
-use kvorum_ui_logic::charts::history::missing;
 use kvorum_ui_logic::keys_url::KeysUrl;
 use kvorum_ui_logic::pages::metrics::slow_requests::{SlowRequestList, describe_stages, merge};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use crate::api;
-use crate::components::{MissingMembers, PolledView, Timestamp};
+use crate::components::{PolledView, Timestamp};
 use crate::last_response::{self, use_polled_value};
 use crate::polling::poll_while_mounted;
 
@@ -23,10 +22,6 @@ pub(super) fn SlowRequests() -> impl IntoView {
     });
     let status = last_response::status(state);
     let response = last_response::response(state);
-    let missing_members = Memo::new(move |_| {
-        let response = response.get();
-        response.map_or_else(Vec::new, |members| missing(&members))
-    });
 
     // The memo re-renders the table only when it changes, which preserves the focus.
     let slow = Memo::new(move |_| {
@@ -37,9 +32,8 @@ pub(super) fn SlowRequests() -> impl IntoView {
 
     view! {
         <section class="card">
-            <h2>"Slow requests"</h2>
+            <h2>"Slowest recent requests"</h2>
             <PolledView status refresh lines=6>
-                <MissingMembers missing=missing_members/>
                 {move || slow.with(table)}
             </PolledView>
         </section>

@@ -10,7 +10,7 @@ use super::activity::{Activity, events};
 use super::next_steps::NextSteps;
 use crate::auth::use_auth;
 use crate::charts::history::HistoryContext;
-use crate::components::{Chart, HistoryCharts};
+use crate::components::{Chart, HistoryCharts, leader_marks};
 
 #[component]
 pub(super) fn Charts() -> impl IntoView {
@@ -21,6 +21,7 @@ pub(super) fn Charts() -> impl IntoView {
             members.latency("median", "c", Latency::Commit, Quantile::Median),
         ]
     });
+    let marks = leader_marks(history);
     let requests = history.lines(|members| {
         members.smooth(vec![
             members.sum("reads", "a", &|point| Some(point.requests.range)),
@@ -40,7 +41,7 @@ pub(super) fn Charts() -> impl IntoView {
 
     view! {
         <HistoryCharts label="Activity" is_quiet=true>
-            <div class="third"><Chart title="Commit latency" lines=latency unit=Unit::Millis/></div>
+            <div class="third"><Chart title="Commit latency" lines=latency unit=Unit::Millis marks/></div>
             <div class="third"><Chart title="Requests" lines=requests unit=Unit::Frequency/></div>
             <div class="third card feeds"><div>{feeds()}</div></div>
         </HistoryCharts>

@@ -3,7 +3,6 @@
 use kvorum_admin_api::Latency;
 use kvorum_admin_api::health::Severity;
 use kvorum_admin_api::{DiskReport, MemberReport, endpoints, format};
-use kvorum_ui_logic::charts::history::missing;
 use kvorum_ui_logic::charts::lines::Members;
 use kvorum_ui_logic::charts::lines::member_name;
 use leptos::prelude::*;
@@ -11,7 +10,7 @@ use leptos::prelude::*;
 use crate::api;
 use crate::charts::history::HistoryContext;
 use crate::components::PressureNotice;
-use crate::components::{MissingMembers, PolledView, UsageBar};
+use crate::components::{PolledView, UsageBar};
 use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::polling::poll_while_mounted;
 
@@ -44,10 +43,6 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
     let Disks { state, refresh } = disks;
     let status = last_response::status(state);
     let response = last_response::response(state);
-    let missing_members = Memo::new(move |_| {
-        let response = response.get();
-        response.map_or_else(Vec::new, |members| missing(&members))
-    });
 
     let disks = move || {
         let response = response.get();
@@ -57,7 +52,6 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
 
     view! {
         <PolledView status refresh lines=5>
-            <MissingMembers missing=missing_members/>
             {move || response.get().map(|members| members.iter().filter_map(shortage).collect_view())}
             <PressureNotice/>
             <section class="card listing disks" aria-label="Disk usage by member">

@@ -39,6 +39,15 @@ impl Latency {
             .unwrap_or(LAST_BUCKET)
     }
 
+    /// Returns `true` for a part of [`Self::Commit`].
+    #[must_use]
+    pub const fn is_stage(self) -> bool {
+        matches!(
+            self,
+            Self::Waiting | Self::LogSync | Self::Replication | Self::Apply
+        )
+    }
+
     /// Returns the number of samples in a point that covers `step_s` seconds.
     #[must_use]
     pub fn samples(self, point: &HistoryPoint, step_s: u64) -> f64 {

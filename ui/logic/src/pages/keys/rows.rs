@@ -1,12 +1,38 @@
 //! Value previews and search matches in the table of keys.
 
 use kvorum_admin_api::KeySummary;
+use kvorum_admin_api::changes::KeyDiff;
 use kvorum_admin_api::display::fold_case;
 
 use crate::text::bytes;
 
-/// Formats the start of a value, or its decoded form, on one line.
+const MULTI_LINE: &str = "(multi-line text)";
+
+/// Like [`excerpt`], but only describes a text of several lines. Its start is usually a comment, which says nothing.
 pub fn preview(row: &KeySummary) -> String {
+    let is_text = row.decoded.is_none() && !row.is_masked;
+    if is_text && bytes::readable(&row.preview.bytes()).is_some_and(is_document) {
+        return MULTI_LINE.to_owned();
+    }
+    excerpt(row)
+}
+
+/// Describes a change on one line. A text that is created or deleted is shown as by [`preview`].
+pub fn preview_change(diff: &KeyDiff) -> String {
+    match diff.before.as_ref().xor(diff.after.as_ref()) {
+        Some(only) if bytes::readable(&only.start.bytes()).is_some_and(is_document) => {
+            MULTI_LINE.to_owned()
+        }
+        _ => diff.describe("→"),
+    }
+}
+
+fn is_document(text: &str) -> bool {
+    text.trim_ascii().contains('\n')
+}
+
+/// Formats the start of a value, or its decoded form, on one line.
+pub fn excerpt(row: &KeySummary) -> String {
     if row.is_masked {
         return bytes::MASKED.to_owned();
     }
@@ -21,8 +47,7 @@ pub fn preview(row: &KeySummary) -> String {
         ""
     };
     // The indentation of a document would fill the line. In any other value, white space is part of the content.
-    let is_document = |text: &&str| text.trim_ascii().contains('\n');
-    match bytes::readable(&start).filter(is_document) {
+    match bytes::readable(&start).filter(|text| is_document(text)) {
         Some(text) => bytes::one_line(text) + ellipsis,
         None => bytes::escaped(&start) + ellipsis,
     }
@@ -61,7 +86,8 @@ mod tests {
 
     #[test]
     fn preview_is_single_line_with_ellipsis() {
-        assert_eq!(preview(&row(b"{\n  \"a\": 1\n}", 12)), "{ \"a\": 1 }");
+        assert_eq!(preview(&row(b"#####\n# a\n", 10)), "(multi-line text)");
+        assert_eq!(excerpt(&row(b"{\n  \"a\": 1\n}", 12)), "{ \"a\": 1 }");
         assert_eq!(preview(&row(b"abc", 900)), "abc…");
         assert_eq!(preview(&row(b"\x00\xff", 2)), "\\x00\\xff");
     }

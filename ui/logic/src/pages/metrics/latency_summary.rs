@@ -34,9 +34,27 @@ pub fn describe_slowest_stage(stage: Option<(&str, f64)>, slowdown: Option<&Slow
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::Pressure;
+    use kvorum_admin_api::{LatencyQuantiles, MemberResponse, Pressure};
 
     use super::*;
+    use crate::charts::history::tests::quiet_hour;
+
+    #[test]
+    fn no_stage_is_slower_than_the_whole_commit() {
+        let mut history = quiet_hour();
+        let MemberResponse::Report(points) = &mut history.members[0].response else {
+            panic!("the member has responded");
+        };
+        // The batch of a write that has timed out commits after an outage.
+        points[100].stages.replication = Some(LatencyQuantiles {
+            p50_ms: 7520.0,
+            p99_ms: 7520.0,
+        });
+
+        let stage = slowest_stage(Members::new(&history, None));
+
+        assert_eq!(stage, Some(("Replication", 800.0)));
+    }
 
     #[test]
     fn starved_cpu_is_not_blamed_on_fsync() {

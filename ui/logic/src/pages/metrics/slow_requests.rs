@@ -5,14 +5,14 @@ use kvorum_admin_api::{CommitStages, MemberReport, SlowRequest, format};
 use crate::charts::lines::member_name;
 
 /// Maximum number of table rows.
-const ROWS_MAX: usize = 100;
+const ROWS_MAX: usize = 10;
 /// Stages below this share of the total latency are omitted.
 const STAGE_SHARE_MIN: f64 = 0.05;
 
-/// Slow requests with the name of the member that served them, newest first.
+/// Slow requests with the name of the member that served them, slowest first.
 pub type SlowRequestList = Vec<(String, SlowRequest)>;
 
-/// Returns the latest slow requests of all members, newest first.
+/// Returns the slowest of the requests that the members remember, slowest first.
 pub fn merge(members: &[MemberReport<Vec<SlowRequest>>]) -> SlowRequestList {
     let member_requests = |member: &MemberReport<Vec<SlowRequest>>| {
         let name = member_name(member);
@@ -22,7 +22,7 @@ pub fn merge(members: &[MemberReport<Vec<SlowRequest>>]) -> SlowRequestList {
             .map(move |request| (name.clone(), request))
     };
     let mut merged: SlowRequestList = members.iter().flat_map(member_requests).collect();
-    merged.sort_by_key(|(_, request)| std::cmp::Reverse(request.unix_ms));
+    merged.sort_by(|(_, a), (_, b)| b.duration_ms.total_cmp(&a.duration_ms));
     merged.truncate(ROWS_MAX);
     merged
 }
@@ -59,14 +59,14 @@ mod tests {
 
     use super::*;
 
-    fn request(unix_ms: u64) -> SlowRequest {
+    fn request(duration_ms: u32) -> SlowRequest {
         SlowRequest {
-            unix_ms,
+            unix_ms: 0,
             method: "Put".into(),
             key: ByteString::new(b"a"),
             range_end: None,
             client: ClientOrigin::default(),
-            duration_ms: 100.0,
+            duration_ms: duration_ms.into(),
             stages: Some(CommitStages {
                 waiting: 0.2,
                 log_sync: 90.0,
@@ -78,25 +78,28 @@ mod tests {
     }
 
     #[test]
-    fn merges_members_by_time() {
-        let member = |name: &str, times: &[u64]| MemberReport {
+    fn keeps_the_ten_slowest_of_all_members() {
+        let member = |name: &str, durations: &[u32]| MemberReport {
             member_id: kvorum_admin_api::MemberId(1),
             member_name: name.into(),
             is_self: false,
-            response: MemberResponse::Report(times.iter().copied().map(request).collect()),
+            response: MemberResponse::Report(durations.iter().copied().map(request).collect()),
         };
-        let merged = merge(&[member("a", &[9, 3]), member("b", &[5])]);
-        let order: Vec<_> = merged
-            .iter()
-            .map(|(name, request)| (&**name, request.unix_ms))
-            .collect();
-        assert_eq!(order, [("a", 9), ("b", 5), ("a", 3)]);
+        let merged = merge(&[member("a", &[100; 20]), member("b", &[200, 900])]);
+
+        let slowest = Vec::from_iter(
+            merged
+                .iter()
+                .map(|(name, request)| format!("{name} {}", request.duration_ms)),
+        );
+        assert_eq!(slowest[..3], ["b 900", "b 200", "a 100"]);
+        assert_eq!(slowest.len(), 10);
     }
 
     #[test]
     fn omits_insignificant_stages() {
         assert_eq!(
-            describe_stages(&request(0)),
+            describe_stages(&request(100)),
             "WAL fsync 90.0 ms, replication 9.50 ms"
         );
     }

@@ -1,15 +1,16 @@
-//! Content of the five tiles. They cover the selected time range; counts and the leader are those at its end.
+//! Content of the five tiles. Rates and latencies cover the selected time range; counts and the leader are those at its end.
 
 use std::cmp::Reverse;
 
 use kvorum_admin_api::LeaderChangeCause;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_admin_api::health::{CheckRemedy, Severity};
+use kvorum_admin_api::health::{CheckRemedy, Severity, member_label};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{
     HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, explain, format,
 };
 
+use crate::charts::chart_span;
 use crate::charts::history::SpanHistory;
 use crate::charts::leadership;
 use crate::charts::lines::member_name;
@@ -22,9 +23,11 @@ use crate::components::tile::Stat;
 const RECENT_CHANGE_MS: u64 = 3_600_000;
 const NO_DATA: &str = "no data in this range";
 
-/// Returns `true` if the member has no leader, and too few voters to elect one.
+/// Returns `true` if too few voters are online to commit a write. A leader shows that the others can still commit, unless
+/// a stalled disk keeps it in office.
 pub fn lacks_quorum(overview: &Overview) -> bool {
-    overview.raft.leader_id.is_none() && !Quorum::of(&overview.members).is_met()
+    let is_stalled = overview.members.iter().any(|member| member.is_disk_stalled);
+    (overview.raft.leader_id.is_none() || is_stalled) && !Quorum::of(&overview.members).is_met()
 }
 
 /// Returns the rate of puts, deletions and transactions.
@@ -96,6 +99,11 @@ impl RangeSummary {
         }
     }
 
+    /// Adds the period to a value that covers the whole range, because it stands beside a current count.
+    fn with_period(&self, value: &str) -> String {
+        format!("{value} over {}", chart_span::label(self.time.span_ms))
+    }
+
     /// Says that no `events` occurred, or that this is unknown.
     fn describe_absence(&self, events: &str) -> String {
         match self.first_keys {
@@ -134,15 +142,19 @@ impl TileStats {
 
         // Without a quorum, the member's state may be outdated, and blocked writes have no latency.
         let leader = leader(overview, changes, range.time);
+        let stalled = stalled_disks(overview);
         if lacks_quorum(overview) {
+            let missing = Self::missing("no quorum");
             return Self {
                 leader,
-                ..Self::missing("no quorum")
+                disk: stalled.unwrap_or_else(|| missing.disk.clone()),
+                ..missing
             };
         }
 
         let now = &overview.now;
-        let (disk, is_space_low) = live_disk(overview, range);
+        let (disk, is_space_low) =
+            stalled.map_or_else(|| live_disk(overview, range), |stalled| (stalled, false));
         Self {
             keys: keys((!now.is_starting).then_some(now.store.keys as f64), range),
             watches: live_watches(overview, range),
@@ -184,7 +196,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
         .map(|(last, first)| (last - first) as i64);
     let writes = range
         .writes_per_s
-        .map(|per_s| format::frequency(per_s, "writes"));
+        .map(|per_s| range.with_period(&format::frequency(per_s, "writes")));
 
     let note = match (growth, writes) {
         (_, None) => NO_DATA.to_owned(),
@@ -199,7 +211,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
 
 fn watches(count: Option<f64>, range: &RangeSummary) -> Stat {
     let note = match range.events_per_s {
-        Some(per_s) => format::frequency(per_s, "events"),
+        Some(per_s) => range.with_period(&format::frequency(per_s, "events")),
         None => NO_DATA.to_owned(),
     };
     Stat::measured(count, Unit::Count, "", note)
@@ -221,7 +233,7 @@ fn live_watches(overview: &Overview, range: &RangeSummary) -> Stat {
 
 fn commit(range: &RangeSummary) -> Stat {
     let note = match range.commit {
-        Some(commit) => format!("median {}", format::millis(commit.p50_ms)),
+        Some(commit) => range.with_period(&format!("median {}", format::millis(commit.p50_ms))),
         None => range.describe_absence("writes"),
     };
     let p99_ms = range.commit.map(|commit| commit.p99_ms);
@@ -256,6 +268,20 @@ pub fn alert(overview: &Overview, name: CheckName, member: Option<&str>) -> Opti
             CheckSeverity::Advice | CheckSeverity::Unknown => None,
         })
         .max()
+}
+
+/// Names the members whose disks have stalled. Their pending writes are in no latency yet.
+fn stalled_disks(overview: &Overview) -> Option<Stat> {
+    let stalled = overview
+        .members
+        .iter()
+        .filter(|member| member.is_disk_stalled);
+    let names = Vec::from_iter(stalled.map(member_label));
+
+    (!names.is_empty()).then(|| Stat {
+        value_severity: Some(Severity::Critical),
+        ..Stat::new("Stalled", format!("on {}", names.join(" and ")))
+    })
 }
 
 /// Shows what is closest to its limit: the space on one disk, the quota, or else the fsync latency. Also returns
@@ -362,7 +388,7 @@ fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Sta
 
 #[cfg(test)]
 mod tests {
-    use kvorum_admin_api::{LeaderChangeCause, MemberId};
+    use kvorum_admin_api::{LeaderChangeCause, MemberId, MemberStatus};
 
     use super::*;
     use crate::charts::chart_span::ChartSpan;
@@ -408,10 +434,10 @@ mod tests {
         assert_eq!(
             texts(stats),
             [
-                "144|+144 · 2.4 writes/min",
-                "2|4.8 events/min",
+                "144|+144 · 2.4 writes/min over 1 h",
+                "2|4.8 events/min over 1 h",
                 "a|",
-                "800ms p99|median 3.00 ms",
+                "800ms p99|median 3.00 ms over 1 h",
                 "800ms fsync p99|on a",
             ]
         );
@@ -432,6 +458,29 @@ mod tests {
     }
 
     #[test]
+    fn disk_tile_shows_a_stalled_disk_with_and_without_a_quorum() {
+        let member = |name: &str| MemberStatus {
+            name: name.into(),
+            is_disk_stalled: name == "b",
+            unreachable_since_unix_ms: ["b", "lost"].contains(&name).then_some(1),
+            ..MemberStatus::default()
+        };
+
+        for (third, has_quorum) in [("c", true), ("lost", false)] {
+            let mut overview = overview(Some(MemberId(1)));
+            overview.members = ["a", "b", third].map(member).into();
+            let [.., commit, disk] = texts(TileStats::new(
+                Some(&overview),
+                &quiet(ChartSpan::default()),
+                &[],
+            ));
+
+            assert_eq!(disk, "Stalled|on b");
+            assert_eq!(commit != "–|no quorum", has_quorum);
+        }
+    }
+
+    #[test]
     fn missing_history_is_not_an_idle_site() {
         let overview = overview(Some(MemberId(1)));
         let stats = TileStats::new(Some(&overview), &RangeSummary::default(), &[]);
@@ -448,7 +497,7 @@ mod tests {
         let range = quiet(ChartSpan::between(0, 3600));
         let [keys, _, leader, ..] = texts(TileStats::new(Some(&Overview::default()), &range, &[]));
 
-        assert_eq!(keys, "144|+144 · 2.4 writes/min");
+        assert_eq!(keys, "144|+144 · 2.4 writes/min over 1 h");
         assert_eq!(leader, "a|at the end · 0 changes");
     }
 

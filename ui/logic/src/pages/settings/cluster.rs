@@ -1,10 +1,7 @@
 //! Table of the cluster settings, with the members that override them or failed to apply them.
 
 use kvorum_admin_api::settings::{ClusterConfig, ClusterSetting, SettingChanges};
-use kvorum_settings::{
-    BACKUP_TARGET, NOTIFICATION_CHANNELS, SettingDefinition, SettingKind, SettingTopic,
-    cluster_settings,
-};
+use kvorum_settings::{SettingDefinition, SettingTopic, cluster_settings};
 
 use super::edit;
 use crate::charts::history::missing;
@@ -16,7 +13,9 @@ pub fn table(config: &ClusterConfig, send: SendChange<SettingChanges>) -> DataTa
     let unreachable = missing(&config.members).into_iter();
     let notes = unreachable.map(|(name, reason)| format!("No data from {name}: {reason}"));
 
-    let rows = cluster_settings().filter_map(|definition| row(config, definition, send));
+    let rows = cluster_settings()
+        .filter(|definition| !has_own_page(definition.topic))
+        .filter_map(|definition| row(config, definition, send));
     DataTable {
         title: "Cluster settings".to_owned(),
         notes: notes.collect(),
@@ -26,42 +25,30 @@ pub fn table(config: &ClusterConfig, send: SendChange<SettingChanges>) -> DataTa
     }
 }
 
-/// Returns the page on which the settings of a topic are edited, if it is not this one.
-const fn page_of(topic: SettingTopic) -> Option<&'static str> {
-    match topic {
-        SettingTopic::Backups => Some("/backups"),
-        SettingTopic::Notifications => Some("/notifications"),
-        _ => None,
-    }
+/// Returns `true` if another page shows and edits the settings of a topic. Those of the console are the masked prefixes, on
+/// the Keys page, and the dismissed advice, on the Overview.
+const fn has_own_page(topic: SettingTopic) -> bool {
+    matches!(
+        topic,
+        SettingTopic::Backups | SettingTopic::Notifications | SettingTopic::Console
+    )
 }
 
-/// Returns the row of a setting. Of a topic with its own page, only the main setting and those in use are listed.
 fn row(
     config: &ClusterConfig,
     definition: &SettingDefinition,
     send: SendChange<SettingChanges>,
 ) -> Option<TableRow> {
     let SettingDefinition { name, label, .. } = *definition;
-    let hint = definition.hint();
     let setting = config.setting(name)?;
-    let page = page_of(definition.topic);
-    let is_in_use = setting.is_set || !config.overrides(name).is_empty();
-    if page.is_some() && !is_in_use && ![BACKUP_TARGET, NOTIFICATION_CHANNELS].contains(&name) {
-        return None;
-    }
-
-    let title = match page {
-        Some(page) => Cell::Links(vec![(label.to_owned(), page.to_owned())], hint),
-        None => Cell::Text(label.to_owned(), hint),
-    };
-    let is_editable = page.is_none() && !config.is_locked(name);
+    let is_editable = !config.is_locked(name);
     let edit = is_editable.then(|| ("Edit", edit::one(config, definition, send).into()));
 
     Some(TableRow {
         id: label.to_owned(),
         cells: vec![
-            title,
-            value(config, definition, setting),
+            Cell::Text(label.to_owned(), definition.hint()),
+            value(config, setting),
             status(config, setting),
         ],
         actions: edit.into_iter().collect(),
@@ -69,12 +56,8 @@ fn row(
 }
 
 /// Returns the value that is in effect: the local one if all members override the setting alike.
-fn value(config: &ClusterConfig, definition: &SettingDefinition, setting: &ClusterSetting) -> Cell {
+fn value(config: &ClusterConfig, setting: &ClusterSetting) -> Cell {
     let muted = |note: &str| Cell::Text(String::new(), note.to_owned());
-    if setting.is_secret {
-        return muted(if setting.is_set { "Secret" } else { "Not set" });
-    }
-
     let overrides = config.overrides(&setting.name);
     let text = match overrides
         .first()
@@ -91,11 +74,9 @@ fn value(config: &ClusterConfig, definition: &SettingDefinition, setting: &Clust
         None => setting.value.as_ref().or(setting.default.as_ref()),
     };
 
-    match (text, definition.kind) {
-        (None, _) => muted("Not set"),
-        (Some(_), SettingKind::Json | SettingKind::MultilineText) => Cell::text("Configured"),
-        (Some(text), SettingKind::List) => Cell::Code(edit::items(text).join(", ")),
-        (Some(text), _) => Cell::Code(text.clone()),
+    match text {
+        None => muted("Not set"),
+        Some(text) => Cell::Code(text.clone()),
     }
 }
 

@@ -62,10 +62,7 @@ fn form(
     let mut initial = Vec::new();
     for definition in editable {
         let setting = config.setting(definition.name).cloned().unwrap_or_default();
-        let text = match (setting.value, definition.kind) {
-            (Some(value), SettingKind::List) => items(&value).join("\n"),
-            (value, _) => value.unwrap_or_default(),
-        };
+        let text = setting.value.unwrap_or_default();
         fields.push(field(config, definition, setting.default.as_deref()).value(&text));
         initial.push((definition, text));
     }
@@ -117,10 +114,6 @@ fn field(
             options.extend(choices.iter().map(|choice| (*choice, *choice)));
             FormField::select(name, label, &options)
         }
-        SettingKind::List => {
-            hint.push_str(" One per line.");
-            FormField::multiline(name, label)
-        }
         _ => FormField::text(name, label).placeholder(default),
     };
 
@@ -139,15 +132,7 @@ fn changes(initial: &[(&SettingDefinition, String)], values: &FormValues) -> Set
             continue;
         }
 
-        let value = match definition.kind {
-            _ if text.trim().is_empty() => None,
-            // Not trimmed, because a key prefix may start or end with a space.
-            SettingKind::List => {
-                let items = text.lines().filter(|line| !line.is_empty());
-                serde_json::to_string(&items.collect::<Vec<_>>()).ok()
-            }
-            _ => Some(text.trim().to_owned()),
-        };
+        let value = Some(text.trim().to_owned()).filter(|text| !text.is_empty());
         changes.0.insert(definition.name.to_owned(), value);
     }
 
@@ -171,11 +156,6 @@ fn command(changes: &SettingChanges) -> String {
     commands.collect::<Vec<_>>().join(" && ")
 }
 
-/// Returns the items of a list setting.
-pub(super) fn items(value: &str) -> Vec<String> {
-    serde_json::from_str(value).unwrap_or_default()
-}
-
 /// Describes the local values of a setting, such as `debug on a, b (flag --log-level)`. `None` if there are none.
 pub(super) fn describe_overrides(config: &ClusterConfig, name: &str) -> Option<String> {
     let mut groups = Vec::new();
@@ -194,9 +174,7 @@ pub(super) fn describe_overrides(config: &ClusterConfig, name: &str) -> Option<S
 
 #[cfg(test)]
 mod tests {
-    use kvorum_settings::{
-        CLUSTER_NAME, LOG_LEVEL, MASKED_PREFIXES, QUOTA_BACKEND_BYTES, cluster_setting,
-    };
+    use kvorum_settings::{CLUSTER_NAME, LOG_LEVEL, QUOTA_BACKEND_BYTES, cluster_setting};
 
     use super::*;
 
@@ -206,19 +184,17 @@ mod tests {
             (CLUSTER_NAME, ""),
             (LOG_LEVEL, "warn"),
             (QUOTA_BACKEND_BYTES, "4GiB"),
-            (MASKED_PREFIXES, ""),
         ]
         .map(|(name, text)| (cluster_setting(name).expect("a setting"), text.to_owned()));
         let values = FormValues::of(&[
             (CLUSTER_NAME, " my shop "),
             (LOG_LEVEL, ""),
             (QUOTA_BACKEND_BYTES, "4GiB"),
-            (MASKED_PREFIXES, "a/\n\nb \n"),
         ]);
 
         assert_eq!(
             command(&changes(&initial, &values)),
-            r#"kvorum config unset log-level && kvorum config set cluster-name='my shop' masked-prefixes='["a/","b "]'"#
+            "kvorum config unset log-level && kvorum config set cluster-name='my shop'"
         );
     }
 }

@@ -1,5 +1,7 @@
 //! The operations that have a plan: their texts, and their requests.
 
+use std::sync::Arc;
+
 use kvorum_admin_api::changes::ChangeEntry;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, KeySource, PlanAction, PlanRequest};
 use kvorum_admin_api::queries::ImportQuery;
@@ -10,6 +12,7 @@ use kvorum_ui_logic::pages::keys::changes::parent;
 use kvorum_ui_logic::text::bytes;
 use web_sys::File;
 
+use crate::pages::keys::file_selection::Selection;
 use crate::pages::keys::past::Past;
 use crate::{api, time_zone};
 
@@ -60,19 +63,47 @@ pub(super) enum Job {
         is_prefix: bool,
         is_rename: bool,
     },
-    /// The dialog has the file.
+    /// The dialog has the [`ImportSource`].
     Import {
         prefix: Vec<u8>,
         name: String,
     },
 }
 
+/// What an import reads.
+#[derive(Clone)]
+pub(super) enum ImportSource {
+    /// A file that lists keys and values.
+    KeyFile(File),
+    /// Files that are values themselves.
+    Files(Selection),
+}
+
+impl ImportSource {
+    /// Returns the keys under `prefix`, and the warnings about them.
+    async fn read(&self, prefix: &[u8]) -> Result<(Import, Vec<String>), ApiError> {
+        let (import, omission) = match self {
+            Self::KeyFile(file) => {
+                let parsed = Import::read(&api::read_file(file).await?);
+                (
+                    parsed.map_err(|error| ApiError::unprocessable(error.to_string()))?,
+                    None,
+                )
+            }
+            Self::Files(selection) => (selection.read(prefix).await?, selection.describe_hidden()),
+        };
+
+        let warnings = omission.into_iter().chain(import.warnings()).collect();
+        Ok((import, warnings))
+    }
+}
+
 /// How to apply a plan.
 #[derive(Clone, Debug)]
 pub(super) enum Prepared {
     Keys(PlanRequest),
-    /// With the warnings about the file.
-    File(ImportQuery, Vec<String>),
+    /// With the upload that was previewed, which the files may no longer match, and the warnings about it.
+    File(ImportQuery, Arc<[u8]>, Vec<String>),
 }
 
 impl Job {
@@ -93,7 +124,8 @@ impl Job {
             Self::Copy { from, to, .. } => {
                 format!("{} {} to {}", self.verb(), name(from), name(to))
             }
-            Self::Import { name, .. } => format!("Import {name}"),
+            Self::Import { name: file, prefix } if prefix.is_empty() => format!("Import {file}"),
+            Self::Import { name: file, prefix } => format!("Import {file} into {}", name(prefix)),
         }
     }
 
@@ -113,7 +145,7 @@ impl Job {
         match self {
             Self::RollBack(_) => "that time",
             Self::Copy { .. } => "the source",
-            Self::Import { .. } => "the file",
+            Self::Import { .. } => "the upload",
         }
     }
 
@@ -145,7 +177,7 @@ impl Job {
             ),
             Self::Copy { .. } => ("Overwrite existing keys", plan.keep > 0),
             Self::Import { prefix, .. } => (
-                "Delete the keys in this folder that the file lacks",
+                "Delete the keys in this folder that the upload lacks",
                 !prefix.is_empty(),
             ),
         };
@@ -179,7 +211,7 @@ impl Job {
     pub(super) async fn preview(
         &self,
         option: bool,
-        file: Option<File>,
+        source: Option<ImportSource>,
     ) -> Result<(KeyPlan, Prepared), ApiError> {
         let request = match self {
             Self::RollBack(rollback) => PlanRequest {
@@ -218,14 +250,16 @@ impl Job {
                 }
             }
             Self::Import { prefix, .. } => {
+                let source =
+                    source.ok_or_else(|| ApiError::unprocessable("select the file again"))?;
                 let query = ImportQuery {
                     prefix64: Some(base64::encode_url(prefix)),
                     prune: option,
+                    keep_hidden: option && matches!(source, ImportSource::Files(_)),
                     ..ImportQuery::default()
                 };
-                let import = read(file).await?;
-                let warnings = import.warnings();
-                let compared = upload(&query, import).await?;
+                let (import, warnings) = source.read(prefix).await?;
+                let compared = upload(&query, &import.upload).await?;
                 let plan = match compared.plan {
                     Some(plan) => plan,
                     None if compared.error.is_empty() => {
@@ -233,7 +267,7 @@ impl Job {
                     }
                     None => return Err(ApiError::unprocessable(compared.error)),
                 };
-                return Ok((plan, Prepared::File(query, warnings)));
+                return Ok((plan, Prepared::File(query, import.upload.into(), warnings)));
             }
         };
         Ok((
@@ -249,15 +283,10 @@ impl Prepared {
         self,
         expected_revision: i64,
         exclude: Vec<ByteString>,
-        file: Option<File>,
     ) -> Result<BulkChange, ApiError> {
         match self {
-            Self::File(query, _) => {
-                upload(
-                    &query.applying(expected_revision, &exclude),
-                    read(file).await?,
-                )
-                .await
+            Self::File(query, file, _) => {
+                upload(&query.applying(expected_revision, &exclude), &file).await
             }
             Self::Keys(plan) => {
                 let request = ApplyPlanRequest {
@@ -273,20 +302,10 @@ impl Prepared {
     }
 }
 
-async fn read(file: Option<File>) -> Result<Import, ApiError> {
-    let file = file.ok_or_else(|| ApiError::unprocessable("select the file again"))?;
-    Import::read(&api::read_file(&file).await?)
-        .map_err(|error| ApiError::unprocessable(error.to_string()))
-}
-
-async fn upload(query: &ImportQuery, import: Import) -> Result<BulkChange, ApiError> {
-    api::upload(
-        endpoints::ImportKeys,
-        query,
-        js_sys::Uint8Array::from(&import.upload[..]),
-    )
-    .await?
-    .ok_or_else(lost)
+async fn upload(query: &ImportQuery, file: &[u8]) -> Result<BulkChange, ApiError> {
+    api::upload(endpoints::ImportKeys, query, js_sys::Uint8Array::from(file))
+        .await?
+        .ok_or_else(lost)
 }
 
 /// Returns the error for an operation that the member no longer reports.

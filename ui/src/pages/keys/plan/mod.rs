@@ -17,10 +17,11 @@ use leptos::prelude::*;
 use leptos::task::spawn_local;
 use web_sys::File;
 
+use super::file_selection::Selection;
 use super::requests;
 use crate::components::{Dialog, Skeleton};
 use crate::{api, time_zone};
-use job::{Job, Prepared};
+use job::{ImportSource, Job, Prepared};
 
 pub(super) use job::Rollback;
 
@@ -39,7 +40,7 @@ enum Phase {
 pub(super) struct PlanDialog {
     is_open: RwSignal<bool>,
     job: RwSignal<Option<Job>>,
-    file: StoredValue<Option<File>, LocalStorage>,
+    source: StoredValue<Option<ImportSource>, LocalStorage>,
     /// Whether the job's option is set.
     option: RwSignal<bool>,
     phase: RwSignal<Phase>,
@@ -57,7 +58,7 @@ impl PlanDialog {
         let dialog = Self {
             is_open: RwSignal::new(false),
             job: RwSignal::new(None),
-            file: StoredValue::new_local(None),
+            source: StoredValue::new_local(None),
             option: RwSignal::new(false),
             phase: RwSignal::new(Phase::Comparing),
             attempt: StoredValue::new(0),
@@ -81,7 +82,14 @@ impl PlanDialog {
     /// Previews the import of a file, all of whose keys must start with `prefix`.
     pub(super) fn import(self, prefix: Vec<u8>, file: File) {
         let name = file.name();
-        self.file.set_value(Some(file));
+        self.source.set_value(Some(ImportSource::KeyFile(file)));
+        self.open(Job::Import { prefix, name }, false);
+    }
+
+    /// Previews the import of files as the keys of the folder `prefix`.
+    pub(super) fn upload(self, prefix: Vec<u8>, selection: Selection) {
+        let name = selection.name();
+        self.source.set_value(Some(ImportSource::Files(selection)));
         self.open(Job::Import { prefix, name }, false);
     }
 
@@ -119,10 +127,10 @@ impl PlanDialog {
         let Some(job) = self.job.get_untracked() else {
             return;
         };
-        let (option, file) = (self.option.get_untracked(), self.file.get_value());
+        let (option, source) = (self.option.get_untracked(), self.source.get_value());
 
         self.run(Phase::Comparing, async move {
-            let (plan, prepared) = job.preview(option, file).await?;
+            let (plan, prepared) = job.preview(option, source).await?;
             Ok(Phase::Preview(Box::new(plan), prepared))
         });
     }
@@ -131,12 +139,12 @@ impl PlanDialog {
         let Phase::Preview(plan, prepared) = self.phase.get_untracked() else {
             return;
         };
-        let (excluded, file) = (self.excluded.get_untracked(), self.file.get_value());
+        let excluded = self.excluded.get_untracked();
         self.progress.set(None);
 
         let is_import = matches!(prepared, Prepared::File(..));
         self.run(Phase::Writing(plan.select(&excluded).keys), async move {
-            let started = prepared.apply(plan.expected_revision, excluded, file).await;
+            let started = prepared.apply(plan.expected_revision, excluded).await;
             let ended = async { self.follow(started?).await }.await;
             let _ = self.refresh.try_update(|count| *count += 1);
             Ok(Phase::Ended(Box::new(ended?)))
@@ -205,13 +213,18 @@ impl PlanDialog {
             .map(|past| past.describe(time_zone::moment));
         let summary = describe(&plan, source.as_deref().unwrap_or(job.source_name()));
         let file_warnings = self.phase.with_untracked(|phase| match phase {
-            Phase::Preview(_, Prepared::File(_, warnings)) => warnings.clone(),
+            Phase::Preview(_, Prepared::File(_, _, warnings)) => warnings.clone(),
             _ => Vec::new(),
         });
         let warnings = job
             .warnings(&plan)
             .map(str::to_owned)
             .chain(file_warnings)
+            .chain(
+                plan.describe_omissions()
+                    .iter()
+                    .map(|omission| sentence(omission)),
+            )
             .map(|text| view! { <p class="callout">{text}</p> })
             .collect_view();
         let table = table::table(job, &plan, self.excluded);

@@ -2,6 +2,7 @@
 
 use kvorum_admin_api::plan::{KeyPlan, PlanAction, PlannedKey};
 use kvorum_admin_api::{ByteString, format};
+use kvorum_ui_logic::pages::keys::rows::preview_change;
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
@@ -81,7 +82,7 @@ fn row(job: &Job, key: &PlannedKey, excluded: RwSignal<Vec<ByteString>>) -> AnyV
             <td data-kind=kind>{move || if is_selected.get() { action_name } else { "Keep" }}</td>
             <td class="difference">
                 <button title="Show the diff" aria-expanded=move || is_expanded.get().to_string() on:click=move |_| is_expanded.update(|is_open| *is_open = !*is_open)>
-                    <code>{key.diff.describe("→")}</code>
+                    <code>{preview_change(&key.diff)}</code>
                 </button>
             </td>
             <td class="undoes">{last_change(job, key)}</td>

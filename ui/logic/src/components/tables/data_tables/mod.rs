@@ -19,8 +19,6 @@ pub enum Cell {
     Time(u64),
     /// Abbreviated identifier, and the full one for copying and filtering.
     Abbreviated(String, String),
-    /// Command line to copy.
-    Command(String),
     /// Link text and URL.
     Link(String, String),
     /// Several links, followed by a muted note.

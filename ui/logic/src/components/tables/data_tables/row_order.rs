@@ -79,7 +79,6 @@ fn text_and_note(cell: &Cell) -> (String, &str) {
         }
         Cell::Code(text)
         | Cell::Abbreviated(_, text)
-        | Cell::Command(text)
         | Cell::Usage(text, _)
         | Cell::Link(text, _) => (text.clone(), ""),
         Cell::Links(links, note) => {
