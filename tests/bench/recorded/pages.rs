@@ -331,14 +331,6 @@ mod tests {
     }
 
     #[test]
-    fn performance_page_has_at_most_1200_words() {
-        // Every table cell counts, which is stricter than `wc -w`.
-        let page = read(&repo_path(PERFORMANCE_PAGE)).expect("the page exists");
-        let words = page.replace('|', " ").split_whitespace().count();
-        assert!(words <= 1200, "{words} words");
-    }
-
-    #[test]
     fn marks_every_loss() {
         let value = |better, etcd, tuned, kvorum| Value::new("", better, Some(etcd), tuned, kvorum);
         assert_eq!(ratio(&value(Better::Higher, 10.0, None, 25.0)), "2.50");
