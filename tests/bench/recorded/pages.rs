@@ -38,16 +38,19 @@ const KUBERNETES: Key = (
 const FAILOVER: Key = (Edge, "Failover after `kill -9`: longest of 5, s");
 const ELECTIONS: Key = (Edge, "Disk stalls: elections (term changes)");
 
-/// The default setup comes first. The last row is the loss that is most likely to affect a deployment.
+const DEFAULT_SETUP: &str = "3 members, mutual TLS, 256 clients";
+
+/// The README's rows, each with its label and its setup. The default setup comes first. The last row is the loss that is
+/// most likely to affect a deployment.
 #[rustfmt::skip]
-const README: Selection = &[
-    ("Default setup: writes per second", (Everyday, "Default setup, 256 clients: puts/s")),
-    ("Default setup: server CPU time per write, µs", (Everyday, "Default setup, 256 clients: server CPU time per put, µs")),
-    ("Default setup: write latency (p99), ms", (Everyday, "Default setup, 256 clients: put latency (p99), ms")),
-    ("Failover after the leader's process crashes (longest of 5), s", (Everyday, FAILOVER.1)),
-    ("Disk writes at 7 puts per second, GB per day", FLASH),
-    ("Memory with one million keys, MiB", (Footprint, "RSS after load, MiB")),
-    ("Disk writes with one busy client, bytes per put", (OneMember, "put 1: written, B")),
+const README: &[(&str, &str, Key)] = &[
+    ("Writes per second", DEFAULT_SETUP, (Everyday, "Default setup, 256 clients: puts/s")),
+    ("Server CPU time per write, µs", DEFAULT_SETUP, (Everyday, "Default setup, 256 clients: server CPU time per put, µs")),
+    ("Write latency (p99), ms", DEFAULT_SETUP, (Everyday, "Default setup, 256 clients: put latency (p99), ms")),
+    ("Failover after the leader's process crashes, s", "3 members, no TLS, longest of 5 crashes", (Everyday, FAILOVER.1)),
+    ("Written to disk per day, GB", "1 member, no TLS, 7 writes per second", FLASH),
+    ("Memory, MiB", "1 member, no TLS, one million keys", (Footprint, "RSS after load, MiB")),
+    ("Written to disk per write, bytes", "1 member, no TLS, 1 client at full speed", (OneMember, "put 1: written, B")),
 ];
 
 #[rustfmt::skip]
@@ -175,13 +178,19 @@ fn select(runs: &Runs, selection: Selection) -> Result<Vec<(&'static str, &Value
 }
 
 fn summary(runs: &Runs) -> Result<String> {
-    let rows = select(runs, README)?;
+    let mut text = String::from("|Metric|Setup|etcd|Tuned etcd|kvorum|\n|---|---|--:|--:|--:|\n");
+    for &(label, setup, (kind, name)) in README {
+        let value = runs.value(kind, name)?;
+        let etcd = optional(value.etcd);
+        let tuned_etcd = optional(value.tuned_etcd);
+        let kvorum = marked(value, number(value.kvorum));
+        text += &format!("|{label}|{setup}|{etcd}|{tuned_etcd}|{kvorum}|\n");
+    }
 
     let values = runs.0.values().flat_map(|run| &run.values);
     let compared: Vec<_> = values.filter(|value| value.etcd.is_some()).collect();
     Ok(format!(
-        "{}\n† kvorum is behind. That applies to {} of all {} compared values.\n{}.\n",
-        comparison(&rows),
+        "{text}\n† kvorum is worse than etcd here, as it is in {} of the {} values that were compared.\n{}.\n",
         compared.iter().filter(|value| value.is_lost()).count(),
         compared.len(),
         provenance(runs.run(Kind::Cost)?),
