@@ -111,7 +111,8 @@ pub trait RecordReader: Send + Sync {
     -> Result<Vec<Record>, BackendError>;
 }
 
-/// Ends a scan by its size, because a limit that suits small records would load gigabytes of large ones.
+/// Limits a scan by bytes. A limit on the number of records alone would suit small records, but load gigabytes of large
+/// ones.
 #[derive(Debug, Default)]
 pub struct ScanSize {
     bytes: usize,

@@ -51,7 +51,7 @@ impl Compactor {
         compactor
     }
 
-    /// Returns the time of the next call to `poll`.
+    /// Returns when `poll` must be called next, in milliseconds on the clock that is passed to it.
     #[must_use]
     pub fn next_poll_ms(&self) -> u64 {
         self.next_poll_ms

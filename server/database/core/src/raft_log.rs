@@ -95,8 +95,9 @@ pub struct LogLoss {
 }
 
 impl LogLoss {
-    /// An invalid last frame beyond the sync marker. As in etcd, it counts as a write that a crash has torn and that was
-    /// never acknowledged, so it covers no entry. The member only expects that a leader may remember more.
+    /// The loss for a log whose last frame is invalid and lies beyond the sync marker. As in etcd, such a frame counts
+    /// as a write that a crash interrupted before it was acknowledged, so this loss covers no entry. It only prepares
+    /// the member for a leader that believes it to have more entries than it does.
     pub const TORN_WRITE: Self = Self {
         up_to: LogPosition { term: 0, index: 0 },
         synced_index: 0,

@@ -12,7 +12,8 @@ use crate::error::Error;
 /// Checks that the key of a request is still accepted, and that its user still has the root role.
 ///
 /// # Errors
-/// Returns `RequesterRejected`, `UserRevoked` or `PermissionDenied`.
+/// Returns `RequesterRejected` if the key was revoked or locked out, `UserRevoked` if the user was revoked, and
+/// `PermissionDenied` if the user no longer has the root role.
 pub fn check_requester(requester: &Requester, ca: &CaState, auth: &AuthStore) -> Result<(), Error> {
     let Requester { key, root_user } = requester;
 

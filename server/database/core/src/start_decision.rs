@@ -134,7 +134,7 @@ pub enum Refusal {
 }
 
 impl StartEvidence {
-    /// Returns the next step.
+    /// Decides what a starting member does next, given the condition of its files and its settings.
     #[must_use]
     pub fn decide(&self) -> StartDecision {
         if self.is_restoring && self.identity == IdentityFile::Missing {

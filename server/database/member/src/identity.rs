@@ -16,6 +16,7 @@ pub struct MemberIdentity {
     pub name: String,
 }
 
+/// Returns the first eight bytes of a digest as a big-endian number.
 pub fn u64_prefix(digest: &[u8]) -> u64 {
     digest
         .iter()

@@ -23,6 +23,9 @@ fn io_error(error: impl Into<redb::Error>) -> io::Error {
 
 impl ScratchTable {
     /// Builds a table in `file`, which must be empty. Returns it with the result of `fill`.
+    ///
+    /// # Errors
+    /// Returns the error of `fill`, or an I/O error if the file cannot be written, as on a full disk.
     pub fn build<T, E: From<io::Error>>(
         file: File,
         fill: impl FnOnce(&mut ScratchWriter<'_>) -> Result<T, E>,
@@ -42,6 +45,9 @@ impl ScratchTable {
     }
 
     /// Passes the rows from key `from` on to `visit`, until it breaks.
+    ///
+    /// # Errors
+    /// Returns the first error of `visit`, or an error if the file cannot be read.
     pub fn scan(
         &self,
         from: &[u8],
@@ -61,18 +67,27 @@ impl ScratchTable {
 }
 
 impl ScratchWriter<'_> {
-    /// Returns the value of a row.
+    /// Returns the value of a row, or `None` if it does not exist.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read.
     pub fn get(&self, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
         let value = self.0.get(key).map_err(io_error)?;
         Ok(value.map(|value| value.value().to_vec()))
     }
 
     /// Adds or replaces a row.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or written, as on a full disk.
     pub fn insert(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         self.0.insert(key, value).map(drop).map_err(io_error)
     }
 
     /// Removes a row, if it exists.
+    ///
+    /// # Errors
+    /// Returns an error if the file cannot be read or written.
     pub fn remove(&mut self, key: &[u8]) -> io::Result<()> {
         self.0.remove(key).map(drop).map_err(io_error)
     }

@@ -23,6 +23,7 @@ const HEADER_BYTES: u64 = 4096;
 /// Data of one slot; zeros if it is empty.
 pub type SlotData = [u8; SLOT_DATA_BYTES];
 
+/// File with a fixed number of equally sized slots, each with its own checksum.
 #[derive(Debug)]
 pub struct SlotFile {
     file: Arc<dyn DiskFile>,
@@ -49,6 +50,10 @@ fn checksum(number: usize, data: &[u8]) -> u32 {
 
 impl SlotFile {
     /// Opens or creates a file with `slots` slots. A file with a different header or length is replaced.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the file cannot be opened, removed or created. Corrupt content is not an error; it is
+    /// reported in [`OpenedSlots`].
     pub fn open(
         disk: &dyn Disk,
         name: &str,
@@ -83,6 +88,9 @@ impl SlotFile {
 
     /// Reads a file whose slots have only `data_bytes` of data, and pads them with zeros. Returns `None` if the file is
     /// missing or has another format.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the file exists but cannot be opened. A failed read gives `None`.
     pub fn read_padded(
         disk: &dyn Disk,
         name: &str,
@@ -98,11 +106,17 @@ impl SlotFile {
     }
 
     /// Makes the written slots durable.
+    ///
+    /// # Errors
+    /// Returns the disk's error. It is then unknown which of the slots written since the last sync are durable.
     pub fn sync(&self) -> std::io::Result<()> {
         self.file.sync()
     }
 
     /// Writes consecutive slots, starting at number `first`.
+    ///
+    /// # Errors
+    /// Returns the disk's error, as when it is full. Some of the slots may have been written.
     pub fn write(&self, first: usize, slots: &[SlotData]) -> std::io::Result<()> {
         let mut bytes = Vec::with_capacity(slots.len() * SLOT_BYTES);
         for (number, data) in (first..).zip(slots) {

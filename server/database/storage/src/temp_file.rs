@@ -16,6 +16,9 @@ const PART: &str = ".part";
 static NUMBER: AtomicU64 = AtomicU64::new(0);
 
 /// Creates an unlinked file. Returns it with its former path, for messages.
+///
+/// # Errors
+/// Returns an I/O error if the file cannot be created, or its name cannot be removed.
 pub fn create_unlinked(disk: &dyn Disk) -> Result<(Arc<dyn DiskFile>, PathBuf), StorageError> {
     let name = new_name();
     let path = disk.path(&name);

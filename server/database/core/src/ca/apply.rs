@@ -24,6 +24,11 @@ pub(super) const ROWS_MAX: usize = 1 << 16;
 
 impl CaState {
     /// Applies a change. Appends the metadata writes to persist to `writes`; a rejected change has none.
+    ///
+    /// # Errors
+    /// Returns `NotInitialized` if the cluster has no CA and the change does not create one, `LockoutInProgress` if a
+    /// lockout in progress forbids the change, and `Malformed` if a field is missing or invalid. The other variants of
+    /// [`CaError`] are the preconditions of single operations, such as an unused token.
     pub fn apply(
         &mut self,
         change: &CaOp,

@@ -23,7 +23,8 @@ use super::{CaError, CaState};
 const DAY_S: i64 = 24 * 3600;
 /// How long an application keeps its access unless an administrator chooses a date, in seconds.
 pub const APPLICATION_LIFETIME_S: i64 = 3650 * DAY_S;
-/// How long after the end of its access a key can still be renewed, in seconds of settled time.
+/// How long after the end of its access a key can still be renewed, in seconds. It is measured by the settled time of
+/// [`ClusterTime`](crate::cluster_time::ClusterTime), so that a wrong clock cannot end it early.
 pub const RENEWAL_GRACE_S: i64 = 30 * DAY_S;
 /// Longest time for which a key is accepted after a renewal with a new key, in seconds.
 const REPLACED_KEY_S: i64 = 90 * DAY_S;
@@ -52,10 +53,9 @@ pub enum RenewalError {
     TooMany,
 }
 
-/// Returns the last second in which a key is accepted unless it is renewed or revoked, in Unix time.
-///
-/// If a member or a timer renews an application's certificate, no one has chosen its expiry date. A site that was
-/// switched off, a swapped member or a broken timer must then not end the access.
+/// Returns the last second in which a key is accepted unless it is renewed or revoked, in Unix time. This can be later
+/// than the expiry of its certificate: an application's certificate that is renewed automatically has an expiry date
+/// that no one has chosen, so a missed renewal, as at a site that was switched off, must not end the access.
 #[must_use]
 pub fn access_end(key: &ClientKey) -> i64 {
     let certified = key.certified_until_unix_s;
@@ -93,6 +93,11 @@ impl CaState {
     }
 
     /// Returns the record of the key with this digest if its holder may renew the certificate.
+    ///
+    /// # Errors
+    /// Returns `Unlisted` if the key has no record or its access ended more than [`RENEWAL_GRACE_S`] ago, `Revoked` if
+    /// its series or user is revoked, `NotRenewable` if its holder has no right to renew it, and `TooMany` if its
+    /// series has too many accepted keys.
     pub fn renewable(
         &self,
         key_sha256: &[u8],

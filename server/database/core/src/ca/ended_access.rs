@@ -49,7 +49,8 @@ pub fn revocation(subject: Subject, by: &str) -> Revocation {
 }
 
 impl CaState {
-    /// Checks a key again that was verified against an earlier state, or without any.
+    /// Returns why a client's key is not accepted in this state, or `None` if it is. The listener has verified the key
+    /// before, but against an earlier CA state or without one.
     #[must_use]
     pub fn key_rejection(&self, key: &PresentedKey) -> Option<KeyRejection> {
         let record = self.client_keys.get(&key.sha256);

@@ -13,7 +13,7 @@ use crate::types::MemberId;
 
 /// How long a replacement counts toward the delay of the next one.
 const REPLACEMENT_WINDOW_MS: u64 = 24 * 3600 * 1000;
-/// Number of recent replacements of one name that are ordinary, as during a test or a repair.
+/// Number of replacements of one member name within a day that are not delayed. A test or a repair can cause that many.
 pub const REPLACEMENTS_FREE: usize = 3;
 /// Delay after that many, which doubles with each further one up to the maximum.
 const REPLACEMENT_DELAY_MIN_MS: u64 = 5000;
@@ -48,6 +48,10 @@ impl CaState {
     }
 
     /// Checks that a host may join under this name with this secret.
+    ///
+    /// # Errors
+    /// Returns `LockoutInProgress` during a lockout, `SecretDisabled` if a lockout has disabled the bootstrap secret,
+    /// and `NameBarred` if an administrator has removed the member of this name and has not admitted it again.
     pub fn check_admission(&self, host: &HostAdmission) -> Result<(), CaError> {
         if self.is_locking_out() {
             Err(CaError::LockoutInProgress)

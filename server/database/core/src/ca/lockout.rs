@@ -56,8 +56,9 @@ impl CaState {
         self.lockout.as_ref()
     }
 
-    /// Returns a number from 1 on that changes whenever a lockout withdraws access. A thief can start a request before
-    /// that and delay it, so a command from a request of an earlier epoch is rejected.
+    /// Returns the access epoch, a number that starts at 1 and changes whenever a lockout withdraws access. A thief
+    /// could start a request before the lockout and delay it, so commands from requests of an earlier epoch are
+    /// rejected.
     #[must_use]
     pub const fn access_epoch(&self) -> u64 {
         self.metadata.withdrawals + 1

@@ -16,7 +16,8 @@ pub struct MergedCa {
     pub ca: CaState,
     /// The timeline whose keys and settings apply.
     pub base: usize,
-    /// True if an administrator's revocation was added, which that timeline has missed or lifted.
+    /// True if `ca` has an administrator's revocation from another timeline, which the timeline `base` has missed or
+    /// undone.
     pub has_added_revocations: bool,
     /// A timeline with a lockout that `ca` lacks.
     pub missed_lockout: Option<usize>,

@@ -13,6 +13,11 @@ use crate::backend::MetadataWrite;
 impl ConsoleStore {
     /// Applies a change. Appends the metadata writes to persist to `writes`. After a setup link or a password change,
     /// the caller sets the password of the user in `auth`.
+    ///
+    /// # Errors
+    /// Returns `Malformed` if the operation is missing or invalid, and `RecordChanged` if a record does not have the
+    /// expected version. An operation on a setup link or a password also fails if the link cannot be used, the user
+    /// does not exist or has no password, or the password has changed in the meantime.
     pub fn apply(
         &mut self,
         change: &ConsoleOp,

@@ -21,6 +21,10 @@ impl ConsoleStore {
     }
 
     /// Returns the link with this code digest, if it can be used now.
+    ///
+    /// # Errors
+    /// Returns `LinkUnknown` if the link was used or never existed, `LinkExpired` if it has expired at `now_ms` (Unix
+    /// milliseconds), and `LinkNotNeeded` if it is for the first administrator and one already exists.
     pub fn link(
         &self,
         digest: &[u8],

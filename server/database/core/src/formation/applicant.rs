@@ -18,7 +18,7 @@ use super::host_state::{HostState, is_same_cluster};
 use super::rejoin::OldMember;
 use crate::mutants::{self, Mutant};
 
-/// What to do after a round.
+/// What a host without data does after it has queried all other hosts once, which is called a round.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Request admission from these hosts, one after the other.
@@ -112,7 +112,9 @@ impl Applicant {
         self.hosts.iter().filter(|host| host.name != self.own.name)
     }
 
-    /// Completes [`Step::Inspect`] with the evidence that was found, and a number that is never used again.
+    /// Completes [`Step::Inspect`]. `earlier_cluster` describes the evidence of an earlier cluster on this host, if
+    /// there is any. The host publishes `random` as its consent to the creation of a cluster, so that number must never
+    /// be used again.
     pub fn consent(&mut self, earlier_cluster: Option<String>, random: NonZeroU64) {
         self.own.earlier_cluster = earlier_cluster.unwrap_or_default();
         self.own.consent = random.get();

@@ -56,6 +56,10 @@ pub struct HostList(Vec<FleetHost>);
 
 impl HostList {
     /// Validates and sorts a list.
+    ///
+    /// # Errors
+    /// Returns an error if there are too many hosts, if no host would serve clients because the list is empty or has
+    /// only arbiters, or if two hosts have the same name or address.
     pub fn new(mut hosts: Vec<FleetHost>) -> Result<Self, HostListError> {
         if hosts.len() > HOSTS_MAX {
             return Err(HostListError::TooMany);
@@ -99,7 +103,7 @@ impl HostList {
             .expect("checked by `new`")
     }
 
-    /// Returns the part of a host that is in this list.
+    /// Returns the fleet role of a host in this list: `Alone` if it is the only one, otherwise `Listed`.
     #[must_use]
     pub fn fleet(&self) -> Fleet {
         if self.iter().count() > 1 {

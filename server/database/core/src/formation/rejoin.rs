@@ -130,7 +130,7 @@ impl OldMember {
         is_successor.then(|| members.iter().map(|(host, _)| (*host).clone()).collect())
     }
 
-    /// Decides on the files, once a cluster has admitted the host.
+    /// Decides what becomes of a host's unusable files, once a cluster has admitted the host as a new member.
     #[must_use]
     pub fn disposal(&self, cluster: &JoinAccepted) -> Disposal {
         if !self.has_data {

@@ -14,6 +14,9 @@ use crate::types::Revision;
 
 /// Evaluates the compares of a transaction, and of the nested ones in the chosen branches, against the state before
 /// the transaction. Appends to `out` one flag per transaction, in execution order, and returns the number of compares.
+///
+/// # Errors
+/// Returns an error if a compare needs a value that cannot be read from the state store.
 pub fn evaluate_compares(
     store: &MvccStore,
     txn: &pb::TxnRequest,

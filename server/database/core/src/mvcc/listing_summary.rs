@@ -6,7 +6,8 @@ use super::prefix_listing::common_prefix_len;
 use super::store::MvccStore;
 use crate::error::Error;
 
-/// Maximum number of marks. Even, as every second one is dropped when there are too many.
+/// Maximum number of marks, the evenly spaced entries of a [`ListingSummary`]. It must be even, because every second
+/// mark is dropped when there are too many.
 pub const MARKS_MAX: usize = 256;
 /// Number of keys in a group that are visited individually before the rest is skipped.
 const GROUP_KEYS: usize = 32;

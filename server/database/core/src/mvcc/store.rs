@@ -286,6 +286,9 @@ impl MvccStore {
     }
 
     /// Returns the encoded pair at `revision` from memory or from the state store; `None` if it was compacted.
+    ///
+    /// # Errors
+    /// Returns an error if the state store cannot be read or the record is corrupt.
     pub fn load(&self, revision: Revision) -> Result<Option<Bytes>, BackendError> {
         match self.recent_kv(revision) {
             Some(kv) => Ok(Some(kv)),

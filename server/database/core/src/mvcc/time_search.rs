@@ -34,6 +34,7 @@ pub struct TimeSearch {
 }
 
 impl TimeSearch {
+    /// Starts a search for the revision that the store had at `wanted_ms`, in Unix milliseconds.
     #[must_use]
     pub const fn new(wanted_ms: i64) -> Self {
         Self {
@@ -77,10 +78,11 @@ impl TimeSearch {
         self.next_ms.is_none()
     }
 
-    /// Returns the revision, or `None` if all are later. `now_ms` shows a step after the last revision.
+    /// Returns the revision that the store had at the wanted time, or `None` if all revisions are later. `now_ms` is
+    /// the current time, which reveals a clock that was set back after the last revision.
     ///
     /// # Errors
-    /// Returns the candidates if the stamps do not decide between them.
+    /// Returns the possible revisions if the result is ambiguous, because a clock was set back or changes have no time.
     pub fn finish(mut self, now_ms: i64) -> Result<Option<i64>, UnknownState> {
         self.add(i64::MAX, Some(now_ms.max(self.wanted_ms.saturating_add(1))));
 

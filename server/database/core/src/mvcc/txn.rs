@@ -162,6 +162,9 @@ impl<'a> WriteTxn<'a> {
     }
 
     /// Applies a delete.
+    ///
+    /// # Errors
+    /// Returns an error if `prev_kv` is set and a previous pair cannot be read from the state store.
     pub fn delete_range(
         &mut self,
         r: &pb::DeleteRangeRequest,

@@ -41,7 +41,8 @@ pub struct WriteCost {
 /// Estimates the cost of a write. Both branches of a transaction count.
 ///
 /// # Errors
-/// Returns `TooManyKeys` if it would hold up the log for too long, and an error if the state store cannot be read.
+/// Returns `TooManyKeys` if applying the write would delay the entries after it for too long, and an error if the state
+/// store cannot be read.
 pub fn estimate(store: &MvccStore, op: &command::Op) -> Result<WriteCost, ReadError> {
     let mut cost = Cost::new(store);
     match op {

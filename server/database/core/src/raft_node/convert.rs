@@ -124,6 +124,9 @@ pub fn encode_conf_state(voters: &[u64]) -> Bytes {
 }
 
 /// Decodes a configuration from the meta table.
+///
+/// # Errors
+/// Returns `Decode` if the bytes are not an encoded `ConfState`.
 pub fn decode_conf_state(bytes: &[u8]) -> Result<kvorumpb::ConfState, RaftStateError> {
     kvorumpb::ConfState::decode(bytes).map_err(RaftStateError::Decode)
 }

@@ -21,6 +21,9 @@ pub struct SnapshotMetadata {
 
 impl SnapshotMetadata {
     /// Converts to the form used between members.
+    ///
+    /// # Errors
+    /// Returns `Decode` if `conf_state` is not an encoded `ConfState`.
     pub fn to_message(&self) -> Result<kvorumpb::SnapshotMetadata, RaftStateError> {
         use prost::Message as _;
         let conf_state =

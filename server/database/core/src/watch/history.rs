@@ -86,10 +86,17 @@ pub trait HistoryReader {
     /// Returns an error if the state store cannot be read or has lost records.
     fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError>;
 
-    /// Returns the encoded pair of `key` at main revision `at`.
+    /// Returns the encoded pair of `key` at main revision `at`; `None` if the key did not exist then, or the revision
+    /// was compacted.
+    ///
+    /// # Errors
+    /// Returns an error if the state store cannot be read, or has lost a record that was not compacted.
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError>;
 
     /// Returns the encoded pair written at `revision`.
+    ///
+    /// # Errors
+    /// Returns an error if the state store cannot be read.
     fn pair(&self, revision: Revision) -> Result<Option<Bytes>, BackendError>;
 }
 
@@ -103,6 +110,9 @@ pub fn missing_history(from: i64, to: i64) -> BackendError {
 
 /// Returns a page that ends at a revision boundary. Repeats the scan with a higher limit if one revision has more
 /// records than `limit`.
+///
+/// # Errors
+/// Returns the first error of `scan`.
 pub fn read_whole_revisions(
     from: i64,
     to: i64,

@@ -82,7 +82,8 @@ impl AuthHandle<'_> {
     /// Identifies a caller by the users and revocations that this member has applied.
     ///
     /// # Errors
-    /// Returns `UserRevoked` if the credential's user is revoked, and `UserEmpty` for a borrowed certificate.
+    /// Returns `UserRevoked` if the credential's user is revoked, and `UserEmpty` for
+    /// `Credential::BorrowedCertificate`.
     pub fn identify(self, credential: &Credential) -> Result<CallerIdentity, Error> {
         let users = self.store();
         identify(credential, &users, &self.handle.shared.replicated.ca())

@@ -79,7 +79,11 @@ impl MemberHandle {
         }
     }
 
-    /// Checks the caller's permissions before a read.
+    /// Checks the caller's permissions before a read. Pass the permit to `finish_read` before the result is returned.
+    ///
+    /// # Errors
+    /// Returns the errors of `AuthStore::authorize` if the caller lacks a required permission or has outdated
+    /// credentials.
     pub fn begin_read<'n>(
         &self,
         caller: &AuthInfo,
@@ -95,6 +99,10 @@ impl MemberHandle {
 
     /// Checks after a read that permissions have not changed since `begin_read`, as the result may contain data
     /// written later. (etcd: doSerialize)
+    ///
+    /// # Errors
+    /// If users or roles have changed during the read, returns `AuthOldRevision` for credentials from before that
+    /// change, and the errors of `begin_read` for others. The result of the read must then be discarded.
     pub fn finish_read<'n>(
         &self,
         caller: &AuthInfo,

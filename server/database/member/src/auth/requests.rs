@@ -66,6 +66,9 @@ impl AuthHandle<'_> {
     }
 
     /// Returns the authentication status. As in etcd 3.7, this requires no permission.
+    ///
+    /// # Errors
+    /// Returns the errors of `read_barrier`, as when the cluster has no quorum.
     pub async fn status(self) -> Result<pb::AuthStatusResponse, Error> {
         self.handle.read_barrier().await?;
         let auth = self.store();
@@ -77,6 +80,9 @@ impl AuthHandle<'_> {
     }
 
     /// Returns a user's roles. The caller must be that user or have the root role.
+    ///
+    /// # Errors
+    /// Returns `UserNotFound` if the user does not exist, and the errors of `read_barrier` and `authorize`.
     pub async fn user_get(
         self,
         caller: &AuthInfo,
@@ -93,6 +99,9 @@ impl AuthHandle<'_> {
     }
 
     /// Lists all users. Requires the root role.
+    ///
+    /// # Errors
+    /// Returns an error if the caller lacks the root role or the cluster is unavailable.
     pub async fn user_list(self, caller: &AuthInfo) -> Result<pb::AuthUserListResponse, Error> {
         let auth = self
             .authorized_store(caller, RequiredPermission::RootRole)
@@ -107,6 +116,9 @@ impl AuthHandle<'_> {
     }
 
     /// Returns a role's permissions. The caller must have that role or the root role.
+    ///
+    /// # Errors
+    /// Returns `RoleNotFound` if the role does not exist, and the errors of `read_barrier` and `authorize`.
     pub async fn role_get(
         self,
         caller: &AuthInfo,
@@ -122,6 +134,9 @@ impl AuthHandle<'_> {
     }
 
     /// Lists all roles. Requires the root role.
+    ///
+    /// # Errors
+    /// Returns an error if the caller lacks the root role or the cluster is unavailable.
     pub async fn role_list(self, caller: &AuthInfo) -> Result<pb::AuthRoleListResponse, Error> {
         let auth = self
             .authorized_store(caller, RequiredPermission::RootRole)

@@ -48,6 +48,10 @@ pub enum TokenConfigError {
 
 impl TokenProvider {
     /// Parses the setting and reads the key files that it refers to.
+    ///
+    /// # Errors
+    /// Returns an error if the token type is unknown, an option is invalid or repeated, or a key file is unreadable or
+    /// has no suitable key.
     pub fn from_setting(text: &str) -> Result<Self, TokenConfigError> {
         let mut parts = text.split(',');
         match parts.next().expect("a split has at least one part") {

@@ -16,7 +16,7 @@ use crate::options::MemberOptions;
 pub const LOG_DAMAGED: Condition =
     Condition::new(CheckName::DataLoss, CheckSeverity::Warning, "Log damaged");
 
-/// Returns the report of this member, if it has one.
+/// Returns this member's report about writes that may have been lost, if it has one.
 #[must_use]
 pub fn report(data_dir: &Path) -> Option<String> {
     let path = data_dir.join(Marker::DataLoss.name());

@@ -341,6 +341,10 @@ impl ClusterHandle<'_> {
         ids.any(|id| id != own && !unreachable.contains(&id) && !self.handle.is_arbiter(id))
     }
 
+    /// Applies `ops` as one membership change on behalf of `caller`, and returns the new member list.
+    ///
+    /// # Errors
+    /// Returns the errors of `request_change`.
     pub async fn change(
         self,
         caller: &AuthInfo,
@@ -354,6 +358,13 @@ impl ClusterHandle<'_> {
         self.request_change(change).await
     }
 
+    /// Requests a membership change, waits until it is applied, and returns the new member list. The fields
+    /// `request_id` and `requester` are filled in here.
+    ///
+    /// # Errors
+    /// Returns an error if the change is invalid or could lose the quorum, the caller lacks the root role, the
+    /// request's credentials are no longer accepted, or the cluster is unavailable. After `Timeout`, the change may
+    /// still be applied.
     pub async fn request_change(self, change: MemberChange) -> Result<Vec<pb::Member>, Error> {
         let requester = Admission::current().authorize(self.handle).await?;
         let change = |id: kvorum_core::RequestId| {
@@ -372,6 +383,10 @@ impl ClusterHandle<'_> {
     }
 
     /// Validates and normalizes peer URLs. `owner` is the member that they are for, if it exists.
+    ///
+    /// # Errors
+    /// Returns an error if there is no URL or one is invalid. A URL is also rejected if it has no TLS although all
+    /// other members use TLS, or is a loopback address although other members are on other hosts.
     pub fn checked_urls(
         self,
         requested_urls: &[String],

@@ -51,6 +51,10 @@ impl MemberHandle {
     }
 
     /// Sends a query to another member's console and waits up to `timeout` for the response.
+    ///
+    /// # Errors
+    /// Returns `Unreachable` if the member does not respond in time, `Rejected` if it is not in the member list or
+    /// rejects the query, and `Stopping` if this member is stopping.
     pub async fn query_console(
         &self,
         member: MemberId,

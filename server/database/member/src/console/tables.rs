@@ -17,7 +17,7 @@ use sha2::{Digest, Sha256};
 use crate::handle::MemberHandle;
 use crate::state::replica_channel::mismatched_response;
 
-/// Lifetime of a setup link.
+/// Lifetime of a setup link, in milliseconds.
 pub const LINK_LIFETIME_MS: i64 = 15 * 60 * 1000;
 /// Length of a setup link's random code.
 const CODE_BYTES: usize = 16;
@@ -61,6 +61,9 @@ impl MemberHandle {
     }
 
     /// Creates the session signing key if there is none, so that later logins need no quorum.
+    ///
+    /// # Errors
+    /// Returns `NoRandom` if no key can be generated, and the errors of `console_change`.
     pub async fn create_session_key(&self) -> Result<(), ConsoleRequestError> {
         if self.console().session_key().is_some() {
             return Ok(());
@@ -73,11 +76,17 @@ impl MemberHandle {
     }
 
     /// Appends an event to the audit log. It must not contain secrets.
+    ///
+    /// # Errors
+    /// Returns `Cluster` if the event cannot be replicated, as without a quorum.
     pub async fn audit(&self, event: AuditEvent) -> Result<(), ConsoleRequestError> {
         self.console_change(Op::Audit(event)).await
     }
 
     /// Replicates a change to the console's tables, stamped with the cluster time.
+    ///
+    /// # Errors
+    /// Returns `Rejected` if the state machine rejects the change, and `Cluster` with the errors of `propose`.
     pub async fn console_change(&self, op: Op) -> Result<(), ConsoleRequestError> {
         self.console_change_as(&AuthInfo::internal(), op).await
     }
@@ -126,6 +135,9 @@ impl MemberHandle {
     }
 
     /// Invalidates all console sessions by replacing the signing key.
+    ///
+    /// # Errors
+    /// Returns `NoRandom` if no key can be generated, and the errors of `console_change`.
     pub async fn end_console_sessions(&self, by: &str) -> Result<(), ConsoleRequestError> {
         let change = SessionKey {
             key: random::<SESSION_KEY_BYTES>()?.to_vec().into(),

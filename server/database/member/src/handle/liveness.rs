@@ -30,6 +30,8 @@ impl MemberHandle {
         )
     }
 
+    /// Returns the progress of the replica thread and the disk, from which a watchdog can tell whether the member
+    /// hangs.
     #[must_use]
     pub fn liveness(&self) -> Liveness {
         Liveness {

@@ -86,7 +86,8 @@ impl MemberHandle {
         self.shared.peer_disks.gate.admit(bytes, limit).await
     }
 
-    /// Returns `true` while this member turns applications away.
+    /// Returns `true` while this member rejects applications, because its full disk keeps it behind and the other
+    /// members can serve them.
     #[must_use]
     pub fn is_withdrawn(&self) -> bool {
         self.shared.peer_disks.is_withdrawn.load(Ordering::SeqCst)

@@ -18,11 +18,13 @@ const PAGE_RECORDS: usize = 4096;
 /// Hash of the store at a revision, with the parameters needed to reproduce it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct StoreHash {
+    /// Revision up to which the store was hashed.
     pub revision: i64,
     /// Compact revision when the hash was computed, or -1 if there was none.
     pub compact_revision: i64,
     /// Whether any key existed at the revision.
     pub has_keys: bool,
+    /// CRC-32C of the records, as in `HashKV`.
     pub hash: u32,
 }
 

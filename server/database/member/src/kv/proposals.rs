@@ -60,7 +60,9 @@ impl MemberHandle {
     /// Puts a key.
     ///
     /// # Errors
-    /// Returns an error if the request is invalid or the cluster is unavailable.
+    /// Returns an error if the request is invalid or its lease does not exist, `NoSpace` if the put does not fit into
+    /// the quota, the disk or the memory, `StorageShareReached` if the caller has used up its share of the storage, and
+    /// the errors of `propose`.
     pub fn put(
         &self,
         caller: &AuthInfo,
@@ -103,7 +105,8 @@ impl MemberHandle {
     /// Deletes a range of keys.
     ///
     /// # Errors
-    /// Returns an error if the key is empty or the cluster is unavailable.
+    /// Returns an error if the key is empty, `TooManyKeys` if the range is too large for one request, an error if no
+    /// memory becomes available for it, and the errors of `propose`.
     pub async fn delete_range(
         &self,
         caller: &AuthInfo,
@@ -137,7 +140,8 @@ impl MemberHandle {
     /// Executes a transaction. A read-only one does not use the log.
     ///
     /// # Errors
-    /// Returns an error if the request is invalid or the cluster is unavailable.
+    /// Returns an error if the request is invalid. A read-only transaction otherwise fails like `range`, and any other
+    /// like `put` and `delete_range`.
     pub async fn txn(
         &self,
         caller: &AuthInfo,
@@ -236,7 +240,7 @@ impl MemberHandle {
     /// Compacts the history. A `physical` compaction returns once this member has removed the old records.
     ///
     /// # Errors
-    /// Returns an error if the revision is already compacted or in the future.
+    /// Returns an error if the revision is already compacted or in the future, and the errors of `propose`.
     pub async fn compact(
         &self,
         caller: &AuthInfo,
@@ -262,7 +266,8 @@ impl MemberHandle {
     /// Grants a lease; with ID 0 the member chooses one.
     ///
     /// # Errors
-    /// Returns an error if the ID is in use, the TTL is too large, or there is no memory for more leases.
+    /// Returns an error if the ID is in use, the TTL is too large, there is no space or memory for more leases, or the
+    /// caller has used up its share of them, and the errors of `propose`.
     pub async fn lease_grant(
         &self,
         caller: &AuthInfo,
@@ -293,7 +298,7 @@ impl MemberHandle {
     /// Revokes a lease and deletes its keys.
     ///
     /// # Errors
-    /// Returns an error if the lease does not exist.
+    /// Returns `LeaseNotFound` if the lease does not exist, and the errors of `propose`.
     pub async fn lease_revoke(
         &self,
         caller: &AuthInfo,
@@ -303,10 +308,12 @@ impl MemberHandle {
         expect_response!(self, self.propose(caller, op).await?, LeaseRevoke)
     }
 
-    /// Renews a lease and records the client for the console. The TTL is 0 if the lease does not exist.
+    /// Renews a lease and records the client for the console. The response has the TTL in seconds, or 0 if the lease
+    /// does not exist.
     ///
     /// # Errors
-    /// Returns an error if no leader can renew the lease.
+    /// Returns an error if the caller may not write the lease's keys, no leader renews the lease in time, or the member
+    /// is stopping.
     pub async fn lease_keep_alive(
         &self,
         caller: &AuthInfo,
@@ -330,10 +337,11 @@ impl MemberHandle {
         })
     }
 
-    /// Returns the remaining TTL of a lease, −1 if it does not exist.
+    /// Returns the remaining TTL of a lease in seconds, −1 if it does not exist.
     ///
     /// # Errors
-    /// Returns an error if the member is stopping.
+    /// Returns an error if the caller is not authenticated or requests keys that it may not read, if no leader responds
+    /// in time, or if the member is stopping.
     pub async fn lease_time_to_live(
         &self,
         caller: &AuthInfo,
@@ -379,7 +387,8 @@ impl MemberHandle {
     /// Returns all leases, ordered by expiry.
     ///
     /// # Errors
-    /// Returns an error if the member is stopping, or has no memory for the list.
+    /// Returns an error if the caller may not read the keys of all leases, or if the member is stopping or has no
+    /// memory for the list.
     pub async fn lease_leases(&self, caller: &AuthInfo) -> Result<pb::LeaseLeasesResponse, Error> {
         let mut reservation = self.shared.memory.own.reserve();
         let bytes = self.shared.lease_count() * LISTED_LEASE_BYTES;
@@ -493,6 +502,12 @@ impl MemberHandle {
     }
 
     /// Proposes a command and waits for its result.
+    ///
+    /// # Errors
+    /// Returns `RequestTooLarge` if the command exceeds the request size limit, an error if the caller's credentials or
+    /// permissions are insufficient, and the error with which the state machine rejects the command. If the cluster is
+    /// unavailable, the error is one for which `Error::is_temporary` holds. After `Timeout`, the command may still be
+    /// applied.
     pub async fn propose(&self, caller: &AuthInfo, op: Op) -> Result<CommandResult, Error> {
         self.reject_anonymous(caller).await?;
         let admission = Admission::for_command(&op);

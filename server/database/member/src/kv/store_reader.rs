@@ -41,24 +41,37 @@ impl<'a> StoreReader<'a> {
     }
 
     /// Returns one change of a main revision, or `None` if none is left. All its changes have the same stamp.
+    ///
+    /// # Errors
+    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn any_change(self, main: i64) -> Result<Option<Record>, Error> {
         let record = StoreHistory(&self.handle.shared.store).any_change(main);
         record.map_err(|error| self.handle.storage_failed(error))
     }
 
     /// Returns the change at a revision, or `None` if there is none or it was compacted.
+    ///
+    /// # Errors
+    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn change(self, revision: Revision) -> Result<Option<Record>, Error> {
         let record = StoreHistory(&self.handle.shared.store).any_record(revision, revision);
         record.map_err(|error| self.handle.storage_failed(error))
     }
 
     /// Returns the time of a main revision, or `None` if it has none or no change of it is left.
+    ///
+    /// # Errors
+    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn time_of(self, main: i64) -> Result<Option<Timestamp>, Error> {
         let time = StoreHistory(&self.handle.shared.store).time_of(main);
         time.map_err(|error| self.handle.storage_failed(error))
     }
 
     /// Decodes a stored key-value pair.
+    ///
+    /// # Errors
+    /// Stops the member and returns `Stopped` if the bytes are not an encoded pair, because the state store is then
+    /// corrupt.
     pub fn decode_pair(self, kv: Bytes) -> Result<KeyValue, Error> {
         KeyValue::decode(kv).map_err(|error| {
             self.handle.storage_failed(BackendError::corrupt(format!(
@@ -69,6 +82,10 @@ impl<'a> StoreReader<'a> {
 
     /// Returns the encoded key-value pairs for a read at revision `at`. Those not in memory are read from disk without
     /// holding the store lock.
+    ///
+    /// # Errors
+    /// Returns `Compacted` if `at` was compacted during the read. Stops the member and returns `Stopped` if the state
+    /// store cannot be read.
     pub fn pairs_at(self, at: i64, revisions: &[Revision]) -> Result<Vec<Bytes>, Error> {
         let found: Vec<Option<Bytes>> = {
             let store = self.handle.shared.store.read();
@@ -111,6 +128,9 @@ impl<'a> StoreReader<'a> {
     }
 
     /// Returns the size of each record in bytes; `None` for one that has since been compacted.
+    ///
+    /// # Errors
+    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn record_sizes(self, revisions: &[Revision]) -> Result<Vec<Option<u64>>, Error> {
         let mut sizes = Vec::with_capacity(revisions.len());
         for batch in revisions.chunks(Self::READ_BATCH) {

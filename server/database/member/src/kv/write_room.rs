@@ -33,8 +33,8 @@ impl WriteRoom {
 }
 
 impl MemberHandle {
-    /// Returns the room for puts. There is none while the quota's alarm is raised. Unless `keep_history` is set, it includes
-    /// the space that a write would get by compacting.
+    /// Returns the space that is left for puts, which is none while the `NOSPACE` alarm is raised. Unless
+    /// `keep_history` is set, it includes the space that a compaction would free.
     #[must_use]
     pub fn write_room(&self, keep_history: bool) -> WriteRoom {
         let quota_bytes = if self.space_status().has_alarm {

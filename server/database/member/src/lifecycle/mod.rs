@@ -62,6 +62,10 @@ impl Member {
     }
 
     /// The second half of [`start`](Self::start): restores the replica from the opened files, and starts the threads.
+    ///
+    /// # Errors
+    /// Returns `Recovery` if the log and the state store are inconsistent, and an error if the operating system
+    /// provides no threads or random numbers.
     pub fn run(
         opened: OpenedStorage,
         options: MemberOptions,

@@ -218,7 +218,8 @@ impl SettingsHandle {
     /// Checks whether this member can apply an update.
     ///
     /// # Errors
-    /// Returns the reason why it cannot.
+    /// Returns an error if this member cannot decrypt a secret of the update, cannot use the new quota, or if a check
+    /// from `add_check` rejects the update or exceeds [`CHECK_TIMEOUT`].
     pub async fn check(&self, update: &PreparedUpdate) -> Result<(), SettingsError> {
         let view = update.preview(self.view());
         let is_updated = |name: &&String| {
@@ -293,7 +294,7 @@ impl SettingsHandle {
     /// Prepares an update, checks it on this member only, and commits it.
     ///
     /// # Errors
-    /// Returns the errors of these three steps.
+    /// Returns the errors of `prepare`, `check` and `commit`.
     pub async fn update(
         &self,
         by: &ChangeAuthor,

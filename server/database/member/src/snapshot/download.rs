@@ -103,7 +103,8 @@ impl SnapshotStream {
     /// Returns the next part, or `None` at the end.
     ///
     /// # Errors
-    /// Returns an error if the snapshot failed.
+    /// Returns an error if the disk has no space for the snapshot, the state store cannot be read, or the temporary
+    /// file cannot be written or read.
     pub async fn next(&mut self) -> Result<Option<SnapshotChunk>, SnapshotError> {
         self.chunks.recv().await.transpose()
     }
@@ -114,7 +115,7 @@ impl MaintenanceHandle<'_> {
     ///
     /// # Errors
     /// Returns an error if the caller lacks the root role, the member is stopping, too many snapshots are in progress,
-    /// or the disk is too full.
+    /// the disk is too full, or the latest writes are not flushed in time.
     pub async fn snapshot(self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
         self.handle
             .authorize(caller, &[RequiredPermission::RootRole])?;

@@ -115,7 +115,8 @@ impl MaintenanceHandle<'_> {
         all
     }
 
-    /// Returns the row with the cluster key, which differs with each call.
+    /// Returns the row with the cluster key, encrypted for the recovery key; `None` unless both keys exist. The
+    /// encryption is randomized, so the row differs with each call.
     #[must_use]
     pub fn envelope_row(self) -> Option<(String, Bytes)> {
         envelope_row(&self.handle.shared)

@@ -23,6 +23,10 @@ pub struct SnapshotStatus {
 
 /// Reads an entire snapshot. `name` is used only in error messages. Counting stops beyond `max_keys`, as it keeps a
 /// hash of each key in memory.
+///
+/// # Errors
+/// Returns an error if the file cannot be read, is corrupt or not in etcd's format, or lacks a checksum that `checksum`
+/// requires.
 pub fn read_status(
     source: impl ReadAt,
     name: &str,

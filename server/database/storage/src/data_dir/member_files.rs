@@ -84,7 +84,8 @@ impl MemberFiles {
     /// Opens one file after the other, and repairs the log if necessary.
     ///
     /// # Errors
-    /// Returns the error that has ended the search. If that is corruption, the evidence shows which file has it.
+    /// Returns the error of the first file that cannot be opened. If that is corruption, `evidence` shows which file is
+    /// corrupt.
     pub fn examine(
         &mut self,
         identity: Option<&StoredIdentity>,

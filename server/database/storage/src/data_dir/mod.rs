@@ -89,6 +89,7 @@ impl DataDirError {
         error.kind() == io::ErrorKind::PermissionDenied
     }
 
+    /// Returns `true` if the directory is locked, as it is while a member runs on it.
     #[must_use]
     pub fn is_in_use(&self) -> bool {
         matches!(self, Self::InUse { .. })
@@ -248,6 +249,10 @@ impl DataDir {
 
     /// Atomically replaces the identity with that of another member or cluster. Only for recovery and member
     /// replacement: the previous member must never rejoin its cluster.
+    ///
+    /// # Errors
+    /// Returns an error if the identity file cannot be written and synced. It then has either the old or the new
+    /// identity.
     pub fn replace_identity(&mut self, identity: StoredIdentity) -> Result<(), DataDirError> {
         identity.save(&RealDisk::new(&self.path), IDENTITY)?;
         self.identity = Some(identity);

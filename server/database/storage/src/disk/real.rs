@@ -45,6 +45,7 @@ impl RealDisk {
         self
     }
 
+    /// Returns the path of the directory.
     #[must_use]
     pub fn dir(&self) -> &Path {
         &self.dir

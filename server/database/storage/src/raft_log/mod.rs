@@ -496,6 +496,7 @@ impl RaftLog {
         self.tail.index
     }
 
+    /// Returns how appends to the active segment become durable.
     #[must_use]
     pub fn sync_method(&self) -> SyncMethod {
         self.active.method

@@ -36,7 +36,8 @@ impl RaftLog {
     /// entry `options.applied`. If entries are lost, the old segments are kept as `*.corrupt`.
     ///
     /// # Errors
-    /// Returns the errors of `open`, but corruption only if `may_lose` does not cover it.
+    /// Returns the errors of `open`. Corruption is an error only if its repair would lose more than `may_lose` permits;
+    /// the files are then unchanged.
     pub fn open_or_repair(
         disk: Arc<dyn Disk>,
         options: RaftLogOptions,

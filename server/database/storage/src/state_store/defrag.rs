@@ -48,7 +48,10 @@ pub struct Defragmenter {
 }
 
 impl Defragmenter {
-    /// Starts a defragmentation. The store is unchanged if this fails.
+    /// Starts a defragmentation, which copies the store to a new file.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the file for the copy cannot be created. The store is then unchanged.
     pub fn new(store: Arc<StateStore>) -> Result<Self, StorageError> {
         let _guard = RedbCallGuard::enter();
         let staging = StagingDatabase::new(store.disk.clone())?;

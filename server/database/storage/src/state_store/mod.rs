@@ -188,7 +188,8 @@ impl StateStore {
     /// revision order and above all stored revisions.
     ///
     /// # Errors
-    /// Returns `OutOfOrder` if they are not, or an error if the disk fails. A failed flush has no effect.
+    /// Returns `OutOfOrder` if the records violate that order, or an error if the disk fails. A failed flush has no
+    /// effect.
     pub fn flush(
         &self,
         records: impl Iterator<Item = Record>,
@@ -231,6 +232,10 @@ impl StateStore {
     /// Durable only after the next flush. A crash before it restores the records, which is harmless if the finished
     /// compact revision is part of that flush or a later one: the compaction then runs again. Remove at most a few
     /// thousand records per call, because flushes wait for it.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails or the file is corrupt, and `Poisoned` if an earlier error has ended all
+    /// writes.
     pub fn remove(&self, revisions: &[Revision]) -> Result<Vec<usize>, StorageError> {
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::None)?;
@@ -262,6 +267,9 @@ impl StateStore {
     }
 
     /// Makes all removals durable. redb can reuse their pages only then.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails, and `Poisoned` if an earlier error has ended all writes.
     pub fn sync_removals(&self) -> Result<(), StorageError> {
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::Immediate)?;
@@ -282,6 +290,9 @@ impl StateStore {
     }
 
     /// Returns the length of the file in bytes. Quotas use the logical size instead.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the file's metadata cannot be read.
     pub fn file_bytes(&self) -> Result<u64, StorageError> {
         let opened = self.opened();
         let len = opened.file.len();

@@ -35,7 +35,7 @@ pub struct LostRecords {
 /// Copies the store in `from` to the empty directory `to`, without the records and rows that are unreadable.
 ///
 /// # Errors
-/// Fails if a disk does, or if the file cannot be opened or its metadata cannot be listed.
+/// Returns an error if either disk fails, the file cannot be opened, or its metadata cannot be listed.
 pub fn salvage(from: Arc<dyn Disk>, to: Arc<dyn Disk>) -> Result<LostRecords, StorageError> {
     let path = from.path(FILE);
     let (source, (metadata, rows), base, total) = catch_panic(&path, move || {

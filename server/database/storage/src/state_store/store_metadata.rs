@@ -30,6 +30,9 @@ impl StateStore {
 
     /// Returns index and term of an installed state to which the log may not have been reset yet, for
     /// `RaftLogOptions::base`.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails or the store's header is corrupt.
     pub fn base(&self) -> Result<Option<(Index, Term)>, StorageError> {
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_read()?;
@@ -46,6 +49,10 @@ impl StateStore {
 
     /// Clears the base after the log was durably reset to `reset_index`. From then on the log must reach the applied
     /// index. A base above `reset_index` belongs to a state that was installed later, and is kept.
+    ///
+    /// # Errors
+    /// Returns the errors of `base`, an error if the change cannot be written, and `Poisoned` if an earlier error has
+    /// ended all writes.
     pub fn clear_base(&self, reset_index: Index) -> Result<(), StorageError> {
         if self.base()?.is_none_or(|(base, _)| base > reset_index) {
             return Ok(());

@@ -21,6 +21,9 @@ pub struct StateView<'a> {
 
 impl StateStore {
     /// Returns a view of the last flushed state.
+    ///
+    /// # Errors
+    /// Returns an error if redb cannot start a read transaction, as after an I/O error.
     pub fn view(&self) -> Result<StateView<'_>, StorageError> {
         let _guard = RedbCallGuard::enter();
         Ok(StateView {
@@ -32,6 +35,9 @@ impl StateStore {
 
 impl StateView<'_> {
     /// Returns the leases, the metadata, and the applied index and term.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails, or a row is corrupt or missing.
     pub fn tables(&self) -> Result<RecoveredState, StorageError> {
         let _guard = RedbCallGuard::enter();
         self.store.read_tables(&self.txn)
@@ -63,6 +69,9 @@ impl StateView<'_> {
     }
 
     /// Like [`records`](Self::records), for a caller with its own error type.
+    ///
+    /// # Errors
+    /// Returns the first error of `f`, or the storage errors of `records` converted to `E`.
     pub fn try_records<E: From<StorageError>>(
         &self,
         mut f: impl FnMut(super::RecordRef<'_>) -> Result<(), E>,

@@ -19,6 +19,9 @@ const PREVIOUS_TOO_LARGE: &str = "kvorum: the previous values of one revision do
 
 impl WatchHub {
     /// Sends the next page of history to unsynced watchers. Returns `true` if there is more to do.
+    ///
+    /// # Errors
+    /// Returns an error if `history` cannot be read or has lost records.
     pub fn sync_watchers(&mut self, history: &dyn HistoryReader) -> Result<bool, BackendError> {
         self.unsynced.extend(self.blocked.take_ready(PAGE_WATCHERS));
         if !mutants::on(Mutant::SilentCompaction) {

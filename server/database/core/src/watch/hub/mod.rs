@@ -349,6 +349,9 @@ impl WatchHub {
     }
 
     /// Delivers the events of an apply pass to the synced watchers. Reads previous pairs from `history`.
+    ///
+    /// # Errors
+    /// Returns an error if a watcher has requested previous pairs, and one cannot be read from `history`.
     pub fn publish(
         &mut self,
         batch: &EventBatch,

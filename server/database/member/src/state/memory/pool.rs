@@ -283,8 +283,9 @@ impl MemoryReservation {
         self.client.pool.state.lock().ledger.ceiling_bytes()
     }
 
-    /// Returns `true` if a message in transit must be abandoned: a stalled one if others wait for its memory, and
-    /// any if keys or leases have taken that memory.
+    /// Returns `true` if the message for which this memory is reserved must be abandoned. That is the case if its
+    /// transfer has stalled while other requests wait for memory, or if keys and leases have grown so much that the
+    /// pool is overcommitted.
     #[must_use]
     pub fn must_give_way(&self, is_stalled: bool) -> bool {
         let ledger = &self.client.pool.state.lock().ledger;
@@ -321,8 +322,9 @@ impl MemoryReservation {
     /// Grows the reservation, and waits in line if needed.
     ///
     /// # Errors
-    /// Returns `ResponseTooLarge` if waiting cannot help. Returns `MemoryLimit` if the line stops advancing, or
-    /// if an earlier request needs what this one already holds.
+    /// Returns `ResponseTooLarge` if the size could not be granted even after waiting. Returns `MemoryLimit` if the
+    /// queue of waiting requests stops advancing, or if an earlier request needs the memory that this one already
+    /// holds.
     pub async fn grow(&mut self, bytes: usize) -> Result<(), Error> {
         if self.try_grow(bytes) {
             return Ok(());

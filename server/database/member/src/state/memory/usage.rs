@@ -62,7 +62,8 @@ impl MemoryUsage {
         needed_bytes * 100 / (held_bytes + spare_bytes).max(1) as u64
     }
 
-    /// Returns the standing memory up to which nothing is rejected, even if it all belongs to one client, in bytes.
+    /// Returns how many bytes connections, streams and watchers can use before one is rejected, even if all belong to
+    /// one client.
     #[must_use]
     pub fn standing_bytes_max(self) -> usize {
         let unavailable_bytes = self.stored_bytes + self.headroom_bytes();

@@ -45,6 +45,10 @@ impl From<&str> for InvalidValue {
 }
 
 /// Checks a value against the definition of its setting.
+///
+/// # Errors
+/// Returns the reason if the value is blank or too long, does not have the setting's type, is out of its bounds, or is
+/// rejected by its validator.
 pub fn validate(definition: &SettingDefinition, text: &str) -> Result<(), InvalidValue> {
     if text.trim().is_empty() {
         return Err("must not be empty; unset it instead".into());
@@ -102,12 +106,18 @@ fn check_bounds<T: Ord + Copy>(
 }
 
 /// Returns the one of `words` that equals `text`.
+///
+/// # Errors
+/// Returns an error that lists `words` if none equals `text`.
 pub fn choice(text: &str, words: &[&'static str]) -> Result<&'static str, InvalidValue> {
     let word = words.iter().copied().find(|word| *word == text);
     word.ok_or_else(|| format!("must be one of {}", words.join(", ")).into())
 }
 
 /// Parses a duration in Go's syntax, or a number of days such as `90d`.
+///
+/// # Errors
+/// Returns an error if the text is not a duration, its unit is missing or unknown, or it is out of range.
 pub fn days(text: &str) -> Result<Duration, InvalidValue> {
     if let Ok((number, "d")) = split(text) {
         let seconds = number.checked_mul(24 * 3600);
@@ -128,6 +138,9 @@ pub fn days(text: &str) -> Result<Duration, InvalidValue> {
 }
 
 /// Parses a number of bytes, plain or with `KiB`, `MiB`, `GiB` or `TiB`.
+///
+/// # Errors
+/// Returns an error if the number is negative or not an integer, the unit is unknown, or the size exceeds `u64`.
 pub fn bytes(text: &str) -> Result<u64, InvalidValue> {
     let (number, unit) = split(text)?;
     let shift = match unit {
@@ -195,7 +208,12 @@ fn split(text: &str) -> Result<(u64, &str), InvalidValue> {
     Ok((number, unit))
 }
 
-/// Parses the retention of auto-compaction in etcd's syntax: a period, or else a number of revisions.
+/// Parses the retention of auto-compaction: `auto`, or in etcd's syntax a period if `is_periodic` is set, and otherwise
+/// a number of revisions. 0 disables it.
+///
+/// # Errors
+/// Returns an error if a period is not a duration or is out of range, or a number of revisions is not an integer of at
+/// least 0.
 pub fn compaction_policy(text: &str, is_periodic: bool) -> Result<CompactionPolicy, InvalidValue> {
     let retention = match text {
         "auto" => return Ok(CompactionPolicy::BySize),

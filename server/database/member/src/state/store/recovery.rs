@@ -11,6 +11,10 @@ use kvorum_storage::{StateStore, StorageError};
 use crate::options::MemberOptions;
 
 /// Builds the index from the records of the state store.
+///
+/// # Errors
+/// Returns an error if the disk fails or a record is corrupt, and `IndexTooLarge` if the index exceeds its memory
+/// limit.
 pub fn store(
     state: &Arc<StateStore>,
     restored: &RecoveredState,

@@ -23,7 +23,9 @@ pub struct SnapshotHeader {
 /// Number of rows per table.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RowCounts {
+    /// Rows of the records table: one for each retained change of a key.
     pub records: u64,
+    /// Rows of the lease table.
     pub leases: u64,
     /// Rows of the meta table: members, alarms, sessions, digests.
     pub meta: u64,

@@ -42,6 +42,9 @@ pub struct SnapshotReader {
 
 impl SnapshotReader {
     /// Opens a view of the last flushed state. `id` must be unique among the snapshots that a member sends.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails, or the leases or the metadata are corrupt.
     pub fn new(store: Arc<StateStore>, id: u64) -> Result<Self, StorageError> {
         let _guard = RedbCallGuard::enter();
         let txn = store.begin_read()?;
@@ -78,6 +81,7 @@ impl SnapshotReader {
         })
     }
 
+    /// Returns the header of the snapshot, which is also its first chunk.
     #[must_use]
     pub fn header(&self) -> &SnapshotHeader {
         &self.header
@@ -90,6 +94,9 @@ impl SnapshotReader {
     }
 
     /// Returns the next chunk; `None` after the last one. Verifies the checksum of each row.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails or a row is corrupt.
     pub fn next_chunk(&mut self) -> Result<Option<Bytes>, StorageError> {
         let _guard = RedbCallGuard::enter();
         let checkpoint = (self.position.clone(), self.digest);

@@ -42,6 +42,9 @@ pub struct SnapshotWriter {
 
 impl SnapshotWriter {
     /// Creates the file for the received data.
+    ///
+    /// # Errors
+    /// Returns an I/O error if the file cannot be created, as on a full disk.
     pub fn new(disk: Arc<dyn Disk>) -> Result<Self, StorageError> {
         let _guard = RedbCallGuard::enter();
         Ok(Self {
