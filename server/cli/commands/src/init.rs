@@ -36,10 +36,11 @@ pub(crate) struct InitArgs {
     /// [default: https://127.0.0.1:2382]
     #[arg(long, value_name = "URL", conflicts_with = "start_empty")]
     listen_console_url: Option<String>,
-    /// On a host in the members setting: create a new cluster, although backups or certificates of an earlier one exist
+    /// Create a new cluster even if backups or certificates of an earlier one exist. Only for a host that is listed in
+    /// the `members` setting
     #[arg(long, conflicts_with = "advertise")]
     start_empty: bool,
-    /// Data directory of that host [default: the service's]
+    /// Data directory, for --start-empty [default: the service's]
     #[arg(long, value_name = "DIR", requires = "start_empty")]
     data_dir: Option<PathBuf>,
 }

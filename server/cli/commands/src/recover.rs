@@ -56,7 +56,7 @@ pub(crate) enum RecoverCommand {
         #[arg(long, value_name = "DIR", value_parser = member_dir_parser())]
         data_dir: Option<PathBuf>,
     },
-    /// Make files that were moved aside the host's member again
+    /// Put a member's files from the folder `replaced` back into use
     Reinstate {
         /// Directory in `replaced` of the stopped member, such as /var/lib/kvorum/replaced/kept-1
         #[arg(value_name = "DIR")]

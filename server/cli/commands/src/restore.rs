@@ -58,13 +58,15 @@ pub(crate) struct RestoreArgs {
     /// Restore from this timeline [default: the newest one that has the time or revision]
     #[arg(long, value_name = "ID")]
     timeline: Option<TimelineId>,
-    /// File with the recovery key; without it or --pki-dir, a snapshot file gets a new CA
+    /// File with the recovery key. If you restore a snapshot file without it or --pki-dir, the cluster gets a new CA
     #[arg(long, value_name = "FILE")]
     recovery_key: Option<PathBuf>,
-    /// pki directory of an old member, which keeps the CA of a snapshot file if there is no recovery key
+    /// pki directory of an old member. Use it to keep the cluster CA if you restore a snapshot file without a recovery
+    /// key
     #[arg(long, value_name = "DIR", conflicts_with = "recovery_key")]
     pki_dir: Option<PathBuf>,
-    /// Confirm that the original cluster never runs again, so that backups, retention and notifications resume
+    /// Confirm that the original cluster will never run again. Without this, the restored cluster pauses backups, their
+    /// deletion and notifications
     #[arg(long)]
     original_is_gone: bool,
     /// Move the files of the stopped member in the data directory to its folder `replaced`

@@ -26,10 +26,11 @@ pub(super) struct AccessArgs {
     /// Deny writes
     #[arg(long, requires = "keys")]
     pub(super) read_only: bool,
-    /// Issue only a certificate: for a user whose roles you manage, or to read metrics
+    /// Issue a certificate without granting access to keys. Use this if you manage the user's roles yourself, or for a
+    /// client that only reads metrics
     #[arg(long, conflicts_with = "keys")]
     pub(super) certificate_only: bool,
-    /// Only grant the access, also to the certificates that this name already has
+    /// Grant the access without issuing credentials. It also applies to existing certificates with this name
     #[arg(long, requires = "keys")]
     #[arg(conflicts_with_all = ["out_dir", "managed", "remote", "ttl", "no_renewal", "owner"])]
     pub(super) no_credentials: bool,
@@ -57,7 +58,8 @@ fn scope(prefixes: &[String], all_keys: bool) -> Option<KeyScope> {
 pub(crate) struct UpdateArgs {
     /// Name of the application
     name: String,
-    /// Prefix that it may access; repeat this for each one, also for those that it keeps
+    /// Prefix that the application may access; may be repeated. The list replaces the current prefixes, so include
+    /// those to keep
     #[arg(long)]
     prefix: Vec<String>,
     /// Grant access to all keys

@@ -27,7 +27,8 @@ pub(crate) struct PointArgs {
     /// Revision
     #[arg(long, value_name = "N", value_parser = value_parser!(i64).range(1..))]
     pub(crate) revision: Option<i64>,
-    /// Timeline from `kvorum backup list` [default: the cluster's own for a time, the newest one that has a revision]
+    /// Timeline from `kvorum backup list` [default: with --at, the cluster's current timeline; with --revision, the
+    /// newest one that has it]
     #[arg(long, value_name = "ID")]
     pub(crate) timeline: Option<String>,
     #[command(flatten)]

@@ -33,13 +33,15 @@ const STDOUT: &str = "-";
 pub(crate) struct SetupArgs {
     /// Backup target: a directory or s3://BUCKET/PREFIX [default: unchanged]
     target: Option<String>,
-    /// File with the recovery key; a new key is generated if it does not exist, and - prints a new one
+    /// File with the recovery key. If the file does not exist, a new key is generated and saved there; - prints a new
+    /// key instead
     #[arg(long, value_name = "FILE")]
     recovery_key: PathBuf,
     /// Member that takes the backups, if the directory is not shared [default: unchanged]
     #[arg(long, value_name = "NAME")]
     member: Option<String>,
-    /// Do not contact a cluster; write the members' part of the key to this file, for the setting of the same name
+    /// Instead of contacting a cluster, write the key with which members encrypt backups to this file. Give the file to
+    /// the members in the setting backup-key-file
     #[arg(long, value_name = "FILE", conflicts_with_all = ["target", "member"])]
     backup_key_file: Option<PathBuf>,
     #[command(flatten)]

@@ -30,13 +30,13 @@ pub(crate) enum CertCommand {
         /// Allow a serial number or user that `kvorum cert list` does not show, such as a password-only user
         #[arg(long)]
         unlisted: bool,
-        /// Confirm that the certificate's current renewal is revoked too
+        /// If the certificate has been renewed, confirm that its current successor is revoked too
         #[arg(long, conflicts_with = "user")]
         with_renewals: bool,
         #[command(flatten)]
         args: RevokeArgs,
     },
-    /// Undo the revocation of a certificate, or allow a user again, whose earlier keys stay revoked
+    /// Undo the revocation of a certificate or a user; a user's earlier certificates stay revoked
     Unrevoke(RevokeArgs),
 }
 

@@ -38,9 +38,9 @@ use crate::output::time;
 pub(crate) use output_files::{absolute, write_public};
 
 pub(crate) const RENEW_HELP: &str = "\
-A certificate authorizes its own renewal, up to 30 days after its access has ended, and keeps its type
-and lifetime. To change those, or after a revocation, issue a new one with `add`. Clients need no
-restart: the members accept earlier certificates of the same key too.";
+The existing certificate authorizes the renewal, up to 30 days after its access has ended. The new
+certificate has the same type and lifetime. To change those, or after a revocation, issue a new one
+with `add`. Clients need no restart: the members accept earlier certificates of the same key too.";
 
 /// Where the manual keeps the files of applications, in one directory each.
 const CLIENTS_DIR: &str = "/etc/kvorum/clients";
@@ -81,21 +81,23 @@ pub(crate) struct IssueArgs {
     /// Have the member on this host renew the certificate
     #[arg(long, conflicts_with = "no_renewal")]
     managed: bool,
-    /// Print a single-use command that generates the key on another host, and renews it there
+    /// Print a single-use command to run on another host. It generates the key there, and sets up automatic renewal
     #[arg(long, conflicts_with_all = ["out_dir", "ttl", "managed", "no_renewal", "owner"])]
     remote: bool,
-    /// Time within which that command must be run, up to 24h [default: 30m, or 10m for an administrator]
+    /// Time within which the command from --remote must be run, up to 24h [default: 30m, or 10m for an administrator]
     #[arg(long, value_name = "DURATION", requires = "remote", value_parser = lifetime_up_to(TOKEN_TTL_MAX_S, "24h"))]
     token_ttl: Option<i64>,
-    /// Token from --remote, instead of an administrator's rights; - reads it from standard input
+    /// Authorize this command with a token from --remote, so that it needs no administrator's rights; - reads the token
+    /// from standard input
     #[arg(long, conflicts_with_all = ["remote", "ttl", "managed", "no_renewal", "owner"])]
     pub(crate) token: Option<String>,
-    /// The files will be copied to where nothing renews them: enable no timer, and give an application's certificate the
-    /// lifetime of ten years
+    /// Do not enable a renewal timer, and make an application's certificate valid for ten years. Use this if you copy
+    /// the files to a place where nothing renews them
     #[arg(long, requires = "token")]
     no_timer: bool,
-    /// Certificate lifetime, which an administrator cannot renew; with --managed, only the period of its renewal [default: 3650d for an application; the
-    /// setting client-cert-ttl for an administrator, with --managed and with --no-renewal]
+    /// Certificate lifetime. An administrator's certificate with this option cannot be renewed. With --managed, it only
+    /// sets how often the certificate is renewed [default: 3650d for an application; the setting client-cert-ttl for an
+    /// administrator, or with --managed or --no-renewal]
     #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = lifetime_up_to(CERTIFICATE_TTL_MAX_S, "3650d"))]
     ttl: Option<i64>,
     /// Forbid renewal, so that access ends when the certificate expires
@@ -239,14 +241,15 @@ impl IssueArgs {
 
 #[derive(Debug, Args)]
 pub(crate) struct RenewArgs {
-    /// Renew only this name, and also if it is not due [default: all certificates in --out-dir that are due]
+    /// Name whose certificate to renew, even if its renewal is not due yet [default: all certificates in --out-dir that
+    /// are due]
     pub(crate) name: Option<String>,
-    /// Directory of the files [default: the first of NAME, the current directory, that of client.toml's certificate and
-    /// /etc/kvorum/clients/NAME that has them]
+    /// Directory with the certificate and its key [default: searched in this order: NAME, the current directory, the
+    /// directory of the certificate in client.toml, /etc/kvorum/clients/NAME]
     #[arg(long, value_name = "DIR")]
     out_dir: Option<PathBuf>,
-    /// Also generate a new private key. Restart the clients: the old key is accepted until its certificate expires, and
-    /// for 90 days at most
+    /// Also generate a new private key. Restart the clients afterward, because the old key is only accepted until its
+    /// certificate expires, and for 90 days at most
     #[arg(long)]
     new_key: bool,
     #[command(flatten)]

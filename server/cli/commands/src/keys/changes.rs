@@ -26,7 +26,7 @@ pub(crate) struct ChangesArgs {
     /// Show only the changes of this user
     #[arg(long, value_name = "USER")]
     author: Option<String>,
-    /// Show only the changes since this long ago, such as 10m, or since this time
+    /// Show only the changes after this time. A duration such as 10m means that long ago
     #[arg(long, value_name = "TIME", value_parser = parse_past)]
     since: Option<Timestamp>,
     /// Maximum number of entries

@@ -18,7 +18,7 @@ pub(crate) struct CopyArgs {
     from: OsString,
     /// New key or prefix
     to: OsString,
-    /// Select all keys that start with FROM, and replace that start with TO
+    /// Select all keys with the prefix FROM, and replace that prefix with TO
     #[arg(long)]
     prefix: bool,
     /// Allow replacing the values of existing keys

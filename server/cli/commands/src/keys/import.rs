@@ -28,7 +28,7 @@ use crate::output::progress::Progress;
 pub(crate) struct ImportArgs {
     /// Directory with one file per key, a flat map in YAML or JSON, or the output of `etcdctl get -w json`; - for standard input
     file: PathBuf,
-    /// Folder of keys that a directory stands for, or prefix that all keys of a file must already have
+    /// For a directory: the folder to import it into. For a file: a prefix that all of its keys must already have
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<OsString>,
     /// Allow the import to change the values of existing keys

@@ -23,8 +23,8 @@ use crate::client::{AdminClient, ClientError};
 use crate::output::escape::escape_for_terminal;
 
 const AFTER_HELP: &str = "\
-With --at or --revision, reads the keys from the store's history if that has the point, and otherwise
-from the backups. Without either, rolls back the latest deletion of 100 or more keys that
+With --at or --revision, reads the keys from the store's history, or from the backups if that point
+has been compacted. Without either option, rolls back the latest deletion of 100 or more keys that
 included KEY.
 
 Shows a preview and asks for confirmation. Without a terminal, or with --json, it fails unless

@@ -14,7 +14,7 @@ use crate::{UsageError, print, service};
 
 const AFTER_HELP: &str = "\
 A member can be restarted if its settings are valid, and all others are healthy and keep a quorum.
-Nothing is reserved, so check and restart one host at a time.
+The check does not stop others from restarting, so check and restart one host at a time.
 
 Exit code: 0 if it can be restarted, 1 if not, 7 if the check failed.";
 

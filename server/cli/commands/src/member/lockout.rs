@@ -24,22 +24,25 @@ Administrators' keys that were generated on the stolen host are locked out unles
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Stolen host")]
 pub(crate) struct LockoutArgs {
-    /// The host was stolen or breached: also replace all keys that it had. It may have been removed earlier
+    /// Lock out a stolen or breached host: also replace all keys that it had. This also works for a member that was
+    /// already removed
     #[arg(long)]
     pub(super) compromised: bool,
-    /// Show the changes since this long ago (such as 12h), or since this time (RFC 3339) [default: 30d]
+    /// Start of the changes to review: a duration before now, such as 12h, or an RFC 3339 time [default: 30d]
     #[arg(long, value_name = "TIME", requires = "compromised", value_parser = parse_past)]
     since: Option<Timestamp>,
     /// Also lock out this item of the review, such as user/mallory; may be repeated
     #[arg(long, value_name = "ITEM", requires = "compromised")]
     reject: Vec<String>,
-    /// Keep an administrator's key that was generated on that host, if you are sure that it was no longer there
+    /// Do not lock out this administrator's key, although it was generated on the stolen host. Use this only if you are
+    /// sure that the key was deleted there before the theft
     #[arg(long, value_name = "ITEM", requires = "compromised")]
     keep: Vec<String>,
-    /// Confirm the review that printed this code, instead of asking
+    /// Confirm without a prompt, using the code that an earlier run printed with its review
     #[arg(long, value_name = "CODE", requires = "compromised")]
     confirm: Option<String>,
-    /// Confirm that the tasks after the lockout are done, which ends its health check once no exposed key has access
+    /// Confirm that you have done the tasks that the lockout listed. Its health check then clears, once no key from the
+    /// stolen host has access
     #[arg(long, requires = "compromised", conflicts_with_all = ["since", "reject", "keep", "confirm"])]
     done: bool,
 }

@@ -74,7 +74,7 @@ pub(crate) enum MembershipCommand {
         #[command(flatten)]
         yes: YesFlag,
     },
-    /// Let a host in the members setting join again after its removal
+    /// Allow a removed host that is listed in the `members` setting to join again
     Admit {
         /// Name of the host
         name: String,
