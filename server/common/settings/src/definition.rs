@@ -150,7 +150,7 @@ impl SettingDefinition {
     pub fn hint(&self) -> String {
         let help = self.help.replace('`', "");
         match self.default_description {
-            Some(default) => format!("{help}; {default} if unset"),
+            Some(default) => format!("{help}. Default: {default}"),
             None => help,
         }
     }

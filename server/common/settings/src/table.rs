@@ -41,10 +41,10 @@ settings! {
         DATA_DIR "data-dir" text("DIR") "Path to the data directory; `~/.local/state/kvorum` for an ordinary user"
             .default(DATA_DIR_DEFAULT).common().per_member();
         NAME "name" text("NAME") "Human-readable name of this member"
-            .defaults_to("previous name, or host name").example("node1").common().per_member();
+            .defaults_to("the name from the previous start, otherwise the host name").example("node1").common().per_member();
         ADVERTISE "advertise" text("HOSTS")
-            "Addresses or DNS names of this host, or `auto`. Serves clients (port 2379) and peers (port 2380) there \
-             with TLS unless URLs are set. Saved for later starts"
+            "Addresses or DNS names of this host, or `auto`. Unless you set URLs, the member serves clients (port \
+             2379) and peers (port 2380) there with TLS. The value is saved for later starts"
             .example("node1.example").see("[Addresses](unattended-operation.md#addresses)").common().per_member();
     }
     Addresses {
@@ -71,12 +71,12 @@ settings! {
     }
     Cluster {
         MEMBERS "members" text("HOSTS")
-            "Hosts that form the cluster by themselves, as `[NAME=]HOST[:PORT],...`; the same on all of them"
+            "Hosts that form the cluster automatically, as `[NAME=]HOST[:PORT],...`. Give all of them the same list"
             .example("kv1.example,kv2.example,kv3.example").see("[Fleets](fleets.md)").reload(Reload::Always);
-        ARBITERS "arbiters" text("HOSTS") "Those of `members` that join as arbiters"
+        ARBITERS "arbiters" text("HOSTS") "Hosts from `members` that join as arbiters, which vote but serve no clients"
             .example("kv3.example").reload(Reload::Always);
         BOOTSTRAP_SECRET_FILE "bootstrap-secret-file" text("FILE")
-            "File with the secret that `members` share, from `openssl rand -hex 32`"
+            "File with the secret that all hosts in `members` share. Generate it with `openssl rand -hex 32`"
             .example("/etc/kvorum/bootstrap-secret").reload(Reload::Always);
         INITIAL_CLUSTER "initial-cluster" text("MEMBERS")
             "Initial members as `NAME=URL,...`; used only on the first start"
@@ -86,7 +86,7 @@ settings! {
             "`new` to bootstrap a cluster, or `existing` to join a running one"
             .default("new").per_member();
         CLUSTER_NAME "cluster-name" text("NAME") "Name of the cluster in the console and in notifications"
-            .defaults_to("the cluster token if it is set, else from the cluster CA").example("production").reload(Reload::Always)
+            .defaults_to("initial-cluster-token if you set it, otherwise a generated name such as cluster-3f9a12c4").example("production").reload(Reload::Always)
             .scope(Both, "Cluster name").validator(validators::cluster_name);
         INITIAL_CLUSTER_TOKEN "initial-cluster-token" text("TOKEN")
             "Token from which unique cluster and member IDs are derived at bootstrap"
@@ -99,7 +99,7 @@ settings! {
         AUTO_PROMOTE "auto-promote" boolean() "Promote this learner to a voter once it has caught up"
             .default("false");
         MAX_FEATURE_LEVEL "max-feature-level" integer(1, u32::MAX as u64)
-            "Feature level above which the cluster is not raised, so that this host can be downgraded at any time"
+            "Highest feature level that the cluster may enable. Set it before an upgrade to keep a downgrade possible"
             .defaults_to("no limit").example("1").see("[Upgrade](upgrade.md)");
         TAKEOVER_SKIP_CHECKS "takeover-skip-checks" text("CHECKS")
             "Checks to skip before etcd's data directory is converted: `v2-keys`, `certificates`"
@@ -107,7 +107,8 @@ settings! {
         HEARTBEAT_INTERVAL "heartbeat-interval" duration(millis(1), seconds(10)) "Interval between leader heartbeats"
             .default("100ms");
         ELECTION_TIMEOUT "election-timeout" duration(millis(10), seconds(50))
-            "Time without a heartbeat before a follower starts an election; unless this is set, a majority may start one earlier"
+            "Time without a heartbeat before a follower starts an election. Unless you set this, the election starts \
+             earlier if a majority has lost contact with the leader"
             .default("1000ms");
     }
     Certificates {
@@ -196,7 +197,8 @@ settings! {
     }
     Auth {
         AUTH_TOKEN "auth-token" text("TYPE")
-            "Auth token type: `simple`, or without the cluster CA `jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m`"
+            "Auth token type: `simple`. A cluster without the cluster CA can also use \
+             `jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=5m`"
             .default("simple");
         AUTH_TOKEN_TTL "auth-token-ttl" whole_seconds(1, days(365).as_secs())
             "Idle time in seconds after which a simple token expires"
@@ -241,18 +243,19 @@ settings! {
         BACKUP_MEMBER "backup-member" text("NAME") "Member that writes the backups"
             .defaults_to("the leader").example("node1")
             .scope(Both, "Backup member");
-        BACKUP_KEY "backup-key" text("KEY") "The members' part of the recovery key; `kvorum backup setup` sets it"
+        BACKUP_KEY "backup-key" text("KEY") "Key with which the members encrypt backups. `kvorum backup setup` derives it from the recovery key"
             .scope(Cluster, "Backup key").secret();
         BACKUP_KEY_FILE "backup-key-file" text("FILE")
-            "File from `kvorum backup setup --backup-key-file`; used until the cluster has a `backup-key`"
+            "File with the key that encrypts backups, from `kvorum backup setup --backup-key-file`. Used until the \
+             cluster setting `backup-key` is set"
             .example("/etc/kvorum/backup.key").see("[Unattended setup](backup/set-up.md)");
         RESTORE_DRILL "restore-drill" boolean()
             "Pauses backups and notifications in a restored cluster, whose original may still be running"
             .default("false").scope(Cluster, "Restore drill");
         BACKUP_ALLOWED_PATHS "backup-allowed-paths" text("PATHS")
-            "Paths under which a backup directory from the cluster settings must lie, or `none`"
+            "Directories under which this host accepts a backup target from the cluster settings, or `none`"
             .defaults_to("/mnt, /srv, and the data directory with -backups appended").example("/mnt/backups");
-        BACKUP_S3_ENDPOINT "backup-s3-endpoint" text("URL") "URL of the S3 server; changing it requires the secret key"
+        BACKUP_S3_ENDPOINT "backup-s3-endpoint" text("URL") "URL of the S3 server. To change it, you must also enter the secret key again"
             .defaults_to("Amazon S3").scope(Cluster, "S3 endpoint");
         BACKUP_S3_REGION "backup-s3-region" text("REGION") "Region of the bucket"
             .defaults_to("us-east-1").scope(Cluster, "S3 region").validator(validators::s3_region);
@@ -287,7 +290,7 @@ settings! {
     Serving {
         ENABLE_GRPC_GATEWAY "enable-grpc-gateway" boolean() "Enable the JSON gateway under `/v3/`"
             .default("true");
-        CORS "cors" text("ORIGINS") "Allowed CORS origins, or `*` for any; with `same-origin` among them, plaintext requests of other web pages are rejected"
+        CORS "cors" text("ORIGINS") "Allowed CORS origins, or `*` for any. If the list includes `same-origin`, plaintext requests from web pages of other origins are rejected"
             .default("*");
         HOST_WHITELIST "host-whitelist" text("HOSTS") "Allowed host names in plaintext HTTP requests, or `*` for any"
             .default("*");
@@ -316,7 +319,7 @@ settings! {
             "OpenTelemetry collector to export request traces to (OTLP over gRPC)"
             .example("http://127.0.0.1:4317").see("[Traces](monitoring.md#traces)");
         TRACING_SAMPLES_PER_MILLION "tracing-samples-per-million" integer(0, 1_000_000)
-            "Requests to sample per million, unless the client has made a sampling decision"
+            "Number of requests per million to trace. A client's own sampling decision takes precedence"
             .default("0");
         WELCOME "welcome" boolean() "Print getting-started instructions at startup and log only warnings and errors"
             .defaults_to("true on a terminal if no log flags are set").example("false");
