@@ -108,7 +108,7 @@ await check("sets a heartbeat aside, and undoes only the keys of an entry", asyn
   const loop = 'while "$0" put /config/heartbeat "$(date +%s%N)" >/dev/null; do sleep 0.3; done';
   const heartbeat = spawn("sh", ["-c", loop, binary], { env, stdio: "ignore" });
   try {
-    await page.getByText(/changes .*; not all of that is listed below/).waitFor();
+    await page.getByText(/changes .*; some of these changes are not listed below/).waitFor();
     await entries.getByRole("link", { name: /deploy/ }).click();
     await page.getByRole("heading", { name: "deploy changed 4 keys" }).waitFor();
     await capture("entry");

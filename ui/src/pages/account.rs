@@ -52,7 +52,7 @@ pub(crate) fn AccountPage() -> impl IntoView {
 
     view! {
         <div class="page security">
-            <PageHeader help="After 30 minutes of inactivity, or after 12 hours, only the Overview stays open.">
+            <PageHeader help="A session times out after 30 minutes of inactivity, or after 12 hours at most. Only the Overview then stays open.">
                 {move || has_password.get().then(|| view! { <PrimaryLink label="Change password" href="/account?password=1"/> })}
             </PageHeader>
             {body}

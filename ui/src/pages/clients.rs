@@ -105,12 +105,13 @@ fn tables(report: &TrafficReport) -> Vec<DataTable> {
             "Largest call",
         ],
         rows: report.clients.iter().map(client_row).collect(),
-        empty: "No requests are recorded for this time range. Members keep the last hour, until they restart.".to_owned(),
+        empty: "No requests are recorded for this time range. Members keep these statistics for one hour, and lose them when they restart.".to_owned(),
     };
     let prefixes = DataTable {
         title: "Top prefixes".to_owned(),
         notes: vec![
-            "By the first key of each request. Watch events count only for their client".to_owned(),
+            "A request is counted under the prefix of its first key. Watch events are counted only in the table of \
+             clients".to_owned(),
         ],
         columns: &[
             "Prefix",

@@ -42,7 +42,7 @@ pub(crate) async fn dismiss(
 
     if request.is_dismissed && !request.name.is_dismissible() {
         return Err(ApiError::unprocessable(format!(
-            "the check {} cannot be dismissed; it ends when its cause does",
+            "the check {} cannot be dismissed; it clears when its cause is fixed",
             request.name.as_str()
         )));
     }

@@ -55,7 +55,7 @@ fn access_fields(keys: &KeyScope, is_read_only: bool) -> [FormField; 3] {
         FormField::multiline("prefix", "Key prefix")
             .placeholder("/billing/")
             .value(&prefixes.unwrap_or_default().join("\n"))
-            .hint("One per line. /app also matches /apple, so end each one with a slash.")
+            .hint("One per line. End each prefix with a slash, because /app also matches /apple.")
             .shown_if("keys", &["prefix"]),
         FormField::select(
             "access",

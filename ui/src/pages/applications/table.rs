@@ -83,7 +83,7 @@ fn status(application: &Application) -> Cell {
 
 fn credentials_problem(application: &Application) -> Option<&'static str> {
     let expires_ms = match application.expires_unix_s {
-        _ if !application.has_user => return Some("no user has its role"),
+        _ if !application.has_user => return Some("the role exists, but no user has it"),
         _ if application.has_password => return None,
         None => return Some("no certificate"),
         Some(unix_s) => unix_s.saturating_mul(1000),

@@ -77,6 +77,6 @@ fn download(file: &str) -> Result<(), ApiError> {
 /// Returns the form that replaces a lost or stolen key.
 pub(super) fn replace() -> Form {
     Form::new("Replace the recovery key", "Create new key", Vec::new(), |_| create(SettingChanges::default()))
-        .text("The new key also restores the existing backups. The old key restores none that are written from now on.")
+        .text("The new key also restores the existing backups. The old key cannot restore backups that are written from now on.")
         .command(|_| "kvorum backup setup --recovery-key NEW_FILE".to_owned())
 }

@@ -67,7 +67,7 @@ fn target_fields(overview: &BackupOverview) -> Vec<FormField> {
     let allowed = match overview.allowed_paths.as_slice() {
         [] => "This host allows no backup directory (backup-allowed-paths).".to_owned(),
         paths => format!(
-            "Must be in {}. Use another disk than the data's, ideally a network share.",
+            "Must be in {}. Use a different disk from the data directory, ideally a network share.",
             paths.join(", ")
         ),
     };
@@ -113,7 +113,9 @@ fn connection_fields(overview: &BackupOverview) -> Vec<FormField> {
             .optional()
     };
     let secret_hint = match overview.setting(BACKUP_S3_SECRET_KEY) {
-        Some(_) => "Leave empty to keep the stored key. A new endpoint requires it again.",
+        Some(_) => {
+            "Leave empty to keep the stored key. If you change the endpoint, enter it again."
+        }
         None => "Stored encrypted and never shown again.",
     };
     vec![
@@ -154,7 +156,7 @@ fn policy_fields(overview: &BackupOverview) -> Vec<FormField> {
         (
             BACKUP_MEMBER,
             FormField::select(BACKUP_MEMBER, "Backup member", &members)
-                .hint("Choose one if the directory is not shared."),
+                .hint("The member that writes the backups. Choose one if the directory is not shared between the hosts."),
         ),
     ];
     let unlocked = fields

@@ -220,7 +220,7 @@ fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {
         rows: inventory.snapshots.iter().map(snapshot_row).collect(),
         empty: known
             .map_or(
-                "Unknown: no member has listed the backup target.",
+                "Unknown: no member has read the contents of the backup target.",
                 |_| "No snapshots yet.",
             )
             .to_owned(),
@@ -232,7 +232,8 @@ fn tables(known: Option<&BackupInventory>) -> Vec<DataTable> {
     let timelines = DataTable {
         title: "Timelines".to_owned(),
         notes: vec![
-            "A restore, a recovery, a reverted disk, a gap or a new key starts a timeline"
+            "A timeline is an unbroken history of changes. A new one starts after a restore, a recovery, a reverted \
+             disk, a gap in the backups or a new recovery key"
                 .to_owned(),
         ],
         columns: &["Timeline", "From", "To", "Revisions", "Keys"],

@@ -23,7 +23,7 @@ pub(crate) fn CertificatesPage() -> impl IntoView {
 
     view! {
         <div class="page security">
-            <PageHeader help="All that the cluster CA has issued. Clients get theirs under Applications.">
+            <PageHeader help="Certificates issued by the cluster CA. To issue one for a client, go to Applications.">
                 <PrimaryLink label="New administrator certificate" href="/certificates?add=1"/>
             </PageHeader>
             <DataTables params fetch=tokens::fetch_for_users refresh_ms=REFRESH_MS refresh confirm/>

@@ -82,14 +82,16 @@ fn Downloads(pem: String, confirm: ConfirmContext) -> impl IntoView {
         </p>
         <FormError failure/>
         <p class="muted small download-note">
-            "The CA certificate is for clients. Do not import it into a browser: it can vouch for any website."
+            "The CA certificate is for clients. Do not import it into a browser, which would then trust this CA for \
+             every website."
         </p>
     }
 }
 
 fn browser_certificate(certificate: &BrowserCertificate) -> AnyView {
     let text = format!(
-        "Import this file into the browser as an authority, and its certificate warning ends. It is valid only for {}.",
+        "To stop the browser's certificate warning, import this file as a certificate authority. It is valid only for \
+         {}.",
         certificate.names.join(", ")
     );
     view! {

@@ -42,7 +42,7 @@ pub(super) fn LeadersView() -> impl IntoView {
 
     view! {
         <div class="page leaders">
-            <PageHeader view=Memo::new(|_| "/events?kind=leader") help="Who led, who was down, and why the leader changed."><SpanTabs/></PageHeader>
+            <PageHeader view=Memo::new(|_| "/events?kind=leader") help="Which member was the leader, which were down, and why the leader changed."><SpanTabs/></PageHeader>
             <ZoomNotice/>
             <PolledView status refresh=changes.refresh lines=6>
                 <Tiles changes=all/>

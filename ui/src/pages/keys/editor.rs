@@ -284,7 +284,7 @@ impl EditorState {
 
         let title = format!("Save invalid {}?", syntax.name());
         let text = sentence(&error.to_string())
-            + " Unless this value is a template, its readers may fail.";
+            + " Applications may fail to parse it. If the value is a template, you can ignore this.";
         confirm.open(Confirmation::new(
             title,
             text,
@@ -639,7 +639,7 @@ fn Conflict(
             <h3>"Your change"</h3>
             <ValueDiff before=base after=state.edited(ours) label="Your change"/>
             <details><summary>"Original value"</summary><pre tabindex="0">{original}</pre></details>
-            <p class="muted small">"Overwrite saves your value as it is. To keep their change, add it to yours first."</p>
+            <p class="muted small">"Overwrite replaces the other change with your value. To keep that change, add it to your value first."</p>
             <FormError failure=state.failure/>
             <div class="form-buttons">
                 <Discard state/>

@@ -145,7 +145,7 @@ fn Actions(outline: KeyOutline, prefix: Vec<u8>, bulk: Bulk) -> impl IntoView {
                 </Show>
             </div>
             {(!is_empty).then(|| view! {
-                <p class="muted small">"An export includes masked values. If there are any, it is audited."</p>
+                <p class="muted small">"An export reveals masked values. If it contains any, it is recorded in the audit log."</p>
             })}
         </section>
     }

@@ -10,8 +10,8 @@ use kvorum_ui_logic::text::bytes::shell_word;
 use crate::api;
 use crate::components::TablesFuture;
 
-const BARRED: &str = "Its member was removed, so it cannot join.";
-const DELAYED: &str = "It was replaced too often, so its next join is delayed.";
+const BARRED: &str = "This host's member was removed, so the host cannot join.";
+const DELAYED: &str = "This host's member was replaced too often, so its next join is delayed.";
 
 /// Returns a table of those hosts, if there are any.
 pub(super) fn fetch(_: String) -> TablesFuture {

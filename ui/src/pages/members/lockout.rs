@@ -47,8 +47,8 @@ pub(super) fn LockoutSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoVi
 
     view! {
         <p>
-            "The thief has every key of the cluster, and may have used them already. Clear the box of anything that you "
-            "do not recognize. Only what stays selected keeps its access."
+            "The thief has the cluster's private keys, and may have used them already. Clear the box of anything that "
+            "you do not recognize. Only what stays selected keeps its access."
         </p>
         <label class="option">
             "Mark the changes of the last "

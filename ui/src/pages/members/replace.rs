@@ -58,7 +58,7 @@ fn FleetSteps(id: MemberId) -> impl IntoView {
     view! {
         <p>
             "This cluster is a fleet, so the replacement is automatic. "<b>"Do not remove the member:"</b>
-            " a removed name does not rejoin by itself."
+            " a host with the name of a removed member cannot join until you admit it."
         </p>
         <ol class="guide-steps">
             <li>"Install kvorum on an empty host, with the same configuration file and bootstrap secret as the others."</li>

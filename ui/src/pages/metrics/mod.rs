@@ -78,7 +78,7 @@ const SECTIONS: [(&str, &[ChartSpec]); 4] = {
 
 #[rustfmt::skip]
 const STAGES: [ChartSpec; 4] = [
-    ("Queue", "On the leader, without forwarding", Unit::Millis, Source::Quantiles(Latency::Waiting, Quantile::P99)),
+    ("Queue", "Wait on the leader; excludes forwarding from a follower", Unit::Millis, Source::Quantiles(Latency::Waiting, Quantile::P99)),
     ("WAL fsync", "Until durable on this member", Unit::Millis, Source::Quantiles(Latency::LogSync, Quantile::P99)),
     ("Replication", "Until replicated to a quorum", Unit::Millis, Source::Quantiles(Latency::Replication, Quantile::P99)),
     ("Apply", "From commit until visible to readers", Unit::Millis, Source::Quantiles(Latency::Apply, Quantile::P99)),

@@ -305,7 +305,8 @@ fn remedy_view(state: Attention, remedy: CheckRemedy) -> Option<AnyView> {
         CheckRemedy::RaiseQuota { bytes } => confirm_quota(bytes),
         CheckRemedy::DismissLockout => Confirmation::new(
             "Mark the tasks as done?".to_owned(),
-            "The warning about the compromised host ends, whether or not the tasks are done.".to_owned(),
+            "kvorum does not check that the tasks are done. The warning clears once no key from the compromised host \
+             has access.".to_owned(),
             "Mark as done",
             "kvorum member remove NAME --compromised --done".to_owned(),
             || async { api::dismiss_lockout().await.map(drop) },

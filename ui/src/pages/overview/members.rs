@@ -31,8 +31,8 @@ pub(super) fn MemberTable() -> impl IntoView {
                         <th scope="col">"Member"</th>
                         <th scope="col">"Role"</th>
                         <th scope="col" class="leadership">"Leadership"</th>
-                        <th scope="col" class="number wide-only" title="Committed log entries that it has yet to apply">"Behind"</th>
-                        <th scope="col" class="number wide-only" title="Of all fsyncs in the selected time range">"Fsync p99"</th>
+                        <th scope="col" class="number wide-only" title="Committed log entries that the member has not applied yet">"Behind"</th>
+                        <th scope="col" class="number wide-only" title="99th percentile of all fsyncs in the selected time range">"Fsync p99"</th>
                         <th scope="col" class="number wide-only">"Disk free"</th>
                         <th scope="col" class="number wide-only">"Watchers"</th>
                         <th scope="col" class="wide-only"><span class="sr-only">"Actions"</span></th>

@@ -65,7 +65,7 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
                             <th scope="col" class="number">"Free"</th>
                             <th scope="col" class="number wide-only">"Size"</th>
                             <th scope="col" class="number wide-only">"Fsync p99"</th>
-                            <th scope="col" class="number wide-only" title="At the mean rate of this range, if it has 10 minutes">"Written per day"</th>
+                            <th scope="col" class="number wide-only" title="Extrapolated from the selected time range, which must cover at least 10 minutes">"Written per day"</th>
                         </tr>
                     </thead>
                     <tbody>{disks}</tbody>

@@ -27,8 +27,8 @@ const COMPACT_HREF: &str = "/storage?compact=1";
 const DISK_CHARTS: [ChartSpec; 6] = [
     ("Free space", "File system of the data directory", Unit::Bytes, Source::Each(|point| (point.disk_free_bytes > 0).then_some(point.disk_free_bytes as f64))),
     ("WAL fsync latency (p99)", "Includes the time spent waiting for a CPU", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::P99)),
-    ("WAL fsync latency (p50)", "The usual cost of a write", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::Median)),
-    ("Fsyncs", "Concurrent writes share one", Unit::Frequency, Source::Each(|point| Some(point.syncs_per_s))),
+    ("WAL fsync latency (p50)", "Typical time that a write waits for the disk", Unit::Millis, Source::Quantiles(Latency::Fsync, Quantile::Median)),
+    ("Fsyncs", "Concurrent writes share one fsync", Unit::Frequency, Source::Each(|point| Some(point.syncs_per_s))),
     ("Disk write throughput", "Bytes written by the server process", Unit::BytesPerSecond, Source::Each(|point| Some(point.written_bytes_per_s))),
     ("Database size", "Writes are rejected at the quota", Unit::Bytes, Source::Each(|point| Some(point.db_size as f64))),
 ];

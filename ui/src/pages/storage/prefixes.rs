@@ -50,7 +50,7 @@ pub(super) fn Prefixes(refresh: RwSignal<u32>) -> impl IntoView {
         <section class="browser usage" aria-labelledby="usage">
             <header class="head">
                 <h2 id="usage">"Storage by prefix"</h2>
-                <span class="muted small">"Without the 20 KiB of an empty store"</span>
+                <span class="muted small">"Excludes 20 KiB of fixed overhead"</span>
                 <span class="spacer"></span>
                 <button on:click=on_refresh>"Refresh"</button>
             </header>

@@ -298,12 +298,12 @@ fn feature_level_card(progress: Progress, confirm: ConfirmContext) -> AnyView {
         let status = status.get()?;
         Some(match status.next_level.zip(status.remaining_ms) {
             Some((next, remaining_ms)) => format!(
-                "The cluster is at level {}, and moves to level {next} in {}. You can downgrade until then.",
+                "The cluster is at feature level {}, and moves to level {next} in {}. You can downgrade until then.",
                 status.level,
                 format::duration(remaining_ms)
             ),
             None => format!(
-                "The cluster is at level {}. Every version that supports this level can run in it.",
+                "The cluster is at feature level {}. Its members can run any kvorum version that supports this level.",
                 status.level
             ),
         })

@@ -41,7 +41,7 @@ fn show(name: String, password: String) -> FormOutcome {
     };
     let result = move || {
         view! {
-            <p>"Pass this on now: the password is not shown again. Its user can change it under Account."</p>
+            <p>"Give this to the user now: the password is not shown again. The user can change it under Account."</p>
             <dl class="facts">
                 {(!is_local).then(|| fact("Console", "URL", &url))}
                 {fact("User", "username", &name)}

@@ -227,7 +227,7 @@ fn confirm_cancel(line: &WatchLine) -> Confirmation {
     let which = match line.watch.watches {
         0 | 1 => String::new(),
         watches => format!(
-            " Of its {} watches, this is the oldest or the one furthest behind.",
+            " This row stands for {} watches. Only the oldest, or the one furthest behind, is canceled.",
             format::count(watches)
         ),
     };

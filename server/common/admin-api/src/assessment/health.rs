@@ -109,8 +109,8 @@ pub fn describe_alarm(kind: &str) -> &'static str {
              compactions continue."
         }
         "CORRUPT" => {
-            "All changes are rejected; reads continue. This alarm was raised by a client: members compare their data \
-     automatically, and one that diverges resynchronizes from the others."
+            "All changes are rejected; reads continue. This alarm was raised by a client. kvorum does not need it: \
+             members compare their data automatically, and one that diverges resynchronizes from the others."
         }
         _ => "Unknown alarm type.",
     }

@@ -49,8 +49,8 @@ pub fn describe_quota(overview: &Overview) -> String {
     let size = format::bytes(disk.size_bytes);
     if is_quota_raised(overview) {
         format!(
-            "The disk of {name} ({size}) is large enough for a quota of {}. The database was already too large for \
-             that, so its quota is higher.",
+            "The disk of {name} ({size}) is only large enough for a quota of {}. The database was already too large \
+             for that, so a higher quota applies.",
             format::bytes(disk_budget(disk.size_bytes))
         )
     } else {

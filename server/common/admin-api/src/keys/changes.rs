@@ -270,7 +270,7 @@ impl ChangeDetail {
     pub fn undo_obstacle(&self) -> Option<String> {
         let entry = &self.entry;
         if entry.is_partial {
-            return Some("these changes are too many to roll back as one entry; roll the folder back to a time or a revision".to_owned());
+            return Some("this entry has too many changes to roll back by itself; roll the folder back to a time or a revision".to_owned());
         }
 
         // After a rename, the written keys are the only ones that have the values.

@@ -269,10 +269,11 @@ impl PlanSelection {
     #[must_use]
     pub const fn describe(self) -> &'static str {
         if self.is_atomic {
-            "One transaction. If one of these keys changes first, nothing is written."
+            "One transaction. If another client changes one of these keys after this preview, nothing is written."
         } else {
-            "Too large for one transaction, so clients will see intermediate states. A key that changes first is \
-             skipped, which is an error. If interrupted, it can be repeated."
+            "Too large for one transaction, so clients will see intermediate states. If another client changes a key \
+             after this preview, that key is skipped and the operation reports an error. An interrupted operation can \
+             be repeated."
         }
     }
 }

@@ -72,10 +72,11 @@ pub fn report_kept_writes(data_dir: &Path, kept: &Path, loss: SuspectedLoss) {
     let kept = kept.display().to_string();
     let report = match loss {
         SuspectedLoss::OtherCa => format!(
-            "This host had the data of a cluster with another CA, and has moved it to {kept}. If the hosts have created an \
-             empty cluster because they booted without their volumes, that is this site's data. To get it back, stop kvorum \
-             on all hosts, mount all volumes, run `kvorum recover reinstate {}` here and likewise on each host that reports \
-             this, and then start them. If the data is another site's or obsolete, nothing is lost.",
+            "This host had the data of a cluster with another CA, and has moved it to {kept}. Hosts that boot without \
+             their volumes can create a new, empty cluster. If that has happened, the moved data is this site's real \
+             data. To get it back, stop kvorum on all hosts, mount all volumes, run `kvorum recover reinstate {}` \
+             here and likewise on each host that reports this, and then start them. If the data is another site's or \
+             obsolete, nothing is lost.",
             shell_quote(&kept)
         ),
         SuspectedLoss::OtherHistory => format!(
@@ -135,9 +136,9 @@ pub(crate) fn accept_command(data_dir: &Path) -> String {
 /// Explains why a member that may have lost entries does not vote.
 pub(crate) fn waiting_notice(data_dir: &Path) -> String {
     format!(
-        "The end of this member's log is damaged, so it does not help to elect a leader that may lack acknowledged \
-         writes. Start the other voters. If one is permanently lost and no leader is elected, stop all members and \
-         run `{}` on the one with the most recent log.",
+        "The end of this member's log is damaged, so it may have lost acknowledged writes. To protect them, it votes \
+         only for a leader that is certain to have them. Start the other voters. If one is permanently lost and no \
+         leader is elected, stop all members and run `{}` on the one with the most recent log.",
         accept_command(data_dir)
     )
 }

@@ -93,8 +93,9 @@ fn share_warning(
         ("Application near its limit", state)
     };
 
-    let detail =
-        format!("{user} holds {what}, {state}. The rest is kept for other applications. {remedy}");
+    let detail = format!(
+        "{user} holds {what}, {state}. The remaining capacity is reserved for other applications. {remedy}"
+    );
     HealthCheck::new(name, Warning, title, detail)
         .about(user)
         .with_remedy(link("View applications", "/applications"))

@@ -38,8 +38,9 @@ pub(super) fn formation(handle: &MemberHandle) -> Option<HealthCheck> {
         ));
     }
 
-    let detail = "A compromised host may have had this secret, so no host can join with it. Generate another with `openssl \
-                  rand -hex 32`, and put it into bootstrap-secret-file on all hosts.";
+    let detail = "The bootstrap secret was disabled because a compromised host may have had it, so no host can \
+                  join with it. Generate another with `openssl rand -hex 32`, and put it into bootstrap-secret-file \
+                  on all hosts.";
     let is_disabled = handle.ca().has_disabled_secret();
     is_disabled.then(|| {
         HealthCheck::new(
@@ -61,8 +62,8 @@ pub(super) fn replacements(handle: &MemberHandle) -> Vec<HealthCheck> {
     };
     let check = |event: &AuditEvent| {
         let detail = format!(
-            "A host at {} had no usable data, and has joined as {}. If its disk was swapped, the old one holds the \
-             cluster's keys: wipe it, or run `kvorum member remove` with the old ID and `--compromised`.",
+            "A host at {} had no usable data, and has joined as {}. If you swapped its disk, the old disk still holds \
+             the cluster's private keys: wipe it, or run `kvorum member remove` with the old ID and `--compromised`.",
             event.from, event.detail
         );
         HealthCheck::new(CheckName::MemberReplaced, Advice, "Member replaced", detail)

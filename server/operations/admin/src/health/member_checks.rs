@@ -224,15 +224,16 @@ impl MemberChecks {
                 return None;
             }
             let detail = format!(
-                "The disk of {member} has {} left, and is full after {} more. Free some space, or enlarge it.",
+                "The disk of {member} has {} left. Part of that is reserved, so the disk counts as full after {} of \
+                 new data. Free some space, or enlarge the disk.",
                 format::bytes(free_bytes),
                 format::bytes(self.handle.put_space_bytes())
             );
             HealthCheck::new(name, Warning, "Low disk space", detail)
         } else if self.handle.is_self_arbiter() == Some(true) {
             let detail = format!(
-                "The disk of the arbiter {member} is almost full: writes continue, but free some space to keep \
-                 tolerating a failure."
+                "The disk of the arbiter {member} is almost full: writes continue, but may stop if another member \
+                 fails. Free some space, or enlarge the disk."
             );
             HealthCheck::new(name, Warning, "Disk full", detail)
         } else if self.handle.has_majority_with_space() {
@@ -383,7 +384,8 @@ pub(super) fn slow_disk(
         None => "Every write waits for an fsync.".to_owned(),
     };
     let detail = format!(
-        "A WAL fsync on {member} took {} or longer in half of the last minute's seconds with writes. {explanation}",
+        "In the last minute, a WAL fsync on {member} took {} or longer during half of the time with writes. \
+         {explanation}",
         format::millis(typical_ms)
     );
     let check = HealthCheck::new(name, severity, "Slow disk", detail);

@@ -316,7 +316,7 @@ fn join(
     }
 
     let detail = format!(
-        "{subject} should be a voter, but does not complete its join, so fewer failures are tolerated. {}",
+        "{subject} should be a voter, but has not finished joining, so fewer failures are tolerated. {}",
         explain_join(input, member)
     );
     host_check(Warning, "Join failing", &subject, detail)

@@ -57,7 +57,8 @@ pub(super) fn failover(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<He
 
     let detail = format!(
         "When a member fails or restarts, its clients move to the others. {} may then need {} for watchers and \
-         connections, but has {}. Watchers that do not fit are canceled. Raise memory-limit, or use fewer watchers.",
+         connections, but has only {} of memory for them. Watchers that do not fit are canceled. Raise memory-limit, \
+         or use fewer watchers.",
         member_label(member),
         format::bytes(needed as u64),
         format::bytes(available as u64),

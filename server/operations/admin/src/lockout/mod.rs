@@ -186,8 +186,8 @@ fn tasks(admin: &Admin) -> Vec<String> {
     let mut tasks = Vec::from_iter(exposed_keys_task(admin));
     if is_unchanged || is_from_file {
         tasks.push(
-            "Replace the recovery key now, with `kvorum backup setup --recovery-key NEW_FILE`: until then, the thief can \
-             write backups that restore."
+            "Replace the recovery key now, with `kvorum backup setup --recovery-key NEW_FILE`: until then, the thief \
+             can write forged backups that a restore would accept."
                 .to_owned(),
         );
     }

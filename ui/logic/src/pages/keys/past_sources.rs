@@ -21,7 +21,7 @@ impl PastSources {
         match &self.backups {
             _ if revision >= self.compact_revision => Ok("from the history"),
             Some(ranges) if ranges.iter().any(has_revision) => Ok("from the backups"),
-            Some(_) => Err("Compacted, and in no backup"),
+            Some(_) => Err("Compacted, and not in any backup"),
             None => Err("Compacted; an administrator may find the keys in a backup"),
         }
     }

@@ -54,7 +54,8 @@ fn covering_range(watch: &WatchSummary, key: &[u8]) -> Option<String> {
         // A member reports only the folder of such keys.
         _ if watch.single_keys > 0 => {
             let name = key.strip_prefix(&start[..])?;
-            (!name.contains(&b'/')).then(|| "keys in this folder, perhaps this one".to_owned())
+            (!name.contains(&b'/'))
+                .then(|| "individual keys in this folder, which may include this one".to_owned())
         }
         None => (start == key).then(|| "this key".to_owned()),
         Some(end) if end == [0] && matches!(start[..], [] | [0]) => Some("all keys".to_owned()),

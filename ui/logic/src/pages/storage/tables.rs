@@ -25,7 +25,8 @@ pub fn alarms(
                 .to_owned(),
         ),
         (true, Some(_)) => Some(
-            "free up space with the recommended actions below; the alarm then clears by itself, except under kvorum etcd".to_owned(),
+            "free up space with the recommended actions below; the alarm then clears automatically, unless the \
+             members were started with kvorum etcd".to_owned(),
         ),
     };
 

@@ -92,7 +92,7 @@ pub(super) fn role_picker(store: &UsersResponse, selected: &[String]) -> FormFie
 /// Returns the form that sets a user's password, or generates one.
 pub(super) fn set_password(user: &str, send: SendChange<UserChange>, passwords: Passwords) -> Form {
     let field = FormField::password("password", "New password")
-        .hint("Leave it empty to generate one. Ends the user's sessions and tokens.")
+        .hint("Leave it empty to generate one. A new password ends the user's sessions and tokens.")
         .optional();
     let change = |name: &str, password: &str| UserChange::SetPassword {
         name: name.to_owned(),

@@ -131,7 +131,7 @@ fn prepare_role(
         None => Ok(vec![add, grant]),
         Some(RoleSummary { permissions, .. }) if *permissions == [permission] => Ok(Vec::new()),
         Some(_) => Err(ApiError::invalid_input(&format!(
-            "the role {role} has other permissions than its name says: delete it, or choose it under Existing roles"
+            "the role {role} already exists with different permissions: delete it, or choose it under Existing roles"
         ))),
     }
 }

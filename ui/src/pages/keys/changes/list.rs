@@ -103,7 +103,9 @@ fn ConstantKeys(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView 
     let summary = Memo::new(move |_| list.with(|list| describe_constant(list, &folder.get())));
     let heading = move || {
         let (name, rate) = summary.get()?;
-        Some(view! { <code>{name}</code>{format!(" {rate}; not all of that is listed below")} })
+        Some(
+            view! { <code>{name}</code>{format!(" {rate}; some of these changes are not listed below")} },
+        )
     };
 
     let row = move |constant: &ConstantKey| {

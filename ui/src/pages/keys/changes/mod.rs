@@ -302,26 +302,27 @@ fn Footer(url: Memo<ChangesUrl>, list: Memo<ChangeList>) -> impl IntoView {
     };
 
     let range = use_revision_range();
-    let choose = move |_| {
-        let prefix = url.get_untracked().prefix;
-        let submit = move |values: FormValues| {
-            let prefix = prefix.clone();
-            async move {
-                let past = locate(parse_point(&values)?, is_root).await?;
-                dialog.roll_back(Rollback::of_folder(prefix, past));
-                Ok::<_, ApiError>(FormOutcome::Close)
-            }
+    let choose =
+        move |_| {
+            let prefix = url.get_untracked().prefix;
+            let submit = move |values: FormValues| {
+                let prefix = prefix.clone();
+                async move {
+                    let past = locate(parse_point(&values)?, is_root).await?;
+                    dialog.roll_back(Rollback::of_folder(prefix, past));
+                    Ok::<_, ApiError>(FormOutcome::Close)
+                }
+            };
+            let form = Form::new(
+                "Roll back",
+                "Preview",
+                point_fields(range.get_untracked(), false),
+                submit,
+            );
+            confirm.open(form.text(
+                "Restore this folder to an earlier state. You will see the differences first.",
+            ));
         };
-        let form = Form::new(
-            "Roll back",
-            "Preview",
-            point_fields(range.get_untracked(), false),
-            submit,
-        );
-        confirm.open(
-            form.text("Make this folder what it was earlier. You will see the differences first."),
-        );
-    };
 
     view! {
         <footer>

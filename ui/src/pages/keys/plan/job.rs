@@ -198,8 +198,8 @@ impl Job {
             ),
             (
                 matches!(self, Self::Copy { .. }) && plan.keys.iter().any(|key| key.diff.is_masked),
-                "Copying a masked value is recorded in the audit log as revealing it. The copy is masked only under a \
-                 masked prefix.",
+                "A copy is masked only if its new key is under a masked prefix. Copying a masked value is therefore \
+                 recorded in the audit log as revealing it.",
             ),
         ];
         warnings

@@ -183,8 +183,9 @@ impl MemberMemory {
                 ..ClientOrigin::default()
             };
             let detail = format!(
-                "With {} leases, a member has reached its memory-limit, and new ones are rejected. The first was from {}. \
-                 Check that client for a leak and revoke its leases, or raise memory-limit on all members.",
+                "With {} leases, a member has reached its memory-limit, and new leases are rejected. The first \
+                 rejected request was from {}. Check that client for a leak and revoke its leases, or raise \
+                 memory-limit on all members.",
                 format::count(leases as u64),
                 describe(&client),
             );
@@ -370,8 +371,8 @@ pub(crate) fn admit_standing(
             format!(", on a stream with {watchers}")
         });
         let detail = format!(
-            "Watchers, streams and connections have reached memory-limit, and new ones are rejected. The first was from \
-             {}{stream}. Check that client for a leak, or raise memory-limit.",
+            "Watchers, streams and connections have reached memory-limit, and new ones are rejected. The first \
+             rejected request was from {}{stream}. Check that client for a leak, or raise memory-limit.",
             describe(client),
         );
         checks.set(TOO_MANY_WATCHERS, Some(detail));
