@@ -15,7 +15,8 @@ const LISTED_KEYS: u64 = 200;
 const OBSTACLES_MAX: usize = 1000;
 /// Maximum number of keys that are listed because they changed after the entry to roll back.
 const LATER_CHANGES_MAX: usize = 1000;
-/// Total length of the listed keys from which no more are listed, in bytes.
+/// Total length of the listed keys from which no more are listed, in bytes. The keys that a client must warn of have a
+/// budget of their own, so that the others cannot crowd them out.
 const LISTED_KEY_BYTES: usize = 512 * 1024;
 /// Maximum number of keys that are named for each reason to leave them alone.
 const OMITTED_KEYS_MAX: usize = 100;
@@ -39,7 +40,7 @@ pub(super) async fn describe(
     let (mut obstacles, mut has_permitted) = (0, false);
     let is_later = |changed: Option<i64>| changed.is_some_and(&is_later_change);
     let mut later_changes = 0;
-    let mut listed_bytes = 0;
+    let (mut ordinary_bytes, mut warning_bytes) = (0, 0);
     let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
     while let Some(compared) = comparison.next().await?
@@ -87,10 +88,16 @@ pub(super) async fn describe(
         let needs_warning = is_later(changed) && later_changes < LATER_CHANGES_MAX;
         later_changes += usize::from(needs_warning);
 
-        let is_wanted =
-            count(&mut plan, &difference) <= LISTED_KEYS || obstacle.is_some() || needs_warning;
-        if is_wanted && listed_bytes < LISTED_KEY_BYTES {
-            listed_bytes += difference.step.change.key.len();
+        let is_warning = obstacle.is_some() || needs_warning;
+        let listed_bytes: &mut usize = if is_warning {
+            &mut warning_bytes
+        } else {
+            &mut ordinary_bytes
+        };
+
+        let is_wanted = count(&mut plan, &difference) <= LISTED_KEYS || is_warning;
+        if is_wanted && *listed_bytes < LISTED_KEY_BYTES {
+            *listed_bytes += difference.step.change.key.len();
             let is_detailed = plan.keys.len() < DETAILED_KEYS;
             plan.keys
                 .push(list(comparison, difference, obstacle, changed, is_detailed).await?);
