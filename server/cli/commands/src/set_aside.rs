@@ -1,13 +1,15 @@
 //! Empties a data directory by moving its member into the folder `replaced`. Unlike renaming the directory, this also works
 //! if it is a mount point, and the files stay on their volume, which may be an encrypted one.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use kvorum_backup::check_empty;
 use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
 use kvorum_storage::DataDir;
+use kvorum_storage::data_dir::{IDENTITY, is_host_entry, is_own_entry};
 
 use crate::print;
 
@@ -16,6 +18,7 @@ pub(crate) fn move_member(data_dir: &Path) -> Result<Option<PathBuf>> {
     if check_empty(data_dir).is_ok() {
         return Ok(None);
     }
+    check_is_data_dir(data_dir)?;
 
     let kept = owner::as_owner(data_dir, || {
         Ok(DataDir::open_without_identity(data_dir)?.set_aside(true)?)
@@ -25,6 +28,25 @@ pub(crate) fn move_member(data_dir: &Path) -> Result<Option<PathBuf>> {
         kept.display()
     ));
     Ok(Some(kept))
+}
+
+/// Rejects a directory that has foreign files and no identity. A mistyped path, such as /var, would otherwise lose its
+/// folder `log` or `pki`, because a member has folders with these names.
+fn check_is_data_dir(dir: &Path) -> Result<()> {
+    if dir.join(IDENTITY).exists() {
+        return Ok(());
+    }
+
+    let entries = fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))?;
+    for entry in entries {
+        let name = entry?.file_name().to_string_lossy().into_owned();
+        ensure!(
+            is_own_entry(&name) || is_host_entry(&name),
+            "nothing was moved: {} has no member, and contains {name:?}\nSpecify the member's directory with --data-dir.",
+            dir.display()
+        );
+    }
+    Ok(())
 }
 
 /// Adds the settings that the data directory has saved, such as the name and the address, so that they outlast its member.
