@@ -51,7 +51,7 @@ This was the fast tier. There are more tests:
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run the slow tier instead, whose steps are long, seeds, clients, browser, scenarios, soak, chaos, package and dependencies
+    /// Run the slow tier instead, whose steps are long, seeds, clients, browser, scenarios, soak, chaos, package, dependencies and kernel
     #[arg(long)]
     slow: bool,
     /// Run only this step of the slow tier
