@@ -256,6 +256,24 @@ fn join_replaces_files_only_if_it_succeeds_and_saves_the_console_url() {
 }
 
 #[test]
+fn set_aside_moves_nothing_in_a_foreign_directory() {
+    let dir = TestDir::new("foreign-directory");
+    let mistyped = Member::with_ca(&dir, "var");
+    for folder in ["log", "cache"] {
+        fs::create_dir_all(mistyped.data_dir.join(folder)).expect("the test directory is writable");
+    }
+    let syslog = mistyped.data_dir.join("log/syslog");
+    fs::write(&syslog, "x").expect("the test directory is writable");
+
+    let mut command = mistyped.cli_with_settings(&["recover", "set-aside"]);
+    let rejected = command.output().expect("starts");
+
+    assert!(!rejected.status.success(), "{}", text(&rejected));
+    assert!(text(&rejected).contains("\"cache\""), "{}", text(&rejected));
+    assert!(syslog.exists());
+}
+
+#[test]
 fn join_requires_empty_data_dir() {
     let dir = TestDir::new("not-empty");
     let member = Member::with_ca(&dir, "a").started();
