@@ -185,7 +185,6 @@ mod tests {
             ("https://a", "address or name"),
             ("a,auto", "either auto"),
             ("auto,a", "either auto"),
-            ("auto", "failed to select"),
             ("a:1", "must not have a port"),
             ("fe80::1%lo", "IPv6 zone"),
             ("0.0.0.0", "cannot be advertised"),

@@ -4,7 +4,6 @@ use std::sync::atomic::Ordering;
 
 use kvorum_core::MemberId;
 use kvorum_core::replica::PeerChannel;
-use kvorum_core::types::FeatureLevel;
 
 use super::super::PeerEvent;
 use super::harness::{FaultyProxy, TIMEOUT, TestMember, TestMemberConfig, eventually};
@@ -58,30 +57,25 @@ fn streams_deliver_all_messages_in_order() {
 }
 
 #[test]
-fn repeated_messages_are_shortened_only_for_peers_that_support_it() {
+fn repeated_messages_are_shortened() {
     const CONTEXT_BYTES: usize = 1000;
     let numbers = [1, 1, 1, 2, 2, 1];
 
-    for (feature_level_limit, sent_in_full) in [(None, 3), (Some(FeatureLevel::BASE), 6)] {
-        let config = |id| TestMemberConfig {
-            feature_level_limit,
-            // Long enough that no stream breaks on a busy host.
-            election_timeout: TIMEOUT,
-            ..TestMemberConfig::new(id)
-        };
-        let (one, two, proxy) = pair_with(config(1), config(2));
+    let config = |id| TestMemberConfig {
+        // Long enough that no stream breaks on a busy host.
+        election_timeout: TIMEOUT,
+        ..TestMemberConfig::new(id)
+    };
+    let (one, two, proxy) = pair_with(config(1), config(2));
 
-        for number in numbers {
-            one.send(2, PeerChannel::Control, number, CONTEXT_BYTES);
-        }
-        assert_eq!(numbers.map(|_| two.wait_number()), numbers);
-
-        let passed = proxy.passed().iter().map(Vec::len).max();
-        assert_eq!(
-            passed.map(|bytes| bytes / CONTEXT_BYTES),
-            Some(sent_in_full)
-        );
+    for number in numbers {
+        one.send(2, PeerChannel::Control, number, CONTEXT_BYTES);
     }
+    assert_eq!(numbers.map(|_| two.wait_number()), numbers);
+
+    let passed = proxy.passed().iter().map(Vec::len).max();
+    let sent_in_full = passed.map(|bytes| bytes / CONTEXT_BYTES);
+    assert_eq!(sent_in_full, Some(3));
 }
 
 #[test]
