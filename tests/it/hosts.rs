@@ -105,7 +105,7 @@ fn commands_find_a_member_without_sockets() {
     }
 
     let status = text(&member.run_cli(&["status", "--json"]));
-    assert!(status.contains("\"overview\""), "{status}");
+    assert!(status.contains("\"is_leader\": true"), "{status}");
     let findings = text(&output(&mut member.cli_with_settings(&["doctor"])));
     assert!(!findings.contains("stop it"), "{findings}");
 
