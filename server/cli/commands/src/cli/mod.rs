@@ -63,8 +63,8 @@ pub(crate) enum CliCommand {
 
 #[derive(Debug, Args)]
 pub(crate) struct ServeArgs {
-    /// Fail instead of creating a new cluster, unless the data directory was initialized (`kvorum init`, `kvorum join`)
-    /// or --initial-cluster is set
+    /// Start only if the data directory was initialized (`kvorum init`, `kvorum join`) or --initial-cluster is set.
+    /// Otherwise, fail instead of creating a new cluster
     #[arg(long)]
     pub(crate) existing: bool,
     #[command(flatten)]

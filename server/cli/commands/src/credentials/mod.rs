@@ -103,7 +103,8 @@ pub(crate) struct IssueArgs {
     /// Forbid renewal, so that access ends when the certificate expires
     #[arg(long)]
     no_renewal: bool,
-    /// Owner of the files, by name or ID [default: current user; with sudo, you if --out-dir is yours]
+    /// Owner of the files, by name or ID [default: the current user; under sudo, the user who ran sudo, if that user
+    /// owns --out-dir]
     #[arg(long, value_name = "USER[:GROUP]")]
     owner: Option<String>,
     #[command(flatten)]
