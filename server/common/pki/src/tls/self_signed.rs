@@ -21,10 +21,18 @@ pub fn self_signed(names: Vec<String>) -> Result<(String, Zeroizing<String>), Pk
         ExtendedKeyUsagePurpose::ClientAuth,
     ];
 
-    let key = rcgen::KeyPair::generate()?;
-    let certificate = certificates_to_pem([params.self_signed(&key)?.der()]);
-    Ok((
-        certificate,
-        KeyPair::from_pkcs8(key.serialized_der())?.to_pem(),
-    ))
+    let key = KeyPair::generate()?;
+    let certificate = certificates_to_pem([params.self_signed(key.signing())?.der()]);
+    Ok((certificate, key.to_pem()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn generates_a_key_that_can_be_loaded() {
+        let (_, key) = self_signed(vec!["localhost".to_owned()]).expect("a valid name");
+        KeyPair::from_pem(key.as_bytes()).expect("a P-256 key");
+    }
 }
