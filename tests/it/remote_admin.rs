@@ -17,8 +17,8 @@ use serde_json::{Value, json};
 
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
 const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, member rejoin, member verify, demo, doctor, restore, migrate, \
-    snapshot, ca create, recover inspect, recover force-single, recover reinstate, app renew, admin renew, \
-    app set-groups, put, get, del, watch, ctl";
+    snapshot, ca create, recover inspect, recover force-single, recover reinstate, recover set-aside, app renew, \
+    admin renew, app set-groups, put, get, del, watch, ctl";
 
 /// A host that has only a certificate and `client.toml`.
 struct Workstation {
@@ -284,6 +284,8 @@ fn manage_backups(session: &mut Session, cluster: &Cluster, dir: &Path) {
     session.ok("keys copy motd greeting --yes");
     let preview = session.ok("keys rename greeting welcome --dry-run");
     assert!(preview.contains("deletes greeting"), "{preview}");
+    session.ok("keys delete-prefix greet --yes");
+    assert!(!session.ok("keys list").contains("greeting"));
     session.ok("config set backup-retention=48h");
     session.ok("config unset backup-target");
 
