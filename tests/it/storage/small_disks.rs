@@ -318,11 +318,19 @@ async fn member_without_space_for_a_snapshot_is_not_online() {
     site.cluster.kill(0);
     assert!(site.has_space_for(1, 0..60, 32).await);
 
-    // Only the leader keeps its log for an absent member, and only until it restarts.
+    // Only the leader keeps its log for an absent member. The follower must therefore lead, so that it sends a snapshot.
+    let former_leader = site.cluster.wait_for_stable_leader().await;
+    let follower = 3 - former_leader;
     for index in [1, 2] {
         site.cluster.stop(index);
         site.cluster.restart(index);
     }
+    if site.cluster.wait_for_stable_leader().await != follower {
+        let target_id = site.cluster.status(follower).await.id;
+        let request = pb::MoveLeaderRequest { target_id };
+        site.cluster.admin(former_leader, request).await;
+    }
+
     site.occupy(0, 48);
     site.cluster.spawn(0);
 
