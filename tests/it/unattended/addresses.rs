@@ -249,8 +249,15 @@ fn members_restart_while_their_names_do_not_resolve() {
     };
     wait_status(&site, true);
 
+    // The certificates have only the names, so the client needs its own mapping to the addresses.
     site.start(&[2]);
-    site.wait_serving(&[1, 2]);
+    for host in [1, 2] {
+        until(|| {
+            let mut put = site.put_command(APP, &format!("m{host}"));
+            put.args(["--connect-to", &format!("::{}:", address(host))]);
+            succeeded(&put.output().expect("starts"))
+        });
+    }
 
     site.set_names(&MEMBERS.map(address));
     wait_status(&site, false);
