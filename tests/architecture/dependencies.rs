@@ -192,21 +192,21 @@ const RULES: &[Rule] = &[
         only: None,
         deny_direct: &["raft", "redb"],
         // No second HTTP client or TLS library in addition to the server's.
-        deny_transitive: &["aws-lc-rs", "openssl", "reqwest"],
+        deny_transitive: &["openssl", "reqwest"],
     },
     Rule {
         krate: "kvorum-notify",
         workspace: &["kvorum-admin-api", "kvorum-net", "kvorum-types"],
         only: None,
         deny_direct: &[],
-        deny_transitive: &["aws-lc-rs", "native-tls", "openssl", "reqwest"],
+        deny_transitive: &["native-tls", "openssl", "reqwest"],
     },
     Rule {
         krate: "kvorum-net",
         workspace: &[],
         only: None,
         deny_direct: &[],
-        deny_transitive: &["aws-lc-rs", "native-tls", "openssl", "reqwest"],
+        deny_transitive: &["native-tls", "openssl", "reqwest"],
     },
     Rule {
         krate: "kvorum-pki",

@@ -36,8 +36,15 @@ fn modules_form_no_cycles() {
     assert!(findings.is_empty(), "{}", findings.join("\n"));
 }
 
+/// Returns the dependency graph for the platforms that are shipped. On others, such as Emscripten, crates need more.
 fn metadata() -> Value {
-    let json = cargo(&["metadata", "--format-version=1"]);
+    let json = cargo(&[
+        "metadata",
+        "--format-version=1",
+        "--filter-platform=aarch64-unknown-linux-musl",
+        "--filter-platform=wasm32-unknown-unknown",
+        "--filter-platform=x86_64-unknown-linux-musl",
+    ]);
     serde_json::from_str(&json).expect("cargo metadata is JSON")
 }
 
