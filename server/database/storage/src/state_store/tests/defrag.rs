@@ -135,8 +135,14 @@ fn canceled_or_superseded_copy_leaves_no_files() {
 fn disk_error_fails_only_defragmentation() {
     let mut failures = 0;
     let mut poisoned = 0;
-    for n in 0..20 {
-        for fault in 0..3 {
+    for fault in 0..3 {
+        for n in 0.. {
+            // The directory is synced last, after a number of syncs that depends on redb.
+            let awaits_dir_sync = fault == 1 && poisoned == 0;
+            if n >= 20 && !awaits_dir_sync {
+                break;
+            }
+
             let (disk, store) = sparse();
             match fault {
                 0 => disk.fill_at_write(n),
@@ -150,6 +156,7 @@ fn disk_error_fails_only_defragmentation() {
                 &done,
                 Err(StorageError::Io { op, .. }) if op.contains("directory")
             );
+            assert!(n < 20 || done.is_err(), "the directory was never synced");
             failures += u32::from(done.is_err());
             assert_eq!(all(&store).len(), 400, "n {n} fault {fault}");
             assert!(leftovers(&disk).is_empty(), "n {n} fault {fault}");
@@ -169,7 +176,7 @@ fn disk_error_fails_only_defragmentation() {
         }
     }
 
-    assert!(failures > 25 && poisoned > 0, "{failures}, {poisoned}");
+    assert!(failures > 25, "{failures}");
 }
 
 #[test]
