@@ -265,8 +265,7 @@ fn set_aside_moves_nothing_in_a_foreign_directory() {
     let syslog = mistyped.data_dir.join("log/syslog");
     fs::write(&syslog, "x").expect("the test directory is writable");
 
-    let mut command = mistyped.cli_with_settings(&["recover", "set-aside"]);
-    let rejected = command.output().expect("starts");
+    let rejected = mistyped.run_cli(&["recover", "set-aside"]);
 
     assert!(!rejected.status.success(), "{}", text(&rejected));
     assert!(text(&rejected).contains("\"cache\""), "{}", text(&rejected));
