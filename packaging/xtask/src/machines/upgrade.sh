@@ -3,6 +3,7 @@
 # restores a backup that the previous release has written. The applications use etcd's own client ($ETCDCTL).
 
 finalize=$(block $manual/upgrade.md 'Finalize the upgrade' console)
+downgrade=$(block $manual/upgrade.md Downgrade console)
 version_of() { dpkg-deb --field "$1" Version | sed 's/-[^-]*$//'; }
 old=$(version_of "$PREVIOUS_PACKAGE") new=$(version_of "$package")
 if [ "$old" = "$new" ]; then
@@ -206,7 +207,10 @@ admin kv1 "$upgrade"
 check_site "$new" "$new" "$new" 'finished the upgrade'
 check_outage
 
-for name in $hosts; do install_release $name "$PREVIOUS_PACKAGE"; done
+for name in $hosts; do
+    cp "$PREVIOUS_PACKAGE" "$dir/$name/root/${downgrade##* }"
+    admin $name "$downgrade" >/dev/null
+done
 admin kv1 "$upgrade"
 # 0.3.0 resets a metrics history of a later format.
 fill_charts
