@@ -134,7 +134,7 @@ impl Thief {
         let hash = self.tables.auth().password_hash("root").expect("exists");
         let password = hmac::sign(&key, &[b"password\0root\0", &hash[..]].concat());
         let session = json!({
-            "user": "root", "id": "00", "via": "password", "password": HEXLOWER.encode(&password.as_ref()[..16]),
+            "user": "root", "id": "00", "via": "password", "epoch": 0, "password": HEXLOWER.encode(&password.as_ref()[..16]),
             "opened_unix_ms": Timestamp::now().unix_ms(), "used_unix_ms": Timestamp::now().unix_ms(),
         });
 
