@@ -1,13 +1,14 @@
 //! Permission check for all requests.
 
+use std::ops::Bound::{Included, Unbounded};
+
 use super::auth_info::AuthInfo;
 use super::interval_set::IntervalSet;
 use super::required_permissions::RequiredPermission;
 use super::store::{AuthStore, UserPermissions};
 use crate::error::Error;
-use crate::lease::Lessor;
+use crate::lease::{LeaseKeys, Lessor};
 use crate::mvcc::interval::Interval;
-use crate::types::LeaseId;
 
 impl AuthStore {
     /// Checks that the caller holds all `required` permissions. Lease permissions are granted to root only, because
@@ -80,6 +81,7 @@ impl Authorizer<'_> {
         permission: &RequiredPermission<'_>,
         lessor: Option<&Lessor>,
     ) -> Result<(), Error> {
+        let lessor = || lessor.ok_or(Error::PermissionDenied);
         match *permission {
             RequiredPermission::Authenticated => Ok(()),
             RequiredPermission::Compaction if self.has_native_rules => {
@@ -100,19 +102,12 @@ impl Authorizer<'_> {
             {
                 Ok(())
             }
-            RequiredPermission::LeaseRead(id) => {
-                let lessor = lessor.ok_or(Error::PermissionDenied)?;
-                self.check_lease(lessor, id, |permissions| &permissions.read)
-            }
+            RequiredPermission::LeaseRead(id) => self.check_leases(lessor()?.keys(id), |p| &p.read),
             RequiredPermission::LeaseWrite(id) => {
-                let lessor = lessor.ok_or(Error::PermissionDenied)?;
-                self.check_lease(lessor, id, |permissions| &permissions.write)
+                self.check_leases(lessor()?.keys(id), |p| &p.write)
             }
             RequiredPermission::AllLeasesRead => {
-                let lessor = lessor.ok_or(Error::PermissionDenied)?;
-                self.check_each_key(lessor.all_keys(), |permissions, key| {
-                    permissions.read.covers(key)
-                })
+                self.check_leases(lessor()?.all_keys(), |p| &p.read)
             }
         }
     }
@@ -143,37 +138,18 @@ impl Authorizer<'_> {
         }
     }
 
-    /// Checks the keys of a lease. Every put with that lease does so, which would take quadratic time if each key were
-    /// visited. One granted interval usually spans them all.
-    fn check_lease(
+    /// Checks the keys of each lease. A lease without keys needs no permission, whatever the caller's auth revision.
+    fn check_leases<'k>(
         &self,
-        lessor: &Lessor,
-        id: LeaseId,
+        leases: impl IntoIterator<Item = &'k LeaseKeys>,
         granted: fn(&UserPermissions) -> &IntervalSet,
     ) -> Result<(), Error> {
-        let mut keys = lessor.keys(id);
-        if let Some((first, last)) = keys.next().zip(keys.next_back()) {
-            let spans_all = |permissions: &UserPermissions| {
-                let granted = granted(permissions);
-                granted.covers(Interval::Range(first, last)) && granted.covers(Interval::Key(last))
+        for keys in leases.into_iter().filter(|keys| !keys.is_empty()) {
+            let first_from = |start: &[u8]| {
+                let mut rest = keys.range::<[u8], _>((Included(start), Unbounded));
+                rest.next().map(|key| &**key)
             };
-            if self.check_keys(spans_all).is_ok() {
-                return Ok(());
-            }
-        }
-
-        self.check_each_key(lessor.keys(id), |permissions, key| {
-            granted(permissions).covers(key)
-        })
-    }
-
-    fn check_each_key<'k>(
-        &self,
-        keys: impl IntoIterator<Item = &'k [u8]>,
-        covered: impl Fn(&UserPermissions, Interval<'k>) -> bool,
-    ) -> Result<(), Error> {
-        for key in keys {
-            self.check_keys(|permissions| covered(permissions, Interval::Key(key)))?;
+            self.check_keys(|permissions| granted(permissions).covers_sorted(first_from))?;
         }
         Ok(())
     }

@@ -81,18 +81,98 @@ impl IntervalSet {
     pub(super) fn covers(&self, interval: Interval<'_>) -> bool {
         let (Interval::Key(begin) | Interval::FromKey(begin) | Interval::Range(begin, _)) =
             interval;
-        let after = self.0.partition_point(|existing| &*existing.begin <= begin);
-        let Some(found) = after.checked_sub(1).and_then(|at| self.0.get(at)) else {
+        let Some(found) = self.containing(begin) else {
             return false;
         };
 
         let end = found.end.as_deref();
         match interval {
+            Interval::Key(_) => true,
             Interval::FromKey(_) => end.is_none(),
-            Interval::Range(_, range_end) if begin < range_end => {
-                end.is_none_or(|end| range_end <= end)
-            }
-            _ => end.is_none_or(|end| begin < end),
+            Interval::Range(_, range_end) => end.is_none_or(|end| range_end <= end),
         }
+    }
+
+    /// Returns `true` if the set covers all keys of a sorted collection. `first_from` returns the collection's first key
+    /// at or after its argument.
+    ///
+    /// Skips from interval to interval, so the number of keys does not matter.
+    pub(super) fn covers_sorted<'k>(&self, first_from: impl Fn(&[u8]) -> Option<&'k [u8]>) -> bool {
+        let mut unchecked: Option<&[u8]> = Some(&[]);
+        while let Some(key) = unchecked.and_then(&first_from) {
+            match self.containing(key) {
+                Some(interval) => unchecked = interval.end.as_deref(),
+                None => return false,
+            }
+        }
+        true
+    }
+
+    fn containing(&self, key: &[u8]) -> Option<&OwnedInterval> {
+        let after = self.0.partition_point(|existing| &*existing.begin <= key);
+        let found = self.0.get(after.checked_sub(1)?)?;
+        found
+            .end
+            .as_deref()
+            .is_none_or(|end| key < end)
+            .then_some(found)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::Cell;
+    use std::collections::BTreeSet;
+
+    use kvorum_test_support::{Rng, seeds};
+
+    use super::*;
+
+    /// Returns the result of `covers_sorted`, and the number of keys that it has looked up.
+    fn covers_counting(set: &IntervalSet, keys: &BTreeSet<Vec<u8>>) -> (bool, usize) {
+        let lookups = Cell::new(0);
+        let is_covered = set.covers_sorted(|start| {
+            lookups.set(lookups.get() + 1);
+            keys.range(start.to_vec()..).next().map(Vec::as_slice)
+        });
+        (is_covered, lookups.get())
+    }
+
+    #[test]
+    fn covers_the_keys_that_any_granted_interval_contains() {
+        for seed in seeds(2000) {
+            let mut rng = Rng::with_seed(seed);
+            let mut key = |len_min| {
+                let len = rng.usize(len_min..3);
+                Vec::from_iter((0..len).map(|_| [0, 1, b'a', 0xff][rng.usize(..4)]))
+            };
+            let grants = Vec::from_iter((0..seed % 7).map(|_| (key(0), key(0))));
+            let keys = BTreeSet::from_iter((0..seed % 5).map(|_| key(1)));
+
+            let granted = || grants.iter().map(|(key, end)| Interval::new(key, end));
+            let set = IntervalSet::union(granted());
+            let is_granted = |key: &Vec<u8>| granted().any(|interval| interval.contains(key));
+
+            for key in &keys {
+                assert_eq!(
+                    set.covers(Interval::Key(key)),
+                    is_granted(key),
+                    "seed {seed}"
+                );
+            }
+            let (is_covered, _) = covers_counting(&set, &keys);
+            assert_eq!(is_covered, keys.iter().all(is_granted), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn looks_up_one_key_per_interval() {
+        let set = IntervalSet::union([Interval::new(b"a/", b"a0"), Interval::new(b"c/", b"c0")]);
+        let names = (0..5000).flat_map(|number| [format!("a/{number}"), format!("c/{number}")]);
+        let mut keys = BTreeSet::from_iter(names.map(String::into_bytes));
+        assert_eq!(covers_counting(&set, &keys), (true, 3));
+
+        keys.insert(b"b/foreign".to_vec());
+        assert_eq!(covers_counting(&set, &keys), (false, 2));
     }
 }

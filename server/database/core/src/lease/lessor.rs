@@ -142,22 +142,15 @@ impl Lessor {
         self.leases.contains_key(&id)
     }
 
-    /// Returns the keys attached to a lease, in order.
-    pub fn keys(&self, id: LeaseId) -> impl DoubleEndedIterator<Item = &[u8]> {
-        let keys = self
-            .leases
-            .get(&id)
-            .into_iter()
-            .flat_map(|lease| &lease.keys);
-        keys.map(|key| &**key)
+    /// Returns the keys attached to a lease, or `None` if it does not exist.
+    #[must_use]
+    pub fn keys(&self, id: LeaseId) -> Option<&LeaseKeys> {
+        self.leases.get(&id).map(|lease| &lease.keys)
     }
 
-    /// Returns the keys attached to any lease.
-    pub fn all_keys(&self) -> impl Iterator<Item = &[u8]> {
-        self.leases
-            .values()
-            .flat_map(|lease| &lease.keys)
-            .map(|key| &**key)
+    /// Returns the keys of each lease.
+    pub fn all_keys(&self) -> impl Iterator<Item = &LeaseKeys> {
+        self.leases.values().map(|lease| &lease.keys)
     }
 
     /// Adds a lease and returns its effective TTL in seconds, with the metadata write to persist.
