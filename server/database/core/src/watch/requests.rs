@@ -170,26 +170,24 @@ impl WatchHub {
     /// Responds once the hub has delivered everything up to `current`, and only if all watchers of the stream are
     /// synced then, so that progress notifications never overtake events.
     fn request_progress(&mut self, stream: StreamId, current: i64) {
-        if let Some(s) = self.stream_mut(stream)
-            && !s.watchers.is_empty()
-        {
-            s.progress_at = Some(current);
+        if self.stream_watchers(stream) > 0 {
+            self.progress_requests.insert(stream, current);
         }
         self.send_due_progress(stream);
     }
 
     pub(super) fn send_due_progress(&mut self, stream: StreamId) {
         let revision = self.revision();
-        let Some(s) = self.stream_mut(stream) else {
-            return;
-        };
-
         let early = mutants::on(Mutant::EventAfterProgress);
-        if s.progress_at.is_none_or(|at| at > revision && !early) {
+        let requested_at = self.progress_requests.get(&stream);
+        if requested_at.is_none_or(|at| *at > revision && !early) {
             return;
         }
 
-        s.progress_at = None;
+        self.progress_requests.remove(&stream);
+        let Some(s) = self.stream_mut(stream) else {
+            return;
+        };
         let keys: Vec<_> = s.watchers.values().copied().collect();
         if !keys.is_empty() && (early || keys.into_iter().all(|k| self.is_caught_up(k))) {
             self.push_control_response(

@@ -110,8 +110,6 @@ pub(super) struct StreamBuffer {
     pub(super) watcher_bytes: usize,
     pub(super) next_id: i64,
     pub(super) fragment_bytes: usize,
-    /// Pending progress request: respond once the hub has reached this revision.
-    pub(super) progress_at: Option<i64>,
     frames: VecDeque<BufferedFrame>,
     buffered_bytes: usize,
 }

@@ -113,6 +113,8 @@ pub struct WatchHub {
     lag_marks: [i64; 2],
     /// Streams with new responses since the last call to `take_ready_streams`.
     ready_streams: BTreeSet<StreamId>,
+    /// Pending progress requests. Each is answered once the hub has reached the revision.
+    pub(super) progress_requests: BTreeMap<StreamId, i64>,
 }
 
 impl WatchHub {
@@ -222,6 +224,7 @@ impl WatchHub {
         }
 
         self.ready_streams.remove(&stream);
+        self.progress_requests.remove(&stream);
     }
 
     /// Takes the next response of a stream.
@@ -390,8 +393,7 @@ impl WatchHub {
         }
 
         self.revision = batch.last;
-        let waiting = self.streams.iter().filter(|(_, s)| s.progress_at.is_some());
-        for stream in waiting.map(|(id, _)| *id).collect::<Vec<_>>() {
+        for stream in Vec::from_iter(self.progress_requests.keys().copied()) {
             self.send_due_progress(stream);
         }
 
