@@ -18,7 +18,6 @@ use crate::auth::AuthInfo;
 use crate::backend::BackendError;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::Event;
-use crate::mvcc::encoding::key_of;
 use crate::types::{ClusterId, MemberId, Term, WatchId};
 
 pub use status::{HubStatus, StreamStatus, WatcherLag, WatcherStatus};
@@ -376,19 +375,7 @@ impl WatchHub {
             .events
             .iter()
             .filter(|e| e.record.revision.main > delivered);
-        let mut matched: BTreeMap<WatchSelector, Vec<&Event>> = BTreeMap::new();
-
-        for event in new_events {
-            let key = key_of(&event.record.kv);
-            for selector in self.groups.matching(key, event.record.tombstone) {
-                match matched.get_mut(selector) {
-                    Some(events) => events.push(event),
-                    None => drop(matched.insert(selector.clone(), vec![event])),
-                }
-            }
-        }
-
-        for (selector, events) in matched {
+        for (selector, events) in self.groups.distribute(new_events, |event| &event.record) {
             self.publish_group(&selector, &events, history)?;
         }
 
