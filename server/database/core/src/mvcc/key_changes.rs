@@ -2,7 +2,8 @@
 
 use kvorum_proto::prefix_range_end;
 
-use super::key_index::KeyIndex;
+use super::interval::Interval;
+use super::key_index::{KeyIndex, KeyRevision};
 use super::key_scan::bounds;
 use super::range::PAGE_KEYS;
 use super::store::MvccStore;
@@ -39,6 +40,36 @@ impl MvccStore {
             visit(&key.to_vec(), last_change(index, at));
         }
         entries.next().map(|(key, _)| key.to_vec())
+    }
+
+    /// Returns the changes of an interval in the revisions `from` to `to`, in order.
+    ///
+    /// Returns `None` if `from` is compacted, or if the interval has more than `limit` keys or changes.
+    #[must_use]
+    pub fn changes(
+        &self,
+        interval: Interval<'_>,
+        from: i64,
+        to: i64,
+        limit: usize,
+    ) -> Option<Vec<KeyRevision>> {
+        if from < self.compacted() {
+            return None;
+        }
+
+        let mut changes = Vec::new();
+        for (visited, (_, index)) in self.index.range(interval.bounds()?).enumerate() {
+            let missed = index
+                .changes_since(from)
+                .take_while(|change| change.revision.main <= to);
+            changes.extend(missed.take(limit + 1));
+            if visited == limit || changes.len() > limit {
+                return None;
+            }
+        }
+
+        changes.sort_unstable_by_key(|change| change.revision);
+        Some(changes)
     }
 }
 

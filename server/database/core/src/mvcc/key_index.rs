@@ -140,19 +140,23 @@ impl KeyIndex {
 
     /// Returns all retained changes, oldest first.
     pub fn changes(&self) -> impl DoubleEndedIterator<Item = KeyRevision> + '_ {
+        self.changes_since(0)
+    }
+
+    /// Returns the retained changes from the main revision `from` on, oldest first.
+    pub fn changes_since(&self, from: i64) -> impl DoubleEndedIterator<Item = KeyRevision> + '_ {
+        let older = self.older.as_deref().map_or(&[][..], Vec::as_slice);
+        let older = &older[older.partition_point(|change| change.main < from)..];
+        let older = older.iter().map(|change| KeyRevision {
+            revision: change.revision(),
+            tombstone: change.tombstone,
+        });
+
         let current = KeyRevision {
             revision: self.current,
             tombstone: self.version == 0,
         };
-        let older = self
-            .older
-            .iter()
-            .flat_map(|older| older.iter())
-            .map(|change| KeyRevision {
-                revision: change.revision(),
-                tombstone: change.tombstone,
-            });
-        older.chain(std::iter::once(current))
+        older.chain((self.current.main >= from).then_some(current))
     }
 
     /// Returns the number of retained changes.

@@ -3,7 +3,8 @@
 use bytes::Bytes;
 
 use crate::backend::{BackendError, Record, ScanSize};
-use crate::mvcc::MvccStore;
+use crate::mvcc::key_index::KeyRevision;
+use crate::mvcc::{Interval, MvccStore};
 use crate::types::Revision;
 
 /// Records of consecutive whole revisions.
@@ -86,6 +87,15 @@ pub trait HistoryReader {
     /// Returns an error if the state store cannot be read or has lost records.
     fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError>;
 
+    /// Lists the changes of an interval without reading any record, as [`MvccStore::changes`] does.
+    fn changes(
+        &self,
+        interval: Interval<'_>,
+        from: i64,
+        to: i64,
+        limit: usize,
+    ) -> Option<Vec<KeyRevision>>;
+
     /// Returns the encoded pair of `key` at main revision `at`; `None` if the key did not exist then, or the revision
     /// was compacted.
     ///
@@ -153,6 +163,16 @@ impl HistoryReader for MvccStore {
                 }
             }
         }
+    }
+
+    fn changes(
+        &self,
+        interval: Interval<'_>,
+        from: i64,
+        to: i64,
+        limit: usize,
+    ) -> Option<Vec<KeyRevision>> {
+        MvccStore::changes(self, interval, from, to, limit)
     }
 
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError> {

@@ -3,8 +3,8 @@
 //!
 //! A `WatchHub` serves the streams of one I/O thread. The replica publishes each apply pass to every hub. Watchers at
 //! the latest revision (*synced*) are grouped by selector, and the events of each group are encoded once. A watcher
-//! that starts in the past, or whose client reads too slowly, is *unsynced*: it reads history in pages until it
-//! reaches the latest revision.
+//! that starts in the past, or whose client reads too slowly, is *unsynced*: it reads history until it reaches the
+//! latest revision.
 //!
 //! Start reading at [`WatchHub::publish`] for synced watchers and [`WatchHub::sync_watchers`] for unsynced ones.
 

@@ -129,6 +129,7 @@ impl WatchHub {
                 progress_notify: r.progress_notify,
                 is_idle: false,
                 synced: false,
+                needs_scan: false,
             },
             current,
         );

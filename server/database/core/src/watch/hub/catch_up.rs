@@ -1,10 +1,16 @@
 //! Catch-up of unsynced watchers, which read history because they start in the past or their clients read too slowly.
+//!
+//! Most watchers have few keys, which few changes concern. The key index lists those changes, so the rest of the history
+//! is never read. The other watchers scan the history together, one page at a time.
+
+use bytes::Bytes;
 
 use super::{ControlResponse, WatchHub, WatcherKey};
-use crate::backend::BackendError;
+use crate::backend::{BackendError, Record};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::encoding::key_of;
 use crate::watch::event_encoding::{EncodedEvents, has_previous};
+use crate::watch::group::{WatchSelector, WatcherGroups};
 use crate::watch::history::{HistoryPage, HistoryReader};
 
 /// Maximum number of records per page of history, and of watchers that share a page.
@@ -24,34 +30,74 @@ impl WatchHub {
     /// Returns an error if `history` cannot be read or has lost records.
     pub fn sync_watchers(&mut self, history: &dyn HistoryReader) -> Result<bool, BackendError> {
         self.unsynced.extend(self.blocked.take_ready(PAGE_WATCHERS));
-        if !mutants::on(Mutant::SilentCompaction) {
-            self.cancel_compacted(history.compacted());
-        }
+        self.cancel_compacted(history);
 
-        let runnable = self.take_runnable();
-        let Some((from, _)) = runnable.first().copied() else {
-            return Ok(self.has_unsynced());
-        };
+        let mut scanning = Vec::new();
+        let (mut loaded_records, mut encoded) = (0, 0);
+        for (next, watcher_key) in self.take_runnable() {
+            let Some(watcher) = self.watchers.get_mut(&watcher_key) else {
+                continue;
+            };
 
-        // Read only up to the hub's revision, not the store's. Later events arrive through `publish` once the watcher
-        // is synced, so none is delivered twice.
-        let to = self.revision;
-        if from > to {
-            runnable
-                .into_iter()
-                .for_each(|(next, watcher_key)| self.advance(watcher_key, next));
-            return Ok(self.has_unsynced());
-        }
-
-        let page = history.page(from, to, PAGE_RECORDS)?;
-        let mut encoded = 0;
-        for (next, watcher_key) in runnable {
-            if next <= page.complete_to && encoded < ENCODED_BYTES_MAX {
-                encoded += self.replay(watcher_key, next, &page, history)?;
+            // Read only up to the hub's revision, not the store's. Later events arrive through `publish` once the
+            // watcher is synced, so none is delivered twice.
+            if next > self.revision {
+                self.advance(watcher_key, next);
+            } else if watcher.needs_scan {
+                scanning.push((next, watcher_key));
+            } else if loaded_records >= PAGE_RECORDS || encoded >= ENCODED_BYTES_MAX {
+                continue;
+            } else if let Some(page) = look_up(&watcher.selector, next, self.revision, history)? {
+                loaded_records += page.records.len();
+                encoded += self.replay(watcher_key, &page.records, page.complete_to, history)?;
+            } else {
+                watcher.needs_scan = true;
+                scanning.push((next, watcher_key));
             }
         }
 
+        self.scan_page(&scanning, encoded, history)?;
         Ok(self.has_unsynced())
+    }
+
+    /// Reads the page that the first of these watchers needs, and replays it to those that have reached it. `encoded`
+    /// is the size of the events that the current call has already encoded, in bytes.
+    fn scan_page(
+        &mut self,
+        watchers: &[(i64, WatcherKey)],
+        mut encoded: usize,
+        history: &dyn HistoryReader,
+    ) -> Result<(), BackendError> {
+        let Some((from, _)) = watchers.first() else {
+            return Ok(());
+        };
+
+        // A compaction on another thread may remove records while they are read.
+        let page = history.page(*from, self.revision, PAGE_RECORDS)?;
+        self.cancel_compacted(history);
+
+        let readers = &watchers[..watchers.partition_point(|(next, _)| *next <= page.complete_to)];
+        let mut groups = WatcherGroups::default();
+        for (_, watcher_key) in readers {
+            if let Some(watcher) = self.watchers.get(watcher_key) {
+                groups.insert(&watcher.selector, *watcher_key);
+            }
+        }
+        let received = groups.distribute(&page.records, |record| record);
+
+        for (next, watcher_key) in readers {
+            if encoded >= ENCODED_BYTES_MAX {
+                break;
+            }
+
+            let watcher = self.watchers.get(watcher_key);
+            let records = watcher.and_then(|watcher| received.get(&watcher.selector));
+            let records = records.into_iter().flatten().copied();
+            let unsent = records.skip_while(|record| record.revision.main < *next);
+            encoded += self.replay(*watcher_key, unsent, page.complete_to, history)?;
+        }
+
+        Ok(())
     }
 
     /// Returns the next watchers that can continue, those furthest behind first. Blocks those of full streams.
@@ -88,31 +134,21 @@ impl WatchHub {
         }
     }
 
-    /// Queues the events of a page that match a watcher, and advances it. Returns their size in bytes.
-    fn replay(
+    /// Queues a watcher's events up to the main revision `complete_to`, and advances it. Returns their size in bytes.
+    fn replay<'r>(
         &mut self,
         watcher_key: WatcherKey,
-        next: i64,
-        page: &HistoryPage,
+        records: impl IntoIterator<Item = &'r Record>,
+        mut complete_to: i64,
         history: &dyn HistoryReader,
     ) -> Result<usize, BackendError> {
         let Some(watcher) = self.watchers.get(&watcher_key) else {
             return Ok(0);
         };
 
-        let interval = watcher.selector.interval();
         let mut encoded_events = EncodedEvents::default();
-        let mut complete_to = page.complete_to;
-        for record in page
-            .records
-            .iter()
-            .filter(|record| record.revision.main >= next)
-        {
-            let key = key_of(&record.kv);
+        for record in records {
             let main = record.revision.main;
-            if !interval.contains(key) || !watcher.selector.accepts(record.tombstone) {
-                continue;
-            }
 
             // The size of the page says nothing about that of the previous values.
             if encoded_events.previous_bytes() > ENCODED_BYTES_MAX
@@ -127,7 +163,7 @@ impl WatchHub {
             }
 
             let prev = if watcher.selector.prev_kv && has_previous(record) {
-                history.pair_at(key, main - 1)?
+                history.pair_at(key_of(&record.kv), main - 1)?
             } else {
                 None
             };
@@ -175,7 +211,12 @@ impl WatchHub {
 
     /// Cancels watchers whose next revision is compacted. In etcd, they stay registered and block progress
     /// notifications.
-    fn cancel_compacted(&mut self, compacted: i64) {
+    fn cancel_compacted(&mut self, history: &dyn HistoryReader) {
+        if mutants::on(Mutant::SilentCompaction) {
+            return;
+        }
+
+        let compacted = history.compacted();
         let canceled: Vec<_> = self
             .unsynced
             .iter()
@@ -201,4 +242,47 @@ impl WatchHub {
             );
         }
     }
+}
+
+/// Returns a page with only the records that `selector` receives, from the main revision `from` up to at most `to`.
+/// Returns `None` if the history has to be scanned instead.
+fn look_up(
+    selector: &WatchSelector,
+    from: i64,
+    to: i64,
+    history: &dyn HistoryReader,
+) -> Result<Option<HistoryPage>, BackendError> {
+    let Some(mut changes) = history.changes(selector.interval(), from, to, PAGE_RECORDS) else {
+        return Ok(None);
+    };
+    changes.retain(|change| selector.accepts(change.tombstone));
+
+    let mut records = Vec::new();
+    let mut complete_to = to;
+    let mut bytes = 0;
+    for transaction in changes.chunk_by(|a, b| a.revision.main == b.revision.main) {
+        if bytes >= ENCODED_BYTES_MAX {
+            complete_to = transaction[0].revision.main - 1;
+            break;
+        }
+
+        for change in transaction {
+            // The scan can tell whether a missing record was compacted in the meantime, or lost.
+            let Some(kv) = history.pair(change.revision)? else {
+                return Ok(None);
+            };
+            bytes += kv.len();
+            records.push(Record {
+                revision: change.revision,
+                tombstone: change.tombstone,
+                kv,
+                stamp: Bytes::new(),
+            });
+        }
+    }
+
+    Ok(Some(HistoryPage {
+        records,
+        complete_to,
+    }))
 }

@@ -68,6 +68,8 @@ pub(super) struct Watcher {
     /// True if nothing was sent since the last progress tick.
     pub(super) is_idle: bool,
     pub(super) synced: bool,
+    /// True if the key index could not list the changes that this unsynced watcher has missed.
+    pub(super) needs_scan: bool,
 }
 
 /// Watch response without events: created, canceled or progress notification.
@@ -476,6 +478,7 @@ impl WatchHub {
         {
             self.groups.remove(&w.selector, key);
             w.synced = false;
+            w.needs_scan = false;
             w.next_revision = next;
             self.unsynced.insert((next, key));
         }

@@ -3,6 +3,8 @@
 use bytes::Bytes;
 use kvorum_core::Revision;
 use kvorum_core::backend::{BackendError, Record};
+use kvorum_core::mvcc::Interval;
+use kvorum_core::mvcc::key_index::KeyRevision;
 use kvorum_core::mvcc::stamp::{self, ChangeStamp};
 use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
 use kvorum_proto::mvccpb::KeyValue;
@@ -143,6 +145,16 @@ impl HistoryReader for StoreHistory<'_> {
                 self.check_gap(from, page)
             }
         }
+    }
+
+    fn changes(
+        &self,
+        interval: Interval<'_>,
+        from: i64,
+        to: i64,
+        limit: usize,
+    ) -> Option<Vec<KeyRevision>> {
+        self.0.read().changes(interval, from, to, limit)
     }
 
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError> {

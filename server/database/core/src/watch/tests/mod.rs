@@ -1,5 +1,7 @@
 //! Tests of the watch hub.
 
+mod catch_up;
+
 use std::sync::Arc;
 
 use kvorum_proto::etcdserverpb as pb;
@@ -8,21 +10,9 @@ use prost::Message;
 
 use super::event_encoding::EncodedEvents;
 use super::{EventBatch, HistoryReader as _, StreamId, WatchHub, WatchResponseHeader};
-use crate::backend::{BackendError, Record, RecordReader};
 use crate::mvcc::MvccStore;
-use crate::types::{Revision, Term};
-
-struct EmptyReader;
-
-impl RecordReader for EmptyReader {
-    fn get(&self, _: Revision) -> Result<Option<Record>, BackendError> {
-        Ok(None)
-    }
-
-    fn scan(&self, _: Revision, _: Revision, _: usize) -> Result<Vec<Record>, BackendError> {
-        Ok(Vec::new())
-    }
-}
+use crate::mvcc::tests::EmptyReader;
+use crate::types::Term;
 
 struct Fixture {
     store: MvccStore,
