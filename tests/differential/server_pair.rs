@@ -2,7 +2,7 @@
 
 use kvorum_proto::etcdserverpb::{StatusRequest, StatusResponse};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::TestDir;
+use kvorum_tests::process::{TestDir, link_as_etcd};
 use kvorum_tests::reference;
 use prost::Message;
 
@@ -18,6 +18,13 @@ pub(crate) const MIN_LEASE_TTL_S: i64 = 1;
 
 /// Quota for scenarios that test NOSPACE.
 pub(crate) const SMALL_QUOTA_BYTES: usize = 1 << 20;
+
+/// Cluster and member IDs are derived from the peer URL. With kvorum's default URL, both servers get the same.
+const ETCD_FLAGS: [&str; 3] = [
+    "--heartbeat-interval=10",
+    "--initial-advertise-peer-urls=http://localhost:2380",
+    "--initial-cluster=default=http://localhost:2380",
+];
 
 /// One of the two servers.
 pub(crate) struct TestedServer {
@@ -60,28 +67,27 @@ impl ServerPair {
         let mut shared = vec![format!("--max-txn-ops={MAX_TXN_OPS}")];
         if small_quota {
             shared.push(format!("--quota-backend-bytes={SMALL_QUOTA_BYTES}"));
-            shared.push("--auto-compaction-retention=0".to_owned());
         }
 
         // Unlike etcd, kvorum extends all leases after a pause of one election timeout, which a busy host can cause. Its
         // timeout is therefore as long as `MIN_LEASE_TTL_S` allows.
-        let kvorum = Member::plain(&dir)
-            .flags(["--heartbeat-interval=10ms", "--election-timeout=660ms"])
-            .flags(&shared);
-
-        // Cluster and member IDs are derived from the peer URL. With kvorum's default URL, both servers get the same.
-        let mut flags = vec![
-            "--unsafe-no-fsync",
-            "--heartbeat-interval=10",
-            "--election-timeout=100",
-            "--initial-advertise-peer-urls=http://localhost:2380",
-            "--initial-cluster=default=http://localhost:2380",
-        ];
-        flags.extend(shared.iter().map(String::as_str));
+        let kvorum = if small_quota {
+            // Under its own name, kvorum compacts the history by size and disarms the alarm after a few seconds.
+            Member::etcd(&link_as_etcd(&dir), &dir)
+                .in_dir(dir.path().join("member"))
+                .flags(ETCD_FLAGS)
+                .flag("--election-timeout=660")
+        } else {
+            Member::plain(&dir).flags(["--heartbeat-interval=10ms", "--election-timeout=660ms"])
+        };
 
         let binary = reference::etcd().expect("the suite has checked that etcd exists");
-        let etcd = TestedServer::new(Member::etcd(&binary, &dir).flags(flags).started()).await;
-        let kvorum = TestedServer::new(kvorum.started()).await;
+        let etcd = Member::etcd(&binary, &dir)
+            .flags(ETCD_FLAGS)
+            .flags(["--unsafe-no-fsync", "--election-timeout=100"]);
+
+        let etcd = TestedServer::new(etcd.flags(&shared).started()).await;
+        let kvorum = TestedServer::new(kvorum.flags(&shared).started()).await;
         Self { kvorum, etcd }
     }
 

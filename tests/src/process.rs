@@ -7,6 +7,7 @@ use std::{
     net::{Ipv4Addr, TcpStream},
     ops::Range,
     os::linux::net::SocketAddrExt as _,
+    os::unix::fs::symlink,
     os::unix::net::{SocketAddr, UnixDatagram},
     path::{Path, PathBuf},
     process::{Child, Command, ExitStatus, Stdio},
@@ -92,6 +93,17 @@ pub fn kvorum_bin() -> PathBuf {
     let path = variables.into_iter().find_map(env::var_os);
     path.expect("run this test with `cargo test` or `cargo xtask test`")
         .into()
+}
+
+/// Returns a symlink named `etcd` to the server under test, which then takes etcd's flags and defaults.
+#[must_use]
+pub fn link_as_etcd(dir: &TestDir) -> PathBuf {
+    let links = dir.path().join("bin-etcd");
+    fs::create_dir_all(&links).expect("the test directory is writable");
+
+    let link = links.join("etcd");
+    symlink(kvorum_bin(), &link).expect("the test directory is writable");
+    link
 }
 
 /// Returns an unused port, for servers that cannot choose one themselves.

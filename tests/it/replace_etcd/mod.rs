@@ -12,26 +12,16 @@ mod takeover;
 
 use std::collections::BTreeMap;
 use std::net::TcpListener;
-use std::os::unix::fs::symlink;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::process::{TestDir, kvorum_bin, link_as_etcd};
 use kvorum_tests::reference;
 use kvorum_tests::until::until;
 
 use crate::snapshot::content::{hash_kv, leases, range_all, write_mixed};
 use crate::support::compare::put;
-
-/// Creates a symlink named `etcd` to the kvorum binary.
-fn link_as_etcd(dir: &TestDir) -> PathBuf {
-    let link = dir.path().join("bin-etcd").join("etcd");
-    std::fs::create_dir_all(link.parent().expect("a parent directory"))
-        .expect("the link has a parent");
-    symlink(kvorum_bin(), &link).expect("linked");
-    link
-}
 
 /// Returns the flags in the help text with their default values.
 fn flags(program: &Path) -> BTreeMap<String, String> {
