@@ -61,10 +61,7 @@ fn evaluate_compare(store: &MvccStore, compare: &pb::Compare) -> Result<bool, Ba
 
     let mut any = false;
     if let Some(bounds) = interval.bounds() {
-        for (_, index) in store.index.range(bounds) {
-            let Some(latest) = index.latest() else {
-                continue;
-            };
+        for (_, latest) in store.live_entries(bounds) {
             any = true;
             if !evaluate_key(store, compare, Some(latest))? {
                 return Ok(false);

@@ -222,7 +222,7 @@ impl<'r> RangeScan<'r> {
 
         let rows_needed = self.rows_needed();
         let mut key_bytes = 0;
-        for (visited, (key, index)) in store.index.range((from, to)).enumerate() {
+        for (visited, (key, index)) in store.entries_before((from, to), self.end).enumerate() {
             if self.taken_rows + self.rows.len() >= rows_needed {
                 if self.counts_all {
                     self.count_page(store, (Bound::Included(&key.to_vec()), to));

@@ -173,11 +173,7 @@ impl<'a> WriteTxn<'a> {
         self.run_ops.ranges += u64::from(r.prev_kv);
         let mut keys: Vec<Vec<u8>> = Vec::new();
         if let Some(bounds) = Interval::new(&r.key, &r.range_end).bounds() {
-            let live = self.store.index.range(bounds);
-            keys.extend(
-                live.filter(|(_, i)| i.latest().is_some())
-                    .map(|(k, _)| k.to_vec()),
-            );
+            keys.extend(self.store.live_entries(bounds).map(|(key, _)| key.to_vec()));
         }
 
         for key in &keys {

@@ -6,13 +6,18 @@
 //!
 //! A block's count also holds for past revisions, back to the last creation or deletion in it. Overwriting a key does
 //! not touch its block.
+//!
+//! The counts also let a scan skip deleted keys. They stay in the index until a compaction, so the prefix of a queue or a
+//! lock has far more of them than live keys.
 
 use std::collections::BTreeMap;
+use std::iter;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::interval::KeyBounds;
-use super::key_index::KeyIndex;
-use super::key_map::KeyMap;
+use super::key_index::{KeyIndex, LatestVersion};
+use super::key_map::{Key, KeyMap};
+use super::store::MvccStore;
 use crate::types::Revision;
 
 /// Number of entries above which a block is split in two.
@@ -141,6 +146,34 @@ impl KeyCounts {
         }
     }
 
+    /// Returns the parts of `bounds` in which a key may have existed just before the change `end`, in order.
+    fn occupied<'a>(
+        &'a self,
+        (from, to): KeyBounds<'a>,
+        end: Revision,
+    ) -> impl Iterator<Item = KeyBounds<'a>> {
+        let start = match from {
+            Included(key) | Excluded(key) => key,
+            Unbounded => &[],
+        };
+        let mut before = self.blocks.range::<[u8], _>((Unbounded, Included(start)));
+        let mut after = self.blocks.range::<[u8], _>((Excluded(start), to));
+
+        let mut current = before.next_back().map(|(_, block)| (from, block));
+        let parts = iter::from_fn(move || {
+            let (from, block) = current?;
+            let next = after.next();
+            current = next.map(|(start, block)| (Included(&**start), block));
+            Some((
+                (from, next.map_or(to, |(start, _)| Excluded(&**start))),
+                block,
+            ))
+        });
+        parts
+            .filter(move |(_, block)| block.live > 0 || block.changed_at >= end.main)
+            .map(|(bounds, _)| bounds)
+    }
+
     /// Counts the keys within `bounds` that existed just before the change `end`.
     ///
     /// Blocks at the edges of the range and blocks that have changed since must be scanned. Stops at the next block
@@ -184,6 +217,27 @@ impl KeyCounts {
 
         scan(&mut count, (Included(&**current.0), to));
         count
+    }
+}
+
+impl MvccStore {
+    /// Returns the entries within `bounds`, except for long runs of keys that did not exist just before the change `end`.
+    pub(super) fn entries_before<'a>(
+        &'a self,
+        bounds: KeyBounds<'a>,
+        end: Revision,
+    ) -> impl Iterator<Item = (Key<'a>, &'a KeyIndex)> {
+        let parts = self.counts.occupied(bounds, end);
+        parts.flat_map(|part| self.index.range(part))
+    }
+
+    /// Returns the keys within `bounds` that exist now, also in the middle of a transaction.
+    pub(super) fn live_entries<'a>(
+        &'a self,
+        bounds: KeyBounds<'a>,
+    ) -> impl Iterator<Item = (Key<'a>, LatestVersion)> {
+        let entries = self.entries_before(bounds, Revision::first_of(i64::MAX));
+        entries.filter_map(|(key, entry)| Some((key, entry.latest()?)))
     }
 }
 

@@ -7,7 +7,7 @@ use kvorum_test_support::{Rng, seeds};
 
 use super::*;
 use crate::mvcc::tests::EmptyReader;
-use crate::mvcc::{CompactionCursor, MvccStore, RangeScan};
+use crate::mvcc::{CompactionCursor, RangeScan};
 
 const KEYS: usize = 6000;
 
@@ -74,7 +74,7 @@ fn counts_match_a_scan_at_every_revision() {
                     key: from.into(),
                     range_end: to.into(),
                     revision,
-                    limit: [1, 500, 1200][rng.usize(..3)],
+                    limit: [0, 1, 500, 1200][rng.usize(..4)],
                     count_only: rng.usize(..2) == 0,
                     ..Default::default()
                 };
@@ -84,6 +84,9 @@ fn counts_match_a_scan_at_every_revision() {
                     "seed {seed}: {request:?}"
                 );
             }
+
+            let live = store.live_entries((Unbounded, Unbounded)).count();
+            assert_eq!(live as u64, store.key_count(), "seed {seed}");
 
             let entries = store.counts.blocks.values().map(|block| block.entries);
             assert_eq!(entries.sum::<usize>(), store.index.len());
@@ -107,4 +110,19 @@ fn page_of_a_listing_does_not_visit_the_remaining_keys() {
     write(&mut store, 0..20_000, false);
     write(&mut store, 9000..9010, true);
     assert_eq!(count(&store, &request), (19_900, 1));
+}
+
+#[test]
+fn head_of_a_queue_is_found_without_visiting_the_deleted_keys() {
+    let mut store = MvccStore::new(Arc::new(EmptyReader), usize::MAX);
+    write(&mut store, 0..20_000, false);
+    write(&mut store, 0..19_990, true);
+
+    let request = pb::RangeRequest {
+        key: key(0).into(),
+        range_end: vec![0].into(),
+        limit: 1,
+        ..Default::default()
+    };
+    assert_eq!(count(&store, &request), (10, 1));
 }

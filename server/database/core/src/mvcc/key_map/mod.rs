@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound::{self, Excluded, Included, Unbounded};
 
-use self::block::Key;
+pub(super) use self::block::Key;
 use self::block::{BLOCK_ENTRIES, Block};
 use super::interval::KeyBounds;
 use super::key_index::KeyIndex;
