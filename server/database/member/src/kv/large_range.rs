@@ -482,11 +482,17 @@ impl<'r> RangeEncoder<'r> {
             strip_value(&mut kv);
         }
 
+        // A pair of this size has a buffer of its own, so sharing it keeps no other memory alive.
+        let is_shared = kv.len() > CHUNK_BYTES;
         let field = field_bytes(&kv);
-        if self.current_chunk.capacity() - self.current_chunk.len() < field {
+        let (needed, capacity) = if is_shared {
+            (field - kv.len(), 0)
+        } else {
+            (field, upcoming_bytes.min(CHUNK_BYTES))
+        };
+        if self.current_chunk.capacity() - self.current_chunk.len() < needed {
             self.finish_chunk();
-            self.current_chunk =
-                BytesMut::with_capacity(upcoming_bytes.clamp(field, CHUNK_BYTES.max(field)));
+            self.current_chunk = BytesMut::with_capacity(capacity.max(needed));
         }
 
         encode_key(
@@ -495,7 +501,12 @@ impl<'r> RangeEncoder<'r> {
             &mut self.current_chunk,
         );
         encode_varint(kv.len() as u64, &mut self.current_chunk);
-        self.current_chunk.put_slice(&kv);
+        if is_shared {
+            self.finish_chunk();
+            self.chunks.push(kv);
+        } else {
+            self.current_chunk.put_slice(&kv);
+        }
     }
 
     fn finish_chunk(&mut self) {
