@@ -44,7 +44,7 @@ impl MvccStore {
 
     /// Returns the changes of an interval in the revisions `from` to `to`, in order.
     ///
-    /// Returns `None` if `from` is compacted, or if the interval has more than `limit` keys or changes.
+    /// Returns `None` if `from` is compacted, or if the interval has more than `limit` changes or a page of keys.
     #[must_use]
     pub fn changes(
         &self,
@@ -63,7 +63,7 @@ impl MvccStore {
                 .changes_since(from)
                 .take_while(|change| change.revision.main <= to);
             changes.extend(missed.take(limit + 1));
-            if visited == limit || changes.len() > limit {
+            if visited == PAGE_KEYS || changes.len() > limit {
                 return None;
             }
         }

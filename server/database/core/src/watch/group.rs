@@ -1,4 +1,4 @@
-//! Watchers, grouped by selector and indexed by key.
+//! Synced watchers, grouped by selector and indexed by key.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
@@ -7,9 +7,10 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 
 use super::stream::WatcherKey;
-use crate::backend::Record;
 use crate::mvcc::Interval;
-use crate::mvcc::encoding::key_of;
+
+/// Maximum length of the prefix under which a group is filed. It limits the number of lookups for one event.
+const PREFIX_BYTES_MAX: usize = 256;
 
 /// Interval and options of a watcher. Watchers with equal selectors share their encoded events.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,8 +35,8 @@ impl WatchSelector {
         }
     }
 
-    /// Returns a prefix that all keys of the interval have. For a single key or a prefix watch, that is the key itself.
-    fn common_prefix(&self) -> Bytes {
+    /// Returns a prefix that all keys of the interval have. For a single key or a prefix, it is usually the key itself.
+    fn common_prefix(&self) -> &[u8] {
         let len = match self.interval() {
             Interval::Key(key) => key.len(),
             Interval::FromKey(_) => 0,
@@ -46,74 +47,64 @@ impl WatchSelector {
                 len + usize::from(successor.is_some_and(|byte| end[len..] == [byte]))
             }
         };
-        self.key.slice(..len)
+        &self.key[..len.min(PREFIX_BYTES_MAX)]
     }
 }
 
-/// Watchers by their selector.
-type Groups = BTreeMap<WatchSelector, BTreeSet<WatcherKey>>;
-
-/// Groups of watchers, filed under the prefix that all keys of their interval have.
+/// All groups of synced watchers. Each is filed under a prefix that all keys of its interval have.
 ///
 /// An event can only match the groups that are filed under a prefix of its key. Watchers of other keys and prefixes
 /// therefore add almost nothing to its cost.
 #[derive(Debug, Default)]
 pub(super) struct WatcherGroups {
-    by_prefix: BTreeMap<Bytes, Groups>,
+    watchers: BTreeMap<WatchSelector, BTreeSet<WatcherKey>>,
+    by_prefix: BTreeMap<Box<[u8]>, BTreeSet<WatchSelector>>,
 }
 
 impl WatcherGroups {
     pub(super) fn insert(&mut self, selector: &WatchSelector, watcher: WatcherKey) {
-        let groups = self.by_prefix.entry(selector.common_prefix()).or_default();
-        groups.entry(selector.clone()).or_default().insert(watcher);
+        let watchers = self.watchers.entry(selector.clone()).or_default();
+        if watchers.is_empty() {
+            let filed = self.by_prefix.entry(selector.common_prefix().into());
+            filed.or_default().insert(selector.clone());
+        }
+
+        watchers.insert(watcher);
     }
 
     pub(super) fn remove(&mut self, selector: &WatchSelector, watcher: WatcherKey) {
-        let prefix = selector.common_prefix();
-        let Some(groups) = self.by_prefix.get_mut(&prefix) else {
+        let Some(watchers) = self.watchers.get_mut(selector) else {
             return;
         };
 
-        if let Some(watchers) = groups.get_mut(selector) {
-            watchers.remove(&watcher);
-            if watchers.is_empty() {
-                groups.remove(selector);
+        watchers.remove(&watcher);
+        if !watchers.is_empty() {
+            return;
+        }
+
+        self.watchers.remove(selector);
+        let prefix = selector.common_prefix();
+        if let Some(filed) = self.by_prefix.get_mut(prefix) {
+            filed.remove(selector);
+            if filed.is_empty() {
+                self.by_prefix.remove(prefix);
             }
         }
-        if groups.is_empty() {
-            self.by_prefix.remove(&prefix);
-        }
+    }
+
+    /// Returns the groups that receive an event for this key.
+    pub(super) fn matching(
+        &self,
+        key: &[u8],
+        tombstone: bool,
+    ) -> impl Iterator<Item = &WatchSelector> {
+        self.candidates(key).filter(move |selector| {
+            selector.interval().contains(key) && selector.accepts(tombstone)
+        })
     }
 
     pub(super) fn watchers(&self, selector: &WatchSelector) -> impl Iterator<Item = WatcherKey> {
-        let groups = self.by_prefix.get(&selector.common_prefix());
-        let watchers = groups.and_then(|groups| groups.get(selector));
-        watchers.into_iter().flatten().copied()
-    }
-
-    /// Returns the changes that each group receives, in their given order. Groups without any are left out.
-    pub(super) fn distribute<'c, Change>(
-        &self,
-        changes: impl IntoIterator<Item = &'c Change>,
-        record_of: impl Fn(&Change) -> &Record,
-    ) -> BTreeMap<WatchSelector, Vec<&'c Change>> {
-        let mut received: BTreeMap<WatchSelector, Vec<&Change>> = BTreeMap::new();
-        for change in changes {
-            let record = record_of(change);
-            let key = key_of(&record.kv);
-
-            for selector in self.candidates(key) {
-                if !selector.interval().contains(key) || !selector.accepts(record.tombstone) {
-                    continue;
-                }
-                match received.get_mut(selector) {
-                    Some(changes) => changes.push(change),
-                    None => drop(received.insert(selector.clone(), vec![change])),
-                }
-            }
-        }
-
-        received
+        self.watchers.get(selector).into_iter().flatten().copied()
     }
 
     /// Returns the groups that are filed under any prefix of `key`.
@@ -135,7 +126,7 @@ impl WatcherGroups {
                 next = Some(common);
             }
         });
-        filed.flat_map(Groups::keys)
+        filed.flatten()
     }
 }
 

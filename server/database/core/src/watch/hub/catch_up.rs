@@ -10,12 +10,15 @@ use crate::backend::{BackendError, Record};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::encoding::key_of;
 use crate::watch::event_encoding::{EncodedEvents, has_previous};
-use crate::watch::group::{WatchSelector, WatcherGroups};
+use crate::watch::group::WatchSelector;
 use crate::watch::history::{HistoryPage, HistoryReader};
 
 /// Maximum number of records per page of history, and of watchers that share a page.
 const PAGE_RECORDS: usize = 1000;
 const PAGE_WATCHERS: usize = 512;
+/// Maximum number of records that are looked up for one watcher. Each costs as much as scanning about ten, and other
+/// watchers of the same keys cannot share it.
+const LOOKUP_RECORDS: usize = 32;
 /// Maximum size of the events encoded in one call, in bytes, so that other tasks on the thread can run.
 const ENCODED_BYTES_MAX: usize = 1 << 20;
 
@@ -76,25 +79,28 @@ impl WatchHub {
         let page = history.page(*from, self.revision, PAGE_RECORDS)?;
         self.cancel_compacted(history);
 
-        let readers = &watchers[..watchers.partition_point(|(next, _)| *next <= page.complete_to)];
-        let mut groups = WatcherGroups::default();
-        for (_, watcher_key) in readers {
-            if let Some(watcher) = self.watchers.get(watcher_key) {
-                groups.insert(&watcher.selector, *watcher_key);
-            }
-        }
-        let received = groups.distribute(&page.records, |record| record);
+        // In key order, the records of an interval are adjacent, so no watcher is compared with the others.
+        let mut by_key = Vec::from_iter(
+            page.records
+                .iter()
+                .map(|record| (key_of(&record.kv), record)),
+        );
+        by_key.sort_unstable_by_key(|(key, _)| *key);
 
-        for (next, watcher_key) in readers {
+        for (next, watcher_key) in watchers
+            .iter()
+            .take_while(|(next, _)| *next <= page.complete_to)
+        {
+            let Some(watcher) = self.watchers.get(watcher_key) else {
+                continue;
+            };
+            let records = select(&watcher.selector, *next, &by_key);
+            encoded += self.replay(*watcher_key, records, page.complete_to, history)?;
+
+            // Checked last, so that the watcher that is furthest behind advances in every call.
             if encoded >= ENCODED_BYTES_MAX {
                 break;
             }
-
-            let watcher = self.watchers.get(watcher_key);
-            let records = watcher.and_then(|watcher| received.get(&watcher.selector));
-            let records = records.into_iter().flatten().copied();
-            let unsent = records.skip_while(|record| record.revision.main < *next);
-            encoded += self.replay(*watcher_key, unsent, page.complete_to, history)?;
         }
 
         Ok(())
@@ -244,6 +250,26 @@ impl WatchHub {
     }
 }
 
+/// Returns the records that `selector` receives from the main revision `from` on, in revision order. `by_key` is sorted by
+/// key.
+fn select<'r>(
+    selector: &WatchSelector,
+    from: i64,
+    by_key: &[(&[u8], &'r Record)],
+) -> Vec<&'r Record> {
+    let interval = selector.interval();
+    let start = by_key.partition_point(|(key, _)| *key < &selector.key[..]);
+
+    let mut records: Vec<_> = by_key[start..]
+        .iter()
+        .take_while(|(key, _)| interval.contains(key))
+        .map(|(_, record)| *record)
+        .filter(|record| record.revision.main >= from && selector.accepts(record.tombstone))
+        .collect();
+    records.sort_unstable_by_key(|record| record.revision);
+    records
+}
+
 /// Returns a page with only the records that `selector` receives, from the main revision `from` up to at most `to`.
 /// Returns `None` if the history has to be scanned instead.
 fn look_up(
@@ -252,7 +278,7 @@ fn look_up(
     to: i64,
     history: &dyn HistoryReader,
 ) -> Result<Option<HistoryPage>, BackendError> {
-    let Some(mut changes) = history.changes(selector.interval(), from, to, PAGE_RECORDS) else {
+    let Some(mut changes) = history.changes(selector.interval(), from, to, LOOKUP_RECORDS) else {
         return Ok(None);
     };
     changes.retain(|change| selector.accepts(change.tombstone));

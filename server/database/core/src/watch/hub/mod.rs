@@ -18,6 +18,7 @@ use crate::auth::AuthInfo;
 use crate::backend::BackendError;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::Event;
+use crate::mvcc::encoding::key_of;
 use crate::types::{ClusterId, MemberId, Term, WatchId};
 
 pub use status::{HubStatus, StreamStatus, WatcherLag, WatcherStatus};
@@ -377,7 +378,19 @@ impl WatchHub {
             .events
             .iter()
             .filter(|e| e.record.revision.main > delivered);
-        for (selector, events) in self.groups.distribute(new_events, |event| &event.record) {
+        let mut matched: BTreeMap<WatchSelector, Vec<&Event>> = BTreeMap::new();
+
+        for event in new_events {
+            let key = key_of(&event.record.kv);
+            for selector in self.groups.matching(key, event.record.tombstone) {
+                match matched.get_mut(selector) {
+                    Some(events) => events.push(event),
+                    None => drop(matched.insert(selector.clone(), vec![event])),
+                }
+            }
+        }
+
+        for (selector, events) in matched {
             self.publish_group(&selector, &events, history)?;
         }
 

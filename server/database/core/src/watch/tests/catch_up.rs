@@ -252,6 +252,42 @@ fn watchers_of_many_keys_share_one_scan() {
 }
 
 #[test]
+fn watchers_of_a_busy_key_share_one_scan() {
+    let mut fixture = Fixture::new();
+    for _ in 0..900 {
+        fixture.put("a", b"");
+    }
+    for _ in 0..20 {
+        fixture.resume("a");
+    }
+
+    assert_eq!(fixture.count_catch_up(), 900);
+}
+
+#[test]
+fn scan_advances_while_other_watchers_use_up_each_call() {
+    let mut fixture = Fixture::new();
+    fixture.put("large", &vec![0; 1 << 20]);
+    for _ in 0..100 {
+        fixture.put("busy", b"");
+    }
+    fixture.resume("busy");
+    let scanning = fixture.stream;
+
+    // The first page ends after the large value.
+    for _ in 0..3 {
+        fixture.resume("large");
+        fixture
+            .hub
+            .sync_watchers(&fixture.store)
+            .expect("no storage errors");
+    }
+
+    fixture.stream = scanning;
+    assert_eq!(fixture.revisions().len(), 100);
+}
+
+#[test]
 fn large_values_are_looked_up_in_parts() {
     let mut fixture = Fixture::new();
     for _ in 0..6 {
