@@ -148,11 +148,8 @@ impl<'a> Cost<'a> {
             return Ok(());
         };
 
-        let store = self.store;
-        for (_, index) in store.index.range(bounds) {
-            if let Some(latest) = index.latest() {
-                self.add_value(latest.revision)?;
-            }
+        for (_, latest) in self.store.live_entries(bounds) {
+            self.add_value(latest.revision)?;
         }
         Ok(())
     }
