@@ -99,6 +99,9 @@ impl ConnectionDispatcher {
         if addresses.len() == addresses.capacity() {
             // Evict addresses without connections before the map grows.
             addresses.retain(|_, permit| Arc::strong_count(permit) > 1);
+            // Amortize the cleanup: the next one is due when the map has doubled.
+            let remaining = addresses.len();
+            addresses.reserve(remaining);
         }
         let permit = addresses.entry(address_prefix(address)).or_default();
         (Arc::strong_count(permit) <= self.per_address_max).then(|| Arc::clone(permit))

@@ -326,9 +326,8 @@ impl Lessor {
 
     /// Returns up to `limit` expired leases whose revocation is not proposed yet, and marks them as proposed.
     pub fn take_expired(&mut self, now_ms: u64, limit: usize) -> Vec<LeaseId> {
-        let due: Vec<LeaseId> = self.expiry.due(now_ms).collect();
         let mut taken = Vec::new();
-        for id in due {
+        for id in self.expiry.due(now_ms) {
             if taken.len() == limit {
                 break;
             }

@@ -21,7 +21,7 @@ use jwt::Jwt;
 /// Length of the random part of a simple token.
 const TOKEN_LEN: usize = 16;
 const ALPHABET: &[u8; 52] = b"abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ";
-/// Expired tokens are removed after this many insertions.
+/// Minimum number of insertions between two removals of expired tokens.
 const SWEEP_EVERY: usize = 64;
 
 /// SHA-256 of the random part of a simple token.
@@ -154,7 +154,9 @@ impl SimpleTokenStore {
         let mut table = self.table.lock();
         table.entries.insert(token, TokenEntry { user, expires_ms });
         table.added += 1;
-        if table.added >= SWEEP_EVERY {
+
+        // A sweep visits every token, so a large table is swept less often.
+        if table.added >= SWEEP_EVERY.max(table.entries.len() / 2) {
             table.added = 0;
             table.entries.retain(|_, entry| entry.expires_ms > now_ms);
         }
