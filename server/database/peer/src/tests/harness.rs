@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kvorum_core::replica::PeerChannel;
-use kvorum_core::types::FeatureLevel;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::peer_message::Body;
@@ -61,7 +60,6 @@ pub(crate) struct TestMemberConfig {
     pub(crate) election_timeout: Duration,
     /// Whether its handshakes have its address. A peer would use that to bypass a faulty proxy or a wrong URL.
     pub(crate) reports_url: bool,
-    pub(crate) feature_level_limit: Option<FeatureLevel>,
 }
 
 impl TestMemberConfig {
@@ -74,7 +72,6 @@ impl TestMemberConfig {
             staging: LocalMember::request_only(PeerIdentity::default()).staging,
             election_timeout: Duration::from_millis(100),
             reports_url: true,
-            feature_level_limit: None,
         }
     }
 
@@ -148,7 +145,7 @@ impl TestMemberConfig {
             allow_plaintext: self.tls.is_none(),
             advertise_urls: url.into_iter().collect(),
             election_timeout: self.election_timeout,
-            feature_level_limit: self.feature_level_limit,
+            feature_level_limit: None,
             ..PeerOptions::default()
         };
         let peers = Peers::start(options).expect("starts");
