@@ -28,7 +28,7 @@ impl Access {
     /// Returns a rejection if `--cors` includes `same-origin`, and a browser has sent this plaintext request for a foreign page.
     ///
     /// CORS alone hides only the response. And a page whose name its owner has rebound to this host counts as the same origin,
-    /// so the host must be one that no stranger's name server controls.
+    /// so the host must not be a name that an attacker's name server could control.
     pub(super) fn reject_foreign_page<B>(
         &self,
         request: &Request<B>,
