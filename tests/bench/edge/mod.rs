@@ -12,10 +12,12 @@ mod everyday;
 mod faults;
 mod floor;
 mod heavy;
+mod large_values;
 mod memory_limit;
 mod paging;
 mod probe;
 mod results;
+mod resume;
 mod scale;
 mod steady;
 
@@ -76,6 +78,10 @@ pub(crate) enum Scenario {
     Renewals,
     /// The loads of default-setup and renewals on a server with kvorum's HTTP/2 and TLS libraries that does nothing
     Floor,
+    /// One member that receives 400 MB in values of 4.2 kB, 9 kB or 100 kB: CPU time, disk space and bytes written
+    LargeValues,
+    /// One member after a restart, on which 3,000 watchers resume over 100,000 changes
+    Resume,
     /// Traffic between three idle members
     Idle,
     /// Three members that grow to --keys (3 million): gets, restarts and new members
@@ -159,6 +165,8 @@ impl Scenario {
             Self::DefaultSetup => heavy::DEFAULT_SETUP_METRICS,
             Self::Renewals => heavy::RENEWAL_METRICS,
             Self::Floor => floor::METRICS,
+            Self::LargeValues => large_values::METRICS,
+            Self::Resume => resume::METRICS,
             Self::Idle => everyday::IDLE_METRICS,
             Self::Large => scale::LARGE_METRICS,
             Self::Scale => scale::SCALE_METRICS,
@@ -185,6 +193,8 @@ impl Scenario {
             Self::DefaultSetup => heavy::default_setup(trial),
             Self::Renewals => heavy::renewals(trial),
             Self::Floor => floor::run(trial),
+            Self::LargeValues => large_values::run(trial),
+            Self::Resume => resume::run(trial),
             Self::Idle => everyday::idle(trial),
             Self::Large => scale::large(trial),
             Self::Scale => scale::scale(trial),

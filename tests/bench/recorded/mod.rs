@@ -52,6 +52,8 @@ pub(crate) enum Kind {
     Everyday,
     /// The scenarios for the CPU time per request, which run only by name.
     Cost,
+    /// The scenarios for large values and resuming watchers, which run only by name.
+    Bulk,
     Scale,
 }
 
@@ -70,6 +72,7 @@ impl Kind {
             {
                 Self::Cost
             }
+            _ if args.scenarios == [Scenario::LargeValues, Scenario::Resume] => Self::Bulk,
             _ if args.everyday => Self::Everyday,
             _ if args.edge => Self::Edge,
             (1, false) if args.footprint => Self::Footprint,

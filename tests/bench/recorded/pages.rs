@@ -155,6 +155,7 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         "workloads" => workloads(runs),
         "footprint" => all_values(Footprint),
         "cost" => all_values(Kind::Cost),
+        "bulk" => all_values(Kind::Bulk),
         "edge" => all_values(Edge),
         "everyday" if runs.0.contains_key(&Everyday) => all_values(Everyday),
         "scale" if runs.0.contains_key(&Scale) => {
