@@ -22,8 +22,7 @@ export async function checkUsers(browser, base, capture) {
     await page.goto(base);
     await pageHeading(page, "Overview").waitFor();
     await page.keyboard.press("g");
-    await page.keyboard.press("a");
-    await link("Users and roles").click();
+    await page.keyboard.press("u");
     await button("Add role").click();
     await field("Role name").fill("tour");
     await field("Prefix").fill("app/");

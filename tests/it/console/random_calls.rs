@@ -295,7 +295,13 @@ impl SeededConsole {
             .text
             .lines()
             .filter(|line| line.starts_with("{\"key\""))
-            .filter(|line| !line.contains("\"YXBwL"));
+            .filter(|line| !line.contains("\"YXBwL"))
+            .map(|line| {
+                // Which key is the first or the last one of the export depends on the keys under `app/`.
+                let mut fields: Map<_, _> = serde_json::from_str(line).expect("a JSON object");
+                fields.retain(|name, _| !name.ends_with("_of_export"));
+                fields
+            });
         let overview = self.root.get("/admin/v1/overview").body;
         let store = &overview["now"]["store"];
         let raft = &overview["raft"];
