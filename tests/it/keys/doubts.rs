@@ -203,8 +203,11 @@ fn undo_does_not_silently_include_a_later_change() {
 #[test]
 fn undo_finds_later_changes_beyond_the_first_page_of_keys() {
     let member = Member::plain(&TestDir::new("keys-later-many")).started();
-    let file = String::from_iter((100..400).map(|number| format!("/shop/{number}: first\n")));
-    write_file(&member, &file);
+    // The keys before the changed one exceed both the number and the total length that a preview lists.
+    let padding = "x".repeat(4000);
+    let file =
+        String::from_iter((100..399).map(|number| format!("? /shop/{number}{padding}\n: first\n")));
+    write_file(&member, &(file + "/shop/399: first\n"));
     run(&member, "keys import file --yes").expect("imports");
     let undo = format!(
         "keys rollback --prefix /shop/ --undo 2-{}",
