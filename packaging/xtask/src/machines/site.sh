@@ -5,7 +5,7 @@
 start_from_readme=$(block README.md 'A site from one file' console)
 start_shop=$(block $manual/fleets.md 'Start an application' console)
 reload=$(block $manual/fleets.md 'Start an application' console 2)
-open_console=$(block $manual/security/console.md 'Open the console from the LAN' console)
+open_console=$(block $manual/security/console.md 'Open the console from the LAN' console 2)
 uninstall=$(block $manual/install.md Uninstall console)
 delete_remains=$(block $manual/install.md Uninstall console 2)
 
@@ -116,7 +116,6 @@ on kv1 "cd $clients; mv till till.saved; mkdir -m 700 /root/private; touch /root
 admin kv1 "$create_backup_keys"
 cp "$dir/kv1/root/recovery.key" "$dir/kv1/root/backup.key" "$files"
 {
-    block $manual/security/console.md 'Open the console from the LAN' toml
     block $manual/fleets.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups|s3://backups/site|' -e '/^backup/p'
     cat "$files/kvorum.toml"
 } >"$dir/kvorum.toml"
