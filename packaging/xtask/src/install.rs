@@ -210,6 +210,8 @@ pub(crate) fn debian_root(
     mmdebstrap.args(["--variant=minbase", "--include", packages, release]);
     // The security archive drops the packages of a release when its support ends.
     mmdebstrap.arg(format!("--aptopt=APT::Default-Release {release}"));
+    // That option must not stay in the image, where apt has no package lists and would reject it.
+    mmdebstrap.arg(r#"--customize-hook=rm "$1/etc/apt/apt.conf.d/99mmdebstrap""#);
     execute(mmdebstrap.arg(&partial))?;
     fs::rename(&partial, root).with_context(|| format!("failed to create {}", root.display()))
 }
