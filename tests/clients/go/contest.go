@@ -126,20 +126,22 @@ func (t *contest) start(ctx context.Context) <-chan outcome {
 	return outcomes
 }
 
-// waitForArrivals waits until want contenders have been seen in the queue. On a slow host, some may have left again.
+// waitForArrivals waits until want contenders have joined the queue. On a slow host, one with a short TTL may leave it
+// again between two reads, so this watches the queue.
 func (t *contest) waitForArrivals(ctx context.Context, want int) error {
-	seen := map[string]bool{}
-	for len(seen) < want {
-		waiting, err := t.client.Get(ctx, t.prefix+"/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
-		if err != nil {
-			return fmt.Errorf("%d of %d contenders have arrived: %w", len(seen), want, err)
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	arrived := 0
+	options := []clientv3.OpOption{clientv3.WithPrefix(), clientv3.WithRev(t.revision + 1), clientv3.WithFilterDelete()}
+	for response := range t.client.Watch(ctx, t.prefix+"/", options...) {
+		if err := response.Err(); err != nil {
+			return err
 		}
-		for _, kv := range waiting.Kvs {
-			seen[string(kv.Key)] = true
+		if arrived += len(response.Events); arrived >= want {
+			return nil
 		}
-		time.Sleep(20 * time.Millisecond)
 	}
-	return nil
+	return fmt.Errorf("%d of %d contenders have arrived: %w", arrived, want, ctx.Err())
 }
 
 // waitForQueue waits until at most limit contenders are in the queue.

@@ -120,7 +120,7 @@ fn go_client_accepts_apiserver_files() {
         .env("GO_CLIENT_CAFILE", flag("etcd-cafile"))
         .env("GO_CLIENT_CERTFILE", flag("etcd-certfile"))
         .env("GO_CLIENT_KEYFILE", flag("etcd-keyfile"))
-        // Skipped checks: `contest` starts processes without TLS files, and others expect a different member name.
-        .args([&flag("etcd-servers"), "auth", "contest", "maintenance"]);
+        // These groups of checks need the root role, or expect a different member name.
+        .args([&flag("etcd-servers"), "auth", "maintenance"]);
     client_libraries::passes("kube-apiserver's files", "kvorum", &mut command);
 }
