@@ -140,7 +140,14 @@ fn next_free_port() -> u16 {
 fn reserve_ports() -> Range<u16> {
     const BLOCK: u16 = 50;
 
-    let mut starts: Vec<u16> = (10_000..32_000).step_by(BLOCK.into()).collect();
+    // The ephemeral range starts at 32768 by default, and at 16000 in gVisor. If it leaves no room, collisions are possible.
+    let range = fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").unwrap_or_default();
+    let ephemeral = range
+        .split_whitespace()
+        .next()
+        .and_then(|first| first.parse().ok());
+    let end = ephemeral.unwrap_or(u16::MAX).clamp(16_000, 32_000);
+    let mut starts: Vec<u16> = (10_000..end).step_by(BLOCK.into()).collect();
 
     // Each process starts at a different block, so that a port is rarely reused while its last connections still
     // linger.

@@ -11,7 +11,10 @@ use rustix::net::{
 /// Returns the process in `pids` that owns the loopback socket with these ports, directly or through a child (as
 /// `strace` does).
 pub(super) fn holder(pids: &[u32], local_port: u16, remote_port: u16) -> Option<u32> {
-    let inode = inode(local_port, remote_port).expect("the kernel supports sock_diag")?;
+    // gVisor has no sock_diag.
+    let inode =
+        inode(local_port, remote_port).or_else(|_| inode_from_proc(local_port, remote_port));
+    let inode = inode.expect("the kernel supports sock_diag or /proc/net/tcp")?;
     let socket = format!("socket:[{inode}]");
     pids.iter()
         .copied()
@@ -78,6 +81,18 @@ fn inode(local_port: u16, remote_port: u16) -> io::Result<Option<u32>> {
         Errno::NOENT => Ok(None),
         error => Err(error.into()),
     }
+}
+
+/// Like [`inode`], but searches the list of all sockets.
+fn inode_from_proc(local_port: u16, remote_port: u16) -> io::Result<Option<u32>> {
+    const INODE_FIELD: usize = 9;
+
+    let host = u32::from_le_bytes(Ipv4Addr::LOCALHOST.octets());
+    let addresses = format!(" {host:08X}:{local_port:04X} {host:08X}:{remote_port:04X} ");
+    let table = fs::read_to_string("/proc/net/tcp")?;
+
+    let line = table.lines().find(|line| line.contains(&addresses));
+    Ok(line.and_then(|line| line.split_ascii_whitespace().nth(INODE_FIELD)?.parse().ok()))
 }
 
 /// An error means that the process has exited or is exiting.
