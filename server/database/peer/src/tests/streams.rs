@@ -14,6 +14,15 @@ fn pair() -> (TestMember, TestMember, FaultyProxy) {
     pair_with(TestMemberConfig::new(1), TestMemberConfig::new(2))
 }
 
+/// Like [`pair`], with an election timeout so long that no stream breaks on a busy host.
+fn patient_pair() -> (TestMember, TestMember, FaultyProxy) {
+    let config = |id| TestMemberConfig {
+        election_timeout: TIMEOUT,
+        ..TestMemberConfig::new(id)
+    };
+    pair_with(config(1), config(2))
+}
+
 fn pair_with(
     first: TestMemberConfig,
     second: TestMemberConfig,
@@ -29,7 +38,7 @@ fn pair_with(
 
 #[test]
 fn streams_deliver_all_messages_in_order() {
-    let (one, two, _network) = pair();
+    let (one, two, _network) = patient_pair();
     let mut next = 0;
     one.send_until_received(&two, PeerChannel::Control, &mut next);
     let mut next = 1 << 32;
@@ -61,12 +70,7 @@ fn repeated_messages_are_shortened() {
     const CONTEXT_BYTES: usize = 1000;
     let numbers = [1, 1, 1, 2, 2, 1];
 
-    let config = |id| TestMemberConfig {
-        // Long enough that no stream breaks on a busy host.
-        election_timeout: TIMEOUT,
-        ..TestMemberConfig::new(id)
-    };
-    let (one, two, proxy) = pair_with(config(1), config(2));
+    let (one, two, proxy) = patient_pair();
 
     for number in numbers {
         one.send(2, PeerChannel::Control, number, CONTEXT_BYTES);
