@@ -133,6 +133,10 @@ mod tests {
     fn reads_own_process() {
         let pid = Pid(std::process::id());
         assert!(Usage::of(pid).expect("own counters").cpu_us > 0.0);
+
+        if !read(pid, "status").is_ok_and(|status| status.contains("RssAnon")) {
+            return kvorum_tests::skip::skip("anonymous memory", "not supported here");
+        }
         assert!(Memory::of(pid).expect("own memory").resident_mib > 0.0);
     }
 }

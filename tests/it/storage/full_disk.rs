@@ -11,7 +11,7 @@ use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::skip::can_unshare_or_skip;
+use kvorum_tests::skip::{NOT_PERMITTED, can_unshare_or_skip, skip};
 use kvorum_tests::until::{until, until_async};
 use rustix::process::Signal;
 use tonic::{Code, Status};
@@ -396,15 +396,23 @@ async fn start_on_a_full_disk_succeeds_once_there_is_space() {
         return;
     };
     let target = format!("--target={}", holder.process().pid());
+    let enter = [
+        "nsenter",
+        "--user",
+        "--mount",
+        "--preserve-credentials",
+        &target,
+    ];
+    let probe = Command::new(enter[0])
+        .args(&enter[1..])
+        .arg("true")
+        .output();
+    if !probe.is_ok_and(|probe| probe.status.success()) {
+        return skip("entering a user namespace", NOT_PERMITTED);
+    }
     let mut member = Member::plain(&dir)
         .in_dir(dir.path().join("disk/second"))
-        .under([
-            "nsenter",
-            "--user",
-            "--mount",
-            "--preserve-credentials",
-            &target,
-        ]);
+        .under(enter);
 
     let filler = fill(&disk);
     member.spawn();

@@ -5,7 +5,7 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -110,10 +110,7 @@ impl Drop for History {
 /// The cluster.
 impl History {
     fn new(seed: u64) -> Self {
-        // Every certificate is synced.
-        let tmpfs = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
-        let dir = tmpfs.map_or_else(TempDir::new, TempDir::new_in);
-
+        let dir = super::memory_dir();
         let options = CaOptions {
             tls_policy: kvorum_pki::tls::TlsPolicy::default(),
             pki_dir: dir.join("pki"),

@@ -5,7 +5,6 @@
 
 use std::fs;
 use std::net::Ipv4Addr;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -97,13 +96,11 @@ struct Simulation {
 impl Simulation {
     /// Creates a cluster of four, removes one member and revokes a client.
     fn new(seed: u64) -> Self {
-        // Renewals sync many small files.
-        let tmpfs = Some(Path::new("/dev/shm")).filter(|dir| dir.is_dir());
         let now_s = Timestamp::now().unix_s();
         let mut sim = Self {
             seed,
             rng: Rng::with_seed(seed),
-            dir: tmpfs.map_or_else(TempDir::new, TempDir::new_in),
+            dir: super::memory_dir(),
             built_s: now_s - DAY_S,
             now_s,
             hosts: Vec::new(),
