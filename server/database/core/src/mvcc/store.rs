@@ -8,9 +8,10 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 use super::encoding::{self, KeyValueRef};
+use super::interval::KeyBounds;
 use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
-use super::key_map::KeyMap;
+use super::key_map::{Key, KeyMap};
 use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
 use super::stamp::{self, Cause};
@@ -262,6 +263,25 @@ impl MvccStore {
     #[must_use]
     pub fn revision_at(&self, key: &[u8], at: i64) -> Option<Revision> {
         self.index.get(key).and_then(|k| k.revision_at(at))
+    }
+
+    /// Returns the entries within `bounds`, except for long runs of keys that did not exist just before the change `end`.
+    pub(super) fn entries_before<'a>(
+        &'a self,
+        bounds: KeyBounds<'a>,
+        end: Revision,
+    ) -> impl Iterator<Item = (Key<'a>, &'a KeyIndex)> {
+        let parts = self.counts.occupied(bounds, end);
+        parts.flat_map(|part| self.index.range(part))
+    }
+
+    /// Returns the keys within `bounds` that exist now, also in the middle of a transaction.
+    pub(super) fn live_entries<'a>(
+        &'a self,
+        bounds: KeyBounds<'a>,
+    ) -> impl Iterator<Item = (Key<'a>, LatestVersion)> {
+        let entries = self.entries_before(bounds, Revision::first_of(i64::MAX));
+        entries.filter_map(|(key, entry)| Some((key, entry.latest()?)))
     }
 
     /// Returns the retained changes of a key, oldest first.

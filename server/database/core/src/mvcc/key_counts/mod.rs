@@ -15,9 +15,8 @@ use std::iter;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::interval::KeyBounds;
-use super::key_index::{KeyIndex, LatestVersion};
-use super::key_map::{Key, KeyMap};
-use super::store::MvccStore;
+use super::key_index::KeyIndex;
+use super::key_map::KeyMap;
 use crate::types::Revision;
 
 /// Number of entries above which a block is split in two.
@@ -147,7 +146,7 @@ impl KeyCounts {
     }
 
     /// Returns the parts of `bounds` in which a key may have existed just before the change `end`, in order.
-    fn occupied<'a>(
+    pub(super) fn occupied<'a>(
         &'a self,
         (from, to): KeyBounds<'a>,
         end: Revision,
@@ -217,27 +216,6 @@ impl KeyCounts {
 
         scan(&mut count, (Included(&**current.0), to));
         count
-    }
-}
-
-impl MvccStore {
-    /// Returns the entries within `bounds`, except for long runs of keys that did not exist just before the change `end`.
-    pub(super) fn entries_before<'a>(
-        &'a self,
-        bounds: KeyBounds<'a>,
-        end: Revision,
-    ) -> impl Iterator<Item = (Key<'a>, &'a KeyIndex)> {
-        let parts = self.counts.occupied(bounds, end);
-        parts.flat_map(|part| self.index.range(part))
-    }
-
-    /// Returns the keys within `bounds` that exist now, also in the middle of a transaction.
-    pub(super) fn live_entries<'a>(
-        &'a self,
-        bounds: KeyBounds<'a>,
-    ) -> impl Iterator<Item = (Key<'a>, LatestVersion)> {
-        let entries = self.entries_before(bounds, Revision::first_of(i64::MAX));
-        entries.filter_map(|(key, entry)| Some((key, entry.latest()?)))
     }
 }
 

@@ -7,7 +7,7 @@ use kvorum_test_support::{Rng, seeds};
 
 use super::*;
 use crate::mvcc::tests::EmptyReader;
-use crate::mvcc::{CompactionCursor, RangeScan};
+use crate::mvcc::{CompactionCursor, MvccStore, RangeScan};
 
 const KEYS: usize = 6000;
 
