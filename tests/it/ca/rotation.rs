@@ -95,8 +95,9 @@ impl RotationTest {
         self.kills.push(format!("stage {stage}: {role}"));
     }
 
-    /// Runs one root rotation and kills a member in every observed stage.
-    async fn rotate(&mut self) {
+    /// Runs one root rotation and kills a member in every observed stage. Returns `false` if it has observed none,
+    /// because on a busy host, the first query can take as long as the whole rotation.
+    async fn rotate(&mut self) -> bool {
         self.cluster.members[0].run_ok(&["ca", "rotate"]);
         let mut seen = BTreeSet::new();
         let rotated = within_async(ROTATION_TIMEOUT, async || {
@@ -115,7 +116,7 @@ impl RotationTest {
             panic!("stage {last} after {seen:?}");
         }
 
-        assert!(!seen.is_empty(), "no member was killed during the rotation");
+        !seen.is_empty()
     }
 }
 
@@ -144,7 +145,8 @@ async fn rotation_survives_kills_under_load() {
     let before = certificates(&test.files.roots);
     let started = Instant::now();
     for _ in 0..rotations {
-        test.rotate().await;
+        let has_killed = test.rotate().await || test.rotate().await || test.rotate().await;
+        assert!(has_killed, "no member was killed during three rotations");
     }
 
     let took = started.elapsed();
