@@ -54,7 +54,7 @@ fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> 
 }
 
 /// Uses up all free space with a filler file.
-pub(super) fn fill(disk: &Path) -> PathBuf {
+fn fill(disk: &Path) -> PathBuf {
     let path = disk.join("filler");
     let mut file = File::create(&path).expect("the mount is accessible");
     let mut block = vec![7; 1 << 20];

@@ -1,12 +1,14 @@
 //! Small and unequal disks: kvorum's own files never fill one beyond recovery.
 
 use std::fs;
+use std::io::Write as _;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::Command;
 
 use bytes::Bytes;
 use kvorum_proto::etcdserverpb as pb;
+use kvorum_storage::DataDir;
 use kvorum_test_support::{Rng, seeds};
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::text;
@@ -18,7 +20,7 @@ use kvorum_tests::until::until_async;
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use super::full_disk::{NO_SPACE, fill};
+use super::full_disk::NO_SPACE;
 use crate::support::compare::{delete, get, put};
 
 const MIB: usize = 1 << 20;
@@ -112,14 +114,13 @@ impl Site {
 
     /// Lets another program take all of a disk but `free_mib`.
     fn occupy(&self, index: usize, free_mib: usize) {
-        let filler = fs::File::options()
-            .write(true)
-            .open(fill(&self.disks[index]));
-        let filler = filler.expect("the filler exists");
-        let size = filler.metadata().expect("the filler exists").len();
-        filler
-            .set_len(size.saturating_sub((free_mib * MIB) as u64))
-            .expect("the filler shrinks");
+        let disk = &self.disks[index];
+        let mut filler = fs::File::create(disk.join("filler")).expect("the mount is accessible");
+
+        // The disk must not be any fuller in between, because its member would then reject puts for a moment.
+        let block = vec![7; MIB / 4];
+        let has_more = || DataDir::free_bytes(disk) > Some((free_mib * MIB) as u64);
+        while has_more() && filler.write_all(&block).is_ok() {}
     }
 
     fn vacate(&self, index: usize) {
@@ -242,7 +243,7 @@ async fn history_gives_way_on_a_shared_disk() {
         return;
     };
     site.start();
-    site.occupy(0, 200);
+    site.occupy(0, 185);
 
     assert!(site.has_space_for(0, 0..16, 200).await);
 }
