@@ -21,8 +21,6 @@ use crate::handle::MemberHandle;
 const AMPLE_BYTES: u64 = 64 << 20;
 /// A member admits this fraction of the quorum's space between two reports. The rest is for the others' own clients.
 const SPACE_DIVISOR: u64 = 4;
-/// It admits at least this much, so that the last bytes are not used up in ever smaller steps.
-const STEP_BYTES_MIN: u64 = 2 << 20;
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 impl MemberHandle {
@@ -46,9 +44,7 @@ impl MemberHandle {
             .unwrap_or(u64::MAX);
 
         peers.gate.set_full(bytes == 0);
-        peers
-            .gate
-            .set_space((bytes / SPACE_DIVISOR).max(STEP_BYTES_MIN));
+        peers.gate.set_space(bytes, SPACE_DIVISOR);
     }
 
     /// Returns `true` if writes can commit without this member's disk.

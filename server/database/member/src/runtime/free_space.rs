@@ -46,6 +46,9 @@ const FLUSH_SHARE: u64 = 6;
 /// up to twice that, in a state file of up to twice its size, which leaves half of the space for a snapshot.
 const GROWTH_SHARE: u64 = 8;
 const GROWTH_BYTES_MIN: u64 = 2 << 20;
+/// Puts may take their space divided by this value between two measurements. A compaction needs several passes of the
+/// store thread until its pages can be reused, and faster clients would fill the disk with history meanwhile.
+pub(crate) const PUT_STEP_SHARE: u64 = 16;
 /// A log segment is at most the file system size divided by this value. The log keeps about four.
 const SEGMENT_SHARE: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 2 << 20;
@@ -147,7 +150,7 @@ impl DiskSpace {
 pub(crate) struct HistoryLimit {
     /// Revision at the last decision, which the next one compacts.
     revision: i64,
-    /// Smallest size of the store since then, in bytes.
+    /// Size of the store at that time, less what has been removed since, in bytes.
     store_bytes: u64,
 }
 
@@ -158,6 +161,11 @@ impl HistoryLimit {
             revision: store.current(),
             store_bytes: store.size().total().unsigned_abs(),
         }
+    }
+
+    /// Records the bytes that a compaction has removed, which would otherwise hide the growth by concurrent writes.
+    pub(crate) fn record_removed(&mut self, bytes: u64) {
+        self.store_bytes = self.store_bytes.saturating_sub(bytes);
     }
 
     /// Requests a compaction if the store has grown by much of the space that is left.

@@ -19,7 +19,7 @@ use crate::cluster::earlier_files;
 use crate::runtime::catch_up::{self, SentSnapshots};
 use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
-use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, QuotaWarning};
+use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, PUT_STEP_SHARE, QuotaWarning};
 use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
 use crate::state::MemberState;
@@ -91,7 +91,7 @@ impl StoreThread {
 
         // Puts are admitted based on the published free space, and may arrive before the first tick measures it.
         let space = DiskSpace::measure(&shared);
-        shared.disk.set_space(space.for_puts());
+        shared.disk.set_space(space.for_puts(), PUT_STEP_SHARE);
         set_flush_limit(&shared, space.flush_bytes_max());
 
         let options = &shared.options;
@@ -326,7 +326,7 @@ impl StoreThread {
             space = DiskSpace::measure(&self.shared);
         }
 
-        self.shared.disk.set_space(space.for_puts());
+        self.shared.disk.set_space(space.for_puts(), PUT_STEP_SHARE);
         let full = !space.fits_flush();
         if self.full && !full {
             tracing::info!("the disk has space again: flushing the state");
@@ -442,7 +442,11 @@ impl StoreThread {
         metrics.keys.inc_by(freed.len() as u64);
 
         let mut store = self.shared.store.write();
+        let size_before = store.size().total();
         store.record_removed_bytes(freed.into_iter());
+        let removed_bytes = size_before.abs_diff(store.size().total());
+        self.history_limit.record_removed(removed_bytes);
+
         if !more && let Some((done, start)) = self.compacting.take() {
             store.finish_compaction(done.at);
             drop(store);

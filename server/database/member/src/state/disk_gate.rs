@@ -11,23 +11,31 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
 
-/// Lets puts pass until they may have used the space that the store thread measured last.
+/// Smallest step in which puts are admitted, so that the last bytes are not used up in ever smaller steps.
+const STEP_BYTES_MIN: u64 = 2 << 20;
+
+/// Admits puts in steps: after each measurement of the free space, until they may have used a share of it.
 #[derive(Debug, Default)]
 pub(crate) struct DiskGate {
     is_full: AtomicBool,
     /// Whether the health check warns. It has no effect on admission.
     pub(crate) is_low: AtomicBool,
-    /// Space for puts at the last measurement, and the bytes admitted since then.
+    /// Space for puts at the last measurement.
     put_bytes_max: AtomicU64,
+    /// Bytes that may be admitted until the next measurement, and those that have been.
+    step_bytes: AtomicU64,
     admitted_bytes: AtomicU64,
     /// Wakes the puts that wait for the next measurement.
     measured: Notify,
 }
 
 impl DiskGate {
-    /// Publishes a new measurement of the space for puts.
-    pub(crate) fn set_space(&self, put_bytes_max: u64) {
+    /// Publishes a new measurement of the space for puts, in bytes. The next step is that space divided by `share`.
+    pub(crate) fn set_space(&self, put_bytes_max: u64, share: u64) {
+        let step_bytes = (put_bytes_max / share).max(STEP_BYTES_MIN.min(put_bytes_max));
+
         self.put_bytes_max.store(put_bytes_max, Ordering::Relaxed);
+        self.step_bytes.store(step_bytes, Ordering::Relaxed);
         self.admitted_bytes.store(0, Ordering::Relaxed);
         self.measured.notify_waiters();
     }
@@ -51,7 +59,7 @@ impl DiskGate {
         self.measured.notify_waiters();
     }
 
-    /// Counts a write against the space for puts. If earlier writes may have used it up, waits for the next measurement.
+    /// Counts a write against the current step. If earlier writes may have used it up, waits for the next measurement.
     /// The disk is not measured during a flush, so fast clients could otherwise exhaust the reserve.
     ///
     /// # Errors
@@ -61,7 +69,7 @@ impl DiskGate {
         let mut deadline = None;
         while !self.is_full() {
             let admitted = self.admitted_bytes.fetch_add(needed, Ordering::Relaxed);
-            if admitted < self.space() {
+            if admitted < self.step_bytes.load(Ordering::Relaxed) {
                 return Ok(());
             }
 
@@ -111,13 +119,35 @@ pub(crate) struct PeerDisks {
 impl Default for PeerDisks {
     fn default() -> Self {
         let gate = DiskGate::default();
-        gate.set_space(u64::MAX);
+        gate.set_space(u64::MAX, 1);
 
         Self {
             put_bytes: Mutex::default(),
             gate,
             is_withdrawn: AtomicBool::new(false),
             withdrawal_changed: Notify::new(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    #[tokio::test]
+    async fn each_measurement_admits_a_share_of_the_space() {
+        let gate = DiskGate::default();
+        // With its pages in the state file, such a put needs just over 1 MiB.
+        let put = || gate.admit(510 << 10, Duration::from_secs(60));
+
+        for (space_mib, expected) in [(160, 10), (16, 2), (1, 1), (0, 0)] {
+            gate.set_space(space_mib * MIB, 16);
+            let admitted = std::iter::from_fn(|| put().now_or_never()?.ok());
+            assert_eq!(admitted.count(), expected, "{space_mib} MiB");
         }
     }
 }
