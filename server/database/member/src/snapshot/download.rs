@@ -21,6 +21,7 @@ use kvorum_storage::{DataDir, DiskFile, RealDisk, StateView, StorageError, temp_
 use tokio::sync::{OwnedSemaphorePermit, mpsc};
 
 use crate::handle::MaintenanceHandle;
+use crate::runtime::free_space::DiskSpace;
 use crate::snapshot::etcd_tables::etcd_tables;
 use crate::snapshot::site_state::{envelope_row, native_rows};
 use crate::state::MemberState;
@@ -111,6 +112,15 @@ impl SnapshotStream {
 }
 
 impl MaintenanceHandle<'_> {
+    /// Returns `true` if the temporary file of a snapshot would not cause puts to be rejected. Blocks on the disk.
+    ///
+    /// [`snapshot`](Self::snapshot) is less strict, so that an administrator can still save a nearly full member.
+    #[must_use]
+    pub fn has_space_for_snapshot(self) -> bool {
+        let shared = &self.handle.shared;
+        DiskSpace::measure(shared).fits_file(estimate(shared))
+    }
+
     /// Starts a snapshot with everything acknowledged before this call.
     ///
     /// # Errors

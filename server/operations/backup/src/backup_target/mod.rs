@@ -303,6 +303,12 @@ impl BackupTarget {
         self.shared_with = Some(member);
     }
 
+    /// Returns the error that pauses the backups for the store's sake, or `None` if this target is on another disk.
+    pub(crate) fn pause_error(&self) -> Option<TargetError> {
+        let is_shared = self.shared_with.is_some();
+        is_shared.then(|| TargetError::StoreNeedsSpace(self.display_name.clone()))
+    }
+
     fn check_space(&self, bytes: usize) -> Result<(), TargetError> {
         match &self.shared_with {
             Some(member) if bytes > 0 && bytes as u64 > member.spare_disk_bytes() => {

@@ -1,7 +1,5 @@
 //! Errors of the backup service. They are logged and shown in the backup status, and the step is retried.
 
-use std::io;
-
 use kvorum_member::{SnapshotError, StoreHash};
 use tokio::task::JoinError;
 
@@ -42,8 +40,8 @@ pub enum BackupError {
     EmptySnapshot,
     #[error("failed to hash the store: {0}")]
     StoreHash(kvorum_member::Error),
-    #[error("cannot verify a snapshot: {0}")]
-    NoSpace(io::Error),
+    #[error("the data disk has no space for a temporary copy of the store; free some space")]
+    NoSpace,
     #[error("failed to read back the snapshot: {0}")]
     ReadBack(OfflineError),
     #[error(

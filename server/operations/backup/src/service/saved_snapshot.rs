@@ -9,7 +9,7 @@ use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
 use super::archive::Archive;
 use super::error::BackupError;
 use super::writer::{History as _, UploadedSnapshot};
-use crate::backup_target::{BackupTarget, Upload, spool};
+use crate::backup_target::{BackupTarget, Upload};
 use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};
 
@@ -20,6 +20,13 @@ pub(super) async fn save(
     folder: BackupTarget,
     temp_dir: PathBuf,
 ) -> Result<UploadedSnapshot, BackupError> {
+    // The snapshot is first written to the data disk. The copy that is read back later takes the place of that file.
+    if !handle.maintenance().has_space_for_snapshot() {
+        return Err(folder
+            .pause_error()
+            .map_or(BackupError::NoSpace, Into::into));
+    }
+
     let mut stream = handle.maintenance().snapshot(&AuthInfo::internal()).await?;
     let time = archive.now();
     let first = stream.next().await?.ok_or(BackupError::EmptySnapshot)?;
@@ -34,8 +41,6 @@ pub(super) async fn save(
         revision: first.revision,
         time,
     };
-    let bytes = first.remaining_bytes + first.blob.len() as u64;
-    spool::check_free_space(&temp_dir, bytes).map_err(BackupError::NoSpace)?;
 
     // The upload may take hours, and must not keep holding back compaction if backups are turned off.
     let keys = archive.keys()?;
