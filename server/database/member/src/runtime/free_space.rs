@@ -137,6 +137,13 @@ impl DiskSpace {
         self.for_puts() >= bytes + self.reserve
     }
 
+    /// Like [`fits_file`](Self::fits_file), for a file that is deleted soon. It may borrow the space for tombstones, which
+    /// with small keys exceeds the size of the store.
+    pub(crate) fn fits_temp_file(mut self, bytes: u64) -> bool {
+        self.tombstones = 0;
+        self.fits_file(bytes)
+    }
+
     /// Returns `true` if puts can be accepted again. The threshold is higher than for rejecting them, to avoid
     /// flapping.
     pub(crate) fn fits_puts_again(&self) -> bool {
@@ -398,6 +405,7 @@ mod tests {
             reserve: 64 * MIB,
         };
         assert!(disk.for_puts() > 0 && !disk.fits_file(64 * MIB));
+        assert!(disk.fits_temp_file(134 * MIB) && !disk.fits_temp_file(135 * MIB));
 
         disk.free = 202 * MIB;
         assert!(disk.for_puts() == 0 && disk.fits_flush());

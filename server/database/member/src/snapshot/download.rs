@@ -112,13 +112,13 @@ impl SnapshotStream {
 }
 
 impl MaintenanceHandle<'_> {
-    /// Returns `true` if the temporary file of a snapshot would not cause puts to be rejected. Blocks on the disk.
+    /// Returns `true` if the temporary file of a snapshot leaves space for puts. Blocks on the disk.
     ///
     /// [`snapshot`](Self::snapshot) is less strict, so that an administrator can still save a nearly full member.
     #[must_use]
     pub fn has_space_for_snapshot(self) -> bool {
         let shared = &self.handle.shared;
-        DiskSpace::measure(shared).fits_file(estimate(shared))
+        DiskSpace::measure(shared).fits_temp_file(estimate(shared))
     }
 
     /// Starts a snapshot with everything acknowledged before this call.
