@@ -274,6 +274,7 @@ async fn ping_and_settings_floods_get_backpressure() {
 #[tokio::test]
 async fn accepts_burst_of_small_requests() {
     const REQUESTS: u32 = 5000;
+    const BATCH: u32 = 100;
     const WINDOW_UPDATE: u8 = 8;
 
     let server = TestServer::start(TestServerOptions::default()).await;
@@ -291,20 +292,22 @@ async fn accepts_burst_of_small_requests() {
         streams.flat_map(request).collect::<Vec<u8>>()
     };
 
-    let without_end = REQUESTS..2 * REQUESTS;
-    let mut late: Vec<u8> = without_end
-        .clone()
-        .flat_map(|number| frame(DATA, END_STREAM, 2 * number + 1, &[]))
-        .collect();
-    late.extend(burst(2 * REQUESTS..2 * REQUESTS + 1, END_STREAM));
-
     let mut received = Vec::new();
-    for (requests, expected) in [
-        (burst(0..REQUESTS, END_STREAM), REQUESTS),
-        (burst(without_end, 0), REQUESTS),
-        (late, 1),
-    ] {
-        exchange(&mut socket, &mut received, &requests, expected).await;
+    for (first, flags) in [(0, END_STREAM), (REQUESTS, 0)] {
+        let requests = burst(first..first + REQUESTS, flags);
+        exchange(&mut socket, &mut received, &requests, REQUESTS).await;
+    }
+
+    // h2 remembers a finished stream for five seconds, and tolerates 1,024 frames for forgotten ones. A whole burst can take
+    // longer on a busy host, so each batch carries the ends of the previous one.
+    let mut late_ends = Vec::new();
+    for first in (2 * REQUESTS..).step_by(BATCH as usize).take(20) {
+        let requests = [late_ends, burst(first..first + BATCH, 0)].concat();
+        exchange(&mut socket, &mut received, &requests, BATCH).await;
+
+        late_ends = (first..first + BATCH)
+            .flat_map(|number| frame(DATA, END_STREAM, 2 * number + 1, &[]))
+            .collect();
     }
 }
 
