@@ -10,7 +10,7 @@ use kvorum_types::Timestamp;
 
 use super::record::{AvailabilityRecord, Pause, UNSEEN};
 use super::stalls;
-use super::tracker::UNSAVED_MAX;
+use super::tracker::{OUTAGE_MIN, UNSAVED_MAX};
 
 /// Period that is reported.
 const PERIOD: Duration = Duration::from_hours(14 * 24);
@@ -174,11 +174,13 @@ fn combine(views: &[&Pause]) -> Option<Pause> {
     let was_shutdown = witnesses.iter().all(|view| view.outage.cause.is_shutdown());
     let mut pause = shortest.clone();
     pause.outage.is_upper_bound = !was_shutdown;
-    pause.outage.cause = match views.iter().find(|view| !view.was_stopped) {
-        // It was cut off before, but the members have not all stopped.
-        Some(survivor) => survivor.outage.cause.clone(),
-        None => OutageCause::AllStopped { was_shutdown },
-    };
+    pause.outage.cause = OutageCause::AllStopped { was_shutdown };
+
+    // This member was cut off earlier, but kept running. So only the quorum was lost, which is no outage if it is short.
+    if let Some(survivor) = views.iter().find(|view| !view.was_stopped) {
+        pause.outage.cause = survivor.outage.cause.clone();
+        pause.is_brief = Duration::from_millis(duration_ms(shortest)) < OUTAGE_MIN;
+    }
     Some(pause)
 }
 

@@ -348,6 +348,24 @@ fn member_that_is_cut_off_reports_no_outage_and_blames_no_one() {
 }
 
 #[test]
+fn short_loss_of_quorum_is_no_outage_although_the_survivor_was_cut_off() {
+    for (stopped_s, outages) in [(2, 0), (8, 1)] {
+        let mut site = Site::new();
+        site.hosts[2].offline_since_s = Some(site.now_s);
+        site.run(60);
+
+        site.kill(&[0, 1], 0);
+        site.leader = None;
+        site.run(stopped_s);
+        site.start(&[0, 1]);
+        site.hosts[2].offline_since_s = None;
+        site.elect(0, None);
+
+        assert_eq!(site.outages().len(), outages, "{:?}", site.outages());
+    }
+}
+
+#[test]
 fn shutdown_is_exact_although_one_host_had_crashed_earlier() {
     let mut site = Site::new();
     site.kill(&[2], 0);

@@ -12,7 +12,7 @@ use super::record::{AvailabilityRecord, Pause, UNSEEN};
 use super::stalls::WriteObserver;
 
 /// A pause counts as an outage from this duration, or from this number of election timeouts if that is longer.
-const OUTAGE_MIN: Duration = Duration::from_secs(5);
+pub(super) const OUTAGE_MIN: Duration = Duration::from_secs(5);
 const OUTAGE_MIN_TIMEOUTS: u32 = 3;
 /// Number of election timeouts for which a leader may outlast its quorum.
 const STEP_DOWN_TIMEOUTS: u32 = 2;
