@@ -43,7 +43,6 @@ await check("shows live metrics", async () => {
   await page.waitForFunction(
     (before) => document.querySelector(".plot .stroke")?.getAttribute("d") !== before,
     before,
-    { timeout: 10_000 },
   );
   return (await text(".health-summary")).replace(/\s+/g, " ");
 });

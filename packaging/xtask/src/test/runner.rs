@@ -24,7 +24,7 @@ pub(super) enum Demand {
     Light,
     /// It keeps a cluster under load. Too many of these at once would cause elections in each other's clusters.
     Heavy,
-    /// It measures latency, so nothing else may run.
+    /// It measures latency or needs a CPU of its own, so nothing else may run.
     Exclusive,
 }
 

@@ -22,7 +22,13 @@ const HEAVY_TESTS: &[&str] = &[
     "storage::durability::follower_syncs_before_acknowledging",
 ];
 
-const EXCLUSIVE_TESTS: &[&str] = &["arbiter::distant_arbiter_delays_no_commit"];
+/// Tests that run alone. The scheduler divides the CPUs among threads, so beside the load tests of the fast tier and of
+/// `long`, the one thread of a browser's page would get too little time to show anything.
+const EXCLUSIVE_TESTS: &[&str] = &[
+    "arbiter::distant_arbiter_delays_no_commit",
+    "browser::overview_shows_live_metrics",
+    "browser::tour",
+];
 
 /// Tests that the fast tier runs at [`SMALL_SCALE`], and the step `long` at their full size.
 ///
