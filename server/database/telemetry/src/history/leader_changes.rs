@@ -45,8 +45,8 @@ pub(super) fn to_record(election: LeaderElection) -> RecordedElection {
     }
 }
 
-/// Returns what the report of an election says about the time before it.
-pub(super) fn to_observation(election: &LeaderElection) -> Election {
+/// Returns what the report of an election tells the member `own` about the time before it.
+pub(super) fn to_observation(election: &LeaderElection, own: MemberId) -> Election {
     let report = &election.report;
     Election {
         term: election.term.0,
@@ -56,6 +56,7 @@ pub(super) fn to_observation(election: &LeaderElection) -> Election {
             report.cause(),
             ElectionCause::Unspecified | ElectionCause::Started
         ),
+        succeeds_self: report.previous == own.0,
     }
 }
 

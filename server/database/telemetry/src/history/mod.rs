@@ -83,10 +83,16 @@ impl History {
         counters
     }
 
-    /// Records and logs an election, unless it is already known.
-    pub fn record_election(&self, election: LeaderElection, members: &[pb::Member], now: Moment) {
+    /// Records and logs an election, unless it is already known. `own` is the ID of this member.
+    pub fn record_election(
+        &self,
+        election: LeaderElection,
+        own: MemberId,
+        members: &[pb::Member],
+        now: Moment,
+    ) {
         // The journal comes first, because a start distrusts one that is older than the last election.
-        let observed = leader_changes::to_observation(&election);
+        let observed = leader_changes::to_observation(&election, own);
         let pause = self.track(|tracker| tracker.record_election(observed, now));
 
         let recorded = leader_changes::to_record(election);

@@ -118,4 +118,6 @@ pub(crate) struct Election {
     pub(crate) leaderless: Option<Duration>,
     /// True if the leader knows what happened to its predecessor.
     pub(crate) has_cause: bool,
+    /// True if that predecessor is the observing member.
+    pub(crate) succeeds_self: bool,
 }

@@ -39,6 +39,8 @@ struct Site {
     clock_error_s: u64,
     term: u64,
     leader: Option<usize>,
+    /// The leaders of all terms so far.
+    leaders: Vec<usize>,
     writes: usize,
 }
 
@@ -114,6 +116,7 @@ impl Site {
         self.term += 1;
         let has_cause = leaderless_s.is_some() && self.leader != Some(leader);
         self.leader = Some(leader);
+        self.leaders.push(leader);
 
         for index in ALL {
             if self.hosts[index].offline_since_s.is_none() {
@@ -129,6 +132,7 @@ impl Site {
             age: Duration::from_secs(age_s),
             leaderless: leaderless_s.map(Duration::from_secs),
             has_cause,
+            succeeds_self: self.leaders.iter().nth_back(1) == Some(&index),
         };
         self.update(index, |tracker, now| {
             tracker.record_election(election, now);
@@ -400,6 +404,47 @@ fn leader_that_outlasts_its_quorum_records_the_outage() {
         site.outages(),
         ["Down for 32 s: no quorum, because b and c were unavailable"]
     );
+}
+
+#[test]
+fn leader_records_the_outage_that_its_frozen_successor_has_missed() {
+    let mut site = Site::new();
+    let frozen = [1, 2].map(|index| site.hosts[index].tracker.take());
+    site.kill(&[1, 2], 0);
+    site.run(20);
+
+    for (host, tracker) in site.hosts[1..].iter_mut().zip(frozen) {
+        host.tracker = tracker;
+        host.offline_since_s = None;
+    }
+    site.elect(1, Some(1));
+
+    assert_eq!(
+        site.outages(),
+        ["Down for 20 s: no quorum, because b and c were unavailable"]
+    );
+}
+
+#[test]
+fn leader_that_learns_late_of_its_successor_reports_no_outage() {
+    for is_frozen in [false, true] {
+        let mut site = Site::new();
+        let frozen = site.hosts[0].tracker.take_if(|_| is_frozen);
+        site.hosts[0].offline_since_s = Some(site.now_s);
+        site.run(2);
+        site.elect(1, Some(2));
+        site.run(60);
+
+        site.hosts[0].offline_since_s = None;
+        if is_frozen {
+            site.hosts[0].tracker = frozen;
+            site.run(1);
+        }
+        // A report that has waited in the socket of a frozen member seems to be new.
+        site.report(0, if is_frozen { 0 } else { 60 }, Some(2), true);
+
+        assert_eq!(site.outages(), [""; 0]);
+    }
 }
 
 #[test]

@@ -305,6 +305,16 @@ impl Tracker {
             return Some(pause);
         };
 
+        // A leader that has watched its quorum disappear knows when the commits stopped. Its successor may not: if it was
+        // frozen, it takes the heartbeats that have waited in its socket for recent ones.
+        let has_seen_loss = matches!(
+            &pause.outage.cause,
+            OutageCause::NoQuorum { unreachable } if !unreachable.is_empty()
+        );
+        if election.succeeds_self && has_seen_loss && !pause.was_stopped && !pause.is_brief {
+            return Some(pause);
+        }
+
         let limit = leaderless + self.election_timeout * STEP_DOWN_TIMEOUTS;
         if election.has_cause && limit < self.outage_min() {
             return None;
