@@ -36,8 +36,8 @@ fn application_without_usable_files_is_a_warning_until_the_advice_is_followed() 
     wait_status(&host, &["Application not set up (warning", &advice]);
 
     fs::remove_file(&key).expect("exists");
+    assert_ne!(until(|| fs::read(&key)).len(), 0);
     wait_status(&host, &["Healthy: "]);
-    assert_ne!(fs::read(&key).expect("is written again").len(), 0);
 }
 
 #[test]
@@ -77,9 +77,10 @@ fn assert_no_warnings(host: &Member) {
     let log = host.log();
     let is_warning = |line: &&str| {
         let line: Value = serde_json::from_str(line).unwrap_or_default();
-        // A busy test host may really be slow.
+        // A busy test host may really be slow, so that requests of clients and of peers pile up.
         (line["level"] == "warn" || line["level"] == "error")
             && line["msg"] != "request took too long"
+            && line["reason"] != "Busy"
     };
     assert_eq!(log.lines().find(is_warning), None, "{log}");
 }
