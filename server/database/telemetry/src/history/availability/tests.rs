@@ -440,8 +440,8 @@ fn leader_that_learns_late_of_its_successor_reports_no_outage() {
             site.hosts[0].tracker = frozen;
             site.run(1);
         }
-        // A report that has waited in the socket of a frozen member seems to be new.
-        site.report(0, if is_frozen { 0 } else { 60 }, Some(2), true);
+        // A report that has waited in the socket of a frozen member seems to be new. Otherwise, the clocks have drifted.
+        site.report(0, if is_frozen { 0 } else { 54 }, Some(2), true);
 
         assert_eq!(site.outages(), [""; 0]);
     }

@@ -311,7 +311,10 @@ impl Tracker {
             &pause.outage.cause,
             OutageCause::NoQuorum { unreachable } if !unreachable.is_empty()
         );
-        if election.succeeds_self && has_seen_loss && !pause.was_stopped && !pause.is_brief {
+        // Over a long partition, the drift between the two clocks would look like a pause.
+        let is_recent = election.age < self.outage_min();
+        let is_measured = has_seen_loss && is_recent && !pause.was_stopped;
+        if election.succeeds_self && is_measured && !pause.is_brief {
             return Some(pause);
         }
 
