@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use kvorum_member::{AuthInfo, Error, MemoryPool, MemoryUsage};
 use kvorum_proto::etcdserverpb as pb;
 use pb::request_op::Request;
@@ -76,6 +77,9 @@ async fn keys_and_leases_must_fit_into_the_other_members() {
         ..full
     };
     handle.set_peer_memory(&[(2, Some(nearly_full))]);
+    for result in join_all((0..256).map(|_| grant(3600))).await {
+        assert_eq!(result, None, "the first leases of a user always fit");
+    }
     assert_eq!(grant(3600).await, Some(Error::TooManyLeases));
     assert_eq!(grant(60).await, None, "locks keep working");
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_member::{AuthInfo, Error, MemberOptions};
+use kvorum_member::{AuthInfo, Error, MemberOptions, MemoryUsage};
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
@@ -81,6 +81,16 @@ impl Site {
             }
         }
         unreachable!("the store is finite")
+    }
+
+    /// Grants leases to `a`, many at a time, until one is rejected. Returns the error.
+    async fn leak_leases(&self) -> Error {
+        loop {
+            let results = join_all((0..50).map(|_| self.grant("a", 600))).await;
+            if let Some(error) = results.into_iter().find_map(Result::err) {
+                return error;
+            }
+        }
     }
 }
 
@@ -235,13 +245,7 @@ async fn leak_of_leases_stops_only_its_author_and_can_be_cleaned_up() {
     let put = pb::PutRequest::new("a/key", "v").with_lease(used);
     handle.put(&caller("a"), put).await.expect("fits");
 
-    let error = loop {
-        let results = join_all((0..50).map(|_| site.grant("a", 600))).await;
-        if let Some(error) = results.into_iter().find_map(Result::err) {
-            break error;
-        }
-    };
-    assert_eq!(error, Error::LeaseShareReached);
+    assert_eq!(site.leak_leases().await, Error::LeaseShareReached);
     assert!(handle.holdings("a").lease_share.is_reached);
 
     site.grant("b", 3600).await.expect("b gets a lease");
@@ -258,6 +262,23 @@ async fn leak_of_leases_stops_only_its_author_and_can_be_cleaned_up() {
         (1, 1)
     );
     site.grant("a", 3600).await.expect("a has recovered");
+}
+
+#[tokio::test]
+async fn leases_of_a_removed_application_do_not_stop_the_last_one() {
+    let options = MemberOptions {
+        pool_bytes: 2 << 20,
+        ..MemberOptions::default()
+    };
+    let site = Site::start(options, &[A, B]).await;
+    site.leak_leases().await;
+
+    // Without a neighbor, `b` has no share. The other member has no memory left.
+    site.running.change(Op::UserDelete("a".into())).await;
+    let handle = &site.running.handle;
+    handle.set_peer_memory(&[(2, Some(MemoryUsage::default()))]);
+
+    site.grant("b", 3600).await.expect("b gets a lease");
 }
 
 #[tokio::test]

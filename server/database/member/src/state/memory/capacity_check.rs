@@ -27,7 +27,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const LEASE_BYTES: usize = 320;
 /// Number of leases up to which short ones are granted even if a pool is full, so that locks keep working.
 const ESSENTIAL_LEASES: usize = 2048;
-/// Number of leases that a user with a share gets even if others have filled a pool.
+/// Number of leases that each user gets even if others have filled a pool.
 const ESSENTIAL_OWN_LEASES: usize = 256;
 /// Longest TTL of an ordinary lease, in seconds. Such leases do not pile up.
 const SHORT_TTL_MAX_S: i64 = 600;
@@ -165,7 +165,7 @@ impl MemberMemory {
         let held_bytes = holder.leases * LEASE_BYTES;
         let fits = |member: &MemoryUsage| member.admits(held_bytes, LEASE_BYTES, priority);
         let is_essential = priority == Priority::Ordinary && leases < ESSENTIAL_LEASES
-            || holder.has_share && holder.leases < ESSENTIAL_OWN_LEASES;
+            || holder.leases < ESSENTIAL_OWN_LEASES;
         if is_essential || members.iter().all(fits) {
             return Ok(());
         }
