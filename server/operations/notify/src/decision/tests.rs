@@ -338,8 +338,12 @@ fn record_stays_within_its_size_limit() {
 #[test]
 fn random_failures_neither_repeat_nor_lose_notifications() {
     let names = [CheckName::Quota, CheckName::SlowDisk, CheckName::Quorum];
+
+    // One history can have almost no notifications, so their number determines the size of the test.
+    let mut seeds = seeds(400);
     let mut total = 0;
-    for seed in seeds(40) {
+    while total < scaled(200) {
+        let seed = seeds.next().expect("the histories have notifications");
         let mut rng = Rng::with_seed(seed);
         let mut cluster = Cluster::default();
         for _ in 0..25 {
@@ -417,7 +421,6 @@ fn random_failures_neither_repeat_nor_lose_notifications() {
         ids.sort();
         recorded.sort();
         assert_eq!(ids, recorded, "seed {seed}");
-        total += ids.len();
+        total += ids.len() as u64;
     }
-    assert!(total as u64 > scaled(150), "only {total} notifications");
 }
