@@ -467,15 +467,15 @@ impl World {
 
     /// A writer that has only a summary must report and delete what one with all names would.
     async fn check_summary(&mut self) -> Result<(), String> {
-        let full = self.site().await.catalog;
+        let mut full = self.site().await.catalog;
         let summary = full
             .clone()
             .condense(None)
             .and_then(|summary| CatalogSummary::decode(&summary.encode()));
 
         let copy = BackupTarget::in_memory(InMemory::new()).folder("site-1");
-        let mut expected = self.files().await;
-        for file in &expected {
+        let mut needed = self.files().await;
+        for file in &needed {
             let content = self.folder.get(*file).await.expect("exists");
             copy.put(*file, content).await.expect("is in memory");
         }
@@ -499,11 +499,24 @@ impl World {
         let since = self.now - Duration::from_secs(self.random.u64(..RETENTION.as_secs()));
         let pruning = writer.prune(&store.key, since, self.now, Duration::MAX);
         pruning.await.expect("is in memory");
-        for file in full.expired(since, self.now) {
-            expected.remove(&file);
+        let remaining = files_in(&copy).await;
+
+        let mut expired = full.expired(since, self.now);
+        if let Some(file) = expired.iter().find(|file| remaining.contains(file)) {
+            return Err(format!("the summary keeps {file}"));
         }
-        match files_in(&copy).await.symmetric_difference(&expected).next() {
-            Some(file) => Err(format!("the summary changes whether {file} is deleted")),
+
+        // Deleting files from a fast clock can make the rest of their timeline expire. A writer with all names finds that
+        // at its next pruning. One with a summary may find it at once, because it decides again after each listing.
+        while !expired.is_empty() {
+            for file in expired {
+                full.remove(file);
+                needed.remove(&file);
+            }
+            expired = full.expired(since, self.now);
+        }
+        match needed.difference(&remaining).next() {
+            Some(file) => Err(format!("the summary deletes {file}")),
             None => Ok(()),
         }
     }
@@ -569,6 +582,11 @@ fn every_restorable_point_is_a_state_that_existed() {
 #[test]
 fn pruned_short_branch_does_not_supersede_its_timeline() {
     simulate(777_001, false).expect("no violation");
+}
+
+#[test]
+fn summary_deletes_only_what_repeated_pruning_would() {
+    simulate(1_268_305_579, false).expect("no violation");
 }
 
 #[test]
