@@ -14,15 +14,16 @@ use kvorum_proto::kvorumpb::command::Op;
 use kvorum_storage::{RaftLog, RaftLogOptions, RealDisk};
 use prost::Message;
 
-/// Exit status if all members have recycled a segment between two copies.
+/// Exit status if all members have recycled a segment before it was copied.
 const GAP_STATUS: u8 = 3;
 
 fn main() -> Result<ExitCode> {
     let entries = committed_entries()?;
-    if entries
-        .windows(2)
-        .any(|pair| pair[0].index + 1 != pair[1].index)
-    {
+
+    // The validators replay the requests on an empty store, so they need every entry from the first.
+    let mut numbered = (1..).zip(&entries);
+    if let Some((missing, next)) = numbered.find(|(index, entry)| entry.index != *index) {
+        eprintln!("no copy has the entries {missing} to {}", next.index - 1);
         return Ok(GAP_STATUS.into());
     }
 
