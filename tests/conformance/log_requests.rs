@@ -16,12 +16,14 @@ use prost::Message;
 
 /// Exit status if all members have recycled a segment before it was copied.
 const GAP_STATUS: u8 = 3;
+/// Index of a new cluster's first entry. Index 1 stands for its initial state, and is in no log.
+const FIRST_INDEX: u64 = 2;
 
 fn main() -> Result<ExitCode> {
     let entries = committed_entries()?;
 
     // The validators replay the requests on an empty store, so they need every entry from the first.
-    let mut numbered = (1..).zip(&entries);
+    let mut numbered = (FIRST_INDEX..).zip(&entries);
     if let Some((missing, next)) = numbered.find(|(index, entry)| entry.index != *index) {
         eprintln!("no copy has the entries {missing} to {}", next.index - 1);
         return Ok(GAP_STATUS.into());
