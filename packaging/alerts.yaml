@@ -12,14 +12,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The health check {{ $labels.check }} is failing"
-          action: Run "kvorum status" for the cause and what to do.
+          action: 'Run "kvorum status" for the cause. The manual explains what to do under health-checks#{{ $labels.check }}.'
       - alert: KvorumHealthCritical
         expr: max without (instance) (kvorum_health_check_status{job="kvorum"}) == 3
         for: 1m
         labels: {severity: critical}
         annotations:
           summary: "The health check {{ $labels.check }} is critical: requests fail or are blocked"
-          action: Run "kvorum status" for the cause and what to do.
+          action: 'Run "kvorum status" for the cause. The manual explains what to do under health-checks#{{ $labels.check }}.'
 
       # These two do not depend on a member that can evaluate the health checks.
       - alert: KvorumMemberDown

@@ -47,13 +47,13 @@ const REPLACED: Condition = Condition::new(
     "Corrupt member replaced",
 );
 const KEPT_FILES: Condition = Condition::new(
-    CheckName::MemberRebuilt,
+    CheckName::KeptFiles,
     CheckSeverity::Advice,
     "Earlier files kept",
 );
 
 const UNRESOLVED_NAMES: Condition = Condition::new(
-    CheckName::SettingNotApplied,
+    CheckName::NameResolution,
     CheckSeverity::Warning,
     "Name resolution failing",
 );

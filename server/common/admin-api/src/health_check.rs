@@ -83,24 +83,29 @@ macro_rules! checks {
     };
 }
 
-// The `upgrade` command of 0.3.0, which also runs a rollback, rejects a status that lists a check added since.
 checks! {
-    /// A majority of the voters is unreachable. Replaces `no-leader` and `member-down`.
+    /// A majority of the voters is unreachable. Replaces `no-leader`, `writes-failing` and `member-down`.
     Quorum "quorum": Cluster, Public, OutageSymptom;
     /// A majority is reachable, but there is no leader.
     NoLeader "no-leader": Quorum, Public, OutageSymptom;
+    /// There is a leader, but no write commits.
+    WritesFailing "writes-failing": Quorum, Public, OutageSymptom;
     /// An etcd alarm is active. The subject is its type.
     Alarm "alarm": Quorum, Public;
     /// Clients reject the certificate of a member.
     ServerCertificate "server-certificate": Member;
     /// A member is unreachable, or a host that should vote does not.
     MemberDown "member-down": Quorum, Public, OutageSymptom;
-    /// The disk of a member is full, or will be soon.
+    /// The disk of a member is full, will be soon, or is too small for the database.
     DiskSpace "disk-space": Member, Public;
     /// The database is close to its quota.
     Quota "quota": Quorum, Public;
     /// The key index of a member is close to its share of the memory limit.
     MemoryLimit "memory-limit": Member, Public;
+    /// An application is close to its share of the quota or of the memory. The subject is the application.
+    ApplicationLimit "application-limit": Cluster;
+    /// An application is being rejected. The subject is the application.
+    ApplicationRejected "application-rejected": Cluster;
     /// The WAL fsync latency of a member is high.
     SlowDisk "slow-disk": MemberWindow, Public;
     /// Many requests to a member fail.
@@ -119,12 +124,16 @@ checks! {
     DataLoss "data-loss": Member;
     /// A member has replaced its corrupt files.
     MemberRebuilt "member-rebuilt": Member;
+    /// A host still has files of an earlier member, which only an administrator may delete.
+    KeptFiles "kept-files": Member;
     /// A host has returned without its data, and has replaced its member. Notified, although it is only advice.
     MemberReplaced "member-replaced": Cluster;
     /// A new cluster waits for its hosts, or the bootstrap secret admits none.
     Formation "formation": Member;
     /// A stolen host is being locked out, or tasks remain afterward.
     CompromisedHost "compromised-host": Cluster;
+    /// A member cannot resolve the host name of another.
+    NameResolution "name-resolution": Member;
     /// A clock is wrong.
     ClockOffset "clock-offset": Cluster, Public;
     /// A member cannot renew its own certificates, or the client certificates that it manages.
@@ -141,8 +150,10 @@ checks! {
     BackupPruning "backup-pruning": Quorum, Dismissible;
     /// This is a restored cluster whose backups and notifications are paused.
     RestoreDrill "restore-drill": Cluster;
-    /// A member could not apply a cluster setting, or set up a declared application.
+    /// A member could not apply a cluster setting, or reload its configuration.
     SettingNotApplied "setting-not-applied": Member;
+    /// A member could not set up an application as its configuration file declares it.
+    ApplicationSetup "application-setup": Member;
     /// Backups are not configured.
     NoBackups "no-backups": Quorum, Dismissible;
     /// The backups are on the same disk as the data.

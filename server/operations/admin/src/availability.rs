@@ -15,7 +15,7 @@ use crate::context::Admin;
 use crate::queries::MemberQuery;
 
 const WRITES_FAILING: Condition = Condition::new(
-    CheckName::NoLeader,
+    CheckName::WritesFailing,
     CheckSeverity::Critical,
     "Writes failing",
 )

@@ -271,7 +271,12 @@ fn UnknownNote(checks: Memo<Vec<HealthCheck>>) -> impl IntoView {
                 .filter(|check| check.known_severity().is_none());
             // Without a quorum, these are part of its check.
             let passed = passed
-                .filter(|check| !matches!(check.name, CheckName::NoLeader | CheckName::MemberDown))
+                .filter(|check| {
+                    !matches!(
+                        check.name,
+                        CheckName::NoLeader | CheckName::WritesFailing | CheckName::MemberDown
+                    )
+                })
                 .filter(|check| check.evaluated_unix_ms.is_some());
             Some((
                 format::plural(passed.clone().count() as u64, "other check", "other checks"),

@@ -77,7 +77,9 @@ fn is_alert(check: &HealthCheck) -> bool {
 pub fn needing_attention(checks: &[HealthCheck]) -> impl Iterator<Item = &HealthCheck> {
     let has_quorum = is_passing(checks, CheckName::Quorum, "");
     checks.iter().filter(move |check| match check.name {
-        CheckName::NoLeader | CheckName::MemberDown if !has_quorum => false,
+        CheckName::NoLeader | CheckName::WritesFailing | CheckName::MemberDown if !has_quorum => {
+            false
+        }
         _ if check.severity == CheckSeverity::Unknown => is_alert(check),
         _ => true,
     })

@@ -35,12 +35,12 @@ const FAILURES_MIN: u32 = 3;
 const BACKOFF_EXPONENT_MAX: u32 = 8;
 
 const NOT_SET_UP: Condition = Condition::new(
-    CheckName::SettingNotApplied,
+    CheckName::ApplicationSetup,
     CheckSeverity::Warning,
     "Application not set up",
 );
 const DECLARED_DIFFERENTLY: Condition = Condition::new(
-    CheckName::SettingNotApplied,
+    CheckName::ApplicationSetup,
     CheckSeverity::Warning,
     "Application declared differently",
 );

@@ -1,6 +1,4 @@
 //! Warnings about single applications: one that is close to its share, and one that is locked out.
-//!
-//! They are conditions of checks that 0.3.0 knows, with the application as their subject.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -43,15 +41,14 @@ pub(super) fn shares(member: &MemberHandle, previous: &[HealthCheck]) -> Vec<Hea
     let mut checks = Vec::new();
     for user in member.auth().store().restricted_users() {
         let held = member.holdings(user);
-        let mut add = |name, share: ShareUse, what: &dyn Fn() -> String, remedy: &str| {
-            let is_same = |check: &HealthCheck| check.name == name && check.subject == user;
-            let threshold = if previous.iter().any(is_same) {
-                CLEAR_PERCENT
-            } else {
-                NEAR_LIMIT_PERCENT
-            };
+        let threshold = if previous.iter().any(|check| check.subject == user) {
+            CLEAR_PERCENT
+        } else {
+            NEAR_LIMIT_PERCENT
+        };
+        let mut add = |share: ShareUse, what: &dyn Fn() -> String, remedy: &str| {
             if share.percent >= threshold {
-                checks.push(share_warning(name, user, share, &what(), remedy));
+                checks.push(share_warning(user, share, &what(), remedy));
             }
         };
 
@@ -62,26 +59,20 @@ pub(super) fn shares(member: &MemberHandle, previous: &[HealthCheck]) -> Vec<Hea
             )
         };
         let remedy = "Delete some of its keys, or raise quota-backend-bytes.";
-        add(CheckName::Quota, held.quota_share, &data, remedy);
+        add(held.quota_share, &data, remedy);
 
         let index = || format!("{} of the key index", format::bytes(held.index_bytes));
         let remedy = "Delete some of its keys, or raise memory-limit.";
-        add(CheckName::MemoryLimit, held.index_share, &index, remedy);
+        add(held.index_share, &index, remedy);
 
         let leases = || format::plural(held.leases, "lease", "leases");
         let remedy = "Check it for a leak and revoke its leases, or raise memory-limit.";
-        add(CheckName::MemoryLimit, held.lease_share, &leases, remedy);
+        add(held.lease_share, &leases, remedy);
     }
     checks
 }
 
-fn share_warning(
-    name: CheckName,
-    user: &str,
-    share: ShareUse,
-    what: &str,
-    remedy: &str,
-) -> HealthCheck {
+fn share_warning(user: &str, share: ShareUse, what: &str, remedy: &str) -> HealthCheck {
     let (title, state) = if share.is_reached {
         let state = "which is all of its share, so its requests for more are rejected";
         ("Application at its limit", state.to_owned())
@@ -96,7 +87,7 @@ fn share_warning(
     let detail = format!(
         "{user} holds {what}, {state}. The remaining capacity is reserved for other applications. {remedy}"
     );
-    HealthCheck::new(name, Warning, title, detail)
+    HealthCheck::new(CheckName::ApplicationLimit, Warning, title, detail)
         .about(user)
         .with_remedy(link("View applications", "/applications"))
 }
@@ -118,7 +109,7 @@ pub(super) async fn watch_rejections(
             let response = describe(admin).await;
             rejected.extend(response.applications.iter().filter_map(rejection));
 
-            // A member that runs but does not respond, as one of 0.3.0, may have the working connection. So no warning begins.
+            // A member that runs but does not respond may have the working connection. So no warning begins.
             let peers = admin.member.peers();
             let down = peers.iter().filter(|peer| !peer.is_connected).count();
             if response.unreachable_members.len() > down {
@@ -149,7 +140,7 @@ fn rejection(application: &Application) -> Option<HealthCheck> {
         certificate.series,
     );
     let check = HealthCheck::new(
-        CheckName::ClientCertificate,
+        CheckName::ApplicationRejected,
         Warning,
         "Application rejected",
         detail,
@@ -190,7 +181,8 @@ mod tests {
         let start = Instant::now();
         let mut episodes = Episodes::default();
         let mut severity = |hour: u64, is_rejected: bool| {
-            let check = HealthCheck::new(CheckName::ClientCertificate, Warning, "", String::new());
+            let check =
+                HealthCheck::new(CheckName::ApplicationRejected, Warning, "", String::new());
             let mut checks = Vec::from_iter(is_rejected.then(|| check.about("till")));
             episodes.limit_repetition(&mut checks, start + Duration::from_hours(hour));
             checks.pop().map(|check| check.severity)

@@ -138,7 +138,7 @@ async fn evaluate_cluster(
                 pending_promotions: handle.cluster().pending_promotions(),
                 own_transfers: declared_hosts::transfers(handle),
                 wait: handle.cluster().describe_wait(),
-                failing_writes: local_check(handle, CheckName::NoLeader),
+                failing_writes: local_check(handle, CheckName::WritesFailing),
                 clock_notice: local_check(handle, CheckName::ClockOffset).map(|check| check.detail),
                 last_certificates: handle.ca().describe_last_certificates(),
                 events,

@@ -56,7 +56,7 @@ pub(super) fn small_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
         "{} If that member falls behind, it may lack the space to catch up. Enlarge the disk, or delete keys.",
         describe_quota(input.overview)
     );
-    let check = HealthCheck::new(CheckName::Quota, Warning, "Disk too small", detail);
+    let check = HealthCheck::new(CheckName::DiskSpace, Warning, "Disk too small", detail);
     Some(check.with_remedy(link("View storage", "/storage")))
 }
 

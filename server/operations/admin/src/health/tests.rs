@@ -589,7 +589,10 @@ fn manual_has_a_section_for_each_check() {
     let sections = page.lines().filter_map(|line| line.strip_prefix("### "));
     let names = CheckName::ALL.map(CheckName::as_str);
     assert_eq!(sections.collect::<Vec<_>>(), names);
-    assert_eq!(serde_json::json!(CheckName::ALL), serde_json::json!(names));
+    assert_eq!(
+        serde_json::json!(CheckName::ALL[..]),
+        serde_json::json!(names[..])
+    );
 }
 
 #[test]

@@ -122,7 +122,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_fields_of_0_3_0_with_a_check_of_a_later_release() {
+    fn reads_the_fields_of_0_4_0_with_a_check_of_a_later_release() {
         let known = HealthCheck::unknown(CheckName::SlowDisk);
         let mut later = json!(known);
         later["name"] = json!("not-invented-yet");

@@ -133,14 +133,17 @@ fn is_notified(check: &HealthCheck) -> bool {
     check.severity.is_alert() || check.name == CheckName::MemberReplaced
 }
 
-/// Returns the failing checks. `no-leader` counts as `quorum`, because one outage can alternate between them. It is the
-/// only check that counts without a quorum: the others are then consequences, or outdated.
+/// Returns the failing checks. `no-leader` and `writes-failing` count as `quorum`, because one outage can alternate
+/// between them. It is the only check that counts without a quorum: the others are then consequences, or outdated.
 fn failing_checks<'a>(seen: &Observation<'a>) -> BTreeMap<Key, &'a HealthCheck> {
     let mut failing = BTreeMap::new();
     for check in seen.checks.iter().filter(|check| is_notified(check)) {
         let key = match (check.name, seen.role.has_quorum()) {
-            (CheckName::Quorum | CheckName::NoLeader, false) => (CheckName::Quorum, String::new()),
-            (CheckName::Quorum | CheckName::NoLeader, true) | (_, false) => continue,
+            (CheckName::Quorum | CheckName::NoLeader | CheckName::WritesFailing, false) => {
+                (CheckName::Quorum, String::new())
+            }
+            (CheckName::Quorum | CheckName::NoLeader | CheckName::WritesFailing, true)
+            | (_, false) => continue,
             (name, true) => (name, shorten(&check.subject, TITLE_BYTES_MAX)),
         };
         failing.entry(key).or_insert(check);
