@@ -38,12 +38,11 @@ fn member_without_state_admits_no_administrator() {
     assert_eq!(joined.admin("GET /admin/v1/status", None).status, 200);
 }
 
-/// At level 1, because the state machine also checks the requester at level 2.
 #[test]
 #[ignore = "slow tier: long"]
 fn member_that_missed_a_revocation_makes_no_change_for_its_holder() {
     let dir = TestDir::new("missed-revocation");
-    let mut cluster = Cluster::with_ca(&dir, 3, &["--max-feature-level=1"]);
+    let mut cluster = Cluster::with_ca(&dir, 3, &[]);
     let ada = cluster.members[2].issue(&dir.path().join("ada"), "ada", &["--admin"]);
     cluster.stop(2);
     until(|| succeeded(&cluster.members[0].run_cli(&["cert", "revoke", "--user", "ada"])));

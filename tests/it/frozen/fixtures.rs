@@ -63,21 +63,6 @@ fn check_data_directory(fixture: &str) {
 }
 
 #[test]
-fn level_1_data_directory_opens() {
-    check_data_directory("level-1");
-}
-
-#[test]
-fn level_1_snapshot_restores() {
-    check_restore("level-1", FROM_SNAPSHOT);
-}
-
-#[test]
-fn level_1_backup_restores() {
-    check_restore("level-1", FROM_BACKUPS);
-}
-
-#[test]
 fn level_2_data_directory_opens() {
     check_data_directory("level-2");
 }

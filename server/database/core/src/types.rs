@@ -69,9 +69,9 @@ number!(
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// Level of a state that records none.
+    /// Level of a state that records none yet, and of the commands that every supported release knows.
     pub const BASE: Self = Self(1);
-    /// Level of the commands and formats that are new in release 0.2.
+    /// Level of the releases 0.2 to 0.4.
     pub const V0_2: Self = Self(2);
     /// Exists only in test builds, and enables `TestCommand`. It stays one above the highest released level.
     pub const TEST: Self = Self(3);

@@ -18,7 +18,6 @@ use super::apply::ROWS_MAX;
 use super::join_tokens::NAME_BYTES;
 use super::persistence::CaTableKey;
 use super::{CaError, CaState};
-use crate::types::FeatureLevel;
 
 /// Name of the revocation by date for all users.
 const ALL_USERS: &str = "";
@@ -81,35 +80,30 @@ impl CaState {
 
     /// Returns the changes that revoke a user on behalf of the administrator `by`. The first one bars the name.
     #[must_use]
-    pub fn revoking_user(&self, user: &str, by: &str, level: FeatureLevel) -> Vec<Op> {
+    pub fn revoking_user(&self, user: &str, by: &str) -> Vec<Op> {
         let mut changes = vec![Op::Revoke(revocation(Subject::User(user.to_owned()), by))];
-        changes.extend(self.ending_keys_of(user, by, level));
+        changes.extend(self.ending_keys_of(user, by));
         changes
     }
 
-    /// Returns the changes that allow the name of a revoked user again. They end its keys first, because 0.1.0 revokes only
-    /// the name, and a revocation may have been interrupted.
+    /// Returns the changes that allow the name of a revoked user again. They end its keys first, because a revocation may
+    /// have been interrupted after it had barred the name.
     ///
     /// # Errors
     /// Returns `NotRevoked` if the user is not revoked.
-    pub fn unrevoking_user(
-        &self,
-        user: &str,
-        by: &str,
-        level: FeatureLevel,
-    ) -> Result<Vec<Op>, CaError> {
+    pub fn unrevoking_user(&self, user: &str, by: &str) -> Result<Vec<Op>, CaError> {
         if !self.is_user_revoked(user) {
             return Err(CaError::NotRevoked);
         }
 
-        let mut changes = self.ending_keys_of(user, by, level);
+        let mut changes = self.ending_keys_of(user, by);
         changes.push(Op::Unrevoke(revocation(Subject::User(user.to_owned()), by)));
         Ok(changes)
     }
 
     /// Returns the changes that end the access of all keys and tokens that `user` has now, and leave the name free.
     #[must_use]
-    pub fn ending_keys_of(&self, user: &str, by: &str, level: FeatureLevel) -> Vec<Op> {
+    pub fn ending_keys_of(&self, user: &str, by: &str) -> Vec<Op> {
         let tokens = self.tokens.values().filter(|token| {
             token.name == user && matches!(token.role(), TokenRole::Client | TokenRole::Admin)
         });
@@ -127,9 +121,7 @@ impl CaState {
             series.map(|series| Op::Revoke(revocation(Subject::Serial(series.clone()), by))),
         );
 
-        if level >= FeatureLevel::V0_2 {
-            changes.push(Op::UserCutoff(user.to_owned()));
-        }
+        changes.push(Op::UserCutoff(user.to_owned()));
         changes
     }
 
@@ -169,12 +161,11 @@ impl CaState {
     /// Returns the change that keeps rejected keys from filling the tables, if it is due. The record of a revoked key is
     /// otherwise kept until its certificates expire, which can take ten years.
     #[must_use]
-    pub fn due_purge_of_rejected(&self, level: FeatureLevel) -> Option<Op> {
+    pub fn due_purge_of_rejected(&self) -> Option<Op> {
         let keys = self.client_keys.values();
         let revoked = keys.filter(|key| self.is_serial_revoked(&key.series));
 
-        (level >= FeatureLevel::V0_2
-            && revoked.count() + self.date_revocations.len() > REJECTED_MAX)
+        (revoked.count() + self.date_revocations.len() > REJECTED_MAX)
             .then_some(Op::RejectedKeysPurge(true))
     }
 
@@ -246,12 +237,11 @@ mod tests {
                 ca.insert_revocation(revocation(Subject::Serial(id), "ada"));
             }
         }
-        assert_eq!(ca.due_purge_of_rejected(FeatureLevel::BASE), None);
-        assert!(ca.due_purge_of_rejected(FeatureLevel::V0_2).is_some());
+        assert!(ca.due_purge_of_rejected().is_some());
 
         ca.purge_rejected(NOW);
         assert_eq!((ca.client_keys.len(), ca.revoked_serials.len()), (1, 0));
-        assert_eq!(ca.due_purge_of_rejected(FeatureLevel::V0_2), None);
+        assert_eq!(ca.due_purge_of_rejected(), None);
         let accepted = presented
             .iter()
             .filter(|key| ca.key_rejection(key).is_none());

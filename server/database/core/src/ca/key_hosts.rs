@@ -10,7 +10,7 @@ use super::join_tokens::NAME_BYTES;
 use super::persistence::CaTableKey;
 use super::removed_members::self_issuer;
 use super::{CaError, CaState};
-use crate::types::{FeatureLevel, MemberId};
+use crate::types::MemberId;
 
 /// Maximum number of hosts in a record.
 pub(super) const HOSTS_MAX: usize = 16;
@@ -45,8 +45,8 @@ pub fn is_lost_with(
 
 /// Returns the change that adds `host` to the record of a key that is on its disk, if that is needed and possible.
 #[must_use]
-pub fn due_host_add(key: &ClientKey, host: KeyHost, level: FeatureLevel) -> Option<Op> {
-    (level >= FeatureLevel::V0_2 && can_add(key, &host)).then(|| {
+pub fn due_host_add(key: &ClientKey, host: KeyHost) -> Option<Op> {
+    can_add(key, &host).then(|| {
         Op::KeyHostAdd(ClientKey {
             sha256: key.sha256.clone(),
             hosts: vec![host],

@@ -336,8 +336,8 @@ impl CaState {
         }
     }
 
-    /// Returns the keys that a thief may have, and that are accepted or can be renewed. Those of a user whom 0.1.0 has
-    /// revoked are included, because that release accepts them again when it lifts the revocation.
+    /// Returns the keys that a thief may have, and that are accepted or can be renewed. Those of a revoked user are
+    /// included, because an interrupted revocation may have barred only the name.
     pub fn exposed_keys(&self, now_unix_s: i64) -> impl Iterator<Item = &ClientKey> {
         self.client_keys.values().filter(move |key| {
             key.is_exposed

@@ -9,7 +9,7 @@
 
 mod decode;
 
-use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, ca_op, command::Op};
+use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, command::Op};
 use prost::Message as _;
 
 pub use crate::types::FeatureLevel;
@@ -33,7 +33,7 @@ pub struct SupportedLevels {
 impl SupportedLevels {
     /// Levels of a packaged binary.
     pub const RELEASE: Self = Self {
-        min: FeatureLevel::BASE,
+        min: FeatureLevel::V0_2,
         max: FeatureLevel::V0_2,
     };
 
@@ -56,6 +56,15 @@ impl SupportedLevels {
     #[must_use]
     pub fn offered(self, limit: Option<FeatureLevel>) -> FeatureLevel {
         limit.map_or(self.max, |limit| limit.clamp(self.min, self.max))
+    }
+
+    /// Checks that `level` is not above this range. A lower level passes, because a new state has none yet, and because a
+    /// log can have entries from before its cluster was upgraded.
+    ///
+    /// # Errors
+    /// Returns an error if the level is too high.
+    pub fn check_not_above(self, level: FeatureLevel) -> Result<(), Unsupported> {
+        self.check(level.max(self.min))
     }
 
     /// Checks that a build with this range can run at `level`.
@@ -90,8 +99,9 @@ pub enum Unsupported {
     },
     /// The upgrade to this build skipped a required version.
     #[error(
-        "the cluster is at feature level {level}, but this version of kvorum requires level {min} or higher: upgrade \
-         to an earlier version first, and run `kvorum upgrade finalize` there"
+        "the cluster is at feature level {level}, but this version of kvorum requires level {min} or higher: install \
+         kvorum 0.4.0 on all hosts, remove the setting max-feature-level if it is set, run `kvorum upgrade finalize`, \
+         and then upgrade again"
     )]
     LevelTooLow {
         /// Level of the cluster.
@@ -184,9 +194,8 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         return FeatureLevel::BASE;
     };
     // No wildcard: each new command must name its level.
-    let of_op = match op {
+    match op {
         Op::Test(_) => FeatureLevel::TEST,
-        Op::Ca(change) => change.op.as_ref().map_or(FeatureLevel::BASE, ca_level),
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)
@@ -201,41 +210,8 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
         | Op::MemberUpdate(_)
         | Op::DigestCheck(_)
         | Op::Auth(_)
+        | Op::Ca(_)
         | Op::Console(_)
         | Op::FeatureLevel(_) => FeatureLevel::BASE,
-    };
-
-    match command.requester {
-        Some(_) => of_op.max(FeatureLevel::V0_2),
-        None => of_op,
-    }
-}
-
-/// Returns the level from which a change of the CA state may be proposed.
-#[must_use]
-pub const fn ca_level(op: &ca_op::Op) -> FeatureLevel {
-    use ca_op::Op;
-
-    match op {
-        Op::UserCutoff(_) | Op::KeyHostAdd(_) | Op::RejectedKeysPurge(_) => FeatureLevel::V0_2,
-        Op::Init(_)
-        | Op::TokenCreate(_)
-        | Op::TokenRevoke(_)
-        | Op::TokenRedeem(_)
-        | Op::TokenRedeemed(_)
-        | Op::Revoke(_)
-        | Op::Unrevoke(_)
-        | Op::CertificateIssued(_)
-        | Op::IssuerChange(_)
-        | Op::RotationBegin(_)
-        | Op::RotationForce(_)
-        | Op::RotationFinish(_)
-        | Op::MemberStatus(_)
-        | Op::PurgeExpired(_)
-        | Op::ClusterKeyUpdate(_)
-        | Op::LockoutBegin(_)
-        | Op::LockoutAdvance(_)
-        | Op::LockoutDismiss(_)
-        | Op::HostAdmit(_) => FeatureLevel::BASE,
     }
 }

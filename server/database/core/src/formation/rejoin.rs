@@ -147,10 +147,8 @@ impl OldMember {
             return Disposal::KeptAsLoss(SuspectedLoss::OtherHistory);
         }
 
-        // Raft preserves the writes of a follower only if no majority was reverted, which a longer log reveals. A member
-        // of 0.1.0 sends no index to compare with.
-        let is_comparable =
-            self.was_follower_of(cluster.cluster_id, &cluster.domain) && cluster.applied_index > 0;
+        // Raft preserves the writes of a follower only if no majority was reverted, which a longer log reveals.
+        let is_comparable = self.was_follower_of(cluster.cluster_id, &cluster.domain);
         match self.last_index.filter(|_| is_comparable) {
             Some(last) if last > cluster.applied_index => {
                 Disposal::KeptAsLoss(SuspectedLoss::LongerLog)
@@ -210,26 +208,24 @@ mod tests {
     #[test]
     fn files_stay_unless_they_are_covered_and_a_possible_loss_is_reported() {
         for (old, case) in
-            old_members().flat_map(|old| (0..48).map(move |case| (old.clone(), case)))
+            old_members().flat_map(|old| (0..24).map(move |case| (old.clone(), case)))
         {
             let old = OldMember {
-                last_index: [None, Some(10), Some(11)][case / 16],
+                last_index: [None, Some(10), Some(11)][case / 8],
                 has_data: case & 1 != 0,
                 has_reported_loss: case & 2 != 0,
                 is_from_other_site: case & 4 != 0,
                 ..old
             };
-            let has_index = case & 8 != 0;
             let disposal = old.disposal(&JoinAccepted {
                 cluster_id: 1,
                 domain: domain(1),
-                applied_index: if has_index { 10 } else { 0 },
+                applied_index: 10,
                 ..JoinAccepted::default()
             });
 
             let is_covered = is_own(&old)
                 && old.cause == RejoinCause::Corrupt
-                && has_index
                 && old.last_index == Some(10)
                 && !old.has_reported_loss;
             assert_eq!(
@@ -241,7 +237,7 @@ mod tests {
             let is_displaced = old.domain == Some(domain(2)) && !old.is_from_other_site;
             let is_forked =
                 old.domain == Some(domain(1)) && (old.was_alone || old.cluster_id == Some(2));
-            let is_ahead = is_own(&old) && has_index && old.last_index == Some(11);
+            let is_ahead = is_own(&old) && old.last_index == Some(11);
             assert_eq!(
                 matches!(disposal, Disposal::KeptAsLoss(_)),
                 old.has_data && (is_displaced || is_forked || is_ahead || old.has_reported_loss),

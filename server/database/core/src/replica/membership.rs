@@ -53,14 +53,14 @@ pub struct MembershipOptions {
 /// Version and feature levels reported by a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBuild {
-    /// etcd API version, followed by that of kvorum: "3.6.0+kvorum.0.1.0".
+    /// etcd API version, followed by that of kvorum: "3.6.0+kvorum.0.4.0".
     pub version: String,
     /// Supported feature levels.
     pub levels: SupportedLevels,
 }
 
 impl PeerBuild {
-    /// Returns the version of kvorum, such as "0.1.0".
+    /// Returns the version of kvorum, such as "0.4.0".
     #[must_use]
     pub fn kvorum_version(&self) -> &str {
         let parts = self.version.split_once("+kvorum.");

@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use kvorum_core::Error;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::requester::check_requester;
 use kvorum_proto::kvorumpb::{PresentedKey, Requester, command::Op, console_op};
 use tokio::time::timeout;
@@ -87,7 +86,7 @@ impl Admission {
         Some(self.admitted.as_ref()?.requester.clone())
     }
 
-    /// Checks the credentials before a proposal. Returns them if the state machine can check them too.
+    /// Checks the credentials before a proposal. Returns them, so that the state machine can check them too.
     pub(crate) async fn authorize(
         &self,
         member: &MemberHandle,
@@ -103,8 +102,7 @@ impl Admission {
             Box::pin(member.read_barrier()).await?;
         }
 
-        let is_replicated = member.feature_level().level >= FeatureLevel::V0_2;
-        Ok(is_replicated.then(|| admitted.requester.clone()))
+        Ok(Some(admitted.requester.clone()))
     }
 
     /// Checks the credentials of the current task's request. Call it after a read barrier.

@@ -151,6 +151,7 @@ fn examine(
     let identity = dir.identity();
     if let Some(identity) = identity {
         verify_existing_member(identity, options)?;
+        dir.check_feature_level(supported_levels())?;
     }
 
     let open_options = OpenOptions {

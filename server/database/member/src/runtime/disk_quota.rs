@@ -146,8 +146,8 @@ fn read_record(handle: &MemberHandle) -> (u64, SmallDisks) {
     (version, serde_json::from_slice(&value).unwrap_or_default())
 }
 
-/// Returns `true` if the store works although it exceeds `quota_bytes`. It has then grown under another quota: that of
-/// an earlier release, or a configured one that was removed before this start.
+/// Returns `true` if the store works although it exceeds `quota_bytes`. It has then grown under another quota, such as
+/// a configured one that was removed before this start.
 async fn has_outgrown(handle: &MemberHandle, quota_bytes: u64) -> Result<bool, Error> {
     let is_working = || !handle.space_status().has_alarm;
     if handle.shared.settings.is_quota_set() || !is_working() {

@@ -5,6 +5,7 @@
 //! memory. The report contains all defects, not only the first. `Scrubber` performs the same checks in small steps
 //! while a member runs.
 
+mod feature_level;
 mod log;
 mod overlay;
 mod scrub;

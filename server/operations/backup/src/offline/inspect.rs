@@ -101,6 +101,8 @@ impl OfflineMember {
             .identity()
             .cloned()
             .ok_or_else(|| rejected("the data directory has no identity"))?;
+        dir.check_feature_level(kvorum_peer::supported_levels())?;
+
         let (state, restored) = StateStore::open(dir.state_disk(), StateStoreOptions::default())?;
         let base = state.base()?;
         let log_options = RaftLogOptions {

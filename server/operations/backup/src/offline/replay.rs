@@ -35,7 +35,6 @@ impl Replay {
         let store = recover_store(&files.state, &files.restored, &options)?;
         let machine = recover_machine(&store, &files.restored, &options);
 
-        supported_levels().check(machine.feature_level().level)?;
         Ok(Self { store, machine })
     }
 

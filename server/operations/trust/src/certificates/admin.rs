@@ -113,7 +113,6 @@ impl CaHandle<'_> {
         by: &str,
         change: CaChange,
     ) -> Result<Option<TokenCreateResponse>, CaRequestError> {
-        let level = self.handle.feature_level().level;
         let op = match change {
             CaChange::CreateToken(request) => {
                 return self.create_join_token(by, request).await.map(Some);
@@ -127,7 +126,7 @@ impl CaHandle<'_> {
                 ));
             }
             CaChange::Revoke(Subject::User(user)) => {
-                let mut keys = self.latest_state().await?.revoking_user(&user, by, level);
+                let mut keys = self.latest_state().await?.revoking_user(&user, by);
                 self.propose_ca_change(keys.remove(0)).await?;
 
                 // Administrators may revoke themselves, so the remaining steps cannot depend on the requester.
@@ -136,7 +135,7 @@ impl CaHandle<'_> {
             }
             CaChange::Unrevoke(Subject::User(user)) => {
                 let ca_state = self.latest_state().await?;
-                self.propose_all(ca_state.unrevoking_user(&user, by, level)?)
+                self.propose_all(ca_state.unrevoking_user(&user, by)?)
                     .await?;
                 return Ok(None);
             }
@@ -168,9 +167,7 @@ impl CaHandle<'_> {
 
         // Until a key is revoked, its holder can obtain another one.
         loop {
-            let changes = self
-                .state()
-                .ending_keys_of(user, by, self.handle.feature_level().level);
+            let changes = self.state().ending_keys_of(user, by);
             let has_keys = changes
                 .iter()
                 .any(|change| matches!(change, Op::Revoke(_) | Op::TokenRevoke(_)));

@@ -192,7 +192,7 @@ impl Managed {
     fn due_without_record(&self, ca_state: &CaState) -> Due {
         let is_revoked = |serial| ca_state.is_serial_revoked(serial);
 
-        // A lockout also revokes the managed keys that it rejects. In a file of 0.1.0, that looks like any other revocation.
+        // A lockout also revokes the managed keys that it rejects. Without a last record, that looks like any other revocation.
         let last = self.0.last_record.clone().unwrap_or(LastRecord {
             access_epoch: CaState::default().access_epoch(),
             is_revoked: is_revoked(&self.0.key_id),
@@ -387,9 +387,8 @@ async fn renew(
     let ca_state = ca.state();
     let now = handle.time().now;
 
-    let level = handle.feature_level().level;
     let record = managed.record(&ca_state)?;
-    let host_add = record.and_then(|record| due_host_add(record, ca.own_host(), level));
+    let host_add = record.and_then(|record| due_host_add(record, ca.own_host()));
     if let Some(op) = host_add.filter(|_| !ca_state.is_locking_out()) {
         ca.propose_ca_change(op).await?;
     }

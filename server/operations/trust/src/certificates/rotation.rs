@@ -4,7 +4,6 @@
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::ca::{CROSS_SIGNED_MAX, CaState, RotationStage};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::{Error, MemberId};
 use kvorum_pki::{IssuingCa, RootCa, Validity};
@@ -93,7 +92,6 @@ pub(crate) struct Leader<'a> {
     pub(crate) unreachable: &'a [MemberId],
     /// Whether the member has been leader long enough to know which members are reachable.
     pub(crate) knows_reachable: bool,
-    pub(crate) level: FeatureLevel,
 }
 
 impl Leader<'_> {
@@ -116,7 +114,7 @@ impl Leader<'_> {
             ));
         }
 
-        if let Some(purge) = ca_state.due_purge_of_rejected(self.level) {
+        if let Some(purge) = ca_state.due_purge_of_rejected() {
             let purge = at(self.view.time.settled, purge);
             return Some((purge, "deleted the records of revoked keys"));
         }

@@ -304,7 +304,6 @@ impl CertificateManager {
         let leader = Leader {
             knows_reachable: self.leader_since.get_or_insert_with(Instant::now).elapsed()
                 >= LEADER_SETTLE_TIME,
-            level: handle.feature_level().level,
             keys: &self.keys,
             view,
             unreachable: &handle.cluster().unreachable_members(),

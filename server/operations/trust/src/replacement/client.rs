@@ -351,11 +351,6 @@ fn set_data_aside(
 
 /// Decides on the data by the same rule as a fleet host that rejoins.
 fn disposal(dir: &DataDir, response: &PeerReplaceResponse) -> Disposal {
-    // A member of 0.3.0 sends no index to compare the log with.
-    if response.applied_index == 0 {
-        return Disposal::Kept;
-    }
-
     let cluster = JoinAccepted {
         cluster_id: response.cluster_id,
         applied_index: response.applied_index,

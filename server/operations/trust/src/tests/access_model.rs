@@ -14,7 +14,6 @@ use kvorum_core::MemberId;
 use kvorum_core::ca::{
     CaState, due_host_add, is_lost_with, key_fingerprint, merge_timelines, revocation,
 };
-use kvorum_core::feature_level::{FeatureLevel, ca_level};
 use kvorum_core::membership::ClusterMembership;
 use kvorum_peer::WallClock;
 use kvorum_pki::secret_files::PENDING_CA;
@@ -75,7 +74,7 @@ struct HostBox {
     member: Option<KeyHost>,
     /// The settings of its managed certificate, with the index of the key.
     managed: Option<(Managed, usize)>,
-    /// Its member has checked the certificate at a level at which it can add itself to the record.
+    /// Its member has checked the certificate, and so has added itself to the record.
     has_claimed: bool,
     /// Its member has not run since a purge, or since the revocation of its key was undone. If a lockout then removes the
     /// record, it must assume that the access was ended on purpose.
@@ -86,7 +85,6 @@ struct History {
     rng: Rng,
     dir: TempDir,
     now: Timestamp,
-    level: FeatureLevel,
     signer: CaKeyStore,
     ca: CaState,
     /// The state to which a restore goes back.
@@ -94,8 +92,8 @@ struct History {
     last_member_id: u64,
     boxes: Vec<HostBox>,
     keys: Vec<Key>,
-    /// Revoked users, each with `true` if 0.1.0 has revoked it.
-    barred: Vec<(&'static str, bool)>,
+    /// Revoked users.
+    barred: Vec<&'static str>,
     steps: Vec<String>,
 }
 
@@ -128,7 +126,6 @@ impl History {
         let mut history = Self {
             rng: Rng::with_seed(seed),
             now: options.clock.time().now,
-            level: [FeatureLevel::BASE, FeatureLevel::V0_2][usize::from(seed.is_multiple_of(2))],
             signer: files.keys(options.lifetimes).expect("exist"),
             ca: CaState::default(),
             snapshot: CaState::default(),
@@ -163,7 +160,6 @@ impl History {
     }
 
     fn apply(&mut self, op: Op) {
-        assert!(ca_level(&op) <= self.level, "{op:?}");
         let members = self.membership();
         let applied = self.ca.apply(&at(self.now, op), &members, &mut Vec::new());
         applied.expect("a valid change");
@@ -201,7 +197,6 @@ impl History {
                 view: &view,
                 unreachable: &[],
                 knows_reachable: true,
-                level: self.level,
             };
             match leader.next_step().expect("decides") {
                 Some((change, _)) => self.apply(change.op.expect("set")),
@@ -243,7 +238,7 @@ impl History {
     }
 
     fn is_barred(&self, user: &str) -> bool {
-        self.barred.iter().any(|(barred, _)| *barred == user)
+        self.barred.contains(&user)
     }
 
     /// Checks every key as a listener does.
@@ -318,7 +313,7 @@ impl History {
             Some((mut managed, key)) => {
                 managed.observe(&self.ca).expect("valid");
                 let record = managed.record(&self.ca).expect("valid");
-                let add = record.and_then(|record| due_host_add(record, host.clone(), self.level));
+                let add = record.and_then(|record| due_host_add(record, host.clone()));
                 self.apply_all(Vec::from_iter(add));
 
                 let due = managed.check(&self.ca, self.now).expect("checks");
@@ -355,7 +350,7 @@ impl History {
         );
         self.boxes[index].managed = Some((managed, key));
         self.boxes[index].has_missed_change = false;
-        self.boxes[index].has_claimed = self.level >= FeatureLevel::V0_2;
+        self.boxes[index].has_claimed = true;
     }
 
     fn pick(&mut self, count: usize) -> usize {
@@ -460,47 +455,39 @@ impl History {
         Some(format!("make the series of key {key} {expected:?}"))
     }
 
-    /// Ends the access of the selected keys in the model. Those without a record need feature level 2.
+    /// Ends the access of the selected keys in the model.
     fn end_keys(&mut self, is_selected: impl Fn(&Self, usize) -> bool) {
         for index in 0..self.keys.len() {
             if is_selected(self, index) {
-                let is_reached = self.record(index).is_some() || self.level >= FeatureLevel::V0_2;
                 let key = &mut self.keys[index];
                 key.is_ended = true;
-                if is_reached {
-                    key.expected = Expected::Rejected;
-                } else if key.expected == Expected::Accepted {
-                    key.expected = Expected::Either;
-                }
+                key.expected = Expected::Rejected;
             }
         }
     }
 
-    /// Revokes a user or allows the name again. At level 1, a member with 0.1.0 may do one of the two.
+    /// Revokes a user or allows the name again.
     fn toggle_user(&mut self, user: &'static str) -> Option<String> {
-        let is_old = self.level == FeatureLevel::BASE && self.pick(2) == 0;
-        let name = revocation(Subject::User(user.to_owned()), BY);
-        let barred = self.barred.iter().position(|(barred, _)| *barred == user);
+        let barred = self.barred.iter().position(|barred| *barred == user);
+        let is_interrupted = barred.is_none() && self.pick(4) == 0;
 
-        let (ops, step) = match barred.map(|index| self.barred.remove(index)) {
-            None if is_old => (vec![Op::Revoke(name)], "revoke with 0.1.0"),
-            None => (self.ca.revoking_user(user, BY, self.level), "revoke"),
-            Some((_, false)) if is_old => (vec![Op::Unrevoke(name)], "unrevoke with 0.1.0"),
+        let (mut ops, step) = match barred.map(|index| self.barred.remove(index)) {
+            None => (self.ca.revoking_user(user, BY), "revoke"),
             Some(_) => (
-                self.ca
-                    .unrevoking_user(user, BY, self.level)
-                    .expect("is revoked"),
+                self.ca.unrevoking_user(user, BY).expect("is revoked"),
                 "unrevoke",
             ),
         };
-        // 0.1.0 revokes only the name. The keys end when the name is allowed again.
-        if barred.is_some() || !is_old {
+        // An interrupted revocation bars only the name. The keys end when the name is allowed again.
+        if is_interrupted {
+            ops.truncate(1);
+        } else {
             self.end_keys(|history, key| history.keys[key].user == user);
         }
         self.apply_all(ops);
 
         match barred {
-            None => self.barred.push((user, is_old)),
+            None => self.barred.push(user),
             Some(_) => self.snapshot = self.ca.clone(),
         }
         Some(format!("{step} {user}"))
@@ -509,7 +496,7 @@ impl History {
     /// Removes an application or deletes a user, whose name anyone can then add again.
     fn remove(&mut self, user: &str) -> Option<String> {
         self.end_keys(|history, key| history.keys[key].user == user);
-        self.apply_all(self.ca.ending_keys_of(user, BY, self.level));
+        self.apply_all(self.ca.ending_keys_of(user, BY));
         Some(format!("remove {user}"))
     }
 
@@ -643,22 +630,16 @@ impl History {
         ))
     }
 
-    /// Raises the feature level, or else purges the rejected keys, as when they are many.
-    fn raise_or_purge(&mut self) -> Option<String> {
-        let step = if self.level < FeatureLevel::V0_2 {
-            self.level = FeatureLevel::V0_2;
-            "raise the level"
-        } else {
-            self.apply(Op::RejectedKeysPurge(true));
-            self.end_keys(|history, key| history.record(key).is_none());
-            for host in &mut self.boxes {
-                host.has_missed_change = true;
-            }
-            "purge"
-        };
+    /// Purges the rejected keys, as when they are many.
+    fn purge(&mut self) -> Option<String> {
+        self.apply(Op::RejectedKeysPurge(true));
+        self.end_keys(|history, key| history.record(key).is_none());
+        for host in &mut self.boxes {
+            host.has_missed_change = true;
+        }
 
         self.snapshot = self.ca.clone();
-        Some(step.to_owned())
+        Some("purge".to_owned())
     }
 
     fn step(&mut self) {
@@ -669,7 +650,7 @@ impl History {
             4..8 => self.renew(),
             8..10 => self.change_series(true),
             10..13 => self.change_series(false),
-            13..16 => self.toggle_user(self.barred.first().map_or(user, |(barred, _)| barred)),
+            13..16 => self.toggle_user(self.barred.first().map_or(user, |barred| barred)),
             16 => self.remove(user),
             17..20 => self.delete_key_file(),
             20 => self.rotate(),
@@ -677,7 +658,7 @@ impl History {
             26..28 => self.restore(),
             28..31 => self.lock_out(),
             31 => self.remove_after_restore(user),
-            _ => self.raise_or_purge(),
+            _ => self.purge(),
         };
         self.steps.extend(step);
         self.check();
@@ -710,10 +691,9 @@ fn ended_access_stays_ended_and_other_access_continues() {
 
 #[test]
 fn lockout_after_a_purge_replaces_the_rejected_keys() {
-    // An even seed starts at the feature level that purges.
     let mut history = History::new(2);
     for _ in 0..25 {
-        for step in [History::raise_or_purge, History::lock_out] {
+        for step in [History::purge, History::lock_out] {
             history.now = history.now + Duration::from_secs(1);
             step(&mut history).expect("applies");
             (0..history.boxes.len()).for_each(|index| history.run_member(index));

@@ -11,7 +11,6 @@ use std::time::Duration;
 use kvorum_core::MemberId;
 use kvorum_core::ca::{APPLICATION_LIFETIME_S, CaState};
 use kvorum_core::cluster_time::{ClusterTime, TimeEstimator};
-use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::membership::ClusterMembership;
 use kvorum_peer::WallClock;
 use kvorum_pki::secret_files::PENDING_CA;
@@ -349,7 +348,6 @@ impl Simulation {
                     view: &view,
                     unreachable: &unreachable,
                     knows_reachable: true,
-                    level: FeatureLevel::V0_2,
                 };
                 leader
                     .next_step()
