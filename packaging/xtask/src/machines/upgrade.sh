@@ -212,8 +212,6 @@ for name in $hosts; do
     admin $name "$downgrade" >/dev/null
 done
 admin kv1 "$upgrade"
-# 0.3.0 resets a metrics history of a later format.
-fill_charts
 check_site "$old" "$old" "$old" 'rolled back'
 
 for name in $hosts; do install_release $name "$package"; done

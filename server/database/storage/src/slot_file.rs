@@ -66,7 +66,7 @@ impl SlotFile {
             let file = disk
                 .open(name, OpenMode::Existing)
                 .map_err(io_error("open"))?;
-            if let Some(opened) = read(file, magic, slots, SLOT_DATA_BYTES) {
+            if let Some(opened) = read(file, magic, slots) {
                 return Ok(opened);
             }
             disk.remove(name).map_err(io_error("remove"))?;
@@ -84,25 +84,6 @@ impl SlotFile {
             corrupt: 0,
             is_reset: exists,
         })
-    }
-
-    /// Reads a file whose slots have only `data_bytes` of data, and pads them with zeros. Returns `None` if the file is
-    /// missing or has another format.
-    ///
-    /// # Errors
-    /// Returns an I/O error if the file exists but cannot be opened. A failed read gives `None`.
-    pub fn read_padded(
-        disk: &dyn Disk,
-        name: &str,
-        magic: [u8; 8],
-        slots: usize,
-        data_bytes: usize,
-    ) -> Result<Option<Vec<SlotData>>, StorageError> {
-        match disk.open(name, OpenMode::Existing) {
-            Ok(file) => Ok(read(file, magic, slots, data_bytes).map(|opened| opened.slots)),
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
-            Err(error) => Err(StorageError::io(disk.path(name), "open", error)),
-        }
     }
 
     /// Makes the written slots durable.
@@ -129,14 +110,8 @@ impl SlotFile {
 }
 
 /// Reads all slots. Returns `None` if the file is unreadable or has the wrong header or length.
-fn read(
-    file: Arc<dyn DiskFile>,
-    magic: [u8; 8],
-    slots: usize,
-    data_bytes: usize,
-) -> Option<OpenedSlots> {
-    let slot_bytes = CHECKSUM_BYTES + data_bytes;
-    let len = HEADER_BYTES as usize + slots * slot_bytes;
+fn read(file: Arc<dyn DiskFile>, magic: [u8; 8], slots: usize) -> Option<OpenedSlots> {
+    let len = HEADER_BYTES as usize + slots * SLOT_BYTES;
     if file.len().ok()? != len as u64 {
         return None;
     }
@@ -150,10 +125,10 @@ fn read(
 
     let mut corrupt = 0;
     let mut slots = vec![[0; SLOT_DATA_BYTES]; slots];
-    for (number, stored) in rest.chunks_exact(slot_bytes).enumerate() {
+    for (number, stored) in rest.chunks_exact(SLOT_BYTES).enumerate() {
         let (crc, data) = stored.split_at(CHECKSUM_BYTES);
         if checksum(number, data).to_le_bytes() == crc {
-            slots[number][..data_bytes].copy_from_slice(data);
+            slots[number].copy_from_slice(data);
         } else if stored.iter().any(|byte| *byte != 0) {
             corrupt += 1;
         }
@@ -191,10 +166,7 @@ mod tests {
             file.read_at(offset, &mut byte).expect("read");
             file.write_at(offset, &[byte[0] ^ 4]).expect("write");
             if offset < HEADER_BYTES {
-                assert!(
-                    read(file.clone(), MAGIC, 8, SLOT_DATA_BYTES).is_none(),
-                    "{offset}"
-                );
+                assert!(read(file.clone(), MAGIC, 8).is_none(), "{offset}");
             } else {
                 let opened = open();
                 let number = (offset - HEADER_BYTES) as usize / SLOT_BYTES;

@@ -107,7 +107,7 @@ fn describe(plan: &KeyPlan) -> Result<String> {
 }
 
 /// Returns a line that counts the keys that a plan does not list, if there are any.
-pub(super) fn describe_unlisted(plan: &KeyPlan) -> String {
+fn describe_unlisted(plan: &KeyPlan) -> String {
     match plan.differing() - plan.keys.len() as u64 {
         0 => String::new(),
         keys => format!("and {}\n", format::plural(keys, "more key", "more keys")),

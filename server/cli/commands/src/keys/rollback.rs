@@ -7,7 +7,7 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use kvorum_admin_api::changes::{ChangeDetail, RevisionRange};
 use kvorum_admin_api::display::escaped;
-use kvorum_admin_api::plan::{KeyPlan, KeySource, LastChange, PlanAction, PlanRequest, PlannedKey};
+use kvorum_admin_api::plan::{KeyPlan, KeySource, LastChange, PlanRequest};
 use kvorum_admin_api::queries::{ChangeQuery, RevisionQuery};
 use kvorum_admin_api::{
     ByteString, ChangeAuthor, ErrorCode, PrefixDeletion, base64, endpoints, format,
@@ -15,9 +15,7 @@ use kvorum_admin_api::{
 use kvorum_settings::BACKUP_TARGET;
 use serde::Serialize;
 
-use super::plan::{
-    PlanArgs, apply, counts, describe_unlisted, exclude_flags, request_plan, total, undo_advice,
-};
+use super::plan::{PlanArgs, apply, counts, exclude_flags, request_plan, total, undo_advice};
 use crate::backup::browse::PointArgs;
 use crate::client::{AdminClient, ClientError};
 use crate::output::escape::escape_for_terminal;
@@ -51,9 +49,6 @@ pub(crate) struct RollbackArgs {
     #[arg(long, value_name = "REVISIONS", value_parser = parse_revisions, value_delimiter = ',', requires = "prefix")]
     #[arg(conflicts_with_all = ["at", "revision", "timeline", "prune"])]
     undo: Vec<RevisionRange>,
-    /// Has no effect, because no key is left out unless --exclude names it
-    #[arg(long, value_name = "KEY", hide = true)]
-    include: Vec<OsString>,
     #[command(flatten)]
     plan: PlanArgs,
     #[command(flatten)]
@@ -134,8 +129,7 @@ impl RollbackArgs {
                 "If it is a folder, add --prefix. "
             }
         );
-        let is_script = self.plan.is_plain_script() && !self.deletes() && self.include.is_empty();
-        self.show_preview(&plan, undone.as_ref(), revision, is_script)?;
+        self.show_preview(&plan, undone.as_ref(), revision)?;
 
         let mut report = RollbackReport {
             revision,
@@ -166,10 +160,6 @@ impl RollbackArgs {
         report.deleted = change.deleted;
 
         self.plan.json.render(&report, |_| {
-            if is_script {
-                // Scripts may match this line, so it keeps its released wording.
-                return format!("Restored: {}.\n", counts(&change));
-            }
             let advice = undo_advice(self.key.as_bytes(), &change);
             format!("Rolled back: {}.\n{advice}", counts(&change))
         })
@@ -208,7 +198,6 @@ impl RollbackArgs {
         plan: &KeyPlan,
         undone: Option<&ChangeDetail>,
         revision: i64,
-        is_script: bool,
     ) -> Result<()> {
         if self.plan.json.is_set {
             return self.plan.preview(plan);
@@ -219,11 +208,6 @@ impl RollbackArgs {
             .as_ref()
             .map(|past| past.describe(format::moment))
             .unwrap_or_else(|| format!("revision {revision}"));
-        if is_script {
-            eprintln!("Source: {source}");
-            crate::print(&describe_for_script(plan, revision, self.overwrite));
-            return Ok(());
-        }
 
         if let Some(detail) = undone {
             let author = escape_for_terminal(&detail.entry.author.to_string());
@@ -233,7 +217,11 @@ impl RollbackArgs {
             }
         }
         crate::print(&format!("From {source}:\n"));
-        self.plan.preview(plan)
+        if self.plan.is_plain_script() && !self.deletes() {
+            self.plan.summarize(plan)
+        } else {
+            self.plan.preview(plan)
+        }
     }
 
     /// Selects the revision before the latest large deletion, unless the user has chosen a point.
@@ -318,30 +306,6 @@ fn parse_revisions(text: &str) -> Result<RevisionRange, &'static str> {
         .filter(|(first, last)| (2..=*last).contains(first))
         .map(|(first, last)| RevisionRange { first, last })
         .ok_or("expected revisions, such as 12, 12-15 or 12-15,17")
-}
-
-/// Lists the keys of a plan without their values, for scripts.
-fn describe_for_script(plan: &KeyPlan, revision: i64, is_overwriting: bool) -> String {
-    let line = |key: &PlannedKey| {
-        let action = match key.action {
-            PlanAction::Create => "Create",
-            PlanAction::Overwrite => "Overwrite",
-            PlanAction::Delete => "Delete",
-            PlanAction::Keep => "Keep current",
-        };
-        format!("{action:<13}  {}\n", escaped(&key.diff.key.bytes()))
-    };
-    let keys = plan.keys.iter().map(line).collect::<String>() + &describe_unlisted(plan);
-
-    let different = if is_overwriting {
-        format!("{} to overwrite", plan.overwrite)
-    } else {
-        format!("{} kept with their current value", plan.keep)
-    };
-    format!(
-        "{keys}From revision {revision}: {} to create, {different}, {} unchanged, {} skipped (leased).\n",
-        plan.create, plan.unchanged, plan.leased
-    )
 }
 
 /// Returns the revision before the newest deletion that affected this key or prefix. `deletions` are newest first.

@@ -107,7 +107,7 @@ pub fn join_server_config(
     Ok(server)
 }
 
-/// Restricts key exchange to X25519, with ML-KEM if the peer offers it, which 0.3.0 does not. Otherwise unauthenticated
+/// Restricts key exchange to X25519, with ML-KEM if the peer offers it. Otherwise unauthenticated
 /// clients could force the much more expensive P-384.
 pub(super) fn peer_server(
     policy: &TlsPolicy,

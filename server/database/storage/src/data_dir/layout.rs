@@ -11,8 +11,6 @@ pub const IDENTITY: &str = "member.json";
 pub const LOG: &str = "log";
 /// Directory with the keys and certificates, if the cluster has its own CA.
 pub const PKI: &str = "pki";
-/// Directory in which 0.3.0 kept corrupt files. It is treated like a `kept-N` in [`REPLACED`].
-pub(super) const CORRUPT: &str = "corrupt";
 /// Directory with the files of this host's earlier members.
 pub const REPLACED: &str = "replaced";
 /// Directory with the account and the certificate from an ACME CA.
@@ -25,7 +23,7 @@ pub const CLOCK: [&str; 2] = ["clock", "clock.new"];
 pub const PEER_ADDRESSES: [&str; 2] = ["peer-addresses", "peer-addresses.new"];
 
 /// Entries that belong to the host rather than to its member, and so stay when the member is set aside.
-const HOST_ENTRIES: [&str; 6] = [ACME, "admin.sock", "client.sock", CORRUPT, LOCK, REPLACED];
+const HOST_ENTRIES: [&str; 5] = [ACME, "admin.sock", "client.sock", LOCK, REPLACED];
 /// Other entries that may exist before the identity does: files left by a crash, and the keys of a member that has not
 /// started yet.
 const EARLY_ENTRIES: [&str; 10] = [

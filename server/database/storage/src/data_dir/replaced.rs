@@ -10,7 +10,6 @@ use std::path::{Path, PathBuf};
 
 use kvorum_host::durable;
 
-use super::layout::CORRUPT;
 use super::marker::{Marker, may_exist};
 use super::{
     DIR_MODE, DataDir, DataDirError, IDENTITY, LOG, REPLACED, STATE, is_host_entry, is_own_entry,
@@ -19,7 +18,7 @@ use crate::error::StorageError;
 
 const KEPT_PREFIX: &str = "kept-";
 const LAST: &str = "last";
-/// Empty file in a `last` that may be deleted for its space. 0.1.0 has also moved intact members there.
+/// Empty file in a `last` that may be deleted for its space. It is written after the move, and deleted after the files.
 const EXPENDABLE: &str = "expendable";
 
 impl DataDir {
@@ -246,7 +245,6 @@ pub fn kept_directories(data_dir: &Path) -> Vec<PathBuf> {
         .flatten();
     let kept = entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(KEPT_PREFIX));
     let mut paths: Vec<_> = kept.map(|entry| entry.path()).collect();
-    paths.extend(Some(data_dir.join(CORRUPT)).filter(|corrupt| corrupt.is_dir()));
     paths.sort();
     paths
 }

@@ -271,7 +271,7 @@ fn only_expendable_files_are_deleted_for_their_space() {
     );
     assert_eq!(replaced_directories(&path), std::slice::from_ref(&kept));
 
-    // As 0.1.0 has left it.
+    // Without the mark.
     fs::create_dir(&last).expect("create");
     assert_eq!(delete_expendable(&path).expect("delete"), None);
     assert_eq!(replaced_directories(&path), [kept, last]);
@@ -312,8 +312,6 @@ fn reinstating_keeps_the_current_member_and_can_be_resumed() {
 fn setting_data_aside_overwrites_only_last() {
     let temp = TempDir::new();
     let path = temp.path().canonicalize().expect("exists");
-    fs::create_dir(path.join("corrupt")).expect("create");
-    fs::write(path.join("corrupt/state.redb"), "0.3.0").expect("write");
     fill(&path, "rejoined").set_aside(false).expect("move");
 
     for (content, is_kept) in [("a", true), ("b", false), ("c", true), ("d", false)] {
@@ -330,7 +328,7 @@ fn setting_data_aside_overwrites_only_last() {
         .iter()
         .map(|dir| fs::read_to_string(dir.join("state.redb")).expect("read"))
         .collect();
-    assert_eq!(contents, ["0.3.0", "a", "c", "d"]);
+    assert_eq!(contents, ["a", "c", "d"]);
 }
 
 #[test]

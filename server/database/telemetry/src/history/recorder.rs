@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
-use kvorum_storage::{Disk, OpenedSlots, SLOT_DATA_BYTES, SlotData, SlotFile, StorageError};
+use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
 
 use super::availability::JOURNAL_SLOTS;
 use super::election_slot::{self, RecordedElection};
@@ -21,48 +21,7 @@ const FIRST_JOURNAL: usize = FIRST_ELECTION + ELECTIONS;
 const SLOTS: usize = FIRST_JOURNAL + JOURNAL_SLOTS;
 
 const FILE: &str = "metrics-history";
-
-const fn magic(version: u8) -> [u8; 8] {
-    let mut magic = *b"KVHIST\0\0";
-    magic[7] = version;
-    magic
-}
-
-/// Opens the file, and converts it if it has format 3, which 0.3.0 writes. After a rollback, that release resets it.
-fn open_file(disk: &dyn Disk) -> Result<OpenedSlots, StorageError> {
-    // In format 3, a point ends after its round trips, and a row of the journal starts with zeros.
-    const DATA_BYTES: usize = 124;
-    const ROW_PREFIX: [u8; 8] = [0; 8];
-
-    let earlier = SlotFile::read_padded(disk, FILE, magic(3), SLOTS, DATA_BYTES)?;
-    let opened = SlotFile::open(disk, FILE, magic(FORMAT_VERSION), SLOTS)?;
-    let Some(mut slots) = earlier else {
-        return Ok(opened);
-    };
-
-    for row in &mut slots[FIRST_JOURNAL..] {
-        if row.starts_with(&ROW_PREFIX) {
-            row.rotate_left(ROW_PREFIX.len());
-        } else {
-            row.fill(0);
-        }
-    }
-
-    // The disk may be nearly full, so the journal comes first, and empty slots take no space.
-    let io_error = |error| StorageError::io(disk.path(FILE), "convert", error);
-    for (number, slot) in slots.iter().enumerate().rev() {
-        if *slot != [0; SLOT_DATA_BYTES] {
-            opened.file.write(number, &[*slot]).map_err(io_error)?;
-        }
-    }
-    opened.file.sync().map_err(io_error)?;
-
-    Ok(OpenedSlots {
-        slots,
-        is_reset: false,
-        ..opened
-    })
-}
+const MAGIC: [u8; 8] = [b'K', b'V', b'H', b'I', b'S', b'T', 0, FORMAT_VERSION];
 
 /// Recorded metrics and elections.
 #[derive(Debug)]
@@ -81,7 +40,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Opens the history file. If it is missing or corrupt, starts with an empty history.
     pub(crate) fn open(disk: &Arc<dyn Disk>) -> (Self, Option<SlotFile>) {
-        let (slots, file) = match open_file(&**disk) {
+        let (slots, file) = match SlotFile::open(&**disk, FILE, MAGIC, SLOTS) {
             Ok(opened) => {
                 if opened.is_reset {
                     tracing::warn!(file = FILE, "metrics history is corrupt; resetting it");

@@ -1,12 +1,10 @@
 //! Recorder tests with simulated time.
 
-use std::process::Command;
 use std::time::Duration;
 
 use kvorum_admin_api::{Latency, LeaderChangeCause, Pressure, RoundTrip};
 use kvorum_core::MemberId;
-use kvorum_storage::{MemDisk, OpenMode, SlotFile};
-use kvorum_tests::process::repo_path;
+use kvorum_storage::{MemDisk, SlotFile};
 
 use super::election_slot::RecordedElection;
 use super::interval::{IntervalTotals, SecondTotals};
@@ -166,42 +164,6 @@ fn availability_journal_survives_restart_beside_elections() {
     let (recorder, _) = Recorder::open(&disk);
     assert_eq!(recorder.journal()[0], journal[0]);
     assert_eq!(recorder.elections(), [election]);
-}
-
-#[test]
-fn conversion_from_format_3_keeps_outages_elections_and_points() {
-    let tar = Command::new("tar")
-        .arg("-xzOf")
-        .arg(repo_path("tests/fixtures/level-2.tar.gz"))
-        .arg("data/metrics-history")
-        .output()
-        .expect("tar starts");
-    assert!(tar.stdout.starts_with(b"KVHIST\0\x03"));
-    let disk: Arc<dyn Disk> = Arc::new(MemDisk::new());
-    let file = disk.open("metrics-history", OpenMode::New).expect("create");
-    file.write_at(0, &tar.stdout).expect("write");
-
-    let now = Moment {
-        uptime: Duration::ZERO,
-        time: Timestamp::from_unsigned_s(1_798_787_203),
-        is_time_known: true,
-        clock_offset_ms: 0,
-    };
-    for start in ["converts the file", "reads the converted file"] {
-        let (history, _) = History::open(&disk, None);
-
-        let pauses = availability::lasting_pauses(&[history.availability(now)], false);
-        let outages = Vec::from_iter(
-            pauses
-                .iter()
-                .map(|pause| (pause.term, pause.outage.duration_ms)),
-        );
-        assert_eq!(outages, [(Some(3), Some(1256))], "{start}");
-        assert_eq!(history.leader_changes(&[]).len(), 2, "{start}");
-
-        let last = history.points(now.time, 60).1.pop().expect("a point");
-        assert_eq!((last.keys, last.round_trips.len()), (3, 0), "{start}");
-    }
 }
 
 /// Returns a sample in which every newer metric is set.

@@ -6,7 +6,7 @@
 //! The member's user controls these paths, and could make them lead to any file. **Root therefore changes only what that
 //! user owns**, and checks and changes each file through one descriptor.
 
-use std::fs::{self, File, Permissions};
+use std::fs::{File, Permissions};
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, fchown};
 use std::path::Path;
@@ -21,8 +21,6 @@ const GROUP_BITS: u32 = 0o070;
 const GROUP_READ: u32 = 0o040;
 /// Set-group-ID, and read and search permission for the group.
 const DIR_GROUP_BITS: u32 = 0o2050;
-/// ID under which a user namespace shows the groups that it does not map (`user_namespaces(7)`).
-const OVERFLOW_GID: u32 = 65_534;
 
 /// Gives an existing directory and the key of the application `name` in it to `group`, also for later keys.
 ///
@@ -48,7 +46,7 @@ pub(super) fn share_key(dir: &Path, name: &str, group: &KeyGroup, owner: u32) ->
 
     // Not opened yet, because a key that belongs to the application may be unreadable for the member.
     let current = safe_path::metadata(&path)?;
-    if current.gid() == visible_id(gid) && current.mode() & GROUP_READ != 0 {
+    if current.gid() == gid && current.mode() & GROUP_READ != 0 {
         return Ok(());
     }
 
@@ -75,20 +73,4 @@ fn change(file: &File, owner: u32, gid: u32, mode: u32) -> io::Result<()> {
 
     fchown(file, None, Some(gid))?;
     file.set_permissions(Permissions::from_mode(mode))
-}
-
-/// Returns the ID under which this process sees a group.
-///
-/// The unit of 0.3.0 has a user namespace with only its own group, in which a member stays during `kvorum upgrade`.
-fn visible_id(gid: u32) -> u32 {
-    // A kernel without user namespaces has no such file.
-    let Ok(map) = fs::read_to_string("/proc/self/gid_map") else {
-        return gid;
-    };
-
-    let is_mapped = map.lines().any(|line| {
-        let numbers: Vec<u64> = line.split_whitespace().flat_map(str::parse).collect();
-        matches!(numbers[..], [first, _, count] if (first..first + count).contains(&u64::from(gid)))
-    });
-    if is_mapped { gid } else { OVERFLOW_GID }
 }

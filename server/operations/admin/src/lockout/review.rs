@@ -68,7 +68,7 @@ pub async fn review(
         .map(|member| member_item(&ca, member, &stolen, since))
         .collect();
 
-    // The keys of a revoked user are listed, because 0.1.0 revokes only the name.
+    // The keys of a revoked user are listed, because an interrupted revocation may have barred only the name.
     let auth = handle.auth().store();
     let keys = ca
         .client_keys

@@ -1,7 +1,7 @@
 //! The leases in a backup. A grant, and the end of a lease without keys, create no revision, so the changes of the keys
 //! do not show them.
 //!
-//! Each state has all leases, and each change log their changes. Both are optional: 0.1.0 neither writes nor reads them.
+//! Each state has all leases, and each change log their changes. Both are optional: backups of feature level 1 may lack them.
 
 use std::collections::BTreeMap;
 

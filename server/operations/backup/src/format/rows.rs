@@ -4,7 +4,6 @@ use bytes::Bytes;
 use kvorum_member::StateRows;
 use prost::Message;
 
-/// 0.3.0 neither writes nor reads this row.
 const UNDATED_ROW: &str = "backup/undated";
 
 #[derive(Message)]

@@ -1,6 +1,6 @@
 //! Replicates the summary of the backups, so that a member that takes them over lists only the recent files.
 //!
-//! The summary only saves work. If it is missing, torn or outdated, as after 0.1.0 has led, the listing is longer.
+//! The summary only saves work. If it is missing, torn or outdated, the listing is longer.
 
 use kvorum_core::console::RECORD_BYTES_MAX;
 

@@ -30,7 +30,7 @@ const ROUNDS: usize = 14;
 /// The TTL of a lease is this many seconds plus its ID.
 const TTL_S: i64 = 1000;
 
-/// A member that sometimes records no leases, as 0.1.0 does.
+/// A member that sometimes records no leases, as in backups that began at feature level 1.
 struct Release {
     archive: Arc<Archive>,
     is_old: Cell<bool>,
@@ -170,7 +170,7 @@ async fn write_and_back_up(dir: &TempDir, key: &RecoveryKey) -> Vec<Moment> {
             let appending = writer.append_snapshot(&member, snapshot, Vec::new());
             appending.await.expect("writes");
         }
-        // 0.1.0 leads at first, and once more during the upgrade. Each new leader writes a state.
+        // Such a member leads at first, and once more later. Each new leader writes a state.
         let is_old = round < 3 || round == 9;
         if member.is_old.replace(is_old) != is_old {
             writer = open().await.expect("lists the folder");
