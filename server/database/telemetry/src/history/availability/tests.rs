@@ -42,6 +42,8 @@ struct Site {
     /// The leaders of all terms so far.
     leaders: Vec<usize>,
     writes: usize,
+    /// Seconds by which the members have lengthened their election timeout of one second.
+    added_timeout_s: u64,
 }
 
 fn at(seconds: u64) -> Timestamp {
@@ -155,7 +157,7 @@ impl Site {
             term: self.term,
             has_leader: self.leader.is_some(),
             is_leader: self.leader == Some(own),
-            election_timeout: Duration::from_secs(1),
+            election_timeout: Duration::from_secs(1 + self.added_timeout_s),
             hosts: ALL.map(host).into(),
             writes: self.hosts[own].writes,
         }
@@ -268,6 +270,26 @@ fn blackout_starts_at_the_last_trace_of_any_member() {
         format!("a became the leader: {cause}. No leader for up to 1 min 3 s.")
     );
     assert_eq!(site.downtime(2), [(590, Some(653))]);
+}
+
+#[test]
+fn outage_is_recorded_from_five_seconds_with_any_election_timeout() {
+    for added_timeout_s in 0..5 {
+        for seconds in 2..16 {
+            let mut site = Site::new();
+            site.added_timeout_s = added_timeout_s;
+            site.kill(&[1, 2], 0);
+            site.run(seconds);
+            site.start(&[1, 2]);
+            site.elect(0, Some(seconds - 1));
+            site.run(10);
+
+            let outages = site.availability().outages;
+            let recorded = Vec::from_iter(outages.iter().map(|outage| outage.duration_ms));
+            let expected = Vec::from_iter((seconds >= 5).then_some(Some(1000 * seconds)));
+            assert_eq!(recorded, expected, "{added_timeout_s} s were added");
+        }
+    }
 }
 
 #[test]

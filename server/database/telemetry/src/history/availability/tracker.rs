@@ -11,9 +11,8 @@ use super::observation::{ClusterView, Election, Moment};
 use super::record::{AvailabilityRecord, Pause, UNSEEN};
 use super::stalls::WriteObserver;
 
-/// A pause counts as an outage from this duration, or from this number of election timeouts if that is longer.
+/// A pause counts as an outage from this duration.
 pub(super) const OUTAGE_MIN: Duration = Duration::from_secs(5);
-const OUTAGE_MIN_TIMEOUTS: u32 = 3;
 /// Number of election timeouts for which a leader may outlast its quorum.
 const STEP_DOWN_TIMEOUTS: u32 = 2;
 /// Time by which a pause may start early, because the cluster is observed only once per second.
@@ -191,7 +190,7 @@ impl Tracker {
         now: Moment,
     ) {
         // A process that was frozen has seen nothing in the meantime, and its view is outdated.
-        let was_frozen = now.uptime.saturating_sub(until) >= self.outage_min();
+        let was_frozen = now.uptime.saturating_sub(until) >= OUTAGE_MIN;
         // A new leader is known a moment before its report, which ends the pause at the time of the election.
         if obstacle.is_none() && view.term == self.term && !was_frozen {
             self.phase = Phase::Working {
@@ -312,14 +311,14 @@ impl Tracker {
             OutageCause::NoQuorum { unreachable } if !unreachable.is_empty()
         );
         // Over a long partition, the drift between the two clocks would look like a pause.
-        let is_recent = election.age < self.outage_min();
+        let is_recent = election.age < OUTAGE_MIN;
         let is_measured = has_seen_loss && is_recent && !pause.was_stopped;
         if election.succeeds_self && is_measured && !pause.is_brief {
             return Some(pause);
         }
 
         let limit = leaderless + self.election_timeout * STEP_DOWN_TIMEOUTS;
-        if election.has_cause && limit < self.outage_min() {
+        if election.has_cause && limit < OUTAGE_MIN {
             return None;
         }
 
@@ -332,7 +331,7 @@ impl Tracker {
             outage.duration_ms = Some(millis(leaderless));
             outage.is_upper_bound = false;
             outage.cause = UNSEEN;
-            pause.is_brief = leaderless < self.outage_min();
+            pause.is_brief = leaderless < OUTAGE_MIN;
         }
         Some(pause)
     }
@@ -361,7 +360,7 @@ impl Tracker {
         Some(Pause {
             end_unix_ms: end.unsigned_ms(),
             term: None,
-            is_brief: !is_all_stopped && duration.is_some_and(|time| time < self.outage_min()),
+            is_brief: !is_all_stopped && duration.is_some_and(|time| time < OUTAGE_MIN),
             was_stopped: last_worked.is_none(),
             outage: Outage {
                 start_unix_ms: start.unsigned_ms(),
@@ -381,7 +380,7 @@ impl Tracker {
             // Of members that are shut down together, the last ones lose their quorum first.
             Phase::Paused(Gap {
                 start: Some(start), ..
-            }) if !self.is_outage(start, now) => Some(start),
+            }) if !is_outage(start, now) => Some(start),
             _ => None,
         };
 
@@ -418,7 +417,7 @@ impl Tracker {
         let Phase::Paused(gap) = &self.phase else {
             return None;
         };
-        if !self.is_outage(gap.start.unwrap_or_default(), now) {
+        if !is_outage(gap.start.unwrap_or_default(), now) {
             return None;
         }
 
@@ -477,7 +476,7 @@ impl Tracker {
                 start: Some(start),
                 cause,
                 ..
-            }) if self.is_outage(*start, now) => self.status(*start, Some(cause.clone()), now),
+            }) if is_outage(*start, now) => self.status(*start, Some(cause.clone()), now),
             _ => return,
         };
 
@@ -527,15 +526,11 @@ impl Tracker {
         }
         true
     }
+}
 
-    fn outage_min(&self) -> Duration {
-        OUTAGE_MIN.max(self.election_timeout * OUTAGE_MIN_TIMEOUTS)
-    }
-
-    /// Returns `true` if a pause since the uptime `start` is too long for a failover.
-    fn is_outage(&self, start: Duration, now: Moment) -> bool {
-        now.uptime.saturating_sub(start) >= self.outage_min()
-    }
+/// Returns `true` if a pause since the uptime `start` is long enough to count as an outage.
+fn is_outage(start: Duration, now: Moment) -> bool {
+    now.uptime.saturating_sub(start) >= OUTAGE_MIN
 }
 
 /// Returns the last moment at which a member that has crashed is known to have run.
