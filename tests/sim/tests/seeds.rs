@@ -96,7 +96,7 @@ fn formation_is_safe_and_its_mutants_are_found() {
     }
 }
 
-/// The step `seeds` gives every commit other seeds. A failure prints the command that reproduces it.
+/// The step `seeds` gives every run other seeds. A failure prints the command that reproduces it.
 #[test]
 #[ignore = "slow tier"]
 fn no_violations_with_fresh_seeds() {

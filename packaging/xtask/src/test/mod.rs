@@ -57,9 +57,6 @@ pub(crate) struct Options {
     /// Run only this step of the slow tier
     #[arg(long, value_name = "STEP", requires = "slow")]
     only: Option<String>,
-    /// Run only `long`, `seeds` and one other step of the slow tier, which the commit determines
-    #[arg(long, requires = "slow", conflicts_with = "only")]
-    sample: bool,
     /// Repeat the named tests, or the process tests that CI always runs, in several copies at once
     #[arg(long, conflicts_with = "slow")]
     stress: bool,
@@ -84,7 +81,6 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
     if options.slow {
         let steps = match &options.only {
             Some(name) => vec![slow_tier::named(name)?],
-            None if options.sample => slow_tier::sample(repo)?.to_vec(),
             None => slow_tier::all().to_vec(),
         };
         for (name, step) in steps {
@@ -216,7 +212,12 @@ impl<'a> Session<'a> {
                 job.command.env(SCALE, selection::SMALL_SCALE);
             }
         }
-        self.run_jobs(jobs, self.limits)
+
+        let limits = Limits {
+            timeout: selection.scope.timeout(),
+            ..self.limits
+        };
+        self.run_jobs(jobs, limits)
     }
 
     /// Repeats the selected tests for this long. Without names, these are the process tests.

@@ -7,9 +7,6 @@ use std::time::Duration;
 use super::binaries::{Group, Test};
 use super::runner::{Demand, Limits};
 
-/// Only ends a test that hangs.
-const TIMEOUT: Duration = Duration::from_mins(15);
-
 /// Binaries whose tests start servers.
 const PROCESS_TEST_BINARIES: [&str; 3] = ["it", "in_process", "differential"];
 
@@ -66,6 +63,16 @@ pub(super) enum Scope {
     /// The tests of the slow tier's other steps.
     Slow,
     All,
+}
+
+impl Scope {
+    /// Returns the time after which a test is taken to hang. It is generous, because other tests share the host.
+    pub(super) const fn timeout(self) -> Duration {
+        match self {
+            Self::Fast => Duration::from_mins(4),
+            Self::Long | Self::Slow | Self::All => Duration::from_mins(15),
+        }
+    }
 }
 
 /// A set of tests. Names match anywhere in the path of a test.
@@ -142,7 +149,7 @@ pub(super) fn limits(jobs: Option<NonZero<usize>>) -> Limits {
     Limits {
         jobs,
         heavy_jobs: jobs.div_ceil(8),
-        timeout: TIMEOUT,
+        timeout: Scope::All.timeout(),
         deadline: None,
     }
 }

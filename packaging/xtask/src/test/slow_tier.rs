@@ -1,23 +1,24 @@
 //! The steps of the slow tier. None depends on another, and each installs the tools that it needs.
 
+use std::env;
 use std::ffi::OsStr;
-use std::{env, thread};
+use std::hash::{BuildHasher as _, RandomState};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 
 use super::selection::{Scope, Selection};
 use super::{SCALE, SEED, Session};
 use crate::dist::{self, Architecture, Format};
 use crate::install::{self, Tool};
 use crate::tools::{CARGO_DENY, PACKAGE_TOOLS, SLOW_TEST_TOOLS, SYSTEMD_ANALYZE, TEST_TOOLS};
-use crate::workspace::{Workspace, both, execute, stdout};
+use crate::workspace::{both, execute};
 use crate::{chaos, kernel};
 
 /// Name filter for the tests of the packaged binary.
 const PACKAGED_TESTS: &[&str] = &["packaged::"];
 
-/// Name filter for the simulations whose seeds differ from commit to commit. They can fail for a bug that is older than
-/// the commit, so the fast tier leaves them out.
+/// Name filter for the simulations whose seeds differ from run to run. They can fail for a bug that is older than the
+/// commit, so the gate leaves them out.
 const FRESH_SEED_TESTS: &[&str] = &["no_violations_with_fresh_seeds"];
 
 /// Name filters for the slow tests that use client libraries and other software built on etcd.
@@ -78,21 +79,6 @@ pub(super) fn named(name: &str) -> Result<Step> {
     Ok(*step)
 }
 
-/// Returns `long`, `seeds`, and one other step that depends only on the content of the checked-out commit.
-pub(super) fn sample(repo: &Workspace) -> Result<[Step; 3]> {
-    // Not `kernel`: with its builds, it takes too long for every change.
-    let others = &STEPS[2..STEPS.len() - 1];
-    let other = others[number_of_commit(repo)? % others.len()];
-    Ok([STEPS[0], STEPS[1], other])
-}
-
-/// Returns a number that identifies the content of the checked-out commit.
-fn number_of_commit(repo: &Workspace) -> Result<usize> {
-    let tree = stdout(repo.command("git").args(["rev-parse", "HEAD^{tree}"]))?;
-    let digits = tree.get(..7).context("git printed no object name")?;
-    Ok(usize::from_str_radix(digits, 16)?)
-}
-
 /// Installs these tools, and builds the tests and etcd.
 fn prepare(session: &mut Session, tools: &[Tool]) -> Result<()> {
     let repo = session.repo;
@@ -114,12 +100,11 @@ fn long_tests(session: &mut Session) -> Result<()> {
     session.run_tests(Selection::new(Scope::Long, &[]), &[])
 }
 
-/// Unless the caller has chosen a seed, every commit gets another one, and the same one in each run.
+/// Draws a seed unless the caller has chosen one.
 fn fresh_seeds(session: &mut Session, variables: &[(&str, &OsStr)]) -> Result<()> {
-    let seed = match env::var_os(SEED) {
-        Some(seed) => seed,
-        None => number_of_commit(session.repo)?.to_string().into(),
-    };
+    let drawn = || (RandomState::new().hash_one(()) >> 32).to_string().into();
+    let seed = env::var_os(SEED).unwrap_or_else(drawn);
+    eprintln!("{SEED}={}", seed.display());
 
     let variables = [variables, &[(SEED, &seed)]].concat();
     session.run_tests(Selection::new(Scope::Slow, FRESH_SEED_TESTS), &variables)
@@ -170,9 +155,7 @@ fn soak_tests(session: &mut Session) -> Result<()> {
     fresh_seeds(session, &scale)
 }
 
-/// Runs a round on each shape of cluster, after verifying that the checks can fail.
-///
-/// The scenarios for statements mostly wait, so those that fit into the same time run meanwhile.
+/// Runs a round on each shape of cluster, after verifying that the checks can fail. Then runs every scenario for statements.
 fn chaos_run(session: &mut Session) -> Result<()> {
     let repo = session.repo;
     if !chaos::can_run(repo) {
@@ -183,18 +166,11 @@ fn chaos_run(session: &mut Session) -> Result<()> {
     }
 
     let seed = format!("--seed={}", env::var(SEED).as_deref().unwrap_or("1"));
-    let mut self_test = chaos::command(repo, &["--self-test"])?;
-    let mut rounds = chaos::command(repo, &[&seed, "--duration=100", "--auth"])?;
-    let mut statements = chaos::command(
-        repo,
-        &["--statements", &seed, "--duration=120", "--parallel=5"],
-    )?;
+    let run = |arguments: &[&str]| execute(&mut chaos::command(repo, arguments)?);
 
-    thread::scope(|scope| {
-        let beside = scope.spawn(|| execute(&mut statements));
-        let result = execute(&mut self_test).and_then(|()| execute(&mut rounds));
-        result.and(beside.join().expect("running a command does not panic"))
-    })
+    run(&["--self-test"])?;
+    run(&[&seed, "--duration=100", "--auth"])?;
+    run(&[&seed, "--statements"])
 }
 
 /// Builds the static binary, and tests it with its installer and in other distributions.
