@@ -31,12 +31,15 @@ pub(crate) struct Options {
     /// Run them on a real etcd instead
     #[arg(long)]
     control: bool,
-    /// Test this binary instead of a development build
+    /// Test this binary instead of an optimized build
     #[arg(long, conflicts_with = "control")]
     binary: Option<PathBuf>,
     /// Run only the tests whose names match this regular expression
     #[arg(long, value_name = "PATTERN", default_value = ".")]
     only: String,
+    /// Also run the tests that tests/conformance/expected-failures.txt lists
+    #[arg(long)]
+    listed_failures: bool,
     /// Duration of the robustness suite
     #[arg(long, default_value_t = 20)]
     minutes: u32,
@@ -130,7 +133,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
             .canonicalize()
             .with_context(|| format!("failed to find {}", binary.display()))?,
         None if options.control => etcd.clone(),
-        None => build::server_only(repo)?,
+        None => build::optimized_server(repo)?,
     };
     let expected = if options.control {
         ExpectedFailures::default()
@@ -285,15 +288,18 @@ impl Runner<'_> {
 
     fn run_test(&self, test: &Test, dir: &Path, minutes: u32, flags: &[String]) -> Result<Tally> {
         let Test { package, name, .. } = test;
+        let is_listed = self.expected.lists(package, name);
+        if is_listed && !self.options.listed_failures {
+            return Ok(Tally::left_out());
+        }
+
+        let subtests = self.expected.subtest_pattern(package, name);
+        let left_out = subtests.filter(|_| !self.options.listed_failures);
+        // Several of the listed tests wait forever for a line in the log.
+        let minutes = if is_listed { 1 } else { minutes };
+
         let log_path = dir.join(format!("{package}.{name}.log"));
         let log = File::create(&log_path)?;
-        // Several of these wait forever for a line in the log.
-        let minutes = if self.expected.lists(package, name) {
-            1
-        } else {
-            minutes
-        };
-
         let status = Command::new("unshare")
             .args(["--net", "--mount", "--pid", "--kill-child", "--mount-proc"])
             .args(["sh", "-c", NAMESPACE_SETUP, "sh"])
@@ -303,6 +309,11 @@ impl Runner<'_> {
                 &format!("-test.run=^{name}$"),
                 &format!("-test.timeout={minutes}m"),
             ])
+            .args(
+                left_out
+                    .iter()
+                    .map(|pattern| format!("-test.skip={pattern}")),
+            )
             .args(flags)
             .current_dir(&test.working_dir)
             // A proxy or a setting in the user's environment would reach the servers.
@@ -315,11 +326,14 @@ impl Runner<'_> {
             .status()?;
 
         let output = read(&log_path)?;
-        Ok(self.expected.judge(
-            package,
-            name,
-            &String::from_utf8_lossy(&output),
-            status.success(),
-        ))
+        let output = String::from_utf8_lossy(&output);
+        if left_out.is_some() {
+            // What remains of the test must pass.
+            let tally = ExpectedFailures::default().judge(package, name, &output, status.success());
+            return Ok(tally.with_subtests_left_out());
+        }
+        Ok(self
+            .expected
+            .judge(package, name, &output, status.success()))
     }
 }

@@ -11,6 +11,23 @@ pub(super) struct Tally {
     skipped: usize,
     expected: usize,
     pub(super) unexpected: usize,
+    /// Not run, because they are listed as failures.
+    left_out: usize,
+    /// Run without their listed subtests. They also count by their outcome.
+    partial: usize,
+}
+
+impl Tally {
+    pub(super) fn left_out() -> Self {
+        Self {
+            left_out: 1,
+            ..Self::default()
+        }
+    }
+
+    pub(super) const fn with_subtests_left_out(self) -> Self {
+        Self { partial: 1, ..self }
+    }
 }
 
 impl AddAssign for Tally {
@@ -19,6 +36,8 @@ impl AddAssign for Tally {
         self.skipped += other.skipped;
         self.expected += other.expected;
         self.unexpected += other.unexpected;
+        self.left_out += other.left_out;
+        self.partial += other.partial;
     }
 }
 
@@ -28,6 +47,14 @@ impl fmt::Display for Tally {
             f,
             "{} passed, {} skipped themselves, {} failed as expected, {} failed",
             self.passed, self.skipped, self.expected, self.unexpected
+        )?;
+        if self.left_out + self.partial == 0 {
+            return Ok(());
+        }
+        write!(
+            f,
+            "; {} listed failures were left out, and the listed subtests of {} more tests (--listed-failures runs them)",
+            self.left_out, self.partial
         )
     }
 }
@@ -47,6 +74,18 @@ impl ExpectedFailures {
     /// Returns `true` if a top-level test may fail as a whole.
     pub(super) fn lists(&self, package: &str, test: &str) -> bool {
         self.0.contains(&format!("{package}/{test}"))
+    }
+
+    /// Returns the pattern for Go's `-test.skip` that matches the listed subtests of a test; `None` if there are none.
+    pub(super) fn subtest_pattern(&self, package: &str, test: &str) -> Option<String> {
+        let prefix = format!("{package}/{test}/");
+        let subtests = self.0.iter().filter_map(|name| name.strip_prefix(&prefix));
+
+        // Go matches each level of a name with its own expression.
+        let pattern =
+            |subtest: &str| format!(r"^{test}$/^\Q{}\E$", subtest.replace('/', r"\E$/^\Q"));
+        let patterns: Vec<String> = subtests.map(pattern).collect();
+        (!patterns.is_empty()).then(|| patterns.join("|"))
     }
 
     /// Counts one top-level test by its verbose output, and prints all but a plain success.
@@ -113,6 +152,18 @@ fn failed_tests<'a>(test: &'a str, output: &'a str) -> Vec<&'a str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pattern_has_the_listed_subtests_of_one_test() {
+        let expected =
+            ExpectedFailures::parse("e2e/TestA/a.b/c\ne2e/TestA/d\ne2e/TestAB/e\ne2e/TestC\n");
+
+        assert_eq!(
+            expected.subtest_pattern("e2e", "TestA").as_deref(),
+            Some(r"^TestA$/^\Qa.b\E$/^\Qc\E$|^TestA$/^\Qd\E$")
+        );
+        assert_eq!(expected.subtest_pattern("e2e", "TestC"), None);
+    }
 
     #[test]
     fn only_listed_failures_are_expected() {
