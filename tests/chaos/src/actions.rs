@@ -222,7 +222,7 @@ fn outage(site: &mut Site, _: HostId) -> Outcome {
     for host in hosts.iter().copied() {
         match fault {
             Some(Fault::Down) => site.kill(host),
-            Some(Fault::Frozen) => site.signal(host, Signal::STOP),
+            Some(Fault::Frozen) => site.freeze(host),
             Some(_) => site.stall_log(host),
             None => drop(site.shell(host, DROP_LARGE_PACKETS).expect("nft runs")),
         }
@@ -240,7 +240,7 @@ fn outage(site: &mut Site, _: HostId) -> Outcome {
 }
 
 fn freeze(site: &mut Site, host: HostId) -> Outcome {
-    site.signal(host, Signal::STOP);
+    site.freeze(host);
     site.model.voter_mut(host).fault = Some(Fault::Frozen);
     Ok(())
 }
@@ -264,9 +264,7 @@ fn power_failure(site: &mut Site, _: HostId) -> Outcome {
 fn torn_power_failure(site: &mut Site, host: HostId) -> Outcome {
     operator::settle(site)?;
     let others = site.model.hosts(|voter| voter.host != host);
-    others
-        .iter()
-        .for_each(|other| site.signal(*other, Signal::STOP));
+    others.iter().for_each(|other| site.freeze(*other));
     site.pause(Duration::from_millis(200))?;
 
     // No one can acknowledge what a leader writes from here on.
@@ -462,11 +460,11 @@ fn flip_while_running(site: &mut Site, host: HostId) -> Outcome {
     site.model.record_damage(host, Damage::Latent);
 
     let dir = site.data_dir(host);
-    site.signal(host, Signal::STOP);
+    site.freeze(host);
     for path in [files::last_segment(&dir), dir.join("state.redb")] {
         files::flip_bits(&path, 0..files::written_len(&path), 4, &mut site.random);
     }
-    site.signal(host, Signal::CONT);
+    site.unfreeze(host);
     Ok(())
 }
 

@@ -37,7 +37,7 @@ pub struct CheckStats {
     events: usize,
     leases: usize,
     /// Keys for which the linearizability search exceeded its step limit.
-    undecided: usize,
+    pub(crate) undecided: usize,
 }
 
 impl fmt::Display for CheckStats {

@@ -27,3 +27,4 @@ mod outages;
 pub mod run;
 mod site;
 pub mod statements;
+mod summary;

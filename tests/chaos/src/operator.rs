@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use kvorum_tests::network::address;
 use kvorum_tests::process::write_private;
-use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::checks::has_recovered;
@@ -169,7 +168,7 @@ pub(crate) fn end_faults(site: &mut Site) {
     for host in site.model.all() {
         match site.model.voter_mut(host).fault {
             Some(Fault::Down) => site.start(host),
-            Some(Fault::Frozen) => site.signal(host, Signal::CONT),
+            Some(Fault::Frozen) => site.unfreeze(host),
             Some(Fault::Stalled) => site.resume_log(host),
             // The fault remains the cause of an exit that is under way, until the cluster has settled.
             Some(Fault::DiskFull) => {
@@ -313,9 +312,9 @@ fn accept_ids(site: &mut Site, ids: Vec<(HostId, String)>) -> Outcome {
 
 /// Copies a data directory at one instant, as a snapshot of a virtual machine does.
 pub(crate) fn take_image(site: &mut Site, host: HostId) {
-    site.signal(host, Signal::STOP);
+    site.freeze(host);
     files::copy(&site.data_dir(host), &site.image(host));
-    site.signal(host, Signal::CONT);
+    site.unfreeze(host);
 }
 
 /// Runs the commands that a stopped member advises, as printed. Where it prints none, follows the manual.

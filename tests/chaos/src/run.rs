@@ -10,9 +10,10 @@ use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::process::repo_path;
 
 use crate::actions::{ACTIONS, Action, SABOTAGE};
-use crate::invariant::Outcome;
+use crate::invariant::{Invariant, Outcome};
 use crate::model::{HostId, Role};
 use crate::site::Site;
+use crate::summary::Summary;
 use crate::{checks, files, operator, statements};
 
 /// A round starts no episode after this time, because the history check reads all revisions each time.
@@ -27,7 +28,7 @@ pub struct Options {
     /// The kvorum to test; `cargo xtask chaos` builds the development binary by default
     #[arg(long, value_name = "FILE")]
     binary: PathBuf,
-    /// Approximate duration; each shape gets at least one episode [default: 120, or one pass with --statements]
+    /// Approximate duration; each shape gets at least one episode, and each scenario one run [default: 120, or one pass with --statements]
     #[arg(long, value_name = "SECONDS")]
     duration: Option<u64>,
     /// Seed of the first round or pass; each further one adds one [default: the time]
@@ -91,17 +92,23 @@ pub fn main(options: &Options) -> ExitCode {
         return check_statements(options);
     }
 
-    let failures = if options.self_test {
-        self_test(options)
+    let failure = if options.self_test {
+        (self_test(options) > 0).then_some("a check has missed its sabotage")
     } else {
-        run_rounds(options)
+        let summary = run_rounds(options);
+        println!("{summary}");
+        summary.failure()
     };
-    if failures == 0 {
-        println!("chaos: passed");
-        ExitCode::SUCCESS
-    } else {
-        println!("chaos: {failures} rounds failed");
-        ExitCode::FAILURE
+
+    match failure {
+        None => {
+            println!("chaos: passed");
+            ExitCode::SUCCESS
+        }
+        Some(reason) => {
+            println!("chaos: failed, because {reason}");
+            ExitCode::FAILURE
+        }
     }
 }
 
@@ -138,8 +145,7 @@ fn check_statements(options: &Options) -> ExitCode {
     }
 }
 
-/// Returns the number of rounds with a violation.
-fn run_rounds(options: &Options) -> usize {
+fn run_rounds(options: &Options) -> Summary {
     let shapes = options
         .shape
         .as_ref()
@@ -153,38 +159,42 @@ fn run_rounds(options: &Options) -> usize {
     let end = Instant::now() + duration;
     let round_duration = ROUND_MAX.min(duration / shapes.len() as u32);
 
-    let mut failures = 0;
+    let mut summary = Summary::default();
     let first_seed = options.seed.unwrap_or_else(|| unix_time().as_secs());
     for (rounds, seed) in (1..).zip(first_seed..) {
         let shape = shapes[(seed % shapes.len() as u64) as usize];
         let round_end = end.min(Instant::now() + round_duration);
         let dir = round_dir(seed);
 
-        match round(options, &dir, seed, shape, &actions, round_end) {
-            Ok(()) => files::remove(&dir),
-            Err(violation) => {
-                println!("FAILED: {violation}\nlogs and files: {}", dir.display());
-                failures += 1;
-            }
+        let found = round(options, &dir, seed, shape, &actions, round_end);
+        for violation in &found.violations {
+            println!("FAILED: {violation}\nlogs and files: {}", dir.display());
         }
+        if found.violations.is_empty() {
+            files::remove(&dir);
+        }
+        summary.add(found);
 
         let is_complete = Instant::now() >= end && rounds >= shapes.len();
-        if is_complete || (failures > 0 && !options.keep_going) {
+        if is_complete || (!summary.violations.is_empty() && !options.keep_going) {
             break;
         }
     }
 
-    failures
+    summary
 }
 
 /// Returns the number of sabotages that no check, or the wrong one, has detected.
 fn self_test(options: &Options) -> usize {
     let is_missed = |(action, expected): &&(Action, _)| {
         let dir = round_dir(0);
-        let outcome = round(options, &dir, 0, Shape::One, &[*action], Instant::now());
+        let summary = round(options, &dir, 0, Shape::One, &[*action], Instant::now());
         files::remove(&dir);
 
-        let found = outcome.err().map(|violation| violation.invariant);
+        let found = summary
+            .violations
+            .first()
+            .map(|violation| violation.invariant);
         println!(
             "{}: expected a violation of {expected:?}, found {found:?}",
             action.name
@@ -213,7 +223,7 @@ fn round(
     shape: Shape,
     actions: &[Action],
     end: Instant,
-) -> Outcome {
+) -> Summary {
     let name = shape.to_possible_value().expect("every shape has a name");
     let auth = if options.auth { " --auth" } else { "" };
     let listed = if options.listed { " --listed" } else { "" };
@@ -226,17 +236,42 @@ fn round(
     let site = &mut Site::new(dir, &options.binary, seed);
     // Three is coprime to the number of shapes, so each shape gets such rounds.
     site.model.is_listed = options.listed || (seed % 3 == 2);
-    operator::create_cluster(site, shape.roles(), options.auth)?;
 
-    loop {
-        episode(site, actions)?;
-        if site.model.has_timeline_ended || Instant::now() >= end {
-            return checks::check_restore(site);
+    let mut summary = Summary::default();
+    let outcome = operator::create_cluster(site, shape.roles(), options.auth).and_then(|()| {
+        loop {
+            episode(site, actions, &mut summary)?;
+            if site.model.has_timeline_ended || Instant::now() >= end {
+                return checks::check_restore(site);
+            }
         }
+    });
+    summary.violations.extend(outcome.err());
+    summary
+}
+
+/// Runs a check of the status. A wrong status harms no data, so the round continues, and its history is still checked.
+///
+/// Later checks would wait for the same fault to end, so a round reports only the first.
+fn check_accuracy(
+    site: &mut Site,
+    summary: &mut Summary,
+    check: fn(&mut Site) -> Outcome,
+) -> Outcome {
+    if summary.count(&[Invariant::TruthfulStatus]) > 0 {
+        return Ok(());
+    }
+
+    match check(site) {
+        Err(violation) if violation.invariant == Invariant::TruthfulStatus => {
+            summary.violations.push(violation);
+            Ok(())
+        }
+        outcome => outcome,
     }
 }
 
-fn episode(site: &mut Site, actions: &[Action]) -> Outcome {
+fn episode(site: &mut Site, actions: &[Action], summary: &mut Summary) -> Outcome {
     site.start_load();
     site.pause(Duration::from_millis(500))?;
 
@@ -250,19 +285,21 @@ fn episode(site: &mut Site, actions: &[Action]) -> Outcome {
         let pause = Duration::from_millis(site.random.u64(..1500));
         site.pause(pause)?;
         checks::check_progress(site)?;
-        checks::check_status(site)?;
+        check_accuracy(site, summary, checks::check_status)?;
     }
 
     site.note("end the faults");
     operator::end_faults(site);
     operator::settle(site)?;
-    checks::check_status(site)?;
+    check_accuracy(site, summary, checks::check_status)?;
 
     if !site.model.has_timeline_ended
         && let Some(stats) = checks::check_history(site)?
     {
         site.note(&stats.to_string());
-        checks::check_outages(site)?;
+        summary.histories += 1;
+        summary.undecided += usize::from(stats.undecided > 0);
+        check_accuracy(site, summary, checks::check_outages)?;
     }
     Ok(())
 }

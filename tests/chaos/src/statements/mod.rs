@@ -15,7 +15,7 @@ mod said;
 mod scenarios;
 mod site;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -45,7 +45,8 @@ pub struct Options {
     pub scenarios: Vec<String>,
     /// Seed of the first pass over the scenarios. Each further pass adds one.
     pub seed: u64,
-    /// Time for which passes are repeated. A scenario starts only if it fits into the rest. `None` for one pass.
+    /// Time for which passes are repeated; `None` for one pass. The first pass is always complete. After it, a scenario
+    /// starts only if it fits into the rest.
     pub duration: Option<Duration>,
     /// Number of sites that run side by side.
     pub parallel: u32,
@@ -69,12 +70,12 @@ pub fn run(options: &Options) -> Vec<String> {
         thread::sleep(Duration::from_secs_f64(f64::from(lane) * START_SPACING));
         let mut results = Vec::new();
         while let Some((scenario, seed)) = queue.take_next() {
-            results.push((scenario.name, run_scenario(scenario, seed, &binary, &dir)));
+            results.push(run_scenario(scenario, seed, &binary, &dir));
         }
         results
     };
     let run_lane = &run_lane;
-    let results: Vec<(&str, Vec<String>)> = thread::scope(|scope| {
+    let results: Vec<Vec<String>> = thread::scope(|scope| {
         let mut lanes = Vec::new();
         for lane in 0..options.parallel {
             lanes.push(scope.spawn(move || run_lane(lane)));
@@ -86,18 +87,8 @@ pub fn run(options: &Options) -> Vec<String> {
             .collect()
     });
 
-    let finished: BTreeSet<&str> = results.iter().map(|(name, _)| *name).collect();
-    let selected = queue.scenarios.iter().map(|scenario| scenario.name);
-    let skipped: Vec<&str> = selected.filter(|name| !finished.contains(name)).collect();
     println!("{} scenarios ran", results.len());
-    if !skipped.is_empty() {
-        println!("no time for: {}", skipped.join(", "));
-    }
-
-    if results.is_empty() {
-        return vec!["no scenario fits into the duration".to_owned()];
-    }
-    results.into_iter().flat_map(|(_, lines)| lines).collect()
+    results.concat()
 }
 
 /// The scenarios that have yet to start, pass after pass.
@@ -132,24 +123,20 @@ impl Queue {
         }
     }
 
-    /// Returns the next scenario that fits into the remaining time, and its seed.
+    /// Returns the next scenario and its seed.
     fn take_next(&self) -> Option<(Scenario, u64)> {
-        let remaining = self.deadline.unwrap_or(f64::INFINITY) - now();
+        let remaining = self.deadline.map_or(0.0, |deadline| deadline - now());
         let shortest = self.scenarios.last()?;
-        if shortest.seconds > remaining {
-            return None;
-        }
 
         loop {
             let number = self.taken.fetch_add(1, Ordering::Relaxed);
             let pass = number / self.scenarios.len();
-            if pass > 0 && self.deadline.is_none() {
-                return None;
-            }
-
             let scenario = self.scenarios[number % self.scenarios.len()];
-            if scenario.seconds <= remaining {
+            if pass == 0 || scenario.seconds <= remaining {
                 return Some((scenario, self.first_seed + pass as u64));
+            }
+            if shortest.seconds > remaining {
+                return None;
             }
         }
     }
@@ -213,4 +200,26 @@ fn describe(mut findings: Vec<Finding>, started: Seconds) -> Vec<String> {
         )
     };
     topics.into_values().map(line).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_scenario_runs_however_short_the_time() {
+        for duration in [None, Some(Duration::from_secs(1))] {
+            let queue = Queue::new(&Options {
+                binary: PathBuf::new(),
+                dir: PathBuf::new(),
+                scenarios: Vec::new(),
+                seed: 1,
+                duration,
+                parallel: 1,
+            });
+
+            let taken = std::iter::from_fn(|| queue.take_next());
+            assert_eq!(taken.count(), SCENARIOS.len());
+        }
+    }
 }
