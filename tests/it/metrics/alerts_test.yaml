@@ -18,7 +18,7 @@ tests:
           - exp_labels: {job: kvorum, check: stale-backups, severity: warning}
             exp_annotations:
               summary: The health check stale-backups is failing
-              action: Run "kvorum status" for the cause and what to do.
+              action: Run "kvorum status" for the cause. The manual explains what to do under health-checks#stale-backups.
       - {alertname: KvorumHealthCritical, eval_time: 7m, exp_alerts: []}
 
   - name: the leader reboots, and does not know of a backup yet
