@@ -177,7 +177,7 @@ fn wait_for_status(cluster: &Cluster, expected: &str) {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn rollback_is_possible_until_the_upgrade_is_finalized() {
-    const PENDING: &str = "Feature level 2; will be raised to 3 in";
+    const PENDING: &str = "Feature level 3; will be raised to 4 in";
 
     let dir = TestDir::new("rollback-binary");
     let binary = dir.path().join("kvorum");
@@ -196,7 +196,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     let steps: [(&dyn Fn(), &str); 3] = [
         (&install_next, PENDING),
-        (&install_previous, "Feature level 2\n"),
+        (&install_previous, "Feature level 3\n"),
         (&install_next, PENDING),
     ];
     for (install_version, status) in steps {
@@ -211,12 +211,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     // One member's limit cancels the waiting period, and holds the level against requests on any member.
     cluster.stop(1);
-    cluster.members[1].set_flags(["--max-feature-level=2"]);
+    cluster.members[1].set_flags(["--max-feature-level=3"]);
     cluster.restart(1);
     wait_for_status(&cluster, "max-feature-level");
     for member in &cluster.members {
         let held = until(|| kvorum_tests::cli::succeeded(&member.run_cli(&finalize)));
-        assert!(held.contains("already 2"), "{held}");
+        assert!(held.contains("already 3"), "{held}");
     }
 
     cluster.stop(1);
@@ -224,12 +224,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     cluster.restart(1);
     wait_for_status(&cluster, PENDING);
     let finalized = text(&run_cli(&cluster.members[0].data_dir, &finalize));
-    assert!(finalized.contains("from 2 to 3"), "{finalized}");
+    assert!(finalized.contains("from 3 to 4"), "{finalized}");
     cluster.wait_converged().await;
 
     // Neither the command nor a manual restart runs the previous version now.
     install_previous();
-    let too_old = "the cluster is at feature level 3";
+    let too_old = "the cluster is at feature level 4";
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains(too_old), "{output}");
 
@@ -240,7 +240,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     install_next();
     cluster.restart(0);
-    wait_for_status(&cluster, "Feature level 3\n");
+    wait_for_status(&cluster, "Feature level 4\n");
 }
 
 #[test]
