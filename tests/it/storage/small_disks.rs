@@ -249,6 +249,21 @@ async fn history_gives_way_on_a_shared_disk() {
 }
 
 #[tokio::test]
+#[ignore = "slow tier"]
+async fn explicit_retention_gives_way_on_a_shared_disk() {
+    let Some(mut site) = Site::new("shared-disk-retention", &[1000]) else {
+        return;
+    };
+    let retention = "--auto-compaction-retention=24h";
+    site.cluster.flags.push(retention.to_owned());
+    site.start();
+    site.occupy(0, 185);
+
+    assert!(site.has_space_for(0, 0..16, 200).await);
+    site.wait_status(0, "History shortened").await;
+}
+
+#[tokio::test]
 #[ignore = "slow tier: long"]
 async fn store_that_is_too_large_for_its_disk_keeps_working() {
     let Some(mut site) = Site::new("outgrown-disk", &[160]) else {

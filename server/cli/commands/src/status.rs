@@ -178,7 +178,7 @@ fn describe(report: &StatusReport) -> String {
     );
 
     let details = format!(
-        "Cluster name {}\n{}{}\n{}{}\n{}",
+        "Cluster name {}\n{}{}\n{}{}{}\n{}",
         escape_for_terminal(&report.overview.identity.cluster_name),
         report
             .availability
@@ -186,6 +186,7 @@ fn describe(report: &StatusReport) -> String {
             .map(describe_availability)
             .unwrap_or_default(),
         describe_size(&report.overview.now.store),
+        describe_history(&report.overview.now.store),
         describe_election_timeout(&report.overview.raft),
         describe_feature_level(&report.overview),
         report
@@ -283,6 +284,15 @@ fn describe_size(store: &StoreStatus) -> String {
     }
 }
 
+fn describe_history(store: &StoreStatus) -> String {
+    let describe =
+        |unix_ms: u64| format!("History since {}\n", format::moment(unix_ms.cast_signed()));
+    store
+        .history_start_unix_ms
+        .map(describe)
+        .unwrap_or_default()
+}
+
 fn describe_election_timeout(raft: &RaftStatus) -> String {
     let configured_ms = raft.configured_election_timeout_ms;
     match raft.election_timeout_ms {
@@ -301,10 +311,12 @@ fn describe_feature_level(overview: &Overview) -> String {
     let status = overview.feature_level;
     let level = status.level;
     if let (Some(next), Some(remaining_ms)) = (status.next_level, status.remaining_ms) {
+        let notice = status.notice().map(|notice| format!("\n{notice}"));
         return format!(
             "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade finalize`. A downgrade \
-             is possible until then.",
-            format::duration(remaining_ms)
+             is possible until then.{}",
+            format::duration(remaining_ms),
+            notice.unwrap_or_default()
         );
     }
 

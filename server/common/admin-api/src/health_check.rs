@@ -100,6 +100,8 @@ checks! {
     DiskSpace "disk-space": Member, Public;
     /// The database is close to its quota.
     Quota "quota": Quorum, Public;
+    /// History that an explicit retention asks for was compacted for lack of space. The subject is the member.
+    HistoryShortened "history-shortened": Quorum;
     /// The key index of a member is close to its share of the memory limit.
     MemoryLimit "memory-limit": Member, Public;
     /// An application is close to its share of the quota or of the memory. The subject is the application.

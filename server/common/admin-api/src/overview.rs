@@ -126,6 +126,21 @@ pub struct FeatureLevelStatus {
     pub remaining_ms: Option<u64>,
 }
 
+impl FeatureLevelStatus {
+    /// Returns what an administrator must know before a cluster rises above this level, if anything.
+    #[must_use]
+    pub const fn notice(self) -> Option<&'static str> {
+        if self.level >= 3 {
+            return None;
+        }
+        Some(
+            "From feature level 3 on, the default retention keeps about 64 MiB of history, or as much as the live data, \
+             and older history is compacted. To keep more, set a retention first, such as with `kvorum config set \
+             auto-compaction-retention=720h`.",
+        )
+    }
+}
+
 /// Role of a member in its cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -194,6 +209,8 @@ pub struct StoreStatus {
     pub revision: i64,
     /// Compact revision; −1 if the store was never compacted.
     pub compact_revision: i64,
+    /// Time back to which the history reaches, in Unix milliseconds; `None` if no change has a time.
+    pub history_start_unix_ms: Option<u64>,
     /// Number of keys.
     pub keys: u64,
     /// Logical size, in bytes.

@@ -222,8 +222,8 @@ settings! {
             .default("periodic")
             .scope(Both, "Compaction mode");
         AUTO_COMPACTION_RETENTION "auto-compaction-retention" text("RETENTION")
-            "History to retain: `auto` (as much as quota and disk allow), a duration such as `30m`, a number of hours \
-             or revisions, or `0` to disable auto-compaction"
+            "History to retain: `auto` (about 64 MiB, or as much as the live data), a duration such as `30m`, a number of \
+             hours or revisions, or `0` to disable auto-compaction"
             .default("auto").common()
             .scope(Both, "History retention");
     }

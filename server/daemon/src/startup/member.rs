@@ -69,6 +69,7 @@ fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
         quota_backend_bytes: settings.limits.quota_backend_bytes.cast_signed(),
         may_move: settings.peers.is_announced,
         compaction: settings.auto_compaction,
+        is_retention_strict: settings.etcd.is_some(),
         max_txn_ops: settings.limits.max_txn_ops,
         max_request_bytes: settings.limits.max_request_bytes,
         heartbeat_interval: settings.timing.heartbeat_interval,

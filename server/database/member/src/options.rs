@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use kvorum_admin_api::settings::LocalSetting;
-use kvorum_core::compactor::Retention;
+pub use kvorum_core::compactor::CompactionPolicy;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
 use kvorum_core::start_decision::Fleet;
@@ -64,6 +64,8 @@ pub struct MemberOptions {
     pub may_move: bool,
     /// Automatic compaction.
     pub compaction: CompactionPolicy,
+    /// Whether an explicit retention is kept even if writes must be rejected for it, as in etcd.
+    pub is_retention_strict: bool,
     /// Maximum number of operations in one transaction.
     pub max_txn_ops: usize,
     /// Maximum size of an encoded request, in bytes.
@@ -107,28 +109,6 @@ pub struct MemberOptions {
     pub local_settings: BTreeMap<String, LocalSetting>,
 }
 
-/// Automatic compaction policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CompactionPolicy {
-    /// Keep everything, as etcd does by default.
-    Never,
-    /// Keep a period of time or a number of revisions.
-    Retain(Retention),
-    /// Keep what the quota and the disk permit.
-    BySize,
-}
-
-impl CompactionPolicy {
-    /// Returns the quota that the state machine checks, given the member's quota.
-    pub(crate) fn apply_quota_bytes(self, quota_bytes: i64) -> i64 {
-        match self {
-            // Writes that were admitted together may overshoot the quota. The next ones wait for a compaction.
-            Self::BySize => i64::MAX,
-            Self::Never | Self::Retain(_) => quota_bytes,
-        }
-    }
-}
-
 impl Default for MemberOptions {
     fn default() -> Self {
         Self {
@@ -147,6 +127,7 @@ impl Default for MemberOptions {
             quota_backend_bytes: 0,
             may_move: false,
             compaction: CompactionPolicy::Never,
+            is_retention_strict: false,
             max_txn_ops: 128,
             max_request_bytes: 1_572_864,
             heartbeat_interval: Duration::from_millis(100),

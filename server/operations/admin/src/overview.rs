@@ -162,6 +162,11 @@ impl OverviewReader {
                 store: StoreStatus {
                     revision: status.revision,
                     compact_revision: status.compact_revision,
+                    history_start_unix_ms: self
+                        .handle
+                        .store()
+                        .history_start()
+                        .map(Timestamp::unsigned_ms),
                     keys: status.keys,
                     db_size: unsigned(status.db_size),
                     db_size_in_use: unsigned(status.db_size_in_use),

@@ -78,7 +78,8 @@ pub(super) async fn locate(point: OpenBackupRequest, is_root: bool) -> Result<Pa
     }
     match fetch_past_sources(true).await?.backups {
         Some(ranges) if ranges.is_empty() => Err(ApiError::unprocessable(format!(
-            "{reason}, and there are no backups"
+            "{reason}, and there are no backups; to reach further back in the future, set up backups, or keep more history \
+             with the setting auto-compaction-retention"
         ))),
         _ => Ok(Past::Backup(point)),
     }

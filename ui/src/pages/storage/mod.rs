@@ -17,6 +17,7 @@ use crate::components::{
     SpanTabs, UsageBar,
 };
 use crate::live_context::use_live;
+use crate::time_zone;
 use members::{Disks, MemberDisks, ratio};
 use prefixes::Prefixes;
 
@@ -95,10 +96,14 @@ fn quota((store, reason): (StoreStatus, String)) -> AnyView {
         ),
     };
     let revisions = store.revision - store.compact_revision.max(1);
+    let since = store
+        .history_start_unix_ms
+        .map(|unix_ms| format!(" since {}", time_zone::moment(unix_ms.cast_signed())));
     let contents = format!(
-        "{} · {} of history",
+        "{} · {} of history{}",
         format::plural(store.keys, "key", "keys"),
-        format::plural(revisions.unsigned_abs(), "revision", "revisions")
+        format::plural(revisions.unsigned_abs(), "revision", "revisions"),
+        since.unwrap_or_default()
     );
 
     view! {

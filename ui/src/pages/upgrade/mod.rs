@@ -298,9 +298,10 @@ fn feature_level_card(progress: Progress, confirm: ConfirmContext) -> AnyView {
         let status = status.get()?;
         Some(match status.next_level.zip(status.remaining_ms) {
             Some((next, remaining_ms)) => format!(
-                "The cluster is at feature level {}, and moves to level {next} in {}. You can downgrade until then.",
+                "The cluster is at feature level {}, and moves to level {next} in {}. You can downgrade until then. {}",
                 status.level,
-                format::duration(remaining_ms)
+                format::duration(remaining_ms),
+                status.notice().unwrap_or_default().replace('`', "")
             ),
             None => format!(
                 "The cluster is at feature level {}. Its members can run any kvorum version that supports this level.",

@@ -280,7 +280,9 @@ impl RollbackArgs {
         };
         ensure!(
             backups.setting(BACKUP_TARGET).is_some(),
-            "{reason}\nChoose a time or a revision that `kvorum keys changes` lists. Without backups, only the history is available."
+            "{reason}\nChoose a time or a revision that `kvorum keys changes` lists. Without backups, only the history is available.\n\
+             To reach further back in the future, set up backups with `kvorum backup setup`, or keep more history with the \
+             setting auto-compaction-retention."
         );
         Ok(Location::Backups(format!(
             "{reason}\nThe backups do not have it either: "

@@ -24,7 +24,8 @@ const NEXT_STEPS: &str = "No further member was restarted. Check `kvorum status`
 
 /// Restarts all members that do not run their installed binary. Takes no backup if backups are not configured.
 pub(super) async fn run(client: &AdminClient, mut upgrade: RollingUpgrade) -> Result<String> {
-    upgrade.back_up &= has_backups(client)?;
+    let status = client.get(endpoints::GetStatus)?;
+    upgrade.back_up &= status.backups.is_some() || has_backup_target(client);
 
     let blocking = BlockingClient {
         client,
@@ -39,18 +40,18 @@ pub(super) async fn run(client: &AdminClient, mut upgrade: RollingUpgrade) -> Re
             anyhow!("upgrade stopped at {member}: {reason}\n{NEXT_STEPS}")
         }
     })?;
-    Ok(summary(outcome, &plan))
+
+    let mut text = summary(outcome, &plan);
+    if let Some(notice) = status.overview.feature_level.notice() {
+        let _ = writeln!(text, "{notice}");
+    }
+    Ok(text)
 }
 
-/// Returns `true` if backups are configured. Fails if no member is reachable.
-fn has_backups(client: &AdminClient) -> Result<bool> {
-    if client.get(endpoints::GetStatus)?.backups.is_some() {
-        return Ok(true);
-    }
-
-    // No member reports backups just after a leader change.
+/// Returns `true` if backups are configured. No member reports them just after a leader change.
+fn has_backup_target(client: &AdminClient) -> bool {
     let overview = client.get(endpoints::GetBackupOverview);
-    Ok(overview.is_ok_and(|overview| overview.setting(BACKUP_TARGET).is_some()))
+    overview.is_ok_and(|overview| overview.setting(BACKUP_TARGET).is_some())
 }
 
 /// Client whose requests block, because nothing else runs in this process.

@@ -11,6 +11,7 @@ use super::key_counts::KeyCounts;
 use super::key_index::{KeyIndex, LatestVersion, index_bytes};
 use super::key_map::KeyMap;
 use super::store::MvccStore;
+use super::usage::Tally;
 use crate::backend::RecordReader;
 use crate::types::{Index, Revision, Term};
 
@@ -23,6 +24,7 @@ struct Change {
     /// Location of the key in `batch_keys`.
     key: Range<usize>,
     version: LatestVersion,
+    kv_bytes: usize,
 }
 
 /// Collects records and builds the key index.
@@ -100,7 +102,11 @@ impl IndexBuilder {
         let start = self.batch_keys.len();
         self.batch_keys.extend_from_slice(meta.key);
         let key = start..self.batch_keys.len();
-        self.batch.push(Change { key, version });
+        self.batch.push(Change {
+            key,
+            version,
+            kv_bytes: len,
+        });
 
         if self.batch.len() * CHANGE_BYTES + self.batch_keys.len() > self.bytes_max / 8 {
             self.merge_batch();
@@ -178,13 +184,15 @@ impl IndexBuilder {
         store.index = self.index;
         store.key_bytes = self.key_bytes;
 
-        let live = store
-            .index
-            .iter()
-            .filter(|(_, k)| k.latest().is_some())
-            .count();
+        let mut live = Tally::default();
+        for (key, entry) in store.index.iter() {
+            if entry.latest().is_some() {
+                live += Tally::of_key(key.len()) + Tally::of_record(entry.kv_bytes());
+            }
+        }
+
         let current = self.max_revision.max(compact.unwrap_or(0)).max(1);
-        store.restore_counters(current, compact, live as u64, applied);
+        store.restore_counters(current, compact, live, applied);
         store
     }
 }
@@ -198,5 +206,6 @@ fn new_entry(changes: &[Change]) -> KeyIndex {
 fn restore(entry: &mut KeyIndex, changes: &[Change]) {
     for change in changes {
         entry.restore(change.version);
+        entry.set_kv_bytes(change.kv_bytes);
     }
 }

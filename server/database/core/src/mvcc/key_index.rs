@@ -12,19 +12,45 @@ pub struct KeyRevision {
     pub tombstone: bool,
 }
 
-/// `KeyRevision` in 16 bytes instead of 24, as there is one for each retained change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct OlderChange {
+/// A [`KeyRevision`] and the size of its record, in 16 bytes, as there is one for each retained change.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct Change {
     main: i64,
     sub: u32,
-    tombstone: bool,
+    /// Length of the encoded pair in bytes, and the bit `TOMBSTONE`.
+    packed: u32,
 }
 
-impl OlderChange {
+impl Change {
+    const TOMBSTONE: u32 = 1 << 31;
+
+    const fn new(revision: Revision, is_tombstone: bool) -> Self {
+        Self {
+            main: revision.main,
+            sub: revision.sub,
+            packed: if is_tombstone { Self::TOMBSTONE } else { 0 },
+        }
+    }
+
     const fn revision(&self) -> Revision {
         Revision {
             main: self.main,
             sub: self.sub,
+        }
+    }
+
+    const fn is_tombstone(&self) -> bool {
+        self.packed & Self::TOMBSTONE != 0
+    }
+
+    const fn kv_bytes(&self) -> usize {
+        (self.packed & !Self::TOMBSTONE) as usize
+    }
+
+    const fn to_key_revision(self) -> KeyRevision {
+        KeyRevision {
+            revision: self.revision(),
+            tombstone: self.is_tombstone(),
         }
     }
 }
@@ -33,7 +59,7 @@ impl OlderChange {
 /// need, so that most keys take no allocation of their own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyIndex {
-    current: Revision,
+    current: Change,
     create_revision: i64,
     version: i64,
     lease: i64,
@@ -41,7 +67,7 @@ pub struct KeyIndex {
         clippy::box_collection,
         reason = "8 bytes instead of 24 in each of millions of slots"
     )]
-    older: Option<Box<Vec<OlderChange>>>,
+    older: Option<Box<Vec<Change>>>,
 }
 
 /// Metadata of the latest version of a live key.
@@ -66,7 +92,7 @@ impl KeyIndex {
         }
         self.version += 1;
         self.lease = lease;
-        self.current = revision;
+        self.current = Change::new(revision, false);
         self.to_latest()
     }
 
@@ -76,32 +102,41 @@ impl KeyIndex {
         self.create_revision = 0;
         self.version = 0;
         self.lease = 0;
-        self.current = revision;
+        self.current = Change::new(revision, true);
     }
 
     /// Appends a change loaded from the state store.
     pub fn restore(&mut self, latest: LatestVersion) {
         self.archive_current();
-        self.current = latest.revision;
+        self.current = Change::new(latest.revision, latest.version == 0);
         self.create_revision = latest.create_revision;
         self.version = latest.version;
         self.lease = latest.lease;
     }
 
+    /// Sets the length of the encoded pair of the latest change, in bytes. The pair contains the version, so it can be
+    /// encoded only after the change was appended.
+    pub(super) fn set_kv_bytes(&mut self, kv_bytes: usize) {
+        let kv_bytes = u32::try_from(kv_bytes).unwrap_or(u32::MAX);
+        let tombstone = self.current.packed & Change::TOMBSTONE;
+        self.current.packed = tombstone | kv_bytes.min(!Change::TOMBSTONE);
+    }
+
+    /// Returns the length of the encoded pair of the latest change, in bytes.
+    #[must_use]
+    pub const fn kv_bytes(&self) -> usize {
+        self.current.kv_bytes()
+    }
+
     fn archive_current(&mut self) {
         if self.current.main != 0 {
-            let change = OlderChange {
-                main: self.current.main,
-                sub: self.current.sub,
-                tombstone: self.version == 0,
-            };
-            self.older.get_or_insert_default().push(change);
+            self.older.get_or_insert_default().push(self.current);
         }
     }
 
     fn to_latest(&self) -> LatestVersion {
         LatestVersion {
-            revision: self.current,
+            revision: self.current.revision(),
             create_revision: self.create_revision,
             version: self.version,
             lease: self.lease,
@@ -117,7 +152,7 @@ impl KeyIndex {
     /// Returns the revision of the latest change, including tombstones.
     #[must_use]
     pub fn mod_revision(&self) -> Revision {
-        self.current
+        self.current.revision()
     }
 
     /// Returns the revision visible at main revision `at`, or `None` if the key did not exist then.
@@ -129,13 +164,13 @@ impl KeyIndex {
     /// Returns the revision visible just before the change `end`, or `None` if the key did not exist then.
     #[must_use]
     pub fn revision_before(&self, end: Revision) -> Option<Revision> {
-        if self.current < end {
-            return (self.version != 0).then_some(self.current);
+        if self.current.revision() < end {
+            return (self.version != 0).then_some(self.current.revision());
         }
         let older = self.older.as_ref()?;
         let after = older.partition_point(|c| c.revision() < end);
         let visible = older.get(after.checked_sub(1)?)?;
-        (!visible.tombstone).then_some(visible.revision())
+        (!visible.is_tombstone()).then_some(visible.revision())
     }
 
     /// Returns all retained changes, oldest first.
@@ -147,16 +182,29 @@ impl KeyIndex {
     pub fn changes_since(&self, from: i64) -> impl DoubleEndedIterator<Item = KeyRevision> + '_ {
         let older = self.older.as_deref().map_or(&[][..], Vec::as_slice);
         let older = &older[older.partition_point(|change| change.main < from)..];
-        let older = older.iter().map(|change| KeyRevision {
-            revision: change.revision(),
-            tombstone: change.tombstone,
-        });
+        let current = (self.current.main >= from).then_some(&self.current);
 
-        let current = KeyRevision {
-            revision: self.current,
-            tombstone: self.version == 0,
-        };
-        older.chain((self.current.main >= from).then_some(current))
+        let changes = older.iter().chain(current);
+        changes.map(|change| change.to_key_revision())
+    }
+
+    /// Returns each change except for the version of a live key, oldest first: the lowest revision at which a compaction
+    /// removes it, and the length of its encoded pair in bytes.
+    pub(super) fn removals(&self) -> impl Iterator<Item = (i64, usize)> + '_ {
+        let older = self.older.as_deref().map_or(&[][..], Vec::as_slice);
+        let changes = older.iter().chain([&self.current]);
+        let successors = changes.clone().skip(1).map(Some).chain([None]);
+
+        changes.zip(successors).filter_map(|(change, successor)| {
+            // A compaction keeps all changes of its own revision.
+            let earliest = change.main + 1;
+            let at = if change.is_tombstone() {
+                earliest
+            } else {
+                earliest.max(successor?.main)
+            };
+            Some((at, change.kv_bytes()))
+        })
     }
 
     /// Returns the number of retained changes.
@@ -169,7 +217,7 @@ impl KeyIndex {
     #[must_use]
     pub fn change_revision(&self, position: usize) -> Revision {
         let older = self.older.as_ref().and_then(|older| older.get(position));
-        older.map_or(self.current, OlderChange::revision)
+        older.unwrap_or(&self.current).revision()
     }
 
     /// Removes the changes that are not needed for reads and watches from `at` on, and appends them to `removed`.
@@ -190,7 +238,7 @@ impl KeyIndex {
 
         let is_removed = self.older.is_none() && self.is_current_unneeded(at);
         if is_removed {
-            removed.push(self.current);
+            removed.push(self.current.revision());
         }
 
         is_removed
@@ -214,7 +262,7 @@ impl KeyIndex {
             .get(above)
             .map_or(current_is_visible, |c| c.main <= at);
         let visible = above.checked_sub(1).and_then(|i| older.get(i));
-        above - usize::from(!covered && visible.is_some_and(|c| !c.tombstone))
+        above - usize::from(!covered && visible.is_some_and(|c| !c.is_tombstone()))
     }
 
     /// Returns `true` if the latest change is a tombstone that is not needed from `at` on.
@@ -231,7 +279,7 @@ pub(super) fn index_bytes(keys: usize, key_bytes: usize, changes: usize) -> usiz
     /// must agree. It also has to exceed what a tombstone adds, so that deletes cannot double the estimate.
     const KEY_BYTES: usize = 104;
     /// A slot in a vector that is about two thirds full.
-    const CHANGE_BYTES: usize = size_of::<OlderChange>() * 3 / 2;
+    const CHANGE_BYTES: usize = size_of::<Change>() * 3 / 2;
     /// The header and the unused initial capacity of a key's vector.
     const VECTOR_BYTES: usize = 64;
 

@@ -49,6 +49,12 @@ impl LogicalSize {
         self.count
     }
 
+    /// Returns the total length of the encoded pairs, in bytes.
+    pub(super) fn kv_bytes(&self) -> u64 {
+        let overhead = RECORD_BYTES * self.count as u64;
+        self.records.unsigned_abs().saturating_sub(overhead)
+    }
+
     /// Returns the mean size of the encoded pairs, in bytes.
     pub(super) fn mean_kv_bytes(&self) -> usize {
         let mean = self.records / signed(self.count.max(1)) - RECORD_BYTES.cast_signed();

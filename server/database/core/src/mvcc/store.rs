@@ -16,6 +16,7 @@ use super::logical_size::LogicalSize;
 use super::recent_records::RecentRecords;
 use super::stamp::{self, Cause};
 use super::state_digest::{HistoryPosition, StateDigest};
+use super::usage::Tally;
 use crate::backend::{BackendError, MetadataWrite, Record, RecordReader};
 use crate::types::{Index, LeaseId, Revision, Term};
 
@@ -61,7 +62,8 @@ pub struct MvccStore {
     pub(super) metadata_writes: Vec<MetadataWrite>,
     current: i64,
     compact_revision: i64,
-    live_keys: u64,
+    /// The keys that exist, with their latest records.
+    pub(super) live: Tally,
     applied_state: AppliedState,
     arena: BytesMut,
     /// Stamp of the changes from now on.
@@ -78,7 +80,7 @@ impl std::fmt::Debug for MvccStore {
         f.debug_struct("Store")
             .field("current", &self.current)
             .field("compact", &self.compact_revision)
-            .field("keys", &self.live_keys)
+            .field("keys", &self.live.keys)
             .finish_non_exhaustive()
     }
 }
@@ -116,7 +118,7 @@ impl MvccStore {
             metadata_writes: Vec::new(),
             current: 1,
             compact_revision: -1,
-            live_keys: 0,
+            live: Tally::default(),
             applied_state: AppliedState::default(),
             arena: BytesMut::new(),
             stamp: Bytes::new(),
@@ -141,7 +143,7 @@ impl MvccStore {
     /// Returns the number of live keys.
     #[must_use]
     pub fn key_count(&self) -> u64 {
-        self.live_keys
+        self.live.keys as u64
     }
 
     /// Returns the logical size, which is independent of the size of the files.
@@ -365,32 +367,43 @@ impl MvccStore {
         lease: i64,
     ) -> Option<LatestVersion> {
         let revision = write.next();
+        let arena = &mut self.arena;
+        let mut append = |entry: &mut KeyIndex| {
+            let after = entry.put(revision, lease);
+            let key_value = KeyValueRef {
+                key,
+                create_revision: after.create_revision,
+                mod_revision: revision.main,
+                version: after.version,
+                value,
+                lease,
+            };
+            let kv = encoding::encode(arena, &key_value);
+            entry.set_kv_bytes(kv.len());
+            kv
+        };
+
         let entries = self.index.len();
-        let (before, after) = if let Some(entry) = self.index.get_mut(key) {
-            (entry.latest(), entry.put(revision, lease))
+        let (before, before_bytes, kv) = if let Some(entry) = self.index.get_mut(key) {
+            (entry.latest(), entry.kv_bytes(), append(entry))
         } else {
             let mut entry = KeyIndex::default();
-            let after = entry.put(revision, lease);
+            let kv = append(&mut entry);
             self.index.insert(key, entry);
             self.key_bytes += key.len();
-            (None, after)
+            (None, 0, kv)
         };
-        if before.is_none() {
+
+        self.live += Tally::of_record(kv.len());
+        if before.is_some() {
+            self.live -= Tally::of_record(before_bytes);
+        } else {
+            self.live += Tally::of_key(key.len());
             let is_new_entry = self.index.len() > entries;
             self.counts
                 .on_created(&self.index, key, revision.main, is_new_entry);
         }
 
-        let key_value = KeyValueRef {
-            key,
-            create_revision: after.create_revision,
-            mod_revision: revision.main,
-            version: after.version,
-            value,
-            lease,
-        };
-        let kv = encoding::encode(&mut self.arena, &key_value);
-        self.live_keys += u64::from(before.is_none());
         self.push(
             write,
             Record {
@@ -409,6 +422,7 @@ impl MvccStore {
         let revision = write.next();
         let entry = self.index.get_mut(key)?;
         let before = entry.latest()?;
+        self.live -= Tally::of_key(key.len()) + Tally::of_record(entry.kv_bytes());
         entry.tombstone(revision);
         self.counts.on_deleted(key, revision.main);
 
@@ -421,7 +435,7 @@ impl MvccStore {
             lease: 0,
         };
         let kv = encoding::encode(&mut self.arena, &key_value);
-        self.live_keys -= 1;
+        entry.set_kv_bytes(kv.len());
         self.push(
             write,
             Record {
@@ -465,12 +479,12 @@ impl MvccStore {
         &mut self,
         current: i64,
         compact: Option<i64>,
-        live: u64,
+        live: Tally,
         applied: (Index, Term),
     ) {
         self.current = current;
         self.compact_revision = compact.unwrap_or(-1);
-        self.live_keys = live;
+        self.live = live;
         self.set_applied(applied.0, applied.1);
         let flushed = Revision::last_of(current);
         self.recent = RecentRecords::new(flushed, self.recent.budget_bytes());

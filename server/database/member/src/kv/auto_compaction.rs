@@ -1,8 +1,4 @@
-//! Automatic compaction, by retention setting or by store size.
-//!
-//! Without a setting, history is kept while it is cheap. Once the store exceeds half of its quota, or the key index half
-//! of its memory, the older half of the history is compacted every five minutes. The last five minutes are kept unless
-//! the quota, the memory or the disk runs out, where the alternative is to reject writes.
+//! Automatic compaction: on the [`Compactor`]'s schedule, and whenever the alternative is to reject a write.
 
 use std::time::Duration;
 
@@ -10,22 +6,48 @@ use kvorum_admin_api::QuotaSource;
 use kvorum_admin_api::space::disk_budget;
 use kvorum_core::Error;
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::compactor::Compactor;
-use kvorum_core::mvcc::MvccStore;
+use kvorum_core::compactor::{self, CompactionPolicy, Compactor, HISTORY_BUDGET, Situation};
+use kvorum_core::feature_level::FeatureLevel;
+use kvorum_core::mvcc::{MvccStore, Usage};
 
 pub use kvorum_core::compactor::Retention;
 use kvorum_proto::etcdserverpb::CompactionRequest;
+use kvorum_types::Timestamp;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep};
 
 use crate::handle::MemberHandle;
-use crate::options::CompactionPolicy;
+use crate::state::store::compactions::Shortening;
 
-/// History that compaction by size keeps while the store is below its quota.
-const RECENT: Retention = Retention::Period(5 * 60 * 1000);
+/// Longest delay before the first poll, so that a host that runs only briefly compacts too.
+const FIRST_POLL_DELAY_MAX: Duration = Duration::from_secs(30);
 /// How often a write that waits for space checks the size of the store.
 const SPACE_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// Delay after a failed compaction at the quota.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
+/// Disk space for puts below which their rejection is so near that an explicit retention gives way, in bytes.
+const LAST_DISK_BYTES: u64 = 64 << 20;
+/// Time for which a shortened retention is reported.
+const SHORTENING_REPORT: Duration = Duration::from_hours(24);
+
+/// The store of a running member. Its methods block.
+struct MemberHistory(MemberHandle);
+
+impl compactor::History for MemberHistory {
+    type Error = Error;
+
+    fn read<R>(&self, read: impl FnOnce(&MvccStore) -> R) -> R {
+        read(&self.0.shared.store.read())
+    }
+
+    fn time_of(&self, revision: i64) -> Result<Option<Timestamp>, Error> {
+        // The first poll may read the times of millions of revisions, which must not delay a stop.
+        if self.0.shared.is_stopping() {
+            return Err(Error::Stopped);
+        }
+        self.0.store().time_of(revision)
+    }
+}
 
 /// Runs the automatic compaction until the member stops. Starts over when the policy changes.
 pub async fn run(handle: MemberHandle) {
@@ -37,13 +59,13 @@ pub async fn run(handle: MemberHandle) {
             biased;
             _ = changes.wait_for(|()| settings.compaction() != policy) => {}
             () = run_policy(&handle, policy) => {}
-            () = compact_for_disk(&handle), if policy == CompactionPolicy::BySize => {}
+            () = compact_for_disk(&handle, policy), if handle.shared.history_gives_way() => {}
         }
     }
 }
 
 /// Carries out the compactions that the store thread requests when the disk is short of space. Never completes.
-async fn compact_for_disk(handle: &MemberHandle) {
+async fn compact_for_disk(handle: &MemberHandle, policy: CompactionPolicy) {
     let mut requests = handle.shared.disk_pressure.compact_to.subscribe();
     while requests.changed().await.is_ok() {
         let revision = *requests.borrow_and_update();
@@ -51,48 +73,74 @@ async fn compact_for_disk(handle: &MemberHandle) {
         // The history is the whole cluster's. It is not given up for a disk that is full already, and that no write needs.
         let is_dispensable = handle.is_learner()
             || (handle.shared.disk.is_full() && handle.has_majority_with_space());
-        if !is_dispensable && revision > handle.status().compact_revision.max(1) {
+        if is_dispensable || revision <= handle.status().compact_revision.max(1) {
+            continue;
+        }
+
+        if policy == CompactionPolicy::BySize {
             compact(handle, revision, false).await;
+        } else if handle.put_space_bytes() < LAST_DISK_BYTES && !handle.has_majority_with_space() {
+            handle.begin_giving_way();
         }
     }
 }
 
 async fn run_policy(handle: &MemberHandle, policy: CompactionPolicy) {
-    let clock = &handle.shared.clock;
-    let retention = match policy {
-        CompactionPolicy::Never => return std::future::pending().await,
-        CompactionPolicy::Retain(retention) => retention,
-        CompactionPolicy::BySize => RECENT,
+    let Some(mut compactor) = Compactor::new(policy) else {
+        return std::future::pending().await;
     };
 
-    let mut compactor = Compactor::new(retention, clock.now_ms(), handle.status().revision);
+    let mut pause = compactor.poll_interval().min(FIRST_POLL_DELAY_MAX);
     while !handle.shared.is_stopping() {
-        let pause_ms = compactor.next_poll_ms().saturating_sub(clock.now_ms());
-        sleep(Duration::from_millis(pause_ms)).await;
+        sleep(std::mem::replace(&mut pause, compactor.poll_interval())).await;
 
-        let status = handle.status();
-        let (is_needed, revision_max) = match policy {
-            // Any member compacts, as its quota or its memory may be smaller than the leader's.
-            CompactionPolicy::BySize => {
-                // A quota that was raised for a large store is no reason to keep more history than the disk allows.
-                let size_max = match handle.quota_source() {
-                    QuotaSource::Disk(disk) => disk_budget(disk.size_bytes).cast_signed(),
-                    QuotaSource::Default | QuotaSource::Setting => status.quota,
-                };
-                let is_needed = status.db_size > size_max / 2
-                    || handle.shared.store.read().index_bytes()
-                        > handle.shared.options.index_bytes_max / 2;
-                (is_needed, halfway(status.compact_revision, status.revision))
-            }
-            _ => (status.leader == handle.identity().member_id.0, i64::MAX),
-        };
-
-        let due = compactor.poll(clock.now_ms(), status.revision, is_needed);
-        if let Some(at) = due.map(|at| at.min(revision_max))
-            && (at <= status.compact_revision || compact(handle, at, false).await)
-        {
-            compactor.record_compaction(clock.now_ms(), at);
+        // The sizes still include what that compaction removes.
+        if policy == CompactionPolicy::BySize && handle.shared.store.compactions().is_pending() {
+            continue;
         }
+
+        let situation = situation(handle);
+        let history = MemberHistory(handle.clone());
+        let polling = spawn_blocking(move || {
+            let due = compactor.poll(&history, &situation);
+            (compactor, due)
+        });
+
+        // It fails only if the member is stopping.
+        let Ok((polled, Ok(due))) = polling.await else {
+            return;
+        };
+        compactor = polled;
+
+        if let Some(revision) = due
+            && compact(handle, revision, false).await
+        {
+            compactor.record_compaction(situation.uptime);
+        }
+    }
+}
+
+fn situation(handle: &MemberHandle) -> Situation {
+    // A quota that was raised for a large store is no reason to keep more history than the disk allows.
+    let data_bytes = match handle.quota_source() {
+        QuotaSource::Disk(disk) => disk_budget(disk.size_bytes),
+        QuotaSource::Default | QuotaSource::Setting => {
+            handle.shared.settings.quota_bytes().unsigned_abs()
+        }
+    };
+
+    // A downgrade promises to lose nothing, so an existing history is not shortened while one is possible.
+    let has_budget = handle.feature_level().level >= FeatureLevel::V0_5;
+
+    Situation {
+        uptime: Duration::from_millis(handle.uptime_ms()),
+        time: handle.time(),
+        is_leader: handle.is_leader(),
+        budget: has_budget.then_some(HISTORY_BUDGET),
+        capacity: Usage {
+            data_bytes,
+            index_bytes: handle.shared.options.index_bytes_max as u64,
+        },
     }
 }
 
@@ -102,8 +150,27 @@ fn halfway(compacted: i64, current: i64) -> i64 {
 }
 
 impl MemberHandle {
-    /// Compacts until the store `fits`, if the policy allows it. Returns `false` if it does not fit even without
-    /// history.
+    /// Returns the logical size in bytes by which the quota is nearly full or not. With the retention `auto`, it excludes
+    /// the history.
+    #[must_use]
+    pub fn lasting_size(&self) -> u64 {
+        self.shared.lasting_usage().data_bytes
+    }
+
+    /// Returns `true` if this member has recently compacted history that an explicit retention asks for, and neither the
+    /// retention nor the quota has changed since.
+    #[must_use]
+    pub fn is_retention_shortened(&self) -> bool {
+        let settings = &self.shared.settings;
+        let shortening = self.shared.store.compactions().last_shortening();
+        shortening.is_some_and(|last| {
+            last.time.elapsed() < SHORTENING_REPORT
+                && last.policy == settings.compaction()
+                && last.quota_bytes == settings.quota_bytes()
+        })
+    }
+
+    /// Compacts until the store `fits`, if the history gives way. Returns `false` if it does not fit even then.
     ///
     /// # Errors
     /// Returns `Timeout` after the request timeout. The compaction continues in the background.
@@ -113,9 +180,8 @@ impl MemberHandle {
     ) -> Result<bool, Error> {
         let deadline = Instant::now() + self.shared.options.request_timeout();
         let fits = || fits(&self.shared.store.read());
-        let may_compact = self.shared.settings.compaction() == CompactionPolicy::BySize;
 
-        while !fits() && may_compact && self.halve_history() {
+        while !fits() && self.shared.history_gives_way() && self.begin_giving_way() {
             if Instant::now() >= deadline {
                 return Err(Error::Timeout);
             }
@@ -125,33 +191,61 @@ impl MemberHandle {
         Ok(fits())
     }
 
-    /// Starts a compaction of the older half of the history, unless one is in progress. Returns `false` if there is no
-    /// history left.
-    fn halve_history(&self) -> bool {
+    /// Starts a compaction of the oldest history, unless one is in progress. Returns `false` if there is no history left.
+    fn begin_giving_way(&self) -> bool {
         let Some(in_progress) = self.shared.store.compactions().try_begin_for_space() else {
             return true;
         };
-
-        let status = self.status();
-        if status.compact_revision >= status.revision {
+        if !self.shared.store.read().has_removable_history() {
             return false;
         }
 
         // Use a separate task, so that writes can resume as soon as the first records are removed.
         let handle = self.clone();
         tokio::spawn(async move {
-            if !compact(
-                &handle,
-                halfway(status.compact_revision, status.revision),
-                true,
-            )
-            .await
-            {
+            if !handle.give_way().await {
                 sleep(RETRY_DELAY).await;
             }
             drop(in_progress);
         });
         true
+    }
+
+    /// Compacts the oldest history, whatever its age. Returns `false` if that has failed.
+    async fn give_way(&self) -> bool {
+        let settings = &self.shared.settings;
+        let policy = settings.compaction();
+
+        // With `auto`, a few minutes of writes have filled the store, so a small step would soon make them wait again.
+        if policy == CompactionPolicy::BySize {
+            let status = self.status();
+            return compact(
+                self,
+                halfway(status.compact_revision, status.revision),
+                true,
+            )
+            .await;
+        }
+
+        let history = MemberHistory(self.clone());
+        let planning = spawn_blocking(move || compactor::oldest_step(&history));
+        let Ok(revision) = planning.await else {
+            return false;
+        };
+
+        tracing::warn!(
+            revision,
+            "auto-compaction-retention does not fit; compacting newer history to keep accepting writes"
+        );
+        self.shared
+            .store
+            .compactions()
+            .record_shortening(Shortening {
+                time: std::time::Instant::now(),
+                policy,
+                quota_bytes: settings.quota_bytes(),
+            });
+        compact(self, revision, true).await
     }
 }
 

@@ -67,6 +67,12 @@ impl<'a> StoreReader<'a> {
         time.map_err(|error| self.handle.storage_failed(error))
     }
 
+    /// Returns the time back to which the history reaches, or `None` if no revision has a time. Never blocks.
+    #[must_use]
+    pub fn history_start(self) -> Option<Timestamp> {
+        self.handle.shared.store.history_start()
+    }
+
     /// Decodes a stored key-value pair.
     ///
     /// # Errors

@@ -1,11 +1,10 @@
 //! How much can be written before a write compacts the history, or is rejected for lack of space.
 
 use kvorum_core::alarm;
-use kvorum_core::mvcc::MvccStore;
+use kvorum_core::mvcc::{MvccStore, Usage};
 use kvorum_proto::etcdserverpb as pb;
 
 use crate::handle::MemberHandle;
-use crate::options::CompactionPolicy;
 
 /// What is left of the quota, and of the memory for the key index. It reserves nothing.
 #[derive(Clone, Copy, Debug)]
@@ -44,18 +43,24 @@ impl MemberHandle {
         };
         let index_bytes_max = self.shared.memory.index_bytes_max();
 
+        let counts_history = keep_history || !self.shared.history_gives_way();
         let store = self.shared.store.read();
-        let used_bytes = match self.shared.settings.compaction() {
-            CompactionPolicy::BySize if !keep_history => {
-                store.live_bytes().try_into().unwrap_or(i64::MAX)
-            }
-            _ => store.size().total(),
+        let freed = if counts_history {
+            Usage::default()
+        } else {
+            store.history_usage()
         };
+
+        let used_bytes = store
+            .size()
+            .total()
+            .unsigned_abs()
+            .saturating_sub(freed.data_bytes);
+        let freed_index_bytes = usize::try_from(freed.index_bytes).unwrap_or(usize::MAX);
+        let used_index_bytes = store.index_bytes().saturating_sub(freed_index_bytes);
         WriteRoom {
-            quota_bytes: (quota_bytes - used_bytes.min(store.size().total()))
-                .max(0)
-                .unsigned_abs(),
-            index_bytes: index_bytes_max.saturating_sub(store.index_bytes()),
+            quota_bytes: quota_bytes.unsigned_abs().saturating_sub(used_bytes),
+            index_bytes: index_bytes_max.saturating_sub(used_index_bytes),
         }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use kvorum_admin_api::QuotaDisk;
 use kvorum_admin_api::space::disk_budget;
+use kvorum_core::mvcc::MvccStore;
 use kvorum_core::{Error, MemberId};
 use kvorum_storage::DataDir;
 use serde::{Deserialize, Serialize};
@@ -131,8 +132,8 @@ async fn synchronize(
     Ok(disks)
 }
 
-/// Returns the size that the store reaches with its present keys, in bytes. With a fixed retention, the history cannot
-/// give way, and doubles between two compactions.
+/// Returns the size that the store reaches with its present keys, in bytes. With a fixed retention, the history is
+/// wanted, and doubles between two compactions.
 fn peak_bytes(handle: &MemberHandle) -> u64 {
     let store_bytes = handle.shared.store.read().size().total().unsigned_abs();
     match handle.shared.settings.compaction() {
@@ -154,9 +155,14 @@ async fn has_outgrown(handle: &MemberHandle, quota_bytes: u64) -> Result<bool, E
         return Ok(false);
     }
 
+    // A higher quota keeps the writes working, so a fixed retention need not give way.
+    let fits = |store: &MvccStore| store.size().total().unsigned_abs() < quota_bytes;
+    if handle.shared.settings.compaction() != CompactionPolicy::BySize {
+        return Ok(!fits(&handle.shared.store.read()));
+    }
+
     // Under load, the history briefly exceeds any quota.
-    let shrinking = handle.shrink_until(|store| store.size().total().unsigned_abs() < quota_bytes);
-    Ok(!shrinking.await? && is_working())
+    Ok(!handle.shrink_until(fits).await? && is_working())
 }
 
 #[cfg(test)]

@@ -235,7 +235,7 @@ impl QuotaWarning {
 
     /// Checks the size of the store and logs the warning.
     pub(crate) fn check(&mut self, shared: &MemberState) {
-        let size = shared.store.read().size().total();
+        let size = shared.lasting_usage().data_bytes.cast_signed();
         let quota = shared.settings.quota_bytes();
         if self.crossed(size, quota) {
             tracing::warn!(

@@ -19,7 +19,7 @@ const CHECKS: u32 = 5;
 const SPACE_PERCENT: i64 = 95;
 
 impl MaintenanceHandle<'_> {
-    /// Disarms `NOSPACE` alarms until the member stops. With size-based compaction, deleting keys is enough to clear an
+    /// Disarms `NOSPACE` alarms until the member stops. If the history gives way, deleting keys is enough to clear an
     /// alarm.
     pub async fn recover_from_nospace(self) {
         let mut checks = 0;

@@ -254,10 +254,12 @@ impl ReplicaThread {
 
     /// Passes the effective quota to the state machine.
     fn update_quota(&mut self) {
-        let settings = &self.shared.settings;
-        let quota_bytes = settings
-            .compaction()
-            .apply_quota_bytes(settings.quota_bytes());
+        // Writes that were admitted together may overshoot the quota. If the history gives way, the next ones wait for that.
+        let quota_bytes = if self.shared.history_gives_way() {
+            i64::MAX
+        } else {
+            self.shared.settings.quota_bytes()
+        };
         self.replica.set_quota_bytes(quota_bytes);
     }
 

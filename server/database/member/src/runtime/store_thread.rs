@@ -145,6 +145,10 @@ impl StoreThread {
                 Err(error) => return self.shared.fail(error),
             }
 
+            if let Err(error) = self.shared.store.refresh_history_start() {
+                return self.shared.fail(error);
+            }
+
             let telemetry = &self.shared.telemetry;
             self.history.tick(
                 telemetry.history(),
@@ -434,6 +438,9 @@ impl StoreThread {
             .write()
             .compact_slice(cursor, COMPACT_KEYS, &mut removed);
         metrics.index_pause.observe(milliseconds(start));
+
+        // The index lists them by key. In the file's order, each batch rewrites few pages instead of one for each record.
+        removed.sort_unstable();
 
         // The index forgets the records before the file does, so no read looks for one that is gone.
         let start = Instant::now();

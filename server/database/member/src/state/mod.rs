@@ -29,6 +29,7 @@ use std::time::Duration;
 
 use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::BackendError;
+use kvorum_core::mvcc::Usage;
 use kvorum_host::MonotonicClock;
 use kvorum_peer::{IncomingRequest, Peers, WallClock};
 use kvorum_proto::etcdserverpb as pb;
@@ -158,17 +159,48 @@ impl MemberState {
             .refresh(checks, &self.options, &self.store, self.lease_count());
     }
 
+    /// Returns `true` if the history gives way: all of it is compacted before a write is rejected for lack of quota or of
+    /// memory for the key index. Otherwise it takes space just as the live keys do.
+    pub(crate) fn history_gives_way(&self) -> bool {
+        match self.settings.compaction() {
+            CompactionPolicy::BySize => true,
+            CompactionPolicy::Retain(_) => !self.options.is_retention_strict,
+            CompactionPolicy::Never => false,
+        }
+    }
+
+    /// Returns the use of the quota and of the key index that warnings are about. The retention `auto` promises no amount
+    /// of history, so its history is no reason for one.
+    pub(crate) fn lasting_usage(&self) -> Usage {
+        let is_auto = self.settings.compaction() == CompactionPolicy::BySize;
+        let store = self.store.read();
+        let total = Usage {
+            data_bytes: store.size().total().unsigned_abs(),
+            index_bytes: store.index_bytes() as u64,
+        };
+
+        if is_auto {
+            total.zip(store.history_usage(), u64::saturating_sub)
+        } else {
+            total
+        }
+    }
+
     /// Publishes the uses of the memory pool, and warns before it is full.
     pub(crate) fn report_memory(&self) {
         let stored = (self.store.read().index_bytes(), self.lease_count());
+        let lasting_bytes = usize::try_from(self.lasting_usage().index_bytes).unwrap_or(usize::MAX);
         let members = self.replicated.view().members.clone();
-        self.memory
-            .report(&self.telemetry, stored, &self.identity.name, &members);
+        self.memory.report(
+            &self.telemetry,
+            stored,
+            lasting_bytes,
+            &self.identity.name,
+            &members,
+        );
 
-        let store = self.store.read();
-        let can_compact = self.settings.compaction() == CompactionPolicy::BySize
-            && (store.compacted() < store.current() || self.store.compactions().is_pending());
-        drop(store);
+        let can_compact = self.history_gives_way()
+            && (self.store.read().has_removable_history() || self.store.compactions().is_pending());
         let checks = self.telemetry.local_checks();
         self.memory.report_full_index(checks, stored.0, can_compact);
     }

@@ -74,6 +74,7 @@ impl ClusterChecks {
             results.extend(availability::mixed_versions(overview, &self.tracker));
             results.extend(space::alarms(input));
             results.extend(space::quota(input, &self.tracker));
+            results.extend(space::shortened_retention(input));
             results.extend(space::small_disk(input));
             results.extend(frequent_elections(input, &self.tracker));
             results.extend(self.backups.evaluate(input));

@@ -116,7 +116,7 @@ impl MemberChecks {
     pub(super) async fn evaluate(&mut self, backups_failed_for: Duration) -> MemberHealth {
         let status = self.handle.status();
         let inspector = Inspector::new(&self.handle);
-        let db_size = status.db_size.unsigned_abs();
+        let db_size = self.handle.lasting_size();
         let quota = match status.quota {
             i64::MAX => 0,
             quota => quota.unsigned_abs(),
@@ -127,9 +127,7 @@ impl MemberChecks {
         let is_measured = latest.disk_free_bytes > 0 || self.handle.space_status().is_disk_full;
         let disk_free_bytes = is_measured.then_some(latest.disk_free_bytes);
 
-        let compact_revision = self
-            .plan_compaction(db_size, quota, status.compact_revision)
-            .await;
+        let compact_revision = self.plan_compaction(db_size, quota).await;
 
         let now = Timestamp::now();
         let (_, points) = self.handle.telemetry().history().points(now, WINDOW_S);
@@ -159,6 +157,7 @@ impl MemberChecks {
         let denials = inspector.denials();
         MemberHealth {
             has_rejected_certificate: denials.iter().any(is_rejection),
+            is_retention_shortened: self.handle.is_retention_shortened(),
             checks: self.tracker.update(results, now),
             db_size,
             quota,
@@ -257,8 +256,12 @@ impl MemberChecks {
 
     /// Returns the revision of the smallest compaction that resolves the `quota` check. Planning scans all keys, so it
     /// runs only near the quota, and only after the store has changed.
-    async fn plan_compaction(&mut self, db_size: u64, quota: u64, compacted: i64) -> Option<i64> {
-        if usage(db_size, quota) < QUOTA_CLEAR {
+    async fn plan_compaction(&mut self, db_size: u64, quota: u64) -> Option<i64> {
+        let (compacted, live_bytes) = {
+            let store = self.handle.store().index();
+            (store.compacted(), store.live_usage().data_bytes)
+        };
+        if usage(db_size, quota) < QUOTA_CLEAR || usage(live_bytes, quota) >= COMPACTED_USAGE_MAX {
             self.plans = None;
             return None;
         }

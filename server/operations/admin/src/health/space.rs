@@ -46,6 +46,29 @@ pub(super) fn quota(input: &ClusterInput<'_>, tracker: &Tracker) -> Option<Healt
     Some(HealthCheck::new(name, Warning, "Quota nearly full", detail).with_remedy(remedy))
 }
 
+/// Reports an explicit retention that has given way to writes.
+pub(super) fn shortened_retention(input: &ClusterInput<'_>) -> Option<HealthCheck> {
+    let mut reports = input.reporting();
+    let (member, _) = reports.find(|(_, report)| report.is_retention_shortened)?;
+
+    let detail = format!(
+        "The history that auto-compaction-retention asks for does not fit into the quota, the memory or the disk of {}. \
+         Its oldest part was compacted to keep accepting writes. Shorten the retention, or raise the limit.",
+        member_label(member)
+    );
+    let check = HealthCheck::new(
+        CheckName::HistoryShortened,
+        Warning,
+        "History shortened",
+        detail,
+    );
+    Some(
+        check
+            .about(&member.name)
+            .with_remedy(link("View storage", "/storage")),
+    )
+}
+
 /// Reports a store that was too large for the smallest disk when that disk became known.
 pub(super) fn small_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
     if !is_quota_raised(input.overview) {

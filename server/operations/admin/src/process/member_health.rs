@@ -11,7 +11,7 @@ pub(crate) struct MemberHealth {
     /// Those of the member's own checks that do not pass.
     #[serde(deserialize_with = "known_checks")]
     pub(crate) checks: Vec<HealthCheck>,
-    /// Logical size of the database, in bytes.
+    /// Logical size of the database, in bytes. With the retention `auto`, it excludes the history.
     pub(crate) db_size: u64,
     /// Effective quota, in bytes; 0 for no limit.
     pub(crate) quota: u64,
@@ -49,6 +49,9 @@ pub(crate) struct MemberHealth {
     /// True if this member has recently rejected a user's certificate as revoked or expired.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) has_rejected_certificate: bool,
+    /// True if this member has recently compacted history that an explicit retention asks for.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_retention_shortened: bool,
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle

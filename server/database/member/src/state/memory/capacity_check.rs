@@ -240,16 +240,20 @@ impl MemberMemory {
     }
 
     /// Sets the metrics, and warns before anything is rejected. A member that is down still limits the others, and cannot
-    /// warn of that, so they do.
+    /// warn of that, so they do. Of the key index, only `lasting_bytes` count toward the warning.
     pub(crate) fn report(
         &self,
         telemetry: &Telemetry,
         (index_bytes, leases): (usize, usize),
+        lasting_bytes: usize,
         own_name: &str,
         members: &[pb::Member],
     ) {
         let lease_bytes = leases * LEASE_BYTES;
-        let own = self.pool.usage();
+        let own = MemoryUsage {
+            stored_bytes: lasting_bytes + lease_bytes,
+            ..self.pool.usage()
+        };
         let metrics = &telemetry.metrics().free_space;
         metrics
             .memory_pool
@@ -266,7 +270,7 @@ impl MemberMemory {
                 .set(bytes as f64);
         }
 
-        let index_percent = index_bytes / (self.index_bytes_max() / 100).max(1);
+        let index_percent = lasting_bytes / (self.index_bytes_max() / 100).max(1);
         let mut fullest = (
             own.percent(lease_bytes).max(index_percent),
             own_name,
@@ -292,7 +296,7 @@ impl MemberMemory {
         // These say the same, and name a client.
         let is_explained = checks.is_set(TOO_MANY_LEASES) || checks.is_set(TOO_MANY_WATCHERS);
         let detail = (percent >= threshold && !is_explained).then(|| {
-            let keys = (index_bytes, "the key index", "Delete keys and compact");
+            let keys = (lasting_bytes, "the key index", "Delete keys and compact");
             let leases = (lease_bytes, "leases", "Revoke leases");
             let clients = (standing_bytes, "watchers and connections", "Close some");
             let (bytes, largest, remedy) = keys.max(leases).max(clients);

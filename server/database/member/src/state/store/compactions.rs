@@ -2,13 +2,23 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
+use std::time::Instant;
 
 use kvorum_core::backend::RecoveredState;
+use kvorum_core::compactor::CompactionPolicy;
 use kvorum_core::state_machine::{interrupted_compaction, restored_compact_revision};
 use tokio::sync::{Mutex, OwnedMutexGuard, watch};
 
 /// Value of `removed_to` while a snapshot replaces the state.
 const REPLACING: i64 = i64::MAX;
+
+/// Compaction of history that an explicit retention asks for, with the settings under which that did not fit.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Shortening {
+    pub(crate) time: Instant,
+    pub(crate) policy: CompactionPolicy,
+    pub(crate) quota_bytes: i64,
+}
 
 /// All revisions here are main revisions, and 0 means none.
 #[derive(Debug)]
@@ -25,6 +35,7 @@ pub(crate) struct Compactions {
     finished: watch::Sender<i64>,
     /// Held during a compaction that makes space for writes.
     for_space: Arc<Mutex<()>>,
+    last_shortening: parking_lot::Mutex<Option<Shortening>>,
 }
 
 impl Compactions {
@@ -37,6 +48,7 @@ impl Compactions {
             removed_to: AtomicI64::new(restored_compact_revision(restored).unwrap_or(0)),
             finished: watch::Sender::new(0),
             for_space: Arc::default(),
+            last_shortening: parking_lot::Mutex::default(),
         }
     }
 
@@ -94,6 +106,14 @@ impl Compactions {
 
     pub(crate) fn watch_finished(&self) -> watch::Receiver<i64> {
         self.finished.subscribe()
+    }
+
+    pub(crate) fn record_shortening(&self, shortening: Shortening) {
+        *self.last_shortening.lock() = Some(shortening);
+    }
+
+    pub(crate) fn last_shortening(&self) -> Option<Shortening> {
+        *self.last_shortening.lock()
     }
 
     /// Returns the right to start a compaction for space, unless any compaction is already on its way.

@@ -1,7 +1,8 @@
 //! The keys of a member: the index in memory, the state store on disk, and the cache between them.
 
-mod compactions;
+pub(crate) mod compactions;
 pub(crate) mod history;
+mod history_start;
 mod read_cache;
 pub(crate) mod recovery;
 
@@ -10,15 +11,18 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use kvorum_core::Index;
-use kvorum_core::backend::{RecordReader, RecoveredState};
+use kvorum_core::backend::{BackendError, RecordReader, RecoveredState};
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::replica::StoreAccess;
 use kvorum_host::rw_lock::RwLock;
 use kvorum_storage::StateStore;
+use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
 use compactions::Compactions;
+use history::StoreHistory;
+use history_start::HistoryStart;
 use read_cache::ReadCache;
 
 /// Maximum number of snapshots in progress. Each needs as much disk space as the state.
@@ -31,6 +35,7 @@ pub(crate) struct SharedStore {
     file: Arc<StateStore>,
     cache: Arc<ReadCache>,
     compactions: Compactions,
+    history_start: Mutex<HistoryStart>,
     /// Last entry whose changes are all in the file.
     flushed: watch::Sender<u64>,
     /// Time at which a snapshot last replaced the state.
@@ -47,6 +52,7 @@ impl SharedStore {
             index: RwLock::new(index),
             file,
             compactions: Compactions::new(restored),
+            history_start: Mutex::default(),
             flushed: watch::Sender::new(restored.applied.0),
             replaced_at: Mutex::default(),
             downloads: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
@@ -88,6 +94,19 @@ impl SharedStore {
 
     pub(crate) const fn compactions(&self) -> &Compactions {
         &self.compactions
+    }
+
+    /// Returns the time back to which the history reaches, as of the last [`Self::refresh_history_start`].
+    pub(crate) fn history_start(&self) -> Option<Timestamp> {
+        self.history_start.lock().time
+    }
+
+    /// Finds the start of the history again if it may have changed. Blocks on the disk.
+    pub(crate) fn refresh_history_start(&self) -> Result<(), BackendError> {
+        let known = *self.history_start.lock();
+        let start = known.refresh(StoreHistory(self))?;
+        *self.history_start.lock() = start;
+        Ok(())
     }
 
     pub(crate) fn set_flushed(&self, index: Index) {

@@ -44,7 +44,8 @@ pub fn machine(
 /// Returns the options of the state machine of a member.
 pub(crate) fn state_machine_options(options: &MemberOptions) -> StateMachineOptions {
     StateMachineOptions {
-        quota_bytes: options.compaction.apply_quota_bytes(options.quota_bytes()),
+        // The replica thread sets the effective quota before any client is served.
+        quota_bytes: options.quota_bytes(),
         // The minimum is applied before the proposal, as members may have different election timeouts.
         lease_ttl_min_s: 1,
     }
