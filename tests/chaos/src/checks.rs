@@ -172,6 +172,8 @@ pub(crate) fn check_restore(site: &mut Site) -> Outcome {
         ..Default::default()
     };
     let before = site.wait(Invariant::Progress, |site| {
+        // A timeline can be restored only from its first snapshot on.
+        site.shell(host, "kvorum backup now")?;
         site.call(host, pb::PutRequest::new("last", ""))
             .and_then(|_| site.call(host, all.clone()))
     })?;
@@ -197,7 +199,7 @@ pub(crate) fn check_restore(site: &mut Site) -> Outcome {
     let flags = identity_flags(host);
     let restored = site.shell(
         host,
-        &format!("{restore} --timeline {timeline} --bump-revision 0 {flags}"),
+        &format!("{restore} --timeline {timeline} --revision {revision} --bump-revision 0 {flags}"),
     );
     restored.map_err(|error| Invariant::NoSilentLoss.violated(error))?;
     site.start(host);

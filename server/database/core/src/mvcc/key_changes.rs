@@ -7,6 +7,7 @@ use super::key_index::{KeyIndex, KeyRevision};
 use super::key_scan::bounds;
 use super::range::PAGE_KEYS;
 use super::store::MvccStore;
+use crate::types::Revision;
 
 impl MvccStore {
     /// Returns the latest retained change of `key` up to revision `at`.
@@ -21,6 +22,21 @@ impl MvccStore {
         let index = self.index.get(key)?;
         let position = changes_until(index, at).checked_sub(distance + 1)?;
         Some(index.change_revision(position).main)
+    }
+
+    /// Returns the last version of a key that is deleted at revision `at`, and its tombstone, if both are retained.
+    #[must_use]
+    pub fn last_deletion(&self, key: &[u8], at: i64) -> Option<(Revision, Revision)> {
+        let index = self.index.get(key)?;
+        if index.revision_at(at).is_some() {
+            return None;
+        }
+
+        let version = changes_until(index, at).checked_sub(2)?;
+        Some((
+            index.change_revision(version),
+            index.change_revision(version + 1),
+        ))
     }
 
     /// Visits one page of the keys with `prefix`, including deleted ones, from the key `from` on. `visit` gets each key

@@ -46,17 +46,24 @@ impl MaintenanceHandle<'_> {
         result
     }
 
-    /// Returns the hash of the store at a revision, for comparison with a file.
+    /// Returns the hash of the keys that exist at a revision, for comparison with a backup's snapshot. It is the hash of a
+    /// store that was compacted there.
     ///
     /// # Errors
-    /// Returns the errors of `hash_kv`.
-    pub async fn store_hash(self, revision: i64) -> Result<StoreHash, Error> {
-        let result = self.hash_at(revision).await?;
+    /// Returns `Compacted` if the revision is compacted, and an error if the member stops.
+    pub async fn live_hash(self, revision: i64) -> Result<StoreHash, Error> {
+        let mut hasher = KvHasher::new(revision, revision);
+        self.hash_records(&mut hasher, revision, true).await?;
+
+        let store = self.handle.shared.store.read();
+        if store.compacted() > revision {
+            return Err(Error::Compacted);
+        }
         Ok(StoreHash {
             revision,
-            compact_revision: result.compact_revision,
-            has_keys: self.handle.shared.store.read().has_keys_at(revision),
-            hash: result.hash,
+            compact_revision: revision,
+            has_keys: store.has_keys_at(revision),
+            hash: hasher.finish(),
         })
     }
 

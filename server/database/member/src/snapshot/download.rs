@@ -13,6 +13,7 @@ use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_core::etcd_version::STORAGE_VERSION;
 use kvorum_core::raft_node::decode_conf_state;
 use kvorum_core::replica::META_CONF_STATE;
+use kvorum_core::state_machine::{restored_compact_revision, restored_finished_compaction};
 use kvorum_core::{Error, StateMachine};
 use kvorum_etcd_files::bbolt::{
     ConfState, DIGEST_BYTES, EtcdSnapshotWriter, Sha256Hasher, SnapshotTables,
@@ -23,6 +24,7 @@ use tokio::sync::{OwnedSemaphorePermit, mpsc};
 use crate::handle::MaintenanceHandle;
 use crate::runtime::free_space::DiskSpace;
 use crate::snapshot::etcd_tables::etcd_tables;
+use crate::snapshot::latest::{LatestVersions, Selected, WrittenRecords};
 use crate::snapshot::site_state::{envelope_row, native_rows};
 use crate::state::MemberState;
 use crate::state::inputs::StoreInput;
@@ -83,6 +85,15 @@ impl From<StorageError> for SnapshotError {
     }
 }
 
+/// Records that a snapshot has.
+#[derive(Clone, Copy, Debug)]
+enum Content {
+    /// All of them, as in etcd.
+    History,
+    /// Those that [`LatestVersions`] selects.
+    Latest { deleted_after: i64 },
+}
+
 /// Part of a snapshot.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SnapshotChunk {
@@ -112,13 +123,14 @@ impl SnapshotStream {
 }
 
 impl MaintenanceHandle<'_> {
-    /// Returns `true` if the temporary file of a snapshot leaves space for puts. Blocks on the disk.
+    /// Returns `true` if the temporary file of a backup's snapshot leaves space for puts. Blocks on the disk.
     ///
     /// [`snapshot`](Self::snapshot) is less strict, so that an administrator can still save a nearly full member.
     #[must_use]
     pub fn has_space_for_snapshot(self) -> bool {
         let shared = &self.handle.shared;
-        DiskSpace::measure(shared).fits_temp_file(estimate(shared))
+        DiskSpace::measure(shared)
+            .fits_temp_file(estimate(shared, Content::Latest { deleted_after: 0 }))
     }
 
     /// Starts a snapshot with everything acknowledged before this call.
@@ -129,6 +141,22 @@ impl MaintenanceHandle<'_> {
     pub async fn snapshot(self, caller: &AuthInfo) -> Result<SnapshotStream, SnapshotError> {
         self.handle
             .authorize(caller, &[RequiredPermission::RootRole])?;
+        self.start_snapshot(Content::History).await
+    }
+
+    /// Starts a snapshot for a backup, which is compacted at its own revision. Of the history, it has only the names of
+    /// the keys that were deleted after the revision `deleted_after`.
+    ///
+    /// # Errors
+    /// Returns the errors of [`snapshot`](Self::snapshot). The stream fails with `Compacted` if a compaction overtakes it.
+    pub async fn backup_snapshot(
+        self,
+        deleted_after: i64,
+    ) -> Result<SnapshotStream, SnapshotError> {
+        self.start_snapshot(Content::Latest { deleted_after }).await
+    }
+
+    async fn start_snapshot(self, content: Content) -> Result<SnapshotStream, SnapshotError> {
         let shared = self.handle.shared.clone();
         if shared.is_stopping() {
             return Err(Error::Stopped.into());
@@ -138,11 +166,11 @@ impl MaintenanceHandle<'_> {
             .store
             .try_begin_download()
             .ok_or(SnapshotError::TooMany)?;
-        check_space(&shared.options.data_dir, estimate(&shared))?;
+        check_space(&shared.options.data_dir, estimate(&shared, content))?;
         flushed(&shared).await?;
 
         let (sender, chunks) = mpsc::channel(QUEUE_LEN);
-        let work = move || run(shared, &sender, permit);
+        let work = move || run(shared, content, &sender, permit);
         let spawned = std::thread::Builder::new()
             .name("snapshot".into())
             .spawn(work);
@@ -167,8 +195,16 @@ async fn flushed(shared: &MemberState) -> Result<(), SnapshotError> {
 }
 
 /// Estimates the size of the file: the accounted size is bbolt's, and pages are not completely filled.
-fn estimate(shared: &MemberState) -> u64 {
-    let logical = u64::try_from(shared.store.read().size().total()).unwrap_or(0);
+fn estimate(shared: &MemberState, content: Content) -> u64 {
+    let store = shared.store.read();
+    let history = store.history_usage();
+    let omitted = match content {
+        Content::History => 0,
+        // The two records of a deleted key take less than twice its memory in the index.
+        Content::Latest { .. } => history.data_bytes.saturating_sub(2 * history.index_bytes),
+    };
+
+    let logical = store.size().total().unsigned_abs().saturating_sub(omitted);
     logical + logical / 8
 }
 
@@ -192,9 +228,9 @@ pub(crate) fn check_space(dir: &Path, needed: u64) -> Result<(), SnapshotError> 
 type Sender = mpsc::Sender<Result<SnapshotChunk, SnapshotError>>;
 
 /// Creates and sends a snapshot, on its own thread.
-fn run(shared: Arc<MemberState>, sender: &Sender, permit: OwnedSemaphorePermit) {
+fn run(shared: Arc<MemberState>, content: Content, sender: &Sender, permit: OwnedSemaphorePermit) {
     let start = Instant::now();
-    let written = write_temp_file(&shared, sender);
+    let written = write_temp_file(&shared, content, sender);
     let seconds = shared.telemetry.metrics().disk.snapshot.clone();
 
     // Release the member state, so that a slow client does not keep it alive.
@@ -231,20 +267,41 @@ struct Spooled {
 }
 
 /// Writes the whole file.
-fn write_temp_file(shared: &MemberState, sender: &Sender) -> Result<Spooled, SnapshotError> {
+fn write_temp_file(
+    shared: &MemberState,
+    content: Content,
+    sender: &Sender,
+) -> Result<Spooled, SnapshotError> {
     let disk = RealDisk::new(&shared.options.data_dir);
     let (file, path) = temp_file::create_unlinked(&disk)?;
-    let view = shared.store.file().view()?;
     let mut writer = EtcdSnapshotWriter::new(file.clone(), path);
-    let latest = write_records(shared, sender, &view, &mut writer)?;
+
+    // An empty store is at revision 1.
+    let view = shared.store.file().view()?;
+    let restored = view.tables()?;
+    let mut tables = tables(shared, &restored)?;
+    let last_change = view.last_revision()?.map_or(1, |revision| revision.main);
+    let revision = last_change.max(tables.scheduled_compact.unwrap_or(0));
+
+    let selection = match content {
+        Content::Latest { deleted_after } if revision > 1 => {
+            tables.scheduled_compact = Some(revision);
+            Some(LatestVersions::new(revision, deleted_after))
+        }
+        _ => None,
+    };
+    let written = write_records(shared, sender, &view, selection, &mut writer)?;
 
     // A second pass, because buckets are written one after the other, and the stamps may not fit into memory.
-    writer.stamps(|out| view.records(|record| out.stamp(record.revision.main, record.stamp)))?;
+    let mut written = written.iter();
+    writer.stamps(|out| {
+        view.records(|record| match written.next() {
+            Some(true) => out.stamp(record.revision.main, record.stamp),
+            _ => Ok(()),
+        })
+    })?;
 
-    let restored = view.tables()?;
     writer.leases(&restored.leases)?;
-    let tables = tables(shared, &restored)?;
-    let compacted = tables.scheduled_compact.unwrap_or(0);
     let bytes = writer.finish(&tables)?;
     tracing::info!(
         total_bytes = bytes,
@@ -255,22 +312,22 @@ fn write_temp_file(shared: &MemberState, sender: &Sender) -> Result<Spooled, Sna
     Ok(Spooled {
         file,
         bytes,
-        revision: latest.max(compacted),
+        revision,
     })
 }
 
-/// Writes the records, and returns the revision of the last one.
+/// Writes the selected records, or all of them.
 fn write_records(
     shared: &MemberState,
     sender: &Sender,
     view: &StateView<'_>,
+    mut selection: Option<LatestVersions>,
     writer: &mut EtcdSnapshotWriter,
-) -> Result<i64, SnapshotError> {
+) -> Result<WrittenRecords, SnapshotError> {
     let mut count = 0u64;
     let mut next_check = SPACE_CHECK_BYTES;
 
-    // An empty store is at revision 1.
-    let mut latest = 1;
+    let mut written = WrittenRecords::default();
     writer.records(|out| {
         view.try_records::<SnapshotError>(|record| {
             if out.bytes() >= next_check {
@@ -288,11 +345,24 @@ fn write_records(
                 }
             }
 
-            latest = record.revision.main;
-            Ok(out.record(record.revision, record.tombstone, record.kv)?)
+            let selected = match &mut selection {
+                Some(selection) => selection.select(&shared.store.read(), record),
+                None => Selected::Whole,
+            };
+            written.push(!matches!(selected, Selected::Nothing));
+            let kv = match &selected {
+                Selected::Nothing => return Ok(()),
+                Selected::Whole => record.kv,
+                Selected::Stub(kv) => kv,
+            };
+            Ok(out.record(record.revision, record.tombstone, kv)?)
         })
     })?;
-    Ok(latest)
+
+    if selection.is_some_and(|selection| shared.store.read().compacted() > selection.revision) {
+        return Err(Error::Compacted.into());
+    }
+    Ok(written)
 }
 
 /// Returns the metadata in etcd's form.
@@ -309,8 +379,8 @@ fn tables(
         consistent_index: restored.applied.0,
         term: restored.term.0,
         conf_state: Some(conf_state(restored)?),
-        scheduled_compact: kvorum_core::state_machine::restored_compact_revision(restored),
-        finished_compact: kvorum_core::state_machine::restored_finished_compaction(restored),
+        scheduled_compact: restored_compact_revision(restored),
+        finished_compact: restored_finished_compaction(restored),
         storage_version: Some(STORAGE_VERSION.into()),
         cluster_version: machine.cluster_version().map(full_version),
         native_rows,

@@ -56,6 +56,22 @@ impl StateView<'_> {
         table.len().map_err(|e| self.store.storage_error("read", e))
     }
 
+    /// Returns the revision of the last record, if there is one.
+    ///
+    /// # Errors
+    /// Returns an error if the disk fails.
+    pub fn last_revision(&self) -> Result<Option<Revision>, StorageError> {
+        let _guard = RedbCallGuard::enter();
+        let table = self
+            .txn
+            .open_table(RECORDS)
+            .map_err(|e| self.store.redb_error("open", e.into()))?;
+        let last = table
+            .last()
+            .map_err(|e| self.store.storage_error("read", e))?;
+        Ok(last.map(|(key, _)| key.value()))
+    }
+
     /// Passes all records to `f` in revision order, without copying.
     ///
     /// # Errors

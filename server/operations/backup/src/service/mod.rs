@@ -436,8 +436,9 @@ impl BackupTask {
         if is_requested || is_due {
             let folder = timeline.writer.site.folder.clone();
             let temp_dir = self.service.host().data_dir().to_owned();
-            let job =
-                saved_snapshot::save(self.handle.clone(), self.archive.clone(), folder, temp_dir);
+            let oldest = timeline.writer.oldest_revision();
+            let (handle, archive) = (self.handle.clone(), self.archive.clone());
+            let job = saved_snapshot::save(handle, archive, folder, temp_dir, oldest);
             self.snapshot.job = Some(tokio::spawn(job));
         }
     }

@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use kvorum_core::auth::AuthInfo;
 use kvorum_member::{MemberHandle, SnapshotChunk, SnapshotStream, StoreHash};
 
 use super::archive::Archive;
@@ -13,12 +12,14 @@ use crate::backup_target::{BackupTarget, Upload};
 use crate::format::{BackupFile, DecryptionKeys, SnapshotEncoder, SnapshotFile};
 use crate::offline::{snapshot_hash, temp_file};
 
-/// Uploads a snapshot, reads it back through `temp_dir`, and compares it with the store.
+/// Uploads a snapshot, reads it back through `temp_dir`, and compares it with the store. `oldest_revision` is the first
+/// restorable one of the timeline, if it has one; keys that were deleted by then are of no use to a listing.
 pub(super) async fn save(
     handle: MemberHandle,
     archive: Arc<Archive>,
     folder: BackupTarget,
     temp_dir: PathBuf,
+    oldest_revision: Option<i64>,
 ) -> Result<UploadedSnapshot, BackupError> {
     // The snapshot is first written to the data disk. The copy that is read back later takes the place of that file.
     if !handle.maintenance().has_space_for_snapshot() {
@@ -27,14 +28,15 @@ pub(super) async fn save(
             .map_or(BackupError::NoSpace, Into::into));
     }
 
-    let mut stream = handle.maintenance().snapshot(&AuthInfo::internal()).await?;
+    let deleted_after = oldest_revision.unwrap_or(i64::MAX);
+    let mut stream = handle.maintenance().backup_snapshot(deleted_after).await?;
     let time = archive.now();
     let first = stream.next().await?.ok_or(BackupError::EmptySnapshot)?;
 
     // Hash the store immediately, before a compaction can remove this revision.
     let store = handle
         .maintenance()
-        .store_hash(first.revision)
+        .live_hash(first.revision)
         .await
         .map_err(BackupError::StoreHash)?;
     let file = SnapshotFile {

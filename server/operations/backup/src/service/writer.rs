@@ -233,15 +233,21 @@ impl Writer {
         self.position.revision
     }
 
+    /// Returns the timeline's snapshots, oldest first.
+    fn snapshots(&self) -> Vec<Entry> {
+        let timelines = self.site.catalog.timelines().into_iter();
+        let own = timelines.filter(|timeline| Some(timeline.head()) == self.head);
+        own.flat_map(|timeline| timeline.snapshots).collect()
+    }
+
     /// Returns the times of the timeline's snapshots.
     pub(super) fn snapshot_times(&self) -> Vec<Timestamp> {
-        let timelines = self.site.catalog.timelines();
-        let own = timelines
-            .iter()
-            .filter(|timeline| Some(timeline.head()) == self.head);
-        own.flat_map(|timeline| &timeline.snapshots)
-            .map(|entry| entry.time)
-            .collect()
+        self.snapshots().iter().map(|entry| entry.time).collect()
+    }
+
+    /// Returns the first revision that can be restored from the timeline.
+    pub(super) fn oldest_revision(&self) -> Option<i64> {
+        self.snapshots().first().map(|entry| entry.revision)
     }
 
     /// Appends the next change log. Returns `false` if there are no new changes.

@@ -165,6 +165,7 @@ async fn write_and_back_up(dir: &TempDir, key: &RecoveryKey) -> Vec<Moment> {
                 archive.clone(),
                 folder.clone(),
                 dir.path().to_owned(),
+                writer.oldest_revision(),
             );
             let snapshot = saving.await.expect("saves and verifies");
             let appending = writer.append_snapshot(&member, snapshot, Vec::new());

@@ -4,6 +4,7 @@ mod leases;
 mod reports;
 mod routine_work;
 mod simulation;
+mod snapshots;
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -240,6 +241,7 @@ async fn write_and_back_up(
                 archive.clone(),
                 folder.clone(),
                 dir.path().to_owned(),
+                writer.oldest_revision(),
             );
             snapshot = Some(saved.await.expect("saves and verifies"));
         }
@@ -529,6 +531,16 @@ impl ViewSource for Parts {
     }
 }
 
+fn build_view(dir: &TempDir, site: &crate::Site, plan: &ViewPlan) -> BackupView {
+    let parts = plan.files().flat_map(|file| {
+        let mut content = Bytes::from(fs::read(site.folder.location(file)).expect("exists"));
+        [Some(content.split_to(20)), Some(content), None]
+    });
+    let mut source = Parts(parts.collect::<Vec<_>>().into_iter());
+
+    BackupView::build(dir.path(), plan, &site.readers, &mut source).expect("is readable")
+}
+
 fn assert_view_matches(fixture: &Fixture, revision: i64) {
     let (key, expected) = (fixture.key.backup_key(), &fixture.contents[&revision]);
     let folder = BackupTarget::open(&target_in(&fixture.dir))
@@ -541,14 +553,7 @@ fn assert_view_matches(fixture: &Fixture, revision: i64) {
 
     let plan = site.catalog.plan(None, RestorePoint::Revision(revision));
     let plan = ViewPlan::new(&site.catalog, plan.expect("is archived"));
-    let parts = plan.files().flat_map(|file| {
-        let mut content = Bytes::from(fs::read(site.folder.location(file)).expect("exists"));
-        [Some(content.split_to(20)), Some(content), None]
-    });
-    let mut source = Parts(parts.collect::<Vec<_>>().into_iter());
-
-    let view = BackupView::build(fixture.dir.path(), &plan, &site.readers, &mut source)
-        .expect("is readable");
+    let view = build_view(&fixture.dir, &site, &plan);
     assert_eq!(view.revision(), revision);
 
     let listed = view.keys(b"", b"", usize::MAX).expect("reads");
