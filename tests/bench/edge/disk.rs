@@ -32,10 +32,20 @@ pub(super) struct ServerOnDisks {
 
 impl ServerOnDisks {
     pub(super) fn start(trial: &Trial, members: usize) -> Result<Self> {
+        let start = || Server::start(trial.binary.clone(), trial.dir, members, false);
+        Self::start_with(trial, members, start)
+    }
+
+    /// Mounts the disks, and then calls `start`.
+    pub(super) fn start_with(
+        trial: &Trial,
+        members: usize,
+        start: impl FnOnce() -> Result<Server>,
+    ) -> Result<Self> {
         let disks = server::data_dirs(trial.dir, members)
             .map(Disk::mount)
             .collect::<Result<_>>()?;
-        let server = Server::start(trial.binary.clone(), trial.dir, members, false)?;
+        let server = start()?;
         Ok(Self { server, disks })
     }
 

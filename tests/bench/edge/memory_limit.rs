@@ -162,7 +162,7 @@ async fn list(client: &mut Client, expected: RangeExpectation) -> Result<()> {
     response::range(&listing, expected).map(drop)
 }
 
-async fn download_snapshot(client: &mut Client) -> Result<()> {
+pub(super) async fn download_snapshot(client: &mut Client) -> Result<()> {
     let mut stream = client.snapshot().await?;
     let mut bytes = 0;
     while let Some(chunk) = stream.message().await? {

@@ -14,6 +14,7 @@ mod floor;
 mod heavy;
 mod large_values;
 mod memory_limit;
+mod old_member;
 mod paging;
 mod probe;
 mod results;
@@ -42,7 +43,7 @@ const ETCD_TUNING: &[&str] = &[
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Scenario {
-    /// One member with 7 puts/s: bytes written, memory and disk usage
+    /// One member with 7 puts/s, a full history and backups: bytes written, memory and disk usage
     Load,
     /// Three members with the simulated writes of an idle Kubernetes control plane
     Kubernetes,
@@ -147,7 +148,7 @@ impl Scenario {
 
     fn metrics(self) -> &'static [Metric] {
         match self {
-            Self::Load => steady::LOAD_METRICS,
+            Self::Load => old_member::METRICS,
             Self::Kubernetes => steady::KUBERNETES_METRICS,
             Self::Stalls => faults::STALL_METRICS,
             Self::Failover => faults::FAILOVER_METRICS,
@@ -175,7 +176,7 @@ impl Scenario {
 
     fn run(self, trial: &Trial) -> Result<Vec<f64>> {
         match self {
-            Self::Load => steady::load(trial),
+            Self::Load => old_member::run(trial),
             Self::Kubernetes => steady::kubernetes(trial),
             Self::Stalls => faults::stalls(trial),
             Self::Failover => faults::failover(trial),
@@ -310,7 +311,7 @@ fn contenders(binaries: &[ServerBinary]) -> Vec<(Contender, ServerBinary)> {
 
         if !binary.is_kvorum() {
             let mut tuned = binary.clone();
-            tuned.extra_flags = ETCD_TUNING;
+            tuned.extra_flags = ETCD_TUNING.iter().map(|flag| (*flag).to_owned()).collect();
             all.push((Contender::TunedEtcd, tuned));
         }
     }

@@ -74,8 +74,14 @@ impl Goal {
 pub(super) struct Outcome {
     pub(super) metrics: &'static [Metric],
     pub(super) contender: Contender,
-    /// One value per metric, or `None` if the scenario failed.
+    /// One value per metric, or `None` if the scenario failed. The last metrics may not apply to this server.
     pub(super) values: Option<Vec<f64>>,
+}
+
+impl Outcome {
+    fn value(&self, index: usize) -> Option<f64> {
+        self.values.as_ref()?.get(index).copied()
+    }
 }
 
 /// All outcomes. Those of one scenario are adjacent.
@@ -101,8 +107,7 @@ impl Results {
                     Goal::RatioAtLeast(_) => Better::Higher,
                     _ => Better::Lower,
                 };
-                let [etcd, tuned, kvorum] =
-                    columns(outcomes).map(|outcome| Some(outcome?.values.as_ref()?[index]));
+                let [etcd, tuned, kvorum] = columns(outcomes).map(|outcome| outcome?.value(index));
                 values.extend(kvorum.map(|kvorum| Value::new(name, better, etcd, tuned, kvorum)));
             }
         }
@@ -138,14 +143,14 @@ fn columns(outcomes: &[Outcome]) -> [Option<&Outcome>; 3] {
 fn line(metric: &Metric, index: usize, outcomes: &[Outcome]) -> Vec<String> {
     let Metric(name, goal) = *metric;
     let columns = columns(outcomes);
-    let values = columns.map(|outcome| Some(outcome?.values.as_ref()?[index]));
+    let values = columns.map(|outcome| outcome?.value(index));
 
     let mut line = vec![name.to_owned()];
     line.extend(columns.iter().zip(values).map(|column| match column {
         (_, Some(value)) if value.fract() == 0.0 => value.to_string(),
         (_, Some(value)) => format_number(value),
-        (Some(_), None) => "error".to_owned(),
-        (None, None) => "-".to_owned(),
+        (Some(outcome), None) if outcome.values.is_none() => "error".to_owned(),
+        (_, None) => "-".to_owned(),
     }));
 
     let [etcd, tuned, kvorum] = values;

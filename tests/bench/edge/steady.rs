@@ -1,4 +1,4 @@
-//! Scenarios with a slow, periodic write pattern: the edge load, and an idle Kubernetes control plane.
+//! Scenarios with a slow, periodic write pattern: an idle Kubernetes control plane, and the load of [`old_member`](super::old_member).
 
 use std::time::Duration;
 
@@ -17,61 +17,34 @@ use crate::{
     keyspace::{KeyNumber, Values},
     load::{new_runtime, with_timeout},
     measure,
-    process_stats::{Memory, disk_mib},
+    process_stats::Memory,
     request, response,
     unary::RunOptions,
     workload::Workload,
 };
-
-pub(super) const LOAD_METRICS: &[Metric] = &[
-    Metric(
-        "Edge load: written to the block device, GB/day",
-        Goal::RatioAtMost(0.25),
-    ),
-    Metric("Edge load: anonymous memory at the middle, MiB", Goal::None),
-    Metric(
-        "Edge load: anonymous memory at the end, MiB",
-        Goal::RatioAtMost(0.7),
-    ),
-    Metric(
-        "Edge load: anonymous memory, end / middle",
-        Goal::AtMost(1.1),
-    ),
-    Metric("Edge load: data directory, MiB", Goal::AtMost(32.0)),
-];
 
 pub(super) const KUBERNETES_METRICS: &[Metric] = &[Metric(
     "Idle Kubernetes control plane (simulated): written per member, MB/min",
     Goal::RatioAtMost(0.5),
 )];
 
-const INITIAL_VALUE_BYTES: usize = 2000;
+pub(super) const INITIAL_VALUE_BYTES: usize = 2000;
 
-struct Pattern {
-    members: usize,
-    initial_keys: u64,
-    writers: &'static [Writer],
+pub(super) struct Pattern {
+    pub(super) members: usize,
+    pub(super) initial_keys: u64,
+    pub(super) writers: &'static [Writer],
+    pub(super) client_compacts: bool,
 }
 
 /// Puts a group of keys in turn, at a constant rate.
-struct Writer {
-    keys: u64,
-    puts_per_second: f64,
-    value_bytes: usize,
+pub(super) struct Writer {
+    pub(super) keys: u64,
+    pub(super) puts_per_second: f64,
+    pub(super) value_bytes: usize,
     /// If set, each put is attached to a new lease.
-    lease_ttl: Option<i64>,
+    pub(super) lease_ttl: Option<i64>,
 }
-
-const EDGE_LOAD: Pattern = Pattern {
-    members: 1,
-    initial_keys: 2000,
-    writers: &[Writer {
-        keys: 30,
-        puts_per_second: 7.0,
-        value_bytes: 700,
-        lease_ttl: None,
-    }],
-};
 
 /// Three control plane nodes with Kubernetes' default intervals.
 const KUBERNETES: Pattern = Pattern {
@@ -100,6 +73,7 @@ const KUBERNETES: Pattern = Pattern {
             lease_ttl: Some(15),
         },
     ],
+    client_compacts: true,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,44 +88,37 @@ struct Sample {
     anonymous_mib: f64,
 }
 
-struct Observation {
-    bytes_per_second: f64,
-    middle_mib: f64,
-    end_mib: f64,
-    data_dir_mib: f64,
-}
-
-pub(super) fn load(trial: &Trial) -> Result<Vec<f64>> {
-    let observed = observe(trial, &EDGE_LOAD)?;
-    Ok(vec![
-        observed.bytes_per_second * 86_400.0 / 1e9,
-        observed.middle_mib,
-        observed.end_mib,
-        observed.end_mib / observed.middle_mib,
-        observed.data_dir_mib,
-    ])
+pub(super) struct Observation {
+    pub(super) bytes_per_second: f64,
+    pub(super) middle_mib: f64,
+    pub(super) end_mib: f64,
 }
 
 pub(super) fn kubernetes(trial: &Trial) -> Result<Vec<f64>> {
-    let observed = observe(trial, &KUBERNETES)?;
+    let mut cluster = ServerOnDisks::start(trial, KUBERNETES.members)?;
+    let options = RunOptions {
+        keys: KUBERNETES.initial_keys,
+        value_bytes: INITIAL_VALUE_BYTES,
+        ..trial.args.options(Workload::Put)
+    };
+    measure::fill(&cluster.server.leader()?, options)?;
+
+    let observed = observe(trial, &KUBERNETES, &mut cluster)?;
     Ok(vec![
         observed.bytes_per_second * 60.0 / 1e6 / KUBERNETES.members as f64,
     ])
 }
 
-fn observe(trial: &Trial, pattern: &Pattern) -> Result<Observation> {
-    let mut cluster = ServerOnDisks::start(trial, pattern.members)?;
+/// Runs a pattern on a cluster that has its initial keys.
+pub(super) fn observe(
+    trial: &Trial,
+    pattern: &Pattern,
+    cluster: &mut ServerOnDisks,
+) -> Result<Observation> {
     let endpoint = cluster.server.leader()?;
-    let options = RunOptions {
-        keys: pattern.initial_keys,
-        value_bytes: INITIAL_VALUE_BYTES,
-        ..trial.args.options(Workload::Put)
-    };
-    measure::fill(&endpoint, options)?;
-
     let samples = new_runtime()?.block_on(async {
         let mut client = Client::connect(&endpoint).await?;
-        replay(trial, pattern, &cluster, &mut client).await
+        replay(trial, pattern, cluster, &mut client).await
     });
     cluster.server.expect_alive()?;
 
@@ -162,7 +129,6 @@ fn observe(trial: &Trial, pattern: &Pattern) -> Result<Observation> {
             / trial.duration().as_secs_f64(),
         middle_mib: middle.anonymous_mib,
         end_mib: end.anonymous_mib,
-        data_dir_mib: disk_mib(&cluster.server.data_dir())?,
     })
 }
 
@@ -242,6 +208,7 @@ fn schedule(pattern: &Pattern, warm_up: Duration, measured: Duration) -> Vec<(Du
         .zip(quarters)
         .map(|(quarter, step)| (warm_up + measured * quarter / 4, step));
     let mut steps: Vec<_> = quarters.collect();
+    steps.retain(|(_, step)| pattern.client_compacts || *step != Step::Compact);
 
     let mut first_key = KeyNumber(0);
     for (index, writer) in pattern.writers.iter().enumerate() {
@@ -268,11 +235,16 @@ mod tests {
 
     #[test]
     fn each_half_has_equal_puts_and_one_compaction() {
-        let steps = schedule(
-            &EDGE_LOAD,
-            Duration::from_secs(75),
-            Duration::from_secs(300),
-        );
+        let pattern = Pattern {
+            writers: &[Writer {
+                keys: 30,
+                puts_per_second: 7.0,
+                value_bytes: 700,
+                lease_ttl: None,
+            }],
+            ..KUBERNETES
+        };
+        let steps = schedule(&pattern, Duration::from_secs(75), Duration::from_secs(300));
 
         let parts = steps.split(|(_, step)| *step == Step::Sample).map(|part| {
             let compactions = part

@@ -64,7 +64,9 @@ pub(crate) struct ServerBinary {
     program: PathBuf,
     pub(crate) version: String,
     /// Flags in addition to those that every server gets.
-    pub(crate) extra_flags: &'static [&'static str],
+    pub(crate) extra_flags: Vec<String>,
+    /// If unset, the quota is so high that no scenario reaches it.
+    pub(crate) has_default_quota: bool,
     /// The cgroup that the process joins before it starts.
     pub(crate) cgroup: Option<PathBuf>,
 }
@@ -99,7 +101,8 @@ impl ServerBinary {
             },
             program,
             version,
-            extra_flags: &[],
+            extra_flags: Vec::new(),
+            has_default_quota: false,
             cgroup: None,
         })
     }
@@ -107,6 +110,14 @@ impl ServerBinary {
     /// Returns `true` for kvorum, even if it runs in place of etcd.
     pub(crate) fn is_kvorum(&self) -> bool {
         self.flags == ServerKind::Kvorum
+    }
+
+    /// Runs one of the executable's commands.
+    pub(crate) fn run(&self, arguments: &[&str]) -> Result<()> {
+        let output = Command::new(&self.program).args(arguments).output()?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{arguments:?} failed: {errors}");
+        Ok(())
     }
 
     fn arguments(&self, slot: &MemberSlot) -> Vec<String> {
@@ -133,8 +144,10 @@ impl ServerBinary {
             ("--name", &slot.name),
             ("--listen-client-urls", &client),
             ("--advertise-client-urls", &client),
-            ("--quota-backend-bytes", QUOTA_BYTES),
         ];
+        if !self.has_default_quota {
+            pairs.push(("--quota-backend-bytes", QUOTA_BYTES));
+        }
 
         let peers = [
             ("--listen-peer-urls", listen.as_str()),
@@ -300,6 +313,24 @@ impl Server {
         let certificates = use_tls.then(generate).transpose()?;
         let mut server = Self::spawn(binary, MemberSlot::free(count, dir, certificates.as_ref())?)?;
         (0..count).try_for_each(|number| server.wait_until_ready(number))?;
+        Ok(server)
+    }
+
+    /// Starts a single kvorum with the keys and the history of a snapshot file.
+    pub(crate) fn start_restored(
+        binary: ServerBinary,
+        dir: &Path,
+        snapshot: &Path,
+    ) -> Result<Self> {
+        let slots = MemberSlot::free(1, dir, None)?;
+        let from = format!("--from={}", snapshot.display());
+        let serve = binary.arguments(&slots[0]);
+        let settings = serve.iter().skip(1).map(String::as_str);
+        let restore = ["restore", &from, "--bump-revision=0", "--original-is-gone"];
+        binary.run(&Vec::from_iter(restore.into_iter().chain(settings)))?;
+
+        let mut server = Self::spawn(binary, slots)?;
+        server.wait_until_ready(0)?;
         Ok(server)
     }
 
@@ -498,7 +529,7 @@ fn spawn(binary: &ServerBinary, slot: &MemberSlot) -> Result<Child> {
 
     command
         .args(binary.arguments(slot))
-        .args(binary.extra_flags)
+        .args(&binary.extra_flags)
         .stdin(Stdio::null())
         .stdout(log.try_clone()?)
         .stderr(log)
@@ -565,7 +596,8 @@ mod tests {
             flags: kind,
             program: PathBuf::from("x"),
             version: String::new(),
-            extra_flags: &[],
+            extra_flags: Vec::new(),
+            has_default_quota: false,
             cgroup: None,
         }
     }
