@@ -37,7 +37,8 @@ pub struct ServerOptions {
     pub body_timeout: Duration,
     /// Access policy for HTTP on client listeners, and the switch for the JSON gateway.
     pub access: Access,
-    /// Use the common name of a verified client certificate as user name (`--client-cert-auth`).
+    /// Use the common name of another CA's verified certificate as user name (`--client-cert-auth`). A certificate of the
+    /// cluster CA always identifies its user.
     pub certificate_users: bool,
     /// Verifies client certificates of the cluster CA while their connections are open. `None` if an external CA signs
     /// them.

@@ -89,7 +89,7 @@ pub struct HostSettings {
     pub(crate) health_ping: Option<Heartbeat>,
     pub(crate) takeover_skips: SkippedChecks,
     pub(crate) feature_level_limit: Option<FeatureLevel>,
-    /// Authenticate clients as the user in their certificate's common name.
+    /// Authenticate clients of another CA as the user in their certificate's common name.
     pub(crate) certificate_users: bool,
     /// Warnings to log at startup.
     pub(crate) warnings: Vec<String>,

@@ -101,7 +101,7 @@ impl ClientIdentity {
     }
 
     /// Returns what the connection proves about a call. `is_forwarded` is true if a proxy has sent it, and
-    /// `certificate_users` if the names in certificates are user names.
+    /// `certificate_users` if the names in the certificates of other CAs are user names.
     pub(crate) fn credential(&self, is_forwarded: bool, certificate_users: bool) -> Credential {
         let Some(certificate) = self.certificate() else {
             return Credential::None;
@@ -113,11 +113,10 @@ impl ClientIdentity {
             Some(user) if certificate.is_administrator => {
                 Credential::AdministratorCertificate(user)
             }
-            _ if !certificate_users => Credential::None,
             Some(user) if self.is_native() => Credential::ClusterCertificate(user),
-            Some(user) => Credential::ExternalCertificate(user),
+            Some(user) if certificate_users => Credential::ExternalCertificate(user),
             None if certificate.cluster_client.is_some() => Credential::BorrowedCertificate,
-            None => Credential::None,
+            _ => Credential::None,
         }
     }
 
