@@ -83,8 +83,8 @@ pub enum CertificateError {
     Revoked(Serial),
     /// A member issued the certificate with this serial number for itself and was then removed from the cluster.
     #[error(
-        "the certificate {0} was issued by a member that has been removed from the cluster: use pki/admin.* of \
-             a current member, or a certificate created by `kvorum app add`"
+        "the certificate {0} was issued by a member that has been removed from the cluster: issue a new one, for \
+         an application with `kvorum app add NAME`, or for a person with `kvorum admin add NAME`"
     )]
     IssuerRemoved(Serial),
     /// All certificates of this user were revoked.

@@ -162,7 +162,7 @@ fn check_can_create_ca(
     if planned.has_run {
         check_no_existing_ca(settings)?;
         warn!(
-            advice = "https:// clients need ca.pem, admin.crt and admin.key from the pki directory, or a certificate \
+            advice = "https:// clients need a certificate and ca.crt \
                       from `kvorum app add NAME`. For TLS between peers, change the peer URL with `etcdctl member \
                       update`. To continue without TLS, use --client-allow-plaintext with http:// in \
                       --listen-client-urls, and --listen-console-url none",

@@ -9,8 +9,9 @@ use kvorum_member::{CallerIdentity, MemberHandle, RequiredPermission};
 use crate::error::{Code, Status};
 use crate::message_codec::decode;
 
-const CERTIFICATE_ADVICE: &str = "pass --cert and --key with a member's pki/admin.crt and pki/admin.key, or with a \
-    certificate from `kvorum admin add NAME`";
+/// The caller may be an application, so this must not read as advice to give it an administrator's key.
+const CLUSTER_CA_ADVICE: &str = "an administrator can run it with `kvorum` on a member's host, without --endpoints. An \
+    application should not send this request";
 
 /// Permission that a call requires.
 ///
@@ -102,11 +103,12 @@ pub(crate) fn not_administrator(
         (None, true, _) => "no administrator certificate was presented".to_owned(),
     };
     let advice = match (has_cluster_ca, is_auth_enabled) {
-        (true, false) => CERTIFICATE_ADVICE.to_owned(),
-        (true, true) => format!("{CERTIFICATE_ADVICE}, or log in as a user with the root role"),
-        (false, true) => "log in as a user with the root role (--user)".to_owned(),
-        (false, false) => "run the command on a member's host without --endpoints, or enable authentication and log in \
-            as a user with the root role (--user)".to_owned(),
+        (true, _) => CLUSTER_CA_ADVICE,
+        (false, true) => "log in as a user with the root role (--user)",
+        (false, false) => {
+            "run the command on a member's host without --endpoints, or enable authentication and log in \
+            as a user with the root role (--user)"
+        }
     };
 
     Status::new(

@@ -11,8 +11,8 @@ use crate::metrics::process;
 use crate::options::ListenerScope;
 
 const JSON_TEXT: HeaderValue = HeaderValue::from_static("application/json; charset=utf-8");
-const FORBIDDEN_TEXT: &str = "kvorum: only administrators may access this endpoint: present a member's pki/admin.crt and \
-                              pki/admin.key, or use its metrics listener (--listen-metrics-urls) on loopback";
+const FORBIDDEN_TEXT: &str = "kvorum: only administrators may access this endpoint: use the member's metrics listener \
+                              (--listen-metrics-urls) on loopback";
 
 /// Returns the variables. They include the command line, so access is restricted to administrators and loopback metrics
 /// listeners, unless there is neither authentication nor a cluster CA to identify an administrator.
