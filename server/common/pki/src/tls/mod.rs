@@ -73,7 +73,8 @@ pub fn describe_tls_error(error: &rustls::Error) -> String {
         }
         // Starts with Go's error text, which etcd administrators search for.
         Error::AlertReceived(Alert::BadCertificate) => {
-            "remote error: tls: bad certificate: the peer rejected its name or format; see the peer's log"
+            "remote error: tls: bad certificate: the peer does not trust the CA of this certificate, or rejected \
+             its name; see the peer's log"
         }
         Error::AlertReceived(Alert::CertificateUnknown) => {
             "the peer rejected this certificate; see the peer's log"
