@@ -204,6 +204,9 @@ await step("connects an application whose snippet works", "connect", async () =>
   asApplication = (command, input) => shell([...exports, command].join("\n"), input);
   const denied = await asApplication("etcdctl put /other x").catch((error) => error.message);
   expect(denied.includes("permission denied"), denied);
+
+  await open("Applications", "/applications");
+  await page.getByRole("row", { name: /Working.*No permission to write key \/other/ }).waitFor();
 });
 
 // This comes first, because the backups are still small and quick to open.

@@ -71,7 +71,7 @@ fn access_changes_without_new_certificates() {
 
 #[test]
 #[ignore = "slow tier: long"]
-fn denials_are_logged_and_listed_until_the_access_is_granted() {
+fn denials_are_logged_and_listed() {
     let dir = TestDir::new("app-denials");
     let cluster = Cluster::with_ca(&dir, 2, &[]);
     let [first, second] = &cluster.members[..] else {
@@ -82,27 +82,20 @@ fn denials_are_logged_and_listed_until_the_access_is_granted() {
     run(second, "get any");
     assert_eq!(run_as(&files, second, "get health").as_deref(), Ok(""));
 
-    for (member, line) in [
-        (first, "get shop.config"),
-        (second, "get shop.config"),
-        (second, "get shop.config"),
-        (second, "put other v"),
-        (second, "watch --prefix /watched/"),
-        (second, "compaction 1"),
+    assert!(!run(first, "app list").contains("health"));
+
+    for (member, line, reason) in [
+        (first, "get shop.config", "to read key shop.config,"),
+        (second, "get shop.config", "to read key shop.config"),
+        (second, "get shop.config", "shop.config (3 times)"),
+        (second, "put other v", "to write key other"),
+        (second, "watch --prefix /watched/", "read prefix /watched/"),
+        (second, "compaction 1", "no permission for Compact"),
     ] {
         run_as(&files, member, line).expect_err(line);
+        let list = run(first, "app list");
+        assert!(list.contains(reason), "{reason}: {list}");
     }
-
-    let list = run(first, "app list");
-    for row in [
-        "shop Range read key shop.config 3 ",
-        "shop Put write key other 1 ",
-        "shop Watch read prefix /watched/ 1 ",
-        "shop Compact - 1 ",
-    ] {
-        assert!(list.contains(row), "{row}: {list}");
-    }
-    assert!(!list.contains("health"), "{list}");
 
     // The exception for connection tests reveals no more than whether the key exists now.
     run(second, "put health secret");
@@ -116,7 +109,7 @@ fn denials_are_logged_and_listed_until_the_access_is_granted() {
     }
     run_as(&files, second, "endpoint health").expect("a denial proves health");
     let list = run(first, "app list");
-    assert!(list.contains("shop Range read key health 4 "), "{list}");
+    assert!(list.contains("no permission to read key health"), "{list}");
 
     run(second, "del health");
     for line in ["get health --rev 2", "get health --prefix", "del health"] {
@@ -129,14 +122,6 @@ fn denials_are_logged_and_listed_until_the_access_is_granted() {
         second.log().matches("shop.config").count(),
         1,
         "repetitions are not logged"
-    );
-
-    run(first, "app update shop --prefix shop.");
-    run(second, "get any");
-    let list = run(first, "app list");
-    assert!(
-        !list.contains("shop.config") && list.contains("/watched/"),
-        "{list}"
     );
 }
 

@@ -88,7 +88,13 @@ fn password_is_limited_to_prefix_until_removal() {
         .started();
     member.wait_for_ca();
     let files = dir.path().join("shop");
-    let add = || app(&member, &files, "add shop --prefix /it's/ --enable-auth");
+    let add = || {
+        app(
+            &member,
+            &files,
+            "add shop --prefix /it's/ --password --enable-auth",
+        )
+    };
 
     let output = run_example(&add(), "etcdctl endpoint health; etcdctl put /other x");
     assert_prints(
@@ -99,7 +105,7 @@ fn password_is_limited_to_prefix_until_removal() {
     let reader = app(
         &member,
         &dir.path().join("reader"),
-        "add reader --prefix /it's/ --read-only",
+        "add reader --prefix /it's/ --read-only --password",
     );
     let output = run_example(&reader, "etcdctl del \"/it's/greeting\"");
     assert_prints(&output, &["hello", "permission denied"]);

@@ -19,7 +19,7 @@ use crate::client_libraries::{build_go, java_class_path, node_modules, python_wi
 
 /// Creates an application, and writes its files and examples to `dir`.
 fn create_application(member: &Member, dir: &Path, has_password: bool) {
-    let request = json!({"name": "app", "keys": {"prefix": "/app/"}, "enable_auth": has_password});
+    let request = json!({"name": "app", "keys": {"prefix": "/app/"}, "password": has_password, "enable_auth": has_password});
     let created = member
         .admin("POST /admin/v1/applications", Some(&request))
         .body;

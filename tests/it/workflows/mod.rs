@@ -2,13 +2,14 @@
 //! quorum loss, upgrading, and collecting a support bundle.
 
 mod access;
-mod application_status;
 mod applications;
 mod backup_faults;
 mod demo;
 mod examples;
+mod instances;
 mod recovery;
 mod rolling_upgrade;
+mod safeguards;
 mod sudo;
 mod support_bundle;
 mod total_loss;

@@ -153,25 +153,24 @@ fn member_does_not_choose_the_files_of_an_application() {
         let body = json!({
             "name": "app", "files": files, "snippets": [], "warnings": [], "renewal": "", "archive": ""
         });
-        let list = json!({ "applications": [], "uses_certificates": false, "other_denials": [] });
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                for body in [list.to_string(), body.to_string()] {
-                    let (mut stream, _) = socket.accept().expect("accepts");
-                    assert!(stream.read(&mut [0; 4096]).expect("a request") > 0);
-                    let head = format!(
-                        "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}",
-                        body.len()
-                    );
-                    write!(stream, "{head}\r\n\r\n{body}").expect("responds");
-                    let _ = stream.read_to_end(&mut Vec::new());
-                }
+                let body = body.to_string();
+                let (mut stream, _) = socket.accept().expect("accepts");
+                assert!(stream.read(&mut [0; 4096]).expect("a request") > 0);
+                let head = format!(
+                    "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}",
+                    body.len()
+                );
+                write!(stream, "{head}\r\n\r\n{body}").expect("responds");
+                let _ = stream.read_to_end(&mut Vec::new());
             });
             let args = [
                 "app",
                 "add",
                 "app",
                 "--prefix=/",
+                "--password",
                 "--out-dir",
                 utf8(&out_dir),
             ];

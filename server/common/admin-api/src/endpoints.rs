@@ -14,6 +14,7 @@ use crate::changes::{ChangeCheck, ChangeDetail, ChangeList};
 use crate::endpoint::{Download, Endpoint, Events, Input, Route, endpoints};
 use crate::events::EventList;
 use crate::health::{DismissAdviceRequest, HealthCheck};
+use crate::instances::DismissInstanceRequest;
 use crate::lockout::{LockoutReport, LockoutRequest, LockoutReview};
 use crate::members::{
     AddMemberRequest, AddedMember, AdmitHostRequest, MemberAddress, MemberUrlsRequest, Membership,
@@ -307,7 +308,7 @@ endpoints! {
     ExplainAccess: Get "/users/access" (AccessQuery) -> AccessResponse;
     /// Changes users, roles or authentication
     ChangeUsers: Post "/users/change" (UserChange) -> Empty;
-    /// Applications with their access, credentials and denials
+    /// Applications with their access, credentials and instances
     ListApplications: Get "/applications" (Empty) -> ApplicationsResponse;
     /// Creates an application's user, role and credentials
     CreateApplication: Post "/applications" (CreateApplicationRequest) -> ApplicationCredentials;
@@ -317,6 +318,8 @@ endpoints! {
     UpdateApplicationAccess: Post "/applications/access" (UpdateAccessRequest) -> Empty;
     /// Issues new credentials for an application
     ReissueCredentials: Post "/applications/credentials" (ReissueCredentialsRequest) -> ApplicationCredentials;
+    /// Dismisses or restores the warning about a failing instance
+    DismissInstance: Post "/applications/dismiss" (DismissInstanceRequest) -> Empty;
     /// Deletes an application and revokes its certificates
     DeleteApplication: Post "/applications/delete" (DeleteApplicationRequest) -> Empty;
 }

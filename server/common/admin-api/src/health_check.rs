@@ -106,7 +106,8 @@ checks! {
     MemoryLimit "memory-limit": Member, Public;
     /// An application is close to its share of the quota or of the memory. The subject is the application.
     ApplicationLimit "application-limit": Cluster;
-    /// An application is being rejected. The subject is the application.
+    /// An instance of an application is failing. The subject is the application if its requests are rejected, and
+    /// `connections of NAME` if its connections are.
     ApplicationRejected "application-rejected": Cluster;
     /// The WAL fsync latency of a member is high.
     SlowDisk "slow-disk": MemberWindow, Public;

@@ -101,7 +101,7 @@ pub use users::{
     RoleSummary, UserChange, UserSummary, UsersResponse,
 };
 pub use watches::{CancelWatchRequest, WatchClient, WatchReport, WatchSummary};
-pub use workflows::{applications, recovery, upgrade};
+pub use workflows::{applications, instances, recovery, upgrade};
 
 #[cfg(test)]
 mod tests;

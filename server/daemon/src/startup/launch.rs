@@ -19,7 +19,6 @@ pub(crate) fn host_info(settings: &HostSettings) -> HostInfo {
         client_tls: ClientTls {
             uses_cluster_ca: settings.trust.clients,
             requires_certificate: settings.trust.client_cert_auth,
-            certificate_users: settings.certificate_users,
             allows_plaintext: settings.listen.clients.iter().any(|client| client.plain)
                 || settings.listen.unix_clients.iter().any(|url| !url.tls),
         },

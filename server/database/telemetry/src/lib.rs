@@ -6,7 +6,7 @@
 //! |---|---|
 //! | [`metrics`] | Prometheus metrics |
 //! | [`history`] | the console's two weeks of metrics, the leader changes, and the outages |
-//! | [`clients`] | bounded tables about clients: traffic, slow and denied requests, deletions, lease renewals |
+//! | [`clients`] | bounded tables about clients: instances, traffic, slow requests, deletions, lease renewals |
 
 pub mod clients;
 pub mod history;

@@ -6,8 +6,9 @@ use parking_lot::Mutex;
 use prometheus::Registry;
 use prometheus::proto::MetricFamily;
 
+use crate::clients::instances::Instances;
 use crate::clients::slow_requests::SlowRequests;
-use crate::clients::{CompletedRequest, DeletionSeries, Denials, KeyUses, RecentRenewals, Traffic};
+use crate::clients::{CompletedRequest, DeletionSeries, RecentRenewals, Traffic};
 use crate::history::History;
 use crate::local_checks::LocalChecks;
 use crate::metrics::collector::MetricsCollector;
@@ -22,8 +23,7 @@ pub struct Telemetry {
     local_checks: LocalChecks,
     traffic: Traffic,
     slow_requests: SlowRequests,
-    denials: Denials,
-    key_uses: KeyUses,
+    instances: Instances,
     deletions: DeletionSeries,
     renewals: RecentRenewals,
 }
@@ -39,8 +39,7 @@ impl Telemetry {
             local_checks: LocalChecks::default(),
             traffic: Traffic::default(),
             slow_requests: SlowRequests::default(),
-            denials: Denials::default(),
-            key_uses: KeyUses::default(),
+            instances: Instances::default(),
             deletions: DeletionSeries::default(),
             renewals: RecentRenewals::default(),
         }
@@ -90,16 +89,10 @@ impl Telemetry {
         self.slow_requests.list()
     }
 
-    /// Returns the recently denied requests.
+    /// Returns the instances of the users, and the clients that failed before they were identified.
     #[must_use]
-    pub const fn denials(&self) -> &Denials {
-        &self.denials
-    }
-
-    /// Returns the keys with which clients have connected.
-    #[must_use]
-    pub const fn key_uses(&self) -> &KeyUses {
-        &self.key_uses
+    pub const fn instances(&self) -> &Instances {
+        &self.instances
     }
 
     /// Returns the series of small deletions that are in progress.

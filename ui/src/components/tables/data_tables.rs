@@ -264,6 +264,12 @@ fn cell(cell: Cell, column: &'static str) -> AnyView {
             }
             .into_any()
         }
+        Cell::Remark(is_critical, text, note) => view! {
+            <td class="remark" class:is-critical=is_critical data-column=column>
+                <span>{text}" "<span class="muted small">{note}</span></span>
+            </td>
+        }
+        .into_any(),
         Cell::Code(text) => view! { <td class="wrap" data-column=column><code>{text}</code></td> }.into_any(),
         Cell::Warning(text, note) => self::cell(Cell::Badge("warning", text, note), column),
         Cell::Badge(level, text, note) => view! {

@@ -1,16 +1,20 @@
-//! The selected application: what is wrong, its certificates, and what was denied.
+//! The selected application: what is wrong, its instances and its certificates.
 
-use kvorum_admin_api::applications::{Application, ApplicationStatus, CertificateUse, Denial};
+use kvorum_admin_api::applications::{Application, ApplicationStatus, CertificateUse};
+use kvorum_admin_api::instances::Instance;
 use kvorum_admin_api::{CertificateState, CertificateSummary, RevocationScopes, format};
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::certificates::issued::abbreviate;
 use leptos::prelude::*;
 
-use super::forms;
-use crate::components::{ConfirmContext, table_card};
+use super::{forms, instances};
+use crate::components::{ConfirmContext, QueryTabs, fixed_options, table_card, with_code};
 use crate::pages::certificates::issued::revoke_action;
+use crate::query::use_query;
 use crate::time_zone::day_and_time;
+
+const TABS: [(&str, &str); 2] = [("", "Instances"), ("certificates", "Certificates")];
 
 /// Renders an application. `application` is `None` only while this view is being removed.
 pub(super) fn details(application: Memo<Option<Application>>, confirm: ConfirmContext) -> AnyView {
@@ -33,50 +37,74 @@ pub(super) fn details(application: Memo<Option<Application>>, confirm: ConfirmCo
     let name = text(|application| application.name.clone());
     let reissue_label = text(|application| forms::reissue_label(application).to_owned());
 
-    let problem = Memo::new(move |_| application.with(|shown| problem(shown.as_ref()?)));
-    let notice = move || {
-        problem.get().map(|(level, summary, advice)| {
-            view! { <p class="inline-notice" data-level=level role="status"><span><b>{summary}</b>" "{advice}</span></p> }
-        })
+    let problems = Memo::new(move |_| application.with(|shown| shown.as_ref().map(problems)));
+    let notice = |(level, summary, advice): Problem| {
+        view! { <p class="inline-notice" data-level=level role="status"><span><b>{summary}</b>" "{with_code(advice)}</span></p> }
+    };
+    let notices = move || {
+        problems
+            .get()
+            .into_iter()
+            .flatten()
+            .map(notice)
+            .collect_view()
     };
 
-    let card = move |table: fn(&Application) -> DataTable| {
-        let table = Signal::derive(move || application.with(|shown| shown.as_ref().map(table)));
-        table_card(table, false, confirm)
+    let query = use_query();
+    let shows_certificates =
+        Memo::new(move |_| query.with(|query| query.get("tab").as_deref() == Some("certificates")));
+    let card = move || {
+        let build = if shows_certificates.get() {
+            certificates
+        } else {
+            |application: &Application| instances::of_application(&application.activity.instances)
+        };
+        let table = move |_: Option<&_>| application.with(|shown| shown.as_ref().map(build));
+        table_card(
+            Memo::new_with_compare(table, |_, _| true).into(),
+            true,
+            confirm,
+        )
     };
-    let denied =
-        |application: &Application| denials("Denied recently", &application.denials, false);
 
     view! {
         <div class="application-title">
             <h2>{name}</h2>
+            <QueryTabs label="Details" parameter="tab" options=fixed_options(&TABS)/>
             <button on:click=change_access>"Change access"</button>
             <button on:click=reissue>{reissue_label}</button>
         </div>
-        {notice}
-        <div class="application-tables">{card(certificates)}{card(denied)}</div>
+        {notices}
+        {card}
     }
     .into_any()
 }
 
-/// Returns the level of an application's problem, what it is, and what to do.
-fn problem(application: &Application) -> Option<(&'static str, String, String)> {
+/// The level of a problem, what it is, and what to do.
+type Problem = (&'static str, String, &'static str);
+
+fn problems(application: &Application) -> Vec<Problem> {
+    let describe = |(instance, advice): (&Instance, &'static str)| {
+        let (level, state) = if instance.needs_attention() {
+            ("critical", "is failing")
+        } else {
+            ("warning", "has lost its watchers")
+        };
+        (level, format!("{} {state}.", instance.address), advice)
+    };
+
+    let instances = Instance::advice(application.activity.instances.iter());
+    let instances = instances.into_iter().map(describe);
+    instances.chain(limit(application)).collect()
+}
+
+fn limit(application: &Application) -> Option<Problem> {
     let name = &application.name;
     let (summary, advice) = match application.activity.status {
-        ApplicationStatus::NotConnected | ApplicationStatus::Active => return None,
-        ApplicationStatus::CertificateExpired | ApplicationStatus::CertificateRevoked => {
-            let mut denials = application.denials.iter();
-            let (address, certificate) =
-                denials.find_map(|denial| Some((&denial.address, denial.certificate.as_ref()?)))?;
-            return Some((
-                "critical",
-                format!(
-                    "{name} is connecting with a certificate that is {}.",
-                    certificate.reason()
-                ),
-                format!("If {address} is your host, install a valid certificate there."),
-            ));
-        }
+        ApplicationStatus::NotConnected
+        | ApplicationStatus::Active
+        | ApplicationStatus::PartlyFailing
+        | ApplicationStatus::Failing => return None,
         ApplicationStatus::NearLimit => (
             "is close to its share of the storage or the leases",
             "At the limit, its requests for more are rejected. Check it for a leak.",
@@ -90,7 +118,7 @@ fn problem(application: &Application) -> Option<(&'static str, String, String)> 
             "Writes that add data are rejected. Delete some of its keys, or raise the limit that the Overview names.",
         ),
     };
-    Some(("warning", format!("{name} {summary}."), advice.to_owned()))
+    Some(("warning", format!("{name} {summary}."), advice))
 }
 
 fn certificates(application: &Application) -> DataTable {
@@ -141,42 +169,4 @@ fn certificate_use(used: &CertificateUse) -> Cell {
         _ => ("neutral", "No connections".to_owned()),
     };
     Cell::Badge(level, text, String::new())
-}
-
-/// Returns the table of the last day's denials. It names the user of each if they are not an application's.
-pub(super) fn denials(title: &str, denials: &[Denial], has_user: bool) -> DataTable {
-    let row = |denial: &Denial| {
-        let missing = denial.describe_missing();
-        let reason = match &denial.certificate {
-            Some(certificate) => {
-                format!(
-                    "Certificate {} is {}",
-                    abbreviate(&certificate.series),
-                    certificate.reason()
-                )
-            }
-            None if missing.is_empty() => format!("No permission for {}", denial.operation),
-            None => format!("No permission to {missing}"),
-        };
-        let user = if has_user { denial.user.as_str() } else { "" };
-
-        TableRow {
-            id: format!("{} {} {missing}", denial.user, denial.operation),
-            cells: vec![
-                Cell::Text(denial.address.clone(), user.to_owned()),
-                Cell::Code(reason),
-                Cell::text(format::count(denial.count)).sorted_by(denial.count as f64),
-                Cell::Time(denial.last_unix_ms.unsigned_abs()),
-            ],
-            actions: Vec::new(),
-        }
-    };
-
-    DataTable {
-        title: title.to_owned(),
-        columns: &["From", "Reason", "Count", "Last"],
-        rows: denials.iter().map(row).collect(),
-        empty: "Nothing was denied in the last day.".to_owned(),
-        ..DataTable::default()
-    }
 }

@@ -142,26 +142,43 @@ pub(super) fn create(state: &ApplicationsResponse) -> Form {
         &KeyScope::Prefix(Prefixes::Many(Vec::new())),
         false,
     ));
-    if state.uses_certificates {
-        fields.push(lifetime_field());
-    }
-    if let Some(warning) = &state.auth_warning {
-        fields.push(FormField::note(warning));
-        fields.push(FormField::checkbox("auth", "Turn on authentication", false));
-    }
+    fields.extend(credential_fields(state));
 
-    let text = if state.uses_certificates {
-        "Creates a user, a role and a client certificate."
-    } else {
-        "Creates a user, a role and a password, because this cluster does not identify clients by certificates of its \
-         own CA."
-    };
     Form::new("New application", "Create", fields, |values| async move {
         let created = api::call(endpoints::CreateApplication, &request(&values)).await?;
         Ok(credentials::outcome(created))
     })
-    .text(text)
+    .text("Creates a user, a role and credentials.")
     .command(create_command)
+}
+
+/// Returns the choice between a certificate and a password, with what each needs.
+fn credential_fields(state: &ApplicationsResponse) -> Vec<FormField> {
+    let types = [("certificate", "Certificate"), ("password", "Password")];
+    let (types, hint) = if state.uses_certificates {
+        let hint = "Choose a password only if the program cannot present a certificate.";
+        (&types[..], hint)
+    } else {
+        let hint =
+            "The client port does not use the cluster CA, so it accepts none of its certificates.";
+        (&types[1..], hint)
+    };
+    let mut fields = vec![
+        FormField::select("type", "Credentials", types).hint(hint),
+        lifetime_field().shown_if("type", &["certificate"]),
+    ];
+
+    let for_password = |field: FormField| field.shown_if("type", &["password"]);
+    let requirements = state.password_requirements.iter();
+    fields.extend(requirements.map(|text| for_password(FormField::note(text))));
+
+    let enable_auth = FormField::checkbox("auth", "Turn on authentication", false);
+    match &state.auth_warning {
+        Some(warning) => fields.extend([FormField::note(warning), enable_auth]),
+        None if state.is_auth_enabled => {}
+        None => fields.push(for_password(enable_auth)),
+    }
+    fields
 }
 
 fn request(values: &FormValues) -> CreateApplicationRequest {
@@ -169,6 +186,7 @@ fn request(values: &FormValues) -> CreateApplicationRequest {
         name: values.get("name").trim().to_owned(),
         keys: scope(values),
         read_only: values.get("access") == "read",
+        password: values.get("type") == "password",
         ttl_s: ttl_s(values),
         enable_auth: values.is_checked("auth"),
     }
@@ -178,13 +196,14 @@ fn create_command(values: &FormValues) -> String {
     let request = request(values);
     let keys = scope_flags(&request.keys);
     format!(
-        "kvorum app add {} {keys}{}{}{}",
+        "kvorum app add {} {keys}{}{}{}{}",
         word(&request.name, "NAME"),
         if request.read_only {
             " --read-only"
         } else {
             ""
         },
+        if request.password { " --password" } else { "" },
         ttl_flag(values),
         if request.enable_auth {
             " --enable-auth"

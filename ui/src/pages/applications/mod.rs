@@ -3,10 +3,12 @@
 mod credentials;
 mod details;
 mod forms;
+mod instances;
 mod table;
 
-use kvorum_admin_api::applications::Application;
+use kvorum_admin_api::applications::{Application, ApplicationsResponse};
 use kvorum_admin_api::endpoints;
+use kvorum_ui_logic::components::tables::data_tables::DataTable;
 use leptos::prelude::*;
 
 use crate::api;
@@ -63,7 +65,7 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
             let enable = move |_| confirm.open(forms::enable_auth(warning.clone()));
             view! {
                 <p class="inline-notice" role="status">
-                    <span>"Authentication is off, so prefixes are not enforced: this member accepts clients that it does not identify."</span>
+                    <span>"Authentication is off, and this member accepts anonymous clients. They can read and write all keys."</span>
                     <button on:click=enable>"Turn on…"</button>
                 </p>
             }
@@ -85,22 +87,20 @@ pub(crate) fn ApplicationsPage() -> impl IntoView {
                 .then(|| details::details(selected, confirm))
         };
 
-        let others = Memo::new(move |_| {
-            state
-                .get()
-                .map(|state| state.other_denials.clone())
-                .unwrap_or_default()
-        });
-        let has_others = Memo::new(move |_| !others.with(Vec::is_empty));
-        let other_denials = move || {
-            let table = move || {
-                Some(others.with(|others| details::denials("Denials of other users", others, true)))
-            };
-            has_others
-                .get()
-                .then(|| table_card(Signal::derive(table), true, confirm))
+        let unless_empty = move |build: fn(&ApplicationsResponse) -> DataTable| {
+            let table = move |_: Option<&_>| Some(build(&*state.get()?));
+            let table = Memo::new_with_compare(table, |_, _| true);
+            let has_rows = |table: &Option<DataTable>| table.iter().any(|one| !one.rows.is_empty());
+            let has_rows = Memo::new(move |_| table.with(has_rows));
+            move || {
+                has_rows
+                    .get()
+                    .then(|| table_card(table.into(), true, confirm))
+            }
         };
-        view! { {list}{details}{other_denials} }
+        let others = unless_empty(|state| instances::of_other_users(&state.other_instances));
+        let unidentified = unless_empty(|state| instances::unidentified(&state.unidentified));
+        view! { {list}{details}{others}{unidentified} }
     };
 
     view! {

@@ -1,6 +1,7 @@
 //! Table of applications, which shows whether each one works.
 
 use kvorum_admin_api::applications::{Application, ApplicationStatus, ApplicationsResponse};
+use kvorum_admin_api::instances::{Instance, InstanceState};
 use kvorum_admin_api::{GrantedAccess, format};
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 
@@ -62,23 +63,32 @@ fn row(application: &Application, quota_bytes: Option<u64>) -> TableRow {
 }
 
 fn status(application: &Application) -> Cell {
-    let level = match application.activity.status {
-        ApplicationStatus::NotConnected => "neutral",
-        ApplicationStatus::Active => "good",
+    let activity = &application.activity;
+    let is_working = |instance: &Instance| instance.state == InstanceState::Working;
+    let level = match activity.status {
+        ApplicationStatus::Active if activity.instances.iter().any(is_working) => "good",
+        ApplicationStatus::Active | ApplicationStatus::NotConnected => "neutral",
         ApplicationStatus::NearLimit
         | ApplicationStatus::LeaseLimitReached
-        | ApplicationStatus::StorageLimitReached => "warning",
-        ApplicationStatus::CertificateExpired | ApplicationStatus::CertificateRevoked => "critical",
+        | ApplicationStatus::StorageLimitReached
+        | ApplicationStatus::PartlyFailing => "warning",
+        ApplicationStatus::Failing => "critical",
     };
 
-    let denied: u64 = application.denials.iter().map(|denial| denial.count).sum();
-    let note = match credentials_problem(application) {
-        _ if level == "critical" => String::new(),
-        Some(problem) => problem.to_owned(),
-        None if denied > 0 => format!("{} denied", format::count(denied)),
-        None => String::new(),
+    let status = activity.describe_status(crate::api::now_ms().cast_signed());
+    // The reason can be long, so it is the note, which wraps.
+    if let Some(error) = activity.failure().filter(|_| level == "critical") {
+        return Cell::Badge(level, "Failing".to_owned(), error.reason());
+    }
+
+    let mut instances = activity.instances.iter();
+    let note = match instances.find(|instance| instance.has_lost_watchers()) {
+        Some(instance) => format!("{} has lost its watchers", instance.address),
+        None => credentials_problem(application)
+            .unwrap_or_default()
+            .to_owned(),
     };
-    Cell::Badge(level, application.activity.describe_status(), note)
+    Cell::Badge(level, status, note)
 }
 
 fn credentials_problem(application: &Application) -> Option<&'static str> {

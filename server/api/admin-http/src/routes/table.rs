@@ -180,6 +180,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(GrantApplicationAccess, Root, admin::applications::grant),
     with_body(UpdateApplicationAccess, Root, admin::applications::update_access),
     with_body(ReissueCredentials, Root, admin::applications::reissue),
+    with_body(DismissInstance, Root, admin::applications::dismiss),
     with_body(DeleteApplication, Root, admin::applications::delete),
 ]);
 

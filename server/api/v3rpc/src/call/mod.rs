@@ -3,8 +3,8 @@
 //!
 //! Start reading at [`unary`].
 
-mod denial;
 pub(crate) mod learner;
+mod outcome;
 pub(crate) mod server_streaming;
 pub(crate) mod slow_request;
 pub(crate) mod trace;

@@ -2,7 +2,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::future::{pending, poll_fn};
-use std::net::IpAddr;
 use std::pin::Pin;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -21,6 +20,7 @@ use crate::call::learner;
 use crate::connection::calls::OpenCall;
 use crate::connection::calls::Watchdog;
 use crate::connection::info::ConnectionInfo;
+use crate::connection::instance::Attempt;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
 use crate::grpc::framing::FrameBuf;
@@ -92,7 +92,7 @@ pub(crate) async fn start(
     let checked = async {
         let guard = info.limiter.open_stream()?;
         cx.cert_connections.check(&info.identity)?;
-        let metadata = check_access(cx, route, rpc, &headers, &credentials, info.from).await?;
+        let metadata = check_access(cx, route, rpc, &headers, &credentials, info).await?;
         let memory = cx.hold_memory(info, STREAM_BYTES).await?;
         Ok::<_, Status>((guard, metadata, memory))
     };
@@ -112,6 +112,7 @@ pub(crate) async fn start(
     };
     let terminated = terminated(cx, info, termination);
     let next = Rc::default();
+    let watchers = Rc::default();
 
     let origin = info.origin(&headers);
     let traffic = StreamTraffic {
@@ -131,6 +132,7 @@ pub(crate) async fn start(
             bytes: Rc::clone(&cx.bytes),
             info: Rc::clone(info),
             traffic,
+            watchers: Rc::clone(&watchers),
             open,
         },
         credentials,
@@ -150,6 +152,12 @@ pub(crate) async fn start(
             .as_ref()
             .map_or_else(|status| status.code, |()| Code::Ok);
         record_stream_failure(&cx, rpc, record.code);
+
+        // The client causes these two errors itself.
+        let is_chosen = matches!(record.code, Code::Cancelled | Code::DeadlineExceeded);
+        if let (Some(watchers), Err(status), false) = (watchers.take(), &outcome, is_chosen) {
+            watchers.end_all(&status.message);
+        }
         outcome
     };
 
@@ -205,7 +213,7 @@ async fn check_access<'a>(
     rpc: Stream,
     headers: &'a HeaderMap,
     credentials: &Credentials,
-    from: Option<IpAddr>,
+    info: &ConnectionInfo,
 ) -> Result<Metadata<'a>, Status> {
     cx.check_ready(route, false).await?;
     let metadata = cx.check_call(headers, true)?;
@@ -220,12 +228,14 @@ async fn check_access<'a>(
         let allowed = route
             .rule
             .check(&cx.handle, has_cluster_ca, &caller, &Bytes::new());
-        if allowed
-            .as_ref()
-            .is_err_and(|status| status.code == Code::PermissionDenied)
-        {
-            cx.handle
-                .record_denial(&caller.auth_info, from, route.name, &[]);
+        if let Err(status) = &allowed {
+            let attempt = Attempt {
+                connection: &info.client,
+                caller: &caller.auth_info,
+                method: route.name,
+                kind: None,
+            };
+            attempt.fail(&cx.handle, status, &[]);
         }
         allowed?;
     }
@@ -307,6 +317,7 @@ impl StreamCall {
                     handle: handle.clone(),
                     credentials,
                     from: origin.address,
+                    connection: Arc::clone(&out.info.client),
                     stream_guard: Some(Arc::new(guard)),
                 };
                 lock::observe(&client, messages, out).await

@@ -36,7 +36,7 @@ pub(crate) fn record_call(
 }
 
 /// Returns the first key of a KV request. Reads the encoded message, because decoding it again would allocate.
-fn first_key(rpc: Unary, message: &[u8]) -> Option<&[u8]> {
+pub(super) fn first_key(rpc: Unary, message: &[u8]) -> Option<&[u8]> {
     // Field numbers in rpc.proto.
     const KEY: u32 = 1;
     const TXN_COMPARE: u32 = 1;

@@ -17,7 +17,7 @@ use tokio::{sync::SemaphorePermit, time::Sleep};
 
 use crate::access::credentials::Credentials;
 use crate::access::rule::AccessRule;
-use crate::call::denial::IdentifiedCall;
+use crate::call::outcome::IdentifiedCall;
 use crate::call::slow_request::{self, CompletedCall};
 use crate::call::{learner, server_streaming, trace, traffic};
 use crate::connection::info::ConnectionInfo;
@@ -30,6 +30,7 @@ use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
 use crate::services::caller::Caller;
+use crate::services::kv::TxnFacts;
 use crate::services::{audit, kv};
 
 /// Memory of a lock or a campaign that waits, with its watcher, in bytes.
@@ -112,7 +113,12 @@ async fn identify(
     rpc: Unary,
     call_head: &CallHead<'_>,
 ) -> Result<Caller, Error> {
-    let ConnectionInfo { identity, from, .. } = call_head.connection;
+    let ConnectionInfo {
+        identity,
+        from,
+        client,
+        ..
+    } = call_head.connection;
     let is_kv = rpc.is_kv();
     let mut caller = Caller {
         identity: CallerIdentity::ANONYMOUS,
@@ -120,6 +126,7 @@ async fn identify(
         from: *from,
         cert_user: identity.user().filter(|_| !is_kv).cloned(),
         key: if is_kv { None } else { identity.key() },
+        connection: Arc::clone(client),
         stream_guard: None,
     };
 
@@ -164,7 +171,13 @@ async fn handle_call<'a>(
         let copies = body.response_copies();
         let mut messages =
             MessageStream::unary(body, &cx.message_limits, limiter, call_head.encoding);
-        let (message, mut reservation) = messages.recv_unary().await?;
+        let (message, mut reservation) = match messages.recv_unary().await {
+            Ok(received) => received,
+            Err(status) => {
+                Box::pin(record_unreadable(cx, route, rpc, call_head, &status)).await;
+                return Err(status);
+            }
+        };
         reservation.set_response_copies(copies);
         (message, reservation)
     };
@@ -193,18 +206,20 @@ async fn handle_call<'a>(
         .await
         .map_err(|error| route.error_status(error))?;
     let has_cluster_ca = cx.cert_connections.has_cluster_ca();
+    let txn = TxnFacts::default();
     let identified = IdentifiedCall {
         route,
         rpc,
         connection: call_head.connection,
         auth_info: caller.auth_info(),
         message: &message,
+        txn: &txn,
         is_probe: &call_head.is_probe,
     };
     let allowed = route
         .rule
         .check(&cx.handle, has_cluster_ca, &caller.identity, &message);
-    allowed.inspect_err(|status| identified.record_if_denied(cx, status))?;
+    allowed.inspect_err(|status| identified.fail(cx, status))?;
 
     if rpc.is_blocking() {
         let open = call_head.stream_guard.take();
@@ -214,37 +229,25 @@ async fn handle_call<'a>(
         return result.map(|response| (response, None));
     }
 
-    let is_read_only_txn = Cell::new(false);
     let result = call(
         cx,
         call_head.connection,
         &caller,
         route,
         rpc,
-        &is_read_only_txn,
+        &txn,
         (message.clone(), reservation),
     )
     .await;
-    if let Err(status) = &result {
-        identified.record_if_denied(cx, status);
-    }
 
     let now = Instant::now();
-    let duration = if is_read_only_txn.get() {
-        Some(&route.metrics.read_only_duration)
-    } else {
-        route.metrics.duration.as_ref()
-    };
-    if let Some(duration) = duration {
-        duration.observe(result.is_ok(), now.duration_since(arrived));
+    match &result {
+        Ok(_) => identified.succeed(now),
+        Err(status) => identified.fail(cx, status),
     }
 
-    if result.is_ok() && (rpc == Unary::Range || is_read_only_txn.get()) {
-        route
-            .metrics
-            .history
-            .record_read(now.duration_since(arrived));
-    }
+    let (is_read_only_txn, elapsed) = (txn.is_read_only.get(), now.duration_since(arrived));
+    observe_duration(route, rpc, is_read_only_txn, result.is_ok(), elapsed);
 
     call_head.completed.set(Some(now));
     let completed = CompletedCall {
@@ -265,6 +268,50 @@ async fn handle_call<'a>(
     traffic::record_call(cx, route, &completed, sent_bytes);
     slow_request::record(cx, route, completed);
     result.map(|response| (response, permit))
+}
+
+/// Records how long a call has taken since its message arrived.
+fn observe_duration(
+    route: &Route,
+    rpc: Unary,
+    is_read_only_txn: bool,
+    is_ok: bool,
+    elapsed: Duration,
+) {
+    let histogram = if is_read_only_txn {
+        Some(&route.metrics.read_only_duration)
+    } else {
+        route.metrics.duration.as_ref()
+    };
+    if let Some(histogram) = histogram {
+        histogram.observe(is_ok, elapsed);
+    }
+
+    if is_ok && (rpc == Unary::Range || is_read_only_txn) {
+        route.metrics.history.record_read(elapsed);
+    }
+}
+
+/// Records a call whose message was not received, such as one that is too large.
+async fn record_unreadable(
+    cx: &IoContext,
+    route: &Route,
+    rpc: Unary,
+    call_head: &CallHead<'_>,
+    status: &Status,
+) {
+    if let Ok(caller) = identify(cx, route.rule, rpc, call_head).await {
+        let identified = IdentifiedCall {
+            route,
+            rpc,
+            connection: call_head.connection,
+            auth_info: caller.auth_info(),
+            message: &Bytes::new(),
+            txn: &TxnFacts::default(),
+            is_probe: &call_head.is_probe,
+        };
+        identified.fail(cx, status);
+    }
 }
 
 /// Handles a blocking call, aborting it if the client is revoked.
@@ -294,7 +341,7 @@ async fn call(
     caller: &Caller,
     route: &Route,
     rpc: Unary,
-    is_read_only_txn: &Cell<bool>,
+    txn: &TxnFacts,
     (message, reservation): (Bytes, MemoryReservation),
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
@@ -325,7 +372,7 @@ async fn call(
                 auth_info,
                 reservation,
                 message,
-                is_read_only_txn,
+                txn,
                 on_deletion,
             ))
             .await;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue, header};
 use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::clients::instances::ClientConnection;
 
 use crate::access::client_identity::ClientIdentity;
 use crate::connection::calls::CallExecutor;
@@ -27,6 +28,8 @@ pub(crate) struct ConnectionInfo {
     pub(crate) from: Option<IpAddr>,
     /// Port of the client; 0 if it is unknown.
     pub(crate) port: u16,
+    /// Its entry in the table of instances.
+    pub(crate) client: Arc<ClientConnection>,
     pub(crate) limiter: Arc<ClientLimiter>,
     /// Unread responses of this connection.
     pub(crate) unread_responses: Arc<UnreadResponses>,

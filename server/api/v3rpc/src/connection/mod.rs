@@ -4,3 +4,4 @@
 
 pub(crate) mod calls;
 pub(crate) mod info;
+pub(crate) mod instance;

@@ -3,6 +3,7 @@
 use std::{cell::RefCell, future::poll_fn, rc::Rc, task::Poll};
 
 use bytes::Buf as _;
+use kvorum_telemetry::clients::instances::WatcherCount;
 use prost::Message;
 
 use crate::connection::calls::OpenCall;
@@ -23,6 +24,8 @@ pub(crate) struct ResponseStream {
     pub(crate) bytes: Rc<ByteMetrics>,
     pub(crate) info: Rc<ConnectionInfo>,
     pub(crate) traffic: StreamTraffic,
+    /// Set once the call has had a watcher. It outlives the call, so that an error can be recorded for the watchers.
+    pub(crate) watchers: Rc<RefCell<Option<WatcherCount>>>,
     /// Makes a stopping listener wait for this call, if its response is finite.
     pub(crate) open: Option<OpenCall>,
 }

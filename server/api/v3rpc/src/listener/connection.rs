@@ -11,7 +11,9 @@ use axum::Router;
 use bytes::{Bytes, BytesMut};
 use kvorum_member::MemoryReservation;
 use kvorum_net::{ConnectionSlot, stream_socket};
+use kvorum_pki::Serial;
 use kvorum_pki::tls::{describe_io_error, with_ended_chain};
+use kvorum_telemetry::clients::instances::{ErrorCause, InstanceId, UnidentifiedReason};
 use rustls::server::Acceptor;
 use rustls_pki_types::CertificateDer;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
@@ -28,6 +30,7 @@ use crate::limits::client::{ClientKey, ClientLimiter};
 use crate::limits::paced_reads::PacedReads;
 use crate::limits::unread_responses::UnreadResponses;
 use crate::listener::acceptor::HANDSHAKE_BYTES;
+use crate::listener::handshake_failure::{reason_of_certificate, reason_of_handshake};
 use crate::listener::rejection_log::RejectionLog;
 use crate::listener::{http1, http2, https_redirect};
 use crate::options::{ListenerConfig, ListenerScope, ServerOptions};
@@ -143,6 +146,11 @@ async fn serve_socket(
         return Ok(());
     }
 
+    // A TCP health probe sends nothing, so it has ended above, and is not listed.
+    let record = |chain: Option<&[CertificateDer<'static>]>, reason| {
+        record_rejection(cx, config, remote.ip(), chain, reason);
+    };
+
     let is_tls = first == [TLS_HANDSHAKE];
     let mut client = ConnectedClient {
         remote,
@@ -154,7 +162,11 @@ async fn serve_socket(
 
     match &config.tls {
         Some(tls) if is_tls => {
-            let handshake_error = |error: io::Error| {
+            let handshake_error = |error: io::Error, chain| {
+                if let Some(reason) = reason_of_handshake(&error) {
+                    record(chain, reason);
+                }
+
                 let cause = error.get_ref();
                 if cause.is_some_and(|cause| cause.is::<rustls::Error>()) {
                     reject(cx, config, remote, &describe_io_error(&error))
@@ -169,7 +181,7 @@ async fn serve_socket(
             let hello = LazyConfigAcceptor::new(Acceptor::default(), socket);
             let hello = setup_step(deadline, &mut stop, hello)
                 .await
-                .map_err(handshake_error)?;
+                .map_err(|error| handshake_error(error, None))?;
             let hello = match &cx.service {
                 Service::Api(api)
                     if config.scope == ListenerScope::Client
@@ -184,14 +196,13 @@ async fn serve_socket(
             let accepting = hello.into_stream(Arc::clone(&tls.borrow()));
             let (stream, ended) =
                 with_ended_chain(setup_step(deadline, &mut stop, accepting)).await;
-            record_rejection(cx, ended.as_deref(), remote);
-            let stream = stream.map_err(handshake_error)?;
+            let stream = stream.map_err(|error| handshake_error(error, ended.as_deref()))?;
             drop(memory);
 
             let chain = stream.get_ref().1.peer_certificates();
             let identified = cx.cert_connections.identify(chain, remote.ip());
             client.identity = identified.map_err(|reason| {
-                record_rejection(cx, chain, remote);
+                record(chain, reason_of_certificate(&*reason));
                 reject(cx, config, remote, &reason.to_string())
             })?;
             serve_protocol(cx, config, client, stream, stop).await
@@ -215,8 +226,10 @@ async fn serve_socket(
             // Resets the connection, so that the client fails immediately and not after a timeout.
             socket.set_zero_linger()?;
             let reason = if is_tls {
+                record(None, UnidentifiedReason::UnexpectedTls);
                 "client uses TLS, but this listener has no certificate"
             } else {
+                record(None, UnidentifiedReason::NoTls);
                 "client does not use TLS, but this listener requires it"
             };
             Err(reject(cx, config, remote, reason))
@@ -317,17 +330,51 @@ async fn setup_step<T>(
     }
 }
 
-/// Counts a rejected certificate against its application, so that an administrator sees why that does not work.
+/// Records a connection to the API that has failed. A revoked or expired `chain` counts for its user, and anything else
+/// is listed with its `reason`.
 fn record_rejection(
     cx: &ConnectionContext,
+    config: &ListenerConfig,
+    address: IpAddr,
     chain: Option<&[CertificateDer<'static>]>,
-    remote: SocketAddr,
+    reason: UnidentifiedReason,
 ) {
-    if let (Service::Api(api), Some(authenticator), Some(chain)) =
-        (&cx.service, &cx.options.client_authenticator, chain)
-    {
-        authenticator.record_rejection(&api.handle, chain, remote.ip());
-    }
+    let (Service::Api(api), ListenerScope::Client | ListenerScope::Http) =
+        (&cx.service, config.scope)
+    else {
+        return;
+    };
+    let instances = api.handle.telemetry().instances();
+
+    let authenticator = cx.options.client_authenticator.as_ref();
+    let ended = authenticator.zip(chain);
+    let ended = ended.and_then(|(authenticator, chain)| authenticator.ended_client(chain));
+    let Some((holder, is_expired)) = ended else {
+        return instances.reject_unidentified(address, reason);
+    };
+
+    // The hosts of a removed application may keep trying for years.
+    let users = api.handle.auth().store();
+    let exists = |user: &&str| !holder.is_admin() && users.user(user).is_some();
+    let Some(user) = holder.user().filter(exists) else {
+        return instances.reject_unidentified(address, reason);
+    };
+
+    let key_id = key_id(api, &holder.key_sha256, holder.serial.as_bytes());
+    let cause = if is_expired {
+        ErrorCause::CertificateExpired
+    } else {
+        ErrorCause::CertificateRevoked
+    };
+    instances.reject_certificate(InstanceId::new(user, address, Some(key_id)), cause);
+}
+
+/// Returns the serial number of a key's first certificate, which stays the same when the certificate is renewed. For a key
+/// without a record, that is the `presented` one.
+fn key_id(cx: &IoContext, sha256: &[u8], presented: &[u8]) -> String {
+    let ca_state = cx.handle.ca_state();
+    let record = ca_state.client_keys.get(sha256);
+    Serial::from_bytes(record.map_or(presented, |key| &key.id[..])).to_string()
 }
 
 /// Logs why a connection is rejected, and returns the reason as an error.
@@ -394,7 +441,17 @@ impl ConnectedClient {
     fn api_info(self, cx: &IoContext, config: &ListenerConfig) -> ConnectionInfo {
         let from = self.remote.ip();
         let client = ClientKey::new(&self.identity, from);
+
+        // Administrators are no instances of an application.
+        let is_administrator = self.identity.administrator().is_some();
+        let key = self.identity.key().filter(|_| !is_administrator);
+        let certificate = key
+            .as_ref()
+            .map(|key| (key.user.as_str(), key_id(cx, &key.sha256, &key.serial)));
+        let instances = cx.handle.telemetry().instances();
+
         ConnectionInfo {
+            client: Arc::new(instances.connect(from, certificate)),
             scope: config.scope,
             is_loopback: config.is_loopback,
             is_tls: self.is_tls,

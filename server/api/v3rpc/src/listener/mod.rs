@@ -8,6 +8,7 @@ pub(crate) mod call_body;
 pub(crate) mod coalescing_io;
 pub(crate) mod connection;
 pub(crate) mod frame_monitor;
+mod handshake_failure;
 pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod https_redirect;

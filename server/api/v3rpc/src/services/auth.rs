@@ -1,5 +1,7 @@
 //! Auth service: users, roles and authentication tokens.
 
+use std::time::Instant;
+
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use kvorum_core::Error;
@@ -12,6 +14,7 @@ use kvorum_proto::{
         auth_op::Op,
     },
 };
+use kvorum_telemetry::clients::instances::{AttemptKind, Outcome};
 use tonic::{Request, Response};
 use zeroize::Zeroizing;
 
@@ -34,6 +37,15 @@ impl ServiceContext {
         .await?;
         Ok(self.header())
     }
+}
+
+/// Returns `true` if a login has failed for its name or its password, or for too many such failures.
+const fn is_wrong_login(error: &AuthenticateError) -> bool {
+    matches!(
+        error,
+        AuthenticateError::Rejected(Error::AuthFailed | Error::NoPasswordUser)
+            | AuthenticateError::TooMany
+    )
 }
 
 #[tonic::async_trait]
@@ -68,18 +80,27 @@ impl Auth for ServiceContext {
     ) -> Reply<AuthenticateResponse> {
         let (caller, request) = unpack(request)?;
         let password = Zeroizing::new(request.password);
-        let token = self
-            .handle
-            .auth()
+        let auth = self.handle.auth();
+        let reject_login = || caller.connection.reject_login(&request.name);
+        let token = auth
             .authenticate(caller.from, &request.name, password)
             .await
+            .inspect_err(|error| {
+                if is_wrong_login(error) {
+                    reject_login();
+                }
+            })
             .map_err(to_status)?;
 
         // Checked after the password, so that only the user learns of the revocation.
-        self.handle
-            .auth()
-            .identify(&Credential::Login(request.name.into()))
+        auth.identify(&Credential::Login(request.name.as_str().into()))
+            .inspect_err(|_| reject_login())
             .map_err(to_status)?;
+
+        let outcome = Outcome::Succeeded(AttemptKind::Connection);
+        caller
+            .connection
+            .record(&request.name, outcome, Instant::now());
 
         Ok(Response::new(AuthenticateResponse {
             header: self.header(),

@@ -7,6 +7,7 @@ use kvorum_proto::{
     AuditOperation,
     kvorumpb::{AuditEvent, PresentedKey},
 };
+use kvorum_telemetry::clients::instances::ClientConnection;
 use tonic::{Request, Response};
 
 use crate::access::credentials::Credentials;
@@ -30,6 +31,8 @@ pub(crate) struct Caller {
     pub(crate) cert_user: Option<Arc<str>>,
     /// Key of the connection, if it is from the cluster CA. `None` for calls of the KV service.
     pub(crate) key: Option<Arc<PresentedKey>>,
+    /// Entry of the connection in the table of instances.
+    pub(crate) connection: Arc<ClientConnection>,
     /// Counts a blocking call against the client's stream limit.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,
 }
@@ -60,6 +63,7 @@ impl Caller {
             handle: handle.clone(),
             credentials: self.credentials.as_deref().cloned().unwrap_or_default(),
             from: self.from,
+            connection: Arc::clone(&self.connection),
             stream_guard: self.stream_guard.clone(),
         }
     }

@@ -9,15 +9,18 @@ use std::sync::Arc;
 use bytes::{Buf as _, Bytes};
 use kvorum_core::Error;
 use kvorum_core::auth::required_permissions;
+use kvorum_core::mvcc::txn::is_read_only;
 use kvorum_member::{AuthInfo, MemberHandle, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::mvccpb::Event;
 use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::clients::instances::{AttemptKind, ClientConnection};
 use prost::Message as _;
 use tokio::sync::SemaphorePermit;
 
 use crate::access::credentials::Credentials;
+use crate::connection::instance::Attempt;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 
 /// User agent that the console shows for this client's watches and leases.
@@ -29,6 +32,7 @@ pub(crate) struct InternalClient {
     pub(crate) credentials: Credentials,
     /// Address of the client that made the call.
     pub(crate) from: Option<IpAddr>,
+    pub(crate) connection: Arc<ClientConnection>,
     /// Guard of a blocking call, which acquires a permit for each step. Other calls hold one from beginning to end.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,
 }
@@ -46,11 +50,20 @@ impl InternalClient {
     pub(crate) async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse, Error> {
         let (_permit, auth_info) = self.begin_step().await?;
         let response = self.handle.txn(&auth_info, request.clone()).await;
-        if matches!(response, Err(Error::PermissionDenied)) {
-            let required = required_permissions::txn(&request);
-            self.handle
-                .record_denial(&auth_info, self.from, USER_AGENT, &required);
-        }
+
+        let kind = match &response {
+            Ok(response) if !response.succeeded => None,
+            _ if is_read_only(&request) => Some(AttemptKind::Read),
+            _ => Some(AttemptKind::Write),
+        };
+        let attempt = Attempt {
+            connection: &self.connection,
+            caller: &auth_info,
+            method: USER_AGENT,
+            kind,
+        };
+        let error = response.as_ref().err().copied();
+        attempt.complete(&self.handle, error, &required_permissions::txn(&request));
         response
     }
 

@@ -1,6 +1,8 @@
 //! KV service. It bypasses tonic, so that already encoded key-value pairs are copied directly into the response buffer.
 //! A tonic service took 1.1 to 1.4 times as much CPU time per small call.
 
+use std::cell::Cell;
+
 use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_member::{AuthInfo, MemberHandle, MemoryReservation, RangeOutput};
@@ -71,13 +73,20 @@ pub(crate) async fn delete_range(
     encode_with_reservation(response, reservation)
 }
 
+/// What a transaction turns out to be, for the metrics and the table of instances.
+#[derive(Default)]
+pub(crate) struct TxnFacts {
+    pub(crate) is_read_only: Cell<bool>,
+    pub(crate) has_failed_comparison: Cell<bool>,
+}
+
 /// Executes a transaction. The headers of the nested responses stay as the state machine created them.
 pub(crate) async fn txn(
     handle: &MemberHandle,
     auth_info: &AuthInfo,
     mut reservation: MemoryReservation,
     message: Bytes,
-    is_read_only: &std::cell::Cell<bool>,
+    facts: &TxnFacts,
     on_deletion: impl FnOnce(Deletion),
 ) -> Result<EncodedResponse, Status> {
     let decoded_bytes = decoded_bytes(&message);
@@ -90,10 +99,13 @@ pub(crate) async fn txn(
 
     reservation.grow(decoded_bytes).await?;
     let request = decode(message.clone())?;
-    is_read_only.set(kvorum_core::mvcc::txn::is_read_only(&request));
+    facts
+        .is_read_only
+        .set(kvorum_core::mvcc::txn::is_read_only(&request));
     let response = handle
         .txn_with_reservation(auth_info, request, &mut reservation)
         .await?;
+    facts.has_failed_comparison.set(!response.succeeded);
 
     // The request is decoded again, so that the many transactions without a deletion need no copy of it.
     let revision = response.header.unwrap_or_default().revision;

@@ -6,13 +6,13 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use futures_util::future::{MaybeDone, maybe_done};
-use kvorum_core::Error;
 use kvorum_member::MemberHandle;
 use kvorum_proto::etcdserverpb::*;
 use kvorum_telemetry::ClientOrigin;
 use tonic::Request;
 
 use crate::access::credentials::Credentials;
+use crate::connection::instance::Attempt;
 use crate::error::Status;
 use crate::generated::etcdserverpb::lease_server::Lease;
 use crate::grpc::message_stream::MessageStream;
@@ -72,15 +72,21 @@ pub(crate) async fn keep_alive(
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
     let client = &Arc::new(origin);
+    let connection = &Arc::clone(&out.info.client);
     let renew = |request: Result<LeaseKeepAliveRequest, Status>| async move {
         let request = request?;
         // A stream may outlive its token, so each request is authenticated, as in etcd.
         let _permit = limiter.acquire_step().await;
         let auth_info = credentials.auth_info(handle).await?;
         let renewed = handle.lease_keep_alive(&auth_info, client, request).await;
-        if matches!(renewed, Err(Error::PermissionDenied)) {
-            handle.record_denial(&auth_info, client.address, "LeaseKeepAlive", &[]);
-        }
+
+        let attempt = Attempt {
+            connection,
+            caller: &auth_info,
+            method: "LeaseKeepAlive",
+            kind: None,
+        };
+        attempt.complete(handle, renewed.as_ref().err().copied(), &[]);
         renewed.map_err(Status::from)
     };
 

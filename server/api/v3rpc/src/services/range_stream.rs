@@ -3,15 +3,16 @@
 use std::rc::Rc;
 
 use bytes::Bytes;
-use kvorum_core::Error;
 use kvorum_core::auth::required_permissions;
 use kvorum_member::{MemberHandle, RangeChunk};
 use kvorum_proto::etcdserverpb::{
     RangeRequest, ResponseHeader,
     range_request::{SortOrder, SortTarget},
 };
+use kvorum_telemetry::clients::instances::AttemptKind;
 
 use crate::access::credentials::Credentials;
+use crate::connection::instance::Attempt;
 use crate::error::Status;
 use crate::grpc::framing::new_message_buffer;
 use crate::grpc::message_stream::MessageStream;
@@ -44,10 +45,14 @@ pub(crate) async fn range_stream(
     let chunks = handle
         .range_stream(&auth_info, request.clone(), chunk_bytes)
         .await;
-    if matches!(chunks, Err(Error::PermissionDenied)) {
-        let required = required_permissions::range(&request);
-        handle.record_denial(&auth_info, out.info.from, out.route.name, &required);
-    }
+    let attempt = Attempt {
+        connection: &out.info.client,
+        caller: &auth_info,
+        method: out.route.name,
+        kind: Some(AttemptKind::Read),
+    };
+    let error = chunks.as_ref().err().copied();
+    attempt.complete(handle, error, &required_permissions::range(&request));
     let mut chunks = chunks?;
     drop(permit);
 

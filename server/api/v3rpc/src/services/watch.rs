@@ -7,12 +7,18 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-use bytes::{Bytes, BytesMut};
+use bytes::{Buf as _, Bytes, BytesMut};
 use kvorum_core::Error;
-use kvorum_member::{MemberHandle, WatchFrame, WatchStream};
+use kvorum_core::auth::required_permissions;
+use kvorum_member::{AuthInfo, MemberHandle, WatchFrame, WatchStream};
+use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
+use kvorum_proto::etcdserverpb::{WatchRequest, WatchResponse};
 use kvorum_telemetry::ClientOrigin;
+use kvorum_telemetry::clients::instances::AttemptKind;
+use prost::Message as _;
 
 use crate::access::credentials::Credentials;
+use crate::connection::instance::Attempt;
 use crate::error::Status;
 use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, put_prefix};
 use crate::grpc::message_stream::MessageStream;
@@ -65,7 +71,7 @@ pub(crate) async fn watch(
                 match caller {
                     Ok(auth_info) => {
                         out.traffic.set_user(&auth_info);
-                        stream.request(&auth_info, request);
+                        handle_request(handle, &mut stream, &auth_info, request, out);
                     }
                     Err(error) => stream.request_unauthenticated(error, request),
                 }
@@ -84,6 +90,57 @@ pub(crate) async fn watch(
             WatchCallEvent::MemberStopped => return Err(Status::WATCH_CANCELED),
             WatchCallEvent::Failed(status) => return Err(status),
         }
+    }
+}
+
+/// Passes a request to the member. One that creates a watcher counts as a read of the caller's instance.
+fn handle_request(
+    handle: &MemberHandle,
+    stream: &mut WatchStream,
+    caller: &AuthInfo,
+    request: WatchRequest,
+    out: &ResponseStream,
+) {
+    let Some(RequestUnion::CreateRequest(create)) = request.request_union.clone() else {
+        return stream.request(caller, request);
+    };
+
+    let attempt = Attempt {
+        connection: &out.info.client,
+        caller,
+        method: out.route.name,
+        kind: Some(AttemptKind::Read),
+    };
+    let error = stream.try_request(caller, request).err();
+    attempt.complete(handle, error, &required_permissions::watch(&create));
+
+    if let Some(user) = caller.user_name() {
+        let mut watchers = out.watchers.borrow_mut();
+        watchers.get_or_insert_with(|| out.info.client.count_watchers(user));
+    }
+}
+
+/// Updates the number of the instance's watchers after a response without events, which may have created or canceled one.
+fn count_watchers(stream: &WatchStream, frame: &WatchFrame, out: &ResponseStream) {
+    if frame.events > 0 {
+        return;
+    }
+    let mut watchers = out.watchers.borrow_mut();
+    let Some(watchers) = watchers.as_mut() else {
+        return;
+    };
+    watchers.set(stream.watchers());
+
+    // A watcher that the client has canceled ends without a reason.
+    let response = WatchResponse::decode((&frame.head[..]).chain(&frame.body[..]));
+    match response.expect("the member has encoded it") {
+        WatchResponse { created: true, .. } => {}
+        WatchResponse {
+            compact_revision: 1..,
+            ..
+        } => watchers.end_one(&Status::from(Error::Compacted).message),
+        WatchResponse { cancel_reason, .. } if cancel_reason.is_empty() => {}
+        WatchResponse { cancel_reason, .. } => watchers.end_one(&cancel_reason),
     }
 }
 
@@ -121,10 +178,12 @@ async fn respond(
     out: &mut ResponseStream,
 ) -> Result<(), Status> {
     let mut batch = ResponseBatch::default();
+    count_watchers(stream, &first, out);
     batch.add(first)?;
     while batch.bytes < BATCH_BYTES
         && let Some(frame) = stream.try_next()
     {
+        count_watchers(stream, &frame, out);
         batch.add(frame)?;
     }
 
@@ -182,8 +241,6 @@ impl ResponseBatch {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Buf;
-
     use super::*;
 
     fn frame(head: &'static [u8], body: Bytes) -> WatchFrame {

@@ -43,6 +43,39 @@ impl AccessArgs {
     pub(super) fn keys(&self) -> Option<KeyScope> {
         scope(&self.prefix, self.all_keys)
     }
+
+    /// Fails if the application lacks exactly the requested access.
+    pub(super) fn check_keys(&self, client: &AdminClient, name: &str) -> Result<()> {
+        let Some(keys) = self.keys() else {
+            return Ok(());
+        };
+        let access = if self.read_only {
+            GrantedAccess::Read
+        } else {
+            GrantedAccess::ReadWrite
+        };
+
+        let found = find(client, name)?.filter(|application| application.has_user);
+        let granted = found.iter().flat_map(|found| &found.permissions);
+        let all_keys = ["all keys".to_owned()];
+        let wanted: BTreeSet<_> = keys
+            .prefixes()
+            .unwrap_or(&all_keys)
+            .iter()
+            .cloned()
+            .collect();
+        let described = granted
+            .clone()
+            .map(|permission| describe_keys(&permission.keys));
+        ensure!(
+            described.collect::<BTreeSet<_>>() == wanted
+                && granted
+                    .into_iter()
+                    .all(|permission| permission.access == access),
+            "the application is missing or has different access; see `kvorum app list`, and change it with `kvorum app update`"
+        );
+        Ok(())
+    }
 }
 
 fn scope(prefixes: &[String], all_keys: bool) -> Option<KeyScope> {
@@ -131,34 +164,7 @@ impl Holder for AccessArgs {
     }
 
     fn check(&self, client: &AdminClient, name: &str) -> Result<()> {
-        let Some(keys) = self.keys() else {
-            return Ok(());
-        };
-        let access = if self.read_only {
-            GrantedAccess::Read
-        } else {
-            GrantedAccess::ReadWrite
-        };
-
-        let found = find(client, name)?.filter(|application| application.has_user);
-        let granted = found.iter().flat_map(|found| &found.permissions);
-        let all_keys = ["all keys".to_owned()];
-        let wanted: BTreeSet<_> = keys
-            .prefixes()
-            .unwrap_or(&all_keys)
-            .iter()
-            .cloned()
-            .collect();
-        let described = granted
-            .clone()
-            .map(|permission| describe_keys(&permission.keys));
-        ensure!(
-            described.collect::<BTreeSet<_>>() == wanted
-                && granted
-                    .into_iter()
-                    .all(|permission| permission.access == access),
-            "the application is missing or has different access; see `kvorum app list`, and change it with `kvorum app update`"
-        );
+        self.check_keys(client, name)?;
 
         if self.enable_auth {
             let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;

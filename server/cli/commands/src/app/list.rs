@@ -1,6 +1,7 @@
 //! The output of `kvorum app list`.
 
 use kvorum_admin_api::applications::{Application, ApplicationsResponse};
+use kvorum_admin_api::instances::{Instance, UnidentifiedClient, describe_age};
 use kvorum_admin_api::{GrantedAccess, format};
 use kvorum_types::Timestamp;
 
@@ -8,13 +9,37 @@ use crate::cert::state_name;
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::table;
 
+/// Describes all applications, and the clients that have had an error.
 pub(super) fn describe(response: &ApplicationsResponse) -> String {
     let applications = &response.applications;
-    if applications.is_empty() && response.denials().next().is_none() {
-        return "No applications. Create one with `kvorum app add NAME --prefix PREFIX`.\n"
-            .to_owned();
-    }
+    let summary = if applications.is_empty() {
+        "No applications. Create one with `kvorum app add NAME --prefix PREFIX`.\n".to_owned()
+    } else {
+        summary(applications, response)
+    };
 
+    let instances = applications.iter();
+    let instances = instances.flat_map(|application| &application.activity.instances);
+    let instances = instances.chain(&response.other_instances);
+    let errors = instances_table(
+        "Instances with errors (`kvorum app list NAME` shows all of an application)",
+        &Vec::from_iter(instances.filter(|instance| instance.last_error.is_some())),
+    );
+    let unidentified = unidentified_table(&response.unidentified);
+    format!("{summary}{errors}{unidentified}")
+}
+
+/// Describes one application with its instances and certificates.
+pub(super) fn describe_one(application: &Application, response: &ApplicationsResponse) -> String {
+    let summary = summary(std::slice::from_ref(application), response);
+    let instances = Vec::from_iter(&application.activity.instances);
+    let instances = instances_table("Instances of the last day", &instances);
+    let certificates = certificates_table(application);
+    let unidentified = unidentified_table(&response.unidentified);
+    format!("{summary}{instances}{certificates}{unidentified}")
+}
+
+fn summary(applications: &[Application], response: &ApplicationsResponse) -> String {
     let activity = table(
         [
             "NAME",
@@ -31,10 +56,7 @@ pub(super) fn describe(response: &ApplicationsResponse) -> String {
         names => format!("No data from {}.\n", escape_for_terminal(&names)),
     };
 
-    let access = access_table(applications);
-    let certificates = certificates_table(applications);
-    let denials = denials_table(response);
-    format!("{activity}{missing}\n{access}{certificates}{denials}")
+    format!("{activity}{missing}\n{}", access_table(applications))
 }
 
 pub(super) fn access_table(applications: &[Application]) -> String {
@@ -46,7 +68,7 @@ fn activity_row(application: &Application) -> [String; 6] {
     let activity = &application.activity;
     [
         application.name.clone(),
-        activity.describe_status(),
+        activity.describe_status(Timestamp::now().unix_ms()),
         format::rate(activity.requests_per_s),
         format::count(activity.watchers),
         format::count(activity.leases),
@@ -57,49 +79,83 @@ fn activity_row(application: &Application) -> [String; 6] {
     ]
 }
 
-fn certificates_table(applications: &[Application]) -> String {
-    let all = applications.iter();
-    let all = all.flat_map(|application| &application.activity.certificates);
-    let rows = Vec::from_iter(all.map(|used| {
+fn certificates_table(application: &Application) -> String {
+    let certificates = &application.activity.certificates;
+    if certificates.is_empty() {
+        return String::new();
+    }
+
+    let rows = certificates.iter().map(|used| {
         let last_used = used.last_used_unix_s.map(Timestamp::from_unix_s);
         [
-            used.certificate.subject.clone(),
             used.certificate.serial.clone(),
             state_name(&used.certificate).to_owned(),
             format::count(used.connections),
             last_used.map(|time| time.to_string()).unwrap_or_default(),
         ]
-    }));
-    if rows.is_empty() {
-        return String::new();
-    }
-
-    let header = ["NAME", "CERTIFICATE", "STATUS", "CONNECTIONS", "LAST USED"];
-    format!("\n{}", table(header, rows.into_iter()))
+    });
+    let header = ["CERTIFICATE", "STATUS", "CONNECTIONS", "LAST SEEN"];
+    format!("\n{}", table(header, rows))
 }
 
-fn denials_table(response: &ApplicationsResponse) -> String {
-    if response.denials().next().is_none() {
+/// Returns the table, followed by advice for the instances that need it.
+fn instances_table(title: &str, instances: &[&Instance]) -> String {
+    if instances.is_empty() {
         return String::new();
     }
 
-    let rows = response.denials().map(|denial| {
+    let now_ms = Timestamp::now().unix_ms();
+    let ago = |unix_ms| format!("{} ago", describe_age(unix_ms, now_ms));
+    let rows = instances.iter().map(|instance| {
+        let error = instance.last_error.as_ref();
+        let error = error.map(|error| format!("{}, {}", error.describe(), ago(error.unix_ms)));
         [
-            denial.user.clone(),
-            denial.operation.clone(),
-            denial.describe_missing(),
-            denial.count.to_string(),
-            Timestamp::from_unix_ms(denial.last_unix_ms).to_string(),
-            denial.address.clone(),
+            instance.user.clone(),
+            instance.address.clone(),
+            instance.describe_state(now_ms),
+            instance.certificate.clone().unwrap_or_default(),
+            format::rate(instance.requests_per_s),
+            format::count(instance.watchers),
+            instance.last_success_unix_ms.map(ago).unwrap_or_default(),
+            error.unwrap_or_default(),
         ]
     });
-    let table = table(
-        ["USER", "OPERATION", "NEEDS", "COUNT", "LAST", "FROM"],
-        rows,
-    );
-    format!(
-        "\nDenied in the last day (`kvorum app update` changes an application's access):\n{table}"
-    )
+    let header = [
+        "NAME",
+        "ADDRESS",
+        "STATUS",
+        "CERTIFICATE",
+        "REQUESTS/S",
+        "WATCHERS",
+        "LAST SUCCESS",
+        "LAST ERROR",
+    ];
+
+    let mut text = format!("\n{title}:\n{}", table(header, rows));
+    for (instance, advice) in Instance::advice(instances.iter().copied()) {
+        let name = escape_for_terminal(&instance.user);
+        text += &format!("{name} at {}: {advice}\n", instance.address);
+    }
+    text
+}
+
+fn unidentified_table(clients: &[UnidentifiedClient]) -> String {
+    if clients.is_empty() {
+        return String::new();
+    }
+
+    let now_ms = Timestamp::now().unix_ms();
+    let rows = clients.iter().map(|client| {
+        let (reason, advice) = client.reason.describe();
+        [
+            client.address.clone(),
+            format::count(client.count),
+            format!("{} ago", describe_age(client.last_unix_ms, now_ms)),
+            format!("{reason}. {advice}"),
+        ]
+    });
+    let table = table(["FROM", "ATTEMPTS", "LAST", "REASON"], rows);
+    format!("\nRejected before they were identified:\n{table}")
 }
 
 const fn access_name(access: GrantedAccess) -> &'static str {

@@ -1,16 +1,19 @@
 //! `kvorum app`: applications, each a user with its role and credentials.
 //!
-//! Certificates are the normal case, and are handled in [`crate::credentials`]. [`password`] is the fallback.
+//! Certificates are the normal case, and are handled in [`crate::credentials`]. [`password`] is for programs that cannot
+//! present one.
 
 mod access;
+mod dismiss;
 mod groups;
 mod list;
 mod password;
 mod password_files;
 
 use access::{AccessArgs, UpdateArgs};
-use anyhow::Result;
+use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Subcommand};
+use dismiss::DismissArgs;
 use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteApplicationRequest};
 use kvorum_admin_api::{Empty, endpoints};
 
@@ -30,22 +33,28 @@ For another host, renewed there by a timer:
   kvorum app add shop --prefix /shop/ --remote
 As files to copy, valid for ten years:
   kvorum app add shop --prefix /shop/
+For a program that supports only passwords:
+  kvorum app add shop --prefix /shop/ --password --enable-auth
 
-Without the cluster CA, the application gets a password instead, and its prefix is enforced only
-while authentication is on. Turning that on locks out all clients without a user and a role.";
+A password needs authentication, which locks out all clients without a user and a role. With the
+cluster CA, it also needs client-cert-auth = false. Applications with certificates keep working.";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AppCommand {
     /// Create an application and its credentials
     #[command(after_help = ADD_HELP)]
     Add(AddArgs),
-    /// List applications with their status, access and certificates, and recent denials
+    /// List applications with their status and access, and the clients that have had errors
     List {
+        /// Show all instances and certificates of this application
+        name: Option<String>,
         #[command(flatten)]
         json: JsonFlag,
         #[command(flatten)]
         cluster: EndpointArgs,
     },
+    /// Dismiss the warning about a failing instance, such as a host whose certificate you have revoked on purpose
+    Dismiss(DismissArgs),
     /// Change the keys that an application may access; it needs no new credentials
     Update(UpdateArgs),
     /// Renew the certificates in a directory, or replace a password
@@ -69,6 +78,10 @@ pub(crate) enum AppCommand {
 pub(crate) struct AddArgs {
     #[command(flatten)]
     access: AccessArgs,
+    /// Generate a password instead of a certificate
+    #[arg(long, conflicts_with_all = ["certificate_only", "no_credentials", "token"])]
+    #[arg(conflicts_with_all = ["managed", "remote", "ttl", "no_renewal", "owner"])]
+    password: bool,
     #[command(flatten)]
     issue: IssueArgs,
 }
@@ -77,11 +90,12 @@ impl AppCommand {
     pub(crate) fn run(self) -> Result<String> {
         match self {
             Self::Add(args) => add(args),
-            Self::List { json, cluster } => {
-                let response = cluster.client()?.get(endpoints::ListApplications)?;
-                warn_if_unenforced(&response);
-                json.render(&response.applications, |_| list::describe(&response))
-            }
+            Self::List {
+                name,
+                json,
+                cluster,
+            } => list(name.as_deref(), json, &cluster),
+            Self::Dismiss(args) => args.run(),
             Self::Update(args) => args.run(),
             Self::Renew(args) => renew(args),
             Self::SetGroups => groups::set_all(),
@@ -97,6 +111,20 @@ impl AppCommand {
             }
         }
     }
+}
+
+fn list(name: Option<&str>, json: JsonFlag, cluster: &EndpointArgs) -> Result<String> {
+    let response = cluster.client()?.get(endpoints::ListApplications)?;
+    warn_if_unenforced(&response);
+    let Some(name) = name else {
+        return json.render(&response.applications, |_| list::describe(&response));
+    };
+
+    let mut applications = response.applications.iter();
+    let application = applications
+        .find(|application| application.name == name)
+        .with_context(|| format!("application {name} does not exist; see `kvorum app list`"))?;
+    json.render(application, |_| list::describe_one(application, &response))
 }
 
 fn add(args: AddArgs) -> Result<String> {
@@ -115,12 +143,22 @@ fn add(args: AddArgs) -> Result<String> {
         return Ok(format!("application {name} has the access{change}\n"));
     }
 
-    let response = client.get(endpoints::ListApplications)?;
-    if response.uses_certificates {
-        args.issue.run(&args.access)
-    } else {
-        password::add(&args, &client)
+    if args.password {
+        return password::add(&args, &client);
     }
+
+    let response = client.get(endpoints::ListApplications)?;
+    ensure!(
+        response.uses_certificates,
+        "the client port does not use the cluster CA, so it accepts none of its certificates\nAdd --password"
+    );
+    let file = password_files::password_file(&args.issue.out_dir(), name);
+    ensure!(
+        !file.exists(),
+        "{} exists, so this application uses a password\nAdd --password, or specify another --out-dir for a certificate",
+        file.display()
+    );
+    args.issue.run(&args.access)
 }
 
 fn renew(args: RenewArgs) -> Result<String> {

@@ -1,8 +1,8 @@
-//! Applications of a cluster that does not identify clients by certificates of its own CA. They get a password.
+//! Applications with a password.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow, ensure};
+use anyhow::{Context as _, Result, anyhow};
 use kvorum_admin_api::applications::{
     ApplicationCredentials, CreateApplicationRequest, ReissueCredentialsRequest,
 };
@@ -20,12 +20,6 @@ use crate::output::escape::escape_for_terminal;
 
 pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
     let name = &args.issue.name;
-    ensure!(
-        !args.issue.has_certificate_flags(),
-        "this cluster does not identify clients by certificates of its own CA, so applications get a password\n\
-         Omit --managed, --remote, --ttl, --no-renewal and --owner"
-    );
-
     let dir = args.issue.out_dir();
     if password_file(&dir, name).exists() {
         check_existing(args, client, &dir).map_err(|difference| {
@@ -36,9 +30,7 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
                 error_chain(&difference)
             )
         })?;
-        return Ok(format!(
-            "application {name} exists as requested; nothing changed\n"
-        ));
+        return confirm_existing(args, client);
     }
 
     let keys = args.access.keys().context(
@@ -49,6 +41,7 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
         name: name.clone(),
         keys,
         read_only: args.access.read_only,
+        password: true,
         ttl_s: None,
         enable_auth: args.access.enable_auth,
     };
@@ -56,6 +49,31 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
         &client.call(endpoints::CreateApplication, &request)?,
         &output,
     )
+}
+
+/// Completes a repeated command: turns on authentication if it newly asks for that, and says what is still missing.
+fn confirm_existing(args: &AddArgs, client: &AdminClient) -> Result<String> {
+    let name = &args.issue.name;
+    let mut response = client.get(endpoints::ListApplications)?;
+
+    let mut change = "nothing changed";
+    if args.access.enable_auth && !response.is_auth_enabled {
+        args.access.grant(client, name)?;
+        response = client.get(endpoints::ListApplications)?;
+        change = "authentication is now on";
+    }
+
+    warn(response.auth_warning.iter());
+    warn(response.password_requirements.iter());
+    Ok(format!(
+        "application {name} exists as requested; {change}\n"
+    ))
+}
+
+fn warn<'a>(warnings: impl Iterator<Item = &'a String>) {
+    for warning in warnings {
+        eprintln!("warning: {}", escape_for_terminal(warning));
+    }
 }
 
 /// Replaces the password. The old one stops working immediately.
@@ -74,16 +92,14 @@ pub(super) fn renew(client: &AdminClient, name: &str, dir: PathBuf) -> Result<St
 fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<String> {
     output.write(credentials)?;
 
-    for warning in &credentials.warnings {
-        eprintln!("warning: {}", escape_for_terminal(warning));
-    }
+    warn(credentials.warnings.iter());
     Ok(format_usage(credentials, output))
 }
 
 /// Fails with the first difference between the arguments and the result of an earlier run.
 fn check_existing(args: &AddArgs, client: &AdminClient, dir: &Path) -> Result<()> {
     let name = &args.issue.name;
-    args.access.check(client, name)?;
+    args.access.check_keys(client, name)?;
 
     // Members verify passwords only while authentication is on.
     let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;

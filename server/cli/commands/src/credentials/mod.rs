@@ -116,11 +116,6 @@ impl IssueArgs {
         self.out_dir.clone().unwrap_or_else(|| (&self.name).into())
     }
 
-    /// Returns `true` if a flag is set that applies only to certificates.
-    pub(crate) const fn has_certificate_flags(&self) -> bool {
-        self.managed || self.remote || self.no_renewal || self.ttl.is_some() || self.owner.is_some()
-    }
-
     /// Returns `true` if the lifetime is the end of the access. For an administrator, `--ttl` implies that.
     fn forbids_renewal<H: Holder>(&self) -> bool {
         self.no_renewal || (H::ROLE == JoinTokenRole::Admin && self.ttl.is_some() && !self.managed)

@@ -2,7 +2,10 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::{ByteString, CertificateSummary, GrantedAccess, KeyPermission, KeyRange, Secret};
+use super::instances::{Instance, InstanceError, InstanceState, UnidentifiedClient, describe_age};
+use super::keys_text::prefix_of;
+pub use super::keys_text::{describe_keys, describe_permission};
+use crate::{CertificateSummary, GrantedAccess, KeyPermission, Secret, format};
 
 /// Longest lifetime of a client certificate, in seconds.
 pub const CERTIFICATE_TTL_MAX_S: i64 = 3650 * 24 * 3600;
@@ -13,107 +16,31 @@ pub const CERTIFICATE_TTL_MAX_S: i64 = 3650 * 24 * 3600;
 pub struct ApplicationsResponse {
     /// Applications, sorted by name.
     pub applications: Vec<Application>,
-    /// True if applications get a certificate, false if they get a password.
+    /// True if applications can get a certificate, because the client port uses the cluster CA.
     pub uses_certificates: bool,
     /// Warning that prefixes are not enforced, and whom authentication would lock out. `None` if they are enforced.
     pub auth_warning: Option<String>,
-    /// Recent denials of the users that are not applications, newest first.
-    pub other_denials: Vec<Denial>,
+    /// True if authentication is on.
+    #[serde(default)]
+    pub is_auth_enabled: bool,
+    /// What must still change before an application with a password can connect, in the order in which that is safe.
+    #[serde(default)]
+    pub password_requirements: Vec<String>,
+    /// Instances of the users that are not applications, if they have had an error in the last day.
+    #[serde(default)]
+    pub other_instances: Vec<Instance>,
+    /// Clients that failed in the last day before they were identified, latest first.
+    #[serde(default)]
+    pub unidentified: Vec<UnidentifiedClient>,
     /// Quota of the database, in bytes; `None` if there is none.
     pub quota_bytes: Option<u64>,
-    /// Names of the members that did not respond. Their connections, requests, watchers and denials are missing.
+    /// Names of the members that did not respond. What only they know about the instances is missing.
     #[serde(default)]
     pub unreachable_members: Vec<String>,
 }
 
 /// Start of the name of an application's role. The application's name follows.
 pub const ROLE_PREFIX: &str = "app:";
-
-/// Requests of one user, with the same operation and keys, that were denied in the last day and would be denied again.
-///
-/// Each member keeps the last few of each user in memory, and forgets them when it restarts.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct Denial {
-    /// Name of the user.
-    pub user: String,
-    /// RPC method, such as `Put` or `Watch`, or `Connect` for a rejected certificate.
-    pub operation: String,
-    /// The first permission that the request lacked, with keys cut off after 256 bytes. `None` if it was denied for
-    /// another reason, such as a lease with foreign keys, or an operation for administrators.
-    pub missing: Option<KeyPermission>,
-    /// The certificate, if a connection was rejected for it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub certificate: Option<RejectedCertificate>,
-    /// Number of these requests.
-    pub count: u64,
-    /// Time of the last one, in Unix milliseconds.
-    pub last_unix_ms: i64,
-    /// IP address from which the last one came; empty for a Unix socket.
-    pub address: String,
-}
-
-/// Certificate of the cluster CA whose access has ended.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct RejectedCertificate {
-    /// Serial number of the first certificate in its series of renewals, in hexadecimal.
-    pub series: String,
-    /// True if it has expired, false if it is revoked.
-    pub is_expired: bool,
-}
-
-impl RejectedCertificate {
-    /// Returns `expired` or `revoked`.
-    #[must_use]
-    pub const fn reason(&self) -> &'static str {
-        if self.is_expired {
-            "expired"
-        } else {
-            "revoked"
-        }
-    }
-}
-
-impl Denial {
-    /// Returns `true` if the user, the operation, the keys and the certificate are the same.
-    #[must_use]
-    pub fn is_like(&self, other: &Self) -> bool {
-        (
-            &self.user,
-            &self.operation,
-            &self.missing,
-            &self.certificate,
-        ) == (
-            &other.user,
-            &other.operation,
-            &other.missing,
-            &other.certificate,
-        )
-    }
-
-    /// Describes the missing permission, such as `read key config` or `write prefix /jobs/`, or the certificate; empty
-    /// without either.
-    #[must_use]
-    pub fn describe_missing(&self) -> String {
-        if let Some(certificate) = &self.certificate {
-            let (series, reason) = (&certificate.series, certificate.reason());
-            return format!("a valid certificate ({series} is {reason})");
-        }
-        let Some(KeyPermission { keys, access }) = &self.missing else {
-            return String::new();
-        };
-
-        let verb = if *access == GrantedAccess::Read {
-            "read"
-        } else {
-            "write"
-        };
-        let is_prefix = prefix_of(keys).is_some_and(|prefix| !prefix.is_empty());
-        let kind = if is_prefix { "prefix " } else { "" };
-        format!("{verb} {kind}{}", describe_keys(keys))
-    }
-}
 
 /// Application, the state of its credentials, and whether it works.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -133,8 +60,6 @@ pub struct Application {
     pub expires_unix_s: Option<i64>,
     /// Place in this member's configuration file that declares it.
     pub declared_in: Option<String>,
-    /// Its recent denials on the members that are reachable, newest first.
-    pub denials: Vec<Denial>,
     /// Whether it works, and what it uses.
     #[serde(default)]
     pub activity: Activity,
@@ -146,9 +71,9 @@ pub struct Application {
 pub struct Activity {
     /// The most urgent fact about it.
     pub status: ApplicationStatus,
-    /// Open connections with an accepted certificate of the cluster CA. Those with a password are not counted.
+    /// Open connections of its instances.
     pub connections: u64,
-    /// Requests per second over the last minute. A lower bound if there are many clients.
+    /// Requests per second of its instances.
     pub requests_per_s: f64,
     /// Open watchers.
     pub watchers: u64,
@@ -159,6 +84,9 @@ pub struct Activity {
     pub storage_bytes: Option<u64>,
     /// The latest certificate of each of its keys, newest first.
     pub certificates: Vec<CertificateUse>,
+    /// Its instances of the last day: those that need attention first, then by address.
+    #[serde(default)]
+    pub instances: Vec<Instance>,
 }
 
 /// Whether an application works, least urgent first.
@@ -166,10 +94,10 @@ pub struct Activity {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum ApplicationStatus {
-    /// It has no connection, and has sent no request in the last minute.
+    /// None of its instances has had a connection in the last minute.
     #[default]
     NotConnected,
-    /// It has a connection, or has sent requests in the last minute.
+    /// One of its instances has had a connection in the last minute.
     Active,
     /// Its keys or leases are close to its share.
     NearLimit,
@@ -177,29 +105,60 @@ pub enum ApplicationStatus {
     LeaseLimitReached,
     /// Its keys have reached its share.
     StorageLimitReached,
-    /// It connects with an expired certificate, and has no working connection.
-    CertificateExpired,
-    /// It connects with a revoked certificate, and has no working connection.
-    CertificateRevoked,
+    /// Some of its instances are failing, and others are connected.
+    PartlyFailing,
+    /// Some of its instances are failing, and no other is connected.
+    Failing,
 }
 
 impl Activity {
+    /// Returns the error of the first instance that needs attention.
+    #[must_use]
+    pub fn failure(&self) -> Option<&InstanceError> {
+        let mut failing = self.instances.iter().filter(|one| one.needs_attention());
+        failing.find_map(|one| one.last_error.as_ref())
+    }
+
     /// Describes the status in a few words.
     #[must_use]
-    pub fn describe_status(&self) -> String {
-        let text = match self.status {
-            ApplicationStatus::Active if self.connections > 0 => {
-                return crate::format::plural(self.connections, "connection", "connections");
+    pub fn describe_status(&self, now_unix_ms: i64) -> String {
+        let instances = self.instances.iter();
+
+        match self.status {
+            ApplicationStatus::NotConnected => self.describe_absence(now_unix_ms),
+            ApplicationStatus::Active => {
+                let connected = instances.filter(|one| one.is_connected());
+                format::plural(connected.count() as u64, "instance", "instances")
             }
-            ApplicationStatus::Active => "Active",
-            ApplicationStatus::NotConnected => "Not connected",
-            ApplicationStatus::NearLimit => "Near its limit",
-            ApplicationStatus::LeaseLimitReached => "Lease limit reached",
-            ApplicationStatus::StorageLimitReached => "Storage limit reached",
-            ApplicationStatus::CertificateExpired => "Rejected: certificate expired",
-            ApplicationStatus::CertificateRevoked => "Rejected: certificate revoked",
-        };
-        text.to_owned()
+            ApplicationStatus::NearLimit => "Near its limit".to_owned(),
+            ApplicationStatus::LeaseLimitReached => "Lease limit reached".to_owned(),
+            ApplicationStatus::StorageLimitReached => "Storage limit reached".to_owned(),
+            ApplicationStatus::PartlyFailing => {
+                let count = instances
+                    .clone()
+                    .filter(|one| one.needs_attention())
+                    .count();
+                let verb = if count == 1 { "is" } else { "are" };
+                format!("{count} of {} instances {verb} failing", instances.len())
+            }
+            ApplicationStatus::Failing => match self.failure() {
+                Some(error) => format!("Failing: {}", error.reason()),
+                None => "Failing".to_owned(),
+            },
+        }
+    }
+
+    fn describe_absence(&self, now_unix_ms: i64) -> String {
+        let mut instances = self.instances.iter();
+        let last_seen = instances.clone().map(|one| one.last_seen_unix_ms).max();
+
+        match last_seen {
+            _ if instances.any(|one| one.state == InstanceState::Failing) => {
+                "Failing (dismissed)".to_owned()
+            }
+            Some(unix_ms) => format!("Last seen {} ago", describe_age(unix_ms, now_unix_ms)),
+            None => "Not seen".to_owned(),
+        }
     }
 }
 
@@ -213,18 +172,8 @@ pub struct CertificateUse {
     pub issued_unix_s: i64,
     /// Open connections with its key.
     pub connections: u64,
-    /// Last time at which a connection was open, in Unix seconds; `None` if no running member has seen one in the last day.
+    /// Last time at which an instance presented it, in Unix seconds; `None` if no running member has seen one in the last day.
     pub last_used_unix_s: Option<i64>,
-}
-
-impl ApplicationsResponse {
-    /// Returns the denials of all users, those of applications first.
-    pub fn denials(&self) -> impl Iterator<Item = &Denial> {
-        let applications = self.applications.iter();
-        applications
-            .flat_map(|application| &application.denials)
-            .chain(&self.other_denials)
-    }
 }
 
 impl Application {
@@ -270,37 +219,6 @@ pub struct OtherRole {
     pub is_root: bool,
     /// Its permissions.
     pub permissions: Vec<KeyPermission>,
-}
-
-/// Returns the prefix whose keys are exactly this range; an empty one for all keys.
-fn prefix_of(keys: &KeyRange) -> Option<Vec<u8>> {
-    let (key, end) = (keys.key.bytes(), keys.range_end.as_ref()?.bytes());
-    if end == [0] {
-        return (key.is_empty() || key == [0]).then(Vec::new);
-    }
-
-    let ((key_last, key_head), (end_last, end_head)) = key.split_last().zip(end.split_last())?;
-    (key_head == end_head && key_last.checked_add(1) == Some(*end_last)).then_some(key)
-}
-
-/// Describes a range as a prefix, as `all keys`, or by its bounds.
-#[must_use]
-pub fn describe_keys(keys: &KeyRange) -> String {
-    let text = |bytes: Vec<u8>| {
-        String::from_utf8(bytes).unwrap_or_else(|error| error.as_bytes().escape_ascii().to_string())
-    };
-    let key = text(keys.key.bytes());
-
-    match (
-        prefix_of(keys),
-        keys.range_end.as_ref().map(ByteString::bytes),
-    ) {
-        (Some(prefix), _) if prefix.is_empty() => "all keys".to_owned(),
-        (Some(_), _) => key,
-        (None, None) => format!("key {key}"),
-        (None, Some(end)) if end == [0] => format!("keys from {key}"),
-        (None, Some(end)) => format!("keys from {key} to {}", text(end)),
-    }
 }
 
 /// Keys that an application may access.
@@ -398,6 +316,9 @@ pub struct CreateApplicationRequest {
     /// True to deny writes.
     #[serde(default)]
     pub read_only: bool,
+    /// True for a password instead of a certificate.
+    #[serde(default)]
+    pub password: bool,
     /// Certificate lifetime in seconds, up to the default of ten years.
     pub ttl_s: Option<i64>,
     /// True to also turn on authentication.

@@ -1,10 +1,6 @@
 //! Connects a member to its telemetry.
 
-use std::net::IpAddr;
-
-use kvorum_core::auth::{AuthInfo, RequiredPermission};
 use kvorum_telemetry::Telemetry;
-use kvorum_telemetry::clients::DeniedRequest;
 use kvorum_telemetry::history::availability::AvailabilityRecord;
 use kvorum_telemetry::metrics::{MetricsSnapshot, WatchCounts};
 use prometheus::proto::MetricFamily;
@@ -23,24 +19,6 @@ impl MemberHandle {
     pub fn availability_record(&self) -> AvailabilityRecord {
         let history = self.shared.telemetry.history();
         history.availability(self.shared.moment())
-    }
-
-    /// Records that a request was denied. `operation` is its RPC method, and `required` are the permissions that it needs.
-    pub fn record_denial(
-        &self,
-        caller: &AuthInfo,
-        address: Option<IpAddr>,
-        operation: &str,
-        required: &[RequiredPermission<'_>],
-    ) {
-        let request = DeniedRequest {
-            caller,
-            address,
-            operation,
-            required,
-        };
-        let denials = self.telemetry().denials();
-        denials.record(request, &self.auth().store(), self.time().now);
     }
 
     /// Returns the registry for the metrics of other crates; `gather` returns them with the member's own.

@@ -69,23 +69,40 @@ impl WatchStream {
     /// Handles a client request without blocking. `next` returns the response, including a permission error. A watcher
     /// is canceled when its caller loses the permission.
     pub fn request(&mut self, caller: &AuthInfo, request: pb::WatchRequest) {
-        if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
-            let required = required_permissions::watch(create);
-            let authorized = self.handle.authorize(caller, &required);
-            if authorized == Err(Error::PermissionDenied) {
-                let client = self.handle.watch_service.lock().client(self.id);
-                self.handle
-                    .record_denial(caller, client.address, "Watch", &required);
-            }
+        let _ = self.try_request(caller, request);
+    }
 
+    /// Like `request`, and also returns the error if the caller may not create the watcher.
+    ///
+    /// # Errors
+    /// Returns the errors of `MemberHandle::authorize`, and `TooManyWatchers`. The client receives them as a response too.
+    pub fn try_request(
+        &mut self,
+        caller: &AuthInfo,
+        request: pb::WatchRequest,
+    ) -> Result<(), Error> {
+        let mut authorized = Ok(());
+        if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
+            authorized = self
+                .handle
+                .authorize(caller, &required_permissions::watch(create));
             if authorized.is_ok()
                 && let Err(error) = self.admit(create)
             {
-                return self.process(Err(error), request);
+                self.process(Err(error), request);
+                return Err(error);
             }
         }
 
         self.process(Ok(caller), request);
+        authorized
+    }
+
+    /// Returns the number of open watchers.
+    #[must_use]
+    pub fn watchers(&self) -> u64 {
+        let streams = self.handle.watch_service.lock();
+        streams.hub.stream_watchers(self.id) as u64
     }
 
     fn admit(&mut self, create: &pb::WatchCreateRequest) -> Result<(), Error> {

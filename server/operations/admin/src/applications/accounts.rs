@@ -41,7 +41,7 @@ pub(super) fn role_name(name: &str) -> String {
 }
 
 /// Checks that a name is safe as a user name, as a file name and in source code.
-pub(super) fn check_name(name: &str) -> Result<(), AdminError> {
+pub(crate) fn check_name(name: &str) -> Result<(), AdminError> {
     let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
     if !name.starts_with(|first: char| first.is_ascii_alphanumeric())
         || name.len() > NAME_BYTES_MAX
@@ -203,9 +203,10 @@ pub(super) fn list(store: &AuthStore, ca_state: &CaState) -> Vec<Application> {
 
 /// Explains that prefixes are not enforced and whom authentication would lock out. Returns `None` if they are enforced.
 pub(super) fn auth_warning(admin: &Admin) -> Option<String> {
-    const TEXT: &str = "Authentication is off, so prefixes are not enforced: this member accepts clients that it does \
-        not identify, and they can read and write all keys. Turning it on locks out clients without a user and a role. \
-        The console, the members and the kvorum command on their hosts keep working.";
+    const TEXT: &str = "Authentication is off, so prefixes are not enforced for clients without a certificate of the \
+        cluster CA. This member accepts such clients, so anyone who reaches it can read and write all keys. Turning \
+        authentication on locks out clients without a user and a role. Applications with certificates, the console, the \
+        members and the kvorum command on their hosts keep working.";
 
     (!admin.enforces_roles()).then(|| TEXT.to_owned())
 }

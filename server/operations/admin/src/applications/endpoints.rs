@@ -59,7 +59,31 @@ impl Endpoints {
 
     /// Returns `true` if a certificate of the cluster CA identifies a user.
     pub(super) fn accept_certificates(&self) -> bool {
-        self.has_tls() && self.tls.uses_cluster_ca && self.tls.certificate_users
+        self.has_tls() && self.tls.uses_cluster_ca
+    }
+
+    /// Returns `true` if a client needs a certificate of the operator's CA besides its password.
+    pub(super) fn require_own_certificate(&self) -> bool {
+        self.has_tls() && !self.tls.uses_cluster_ca && self.tls.requires_certificate
+    }
+
+    /// Returns what must change before a client with only a password can connect. Authentication comes first, because the
+    /// other order would open all keys in between.
+    pub(super) fn password_requirements(&self, is_auth_enabled: bool) -> Vec<String> {
+        const AUTH: &str = "A password is accepted only while authentication is on, and it is off. Turn it on with the \
+            option `--enable-auth` of `kvorum app add`, or in the console under Users and roles.";
+        const SETTING: &str = "This member rejects clients without a certificate. To admit one with a password, set \
+            `client-cert-auth = false` in kvorum.toml on every member, and restart them one at a time. Applications with \
+            certificates keep working.";
+        const ORDER: &str = " Turn on authentication first: while it is off, that setting lets anonymous clients read and \
+            write all keys.";
+
+        let mut requirements = Vec::from_iter((!is_auth_enabled).then(|| AUTH.to_owned()));
+        if self.accept_certificates() && self.tls.requires_certificate {
+            let order = if is_auth_enabled { "" } else { ORDER };
+            requirements.push(format!("{SETTING}{order}"));
+        }
+        requirements
     }
 
     /// Returns what the application needs besides its files.
@@ -79,7 +103,7 @@ impl Endpoints {
                     .to_owned(),
             );
         } else if !self.tls.uses_cluster_ca {
-            let client_files = if self.tls.requires_certificate {
+            let client_files = if self.require_own_certificate() {
                 format!(
                     ", and a client certificate and key from your CA as {name}.crt and {name}.key"
                 )

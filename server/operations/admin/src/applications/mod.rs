@@ -5,12 +5,16 @@
 pub mod accounts;
 mod credentials;
 mod declared;
+mod dismiss;
+mod dismissals;
 mod endpoints;
+pub(crate) mod instances;
 pub mod key_group;
 pub(crate) mod list;
 mod operations;
 mod snippets;
 
 pub use declared::{check_declared, reconcile_declared};
+pub use dismiss::dismiss;
 pub use list::list;
 pub use operations::{create, delete, grant, reissue, setup_progress, update_access};

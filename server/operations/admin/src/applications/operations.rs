@@ -201,6 +201,14 @@ pub async fn delete(
 
 fn with_warnings(admin: &Admin, mut credentials: ApplicationCredentials) -> ApplicationCredentials {
     credentials.warnings.extend(accounts::auth_warning(admin));
+
+    let users = admin.member.auth().store();
+    let hash = users.password_hash(&credentials.name);
+    if hash.is_ok_and(|hash| !hash.is_empty()) {
+        let endpoints = Endpoints::of(&admin.member, admin.process.host.client_tls);
+        let requirements = endpoints.password_requirements(users.is_enabled());
+        credentials.warnings.extend(requirements);
+    }
     credentials
 }
 
@@ -277,12 +285,12 @@ async fn create_application(
 
     let member = &admin.member;
     let endpoints = endpoints(admin).await?;
+    check_credential_type(request, &endpoints)?;
     let accounts = accounts(admin, actor);
     accounts.check_no_user(name)?;
     accounts.check_no_credentials(name)?;
 
-    let has_password = !endpoints.accept_certificates();
-    let issued = if has_password {
+    let issued = if request.password {
         let (issued, hash) = generate_password(member, name).await?;
         accounts
             .create(name, permissions, Some(hash), async { Ok(issued) })
@@ -299,10 +307,26 @@ async fn create_application(
         name,
         keys: &request.keys,
         is_read_only: request.read_only,
-        has_password,
+        has_password: request.password,
         endpoints: &endpoints,
     };
     issued.bundle(member, &connection)
+}
+
+fn check_credential_type(
+    request: &CreateApplicationRequest,
+    endpoints: &Endpoints,
+) -> Result<(), AdminError> {
+    if request.password && request.ttl_s.is_some() {
+        return Err(AdminError::unprocessable(
+            "a password does not expire: omit the lifetime",
+        ));
+    }
+    if !request.password && !endpoints.accept_certificates() {
+        let text = "the client port does not use the cluster CA, so it accepts none of its certificates: choose a password";
+        return Err(AdminError::new(ErrorCode::Conflict, text));
+    }
+    Ok(())
 }
 
 async fn reissue_credentials(

@@ -20,7 +20,7 @@ pub(super) struct Connection<'a> {
 impl Connection<'_> {
     /// Returns `true` if the application presents a client certificate.
     fn has_certificate(&self) -> bool {
-        self.endpoints.has_tls() && (!self.has_password || self.endpoints.tls.requires_certificate)
+        !self.has_password || self.endpoints.require_own_certificate()
     }
 
     /// Returns the first prefix; empty for all keys.

@@ -1,28 +1,32 @@
-//! Warnings about single applications: one that is close to its share, and one that is locked out.
+//! Warnings about single applications: one that is close to its share, and one with a failing instance.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use kvorum_admin_api::applications::{Application, ApplicationStatus};
 use kvorum_admin_api::format;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
 use kvorum_admin_api::health::{CheckName, HealthCheck};
+use kvorum_admin_api::instances::{AttemptKind, Instance};
 use kvorum_member::{MemberHandle, ShareUse};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
 use super::tracker::link;
-use crate::applications::list::{NEAR_LIMIT_PERCENT, describe};
+use crate::applications::accounts::check_name;
+use crate::applications::instances;
+use crate::applications::list::NEAR_LIMIT_PERCENT;
 use crate::context::Admin;
 
-/// Interval between searches for rejected applications, and the shortest one between measurements.
+/// Interval between searches for failing instances, and the shortest one between measurements.
 const INTERVAL: Duration = Duration::from_secs(3);
 /// Pause between measurements, in multiples of the duration of the last one, and its upper bound.
 const PAUSE_FACTOR: u32 = 50;
 const PAUSE_MAX: Duration = Duration::from_mins(1);
 /// Part of a share down to which its warning continues, in percent.
 const CLEAR_PERCENT: u64 = 75;
-/// Time after the end of a warning in which a further rejection of the same application is only advice.
+/// Number of further addresses that a warning names.
+const ADDRESSES_MAX: usize = 3;
+/// Time after the end of a warning about an application's connections in which a further one is only advice.
 const QUIET_PERIOD: Duration = Duration::from_hours(24);
 
 /// Keeps the sizes of the applications current while the store is more than half full. Never completes.
@@ -92,9 +96,9 @@ fn share_warning(user: &str, share: ShareUse, what: &str, remedy: &str) -> Healt
         .with_remedy(link("View applications", "/applications"))
 }
 
-/// Publishes a check for each application that is being rejected and has no working connection. Never completes.
+/// Publishes the checks of the applications that have a failing instance. Never completes.
 ///
-/// The members are queried only while `has_rejections` says that one of them has recently rejected a certificate.
+/// The members are queried only while `has_rejections` says that one of them has recently rejected an instance.
 pub(super) async fn watch_rejections(
     admin: &Admin,
     has_rejections: impl Fn() -> bool,
@@ -104,49 +108,103 @@ pub(super) async fn watch_rejections(
     loop {
         sleep(INTERVAL).await;
 
-        let mut rejected = Vec::new();
+        let (mut connections, mut requests) = (Vec::new(), Vec::new());
         if has_rejections() {
-            let response = describe(admin).await;
-            rejected.extend(response.applications.iter().filter_map(rejection));
+            let mut cluster = instances::collect(admin).await;
+            // A certificate without a user is no application.
+            let users = admin.member.auth().store();
+            let instances = &mut cluster.instances;
+            instances.retain(|instance| users.user(&instance.user).is_some());
+            (connections, requests) = rejections(instances);
 
-            // A member that runs but does not respond may have the working connection. So no warning begins.
+            // The instance may succeed on a member that runs but does not respond. So no warning begins.
             let peers = admin.member.peers();
             let down = peers.iter().filter(|peer| !peer.is_connected).count();
-            if response.unreachable_members.len() > down {
+            if cluster.unreachable_members.len() > down {
                 let current = checks.borrow();
-                rejected.retain(|check| current.iter().any(|known| known.subject == check.subject));
+                let has_begun = |check: &HealthCheck| {
+                    current.iter().any(|known| known.subject == check.subject)
+                };
+                connections.retain(has_begun);
+                requests.retain(has_begun);
             }
         }
 
-        episodes.limit_repetition(&mut rejected, Instant::now());
-        checks.send_replace(rejected);
+        episodes.limit_repetition(&mut connections, Instant::now());
+        checks.send_replace([connections, requests].concat());
     }
 }
 
-fn rejection(application: &Application) -> Option<HealthCheck> {
-    let is_rejected = matches!(
-        application.activity.status,
-        ApplicationStatus::CertificateExpired | ApplicationStatus::CertificateRevoked
-    );
-    let mut denials = application.denials.iter().filter(|_| is_rejected);
-    let (denial, certificate) =
-        denials.find_map(|denial| Some((denial, denial.certificate.as_ref()?)))?;
+/// Returns the checks for rejected connections, and those for rejected requests. `instances` are sorted by user.
+///
+/// An application has at most one of each, so more addresses cause no more notifications. They are separate because anyone can
+/// cause the first, which must not keep the second from being notified.
+fn rejections(instances: &[Instance]) -> (Vec<HealthCheck>, Vec<HealthCheck>) {
+    let is_of_connections = |instance: &&Instance| {
+        let failure = instance.failure;
+        failure.is_some_and(|failure| failure.kind == AttemptKind::Connection)
+    };
 
-    let (name, address) = (&application.name, &denial.address);
+    let (mut connections, mut requests) = (Vec::new(), Vec::new());
+    for own in instances.chunk_by(|one, other| one.user == other.user) {
+        let name = &own[0].user;
+        let failing = own.iter().filter(|instance| instance.needs_attention());
+        let (unconnected, connected): (Vec<_>, Vec<_>) = failing.partition(is_of_connections);
+
+        connections.extend(rejection(&unconnected, &format!("connections of {name}")));
+        requests.extend(rejection(&connected, name));
+    }
+    (connections, requests)
+}
+
+/// Describes the failing instances of one application, with the reason of the one that has failed longest.
+fn rejection(failing: &[&Instance], subject: &str) -> Option<HealthCheck> {
+    let since = |instance: &&&Instance| instance.failure.map(|failure| failure.since_unix_ms);
+    let first = failing.iter().min_by_key(since)?;
+    let (failure, error) = (first.failure?, first.last_error.as_ref()?);
+
+    let what = match failure.kind {
+        AttemptKind::Connection => "connect",
+        AttemptKind::Read => "read",
+        AttemptKind::Write => "write",
+    };
+    let certificate = first.certificate.as_ref();
+    let certificate = certificate.map(|serial| format!(" with certificate {serial}"));
     let detail = format!(
-        "{name} is connecting from {address} with the {} certificate {}, and has no working connection. If that is your \
-         host, install a valid certificate there.",
-        certificate.reason(),
-        certificate.series,
+        "{} at {}{} cannot {what}: {}.{} {}",
+        first.user,
+        first.address,
+        certificate.unwrap_or_default(),
+        error.describe(),
+        describe_others(failing, first),
+        error.advice(),
     );
-    let check = HealthCheck::new(
-        CheckName::ApplicationRejected,
-        Warning,
-        "Application rejected",
-        detail,
-    );
-    let page = link("View application", &format!("/applications?name={name}"));
-    Some(check.about(name).with_remedy(page))
+
+    let name = CheckName::ApplicationRejected;
+    let check = HealthCheck::new(name, Warning, "Application rejected", detail);
+    // Only the name of an application needs no escaping. Other users are listed on the page without a selection.
+    let path = match check_name(&first.user) {
+        Ok(()) => format!("/applications?name={}", first.user),
+        Err(_) => "/applications".to_owned(),
+    };
+    Some(
+        check
+            .about(subject)
+            .with_remedy(link("View instances", &path)),
+    )
+}
+
+fn describe_others(failing: &[&Instance], first: &Instance) -> String {
+    let others = failing.iter().filter(|other| ***other != *first);
+    let mut addresses = Vec::from_iter(others.map(|other| other.address.clone()));
+    if addresses.is_empty() {
+        return String::new();
+    }
+
+    let more = addresses.len().saturating_sub(ADDRESSES_MAX);
+    addresses.truncate(ADDRESSES_MAX);
+    addresses.extend((more > 0).then(|| format!("{more} more")));
+    format!(" Also failing: {}.", addresses.join(", "))
 }
 
 /// The applications that have had a warning, each with the time at which it ended, or `None` while it lasts.
@@ -174,7 +232,43 @@ impl Episodes {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_admin_api::instances::{ErrorCause, InstanceError, InstanceFailure};
+
     use super::*;
+
+    fn failing(host: i64, kind: AttemptKind, is_dismissed: bool) -> Instance {
+        Instance {
+            user: "till".to_owned(),
+            address: format!("10.0.0.{host}"),
+            failure: Some(InstanceFailure {
+                kind,
+                since_unix_ms: host,
+                is_dismissed,
+            }),
+            last_error: Some(InstanceError {
+                cause: ErrorCause::CertificateRevoked,
+                count: 3,
+                unix_ms: 0,
+            }),
+            ..Instance::default()
+        }
+    }
+
+    #[test]
+    fn flood_of_addresses_is_one_warning_and_hides_no_denial() {
+        let flood = (1..200).map(|host| failing(host, AttemptKind::Connection, host == 1));
+        let instances = Vec::from_iter(flood.chain([failing(200, AttemptKind::Write, false)]));
+
+        let (connections, requests) = rejections(&instances);
+        let ([connections], [requests]) = (&connections[..], &requests[..]) else {
+            panic!("{connections:?} {requests:?}");
+        };
+        assert_ne!(connections.subject, requests.subject);
+        assert!(requests.detail.contains("10.0.0.200 cannot write"));
+        let expected = "till at 10.0.0.2 cannot connect: the certificate is revoked (3 times). Also failing: 10.0.0.3, \
+                        10.0.0.4, 10.0.0.5, 194 more.";
+        assert!(connections.detail.starts_with(expected), "{connections:?}");
+    }
 
     #[test]
     fn repeated_rejections_warn_once_a_day() {

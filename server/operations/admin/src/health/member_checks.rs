@@ -21,7 +21,6 @@ use super::error_rate::error_rate;
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
-use crate::applications::list::is_recent_rejection;
 use crate::process::ProcessInfo;
 use crate::process::member_health::MemberHealth;
 
@@ -153,10 +152,8 @@ impl MemberChecks {
         results.extend(warming_up.map(HealthCheck::unknown));
 
         let settings = self.handle.settings().view();
-        let is_rejection = |denial| is_recent_rejection(denial, self.handle.time().now);
-        let denials = inspector.denials();
         MemberHealth {
-            has_rejected_certificate: denials.iter().any(is_rejection),
+            has_rejections: self.handle.telemetry().instances().has_rejections(),
             is_retention_shortened: self.handle.is_retention_shortened(),
             checks: self.tracker.update(results, now),
             db_size,

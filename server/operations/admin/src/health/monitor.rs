@@ -55,7 +55,7 @@ pub async fn monitor(admin: Admin) {
     let has_rejections = move || {
         let reports = reports.borrow();
         let mut reports = reports.members.iter().filter_map(MemberReport::report);
-        reports.any(|report| report.has_rejected_certificate)
+        reports.any(|report| report.has_rejections)
     };
     tokio::join!(
         applications::measure(&admin.member),

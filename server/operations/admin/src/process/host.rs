@@ -18,8 +18,6 @@ pub struct ClientTls {
     pub uses_cluster_ca: bool,
     /// Clients must present a certificate.
     pub requires_certificate: bool,
-    /// The name in a client certificate selects the user.
-    pub certificate_users: bool,
     /// A client listener also accepts connections without TLS.
     pub allows_plaintext: bool,
 }
@@ -29,10 +27,7 @@ impl ClientTls {
     /// authentication is disabled.
     #[must_use]
     pub const fn identifies_all_clients(self) -> bool {
-        self.uses_cluster_ca
-            && self.requires_certificate
-            && self.certificate_users
-            && !self.allows_plaintext
+        self.uses_cluster_ca && self.requires_certificate && !self.allows_plaintext
     }
 }
 

@@ -46,9 +46,9 @@ pub(crate) struct MemberHealth {
     pub(crate) is_starting: bool,
     /// Changes whenever this member has seen something that may be an outage.
     pub(crate) outages: u64,
-    /// True if this member has recently rejected a user's certificate as revoked or expired.
+    /// True if this member has recently rejected an instance, which may therefore be failing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub(crate) has_rejected_certificate: bool,
+    pub(crate) has_rejections: bool,
     /// True if this member has recently compacted history that an explicit retention asks for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_retention_shortened: bool,

@@ -1,7 +1,6 @@
 //! Queries that each member serves from its local state. They are sent to all members concurrently, and need no
 //! quorum.
 
-pub(crate) mod activity;
 pub mod backups;
 pub(crate) mod recovery;
 pub(crate) mod watches;
@@ -63,10 +62,8 @@ pub enum MemberQuery {
     Disk,
     /// Recent slow requests.
     SlowRequests,
-    /// Recently denied requests, as a list of `Denial`.
-    Denials,
-    /// Requests, watchers and connections of each user, as an `ActivityReport`.
-    Activity,
+    /// Instances of the users, as an `InstanceReport`.
+    Instances,
     /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago, as a `TrafficReport`.
     Traffic { span_s: u64, age_s: Option<u64> },
     /// Storage usage under a prefix.
@@ -192,8 +189,7 @@ async fn serve_locally(
         MemberQuery::Leaders => json(inspector.leader_changes()),
         MemberQuery::Availability => json(handle.availability_record()),
         MemberQuery::SlowRequests => json(handle.telemetry().slow_requests()),
-        MemberQuery::Denials => json(inspector.denials()),
-        MemberQuery::Activity => json(activity::ActivityReport::of(handle)),
+        MemberQuery::Instances => json(handle.telemetry().instances().report()),
         MemberQuery::Traffic { span_s, age_s } => {
             json(handle.telemetry().traffic().report(span_s, age_s))
         }

@@ -14,7 +14,6 @@ mod revision_times;
 pub mod stamps;
 
 use kvorum_admin_api::LeaderChange;
-use kvorum_admin_api::applications::Denial;
 use kvorum_member::{MemberHandle, StoreReader};
 
 pub use revision_times::RevisionAtTime;
@@ -50,12 +49,5 @@ impl Inspector {
             .telemetry()
             .history()
             .leader_changes(&self.handle.members())
-    }
-
-    /// Returns the denials of the last day that would happen again.
-    #[must_use]
-    pub fn denials(&self) -> Vec<Denial> {
-        let denials = self.handle.telemetry().denials();
-        denials.current(&self.handle.auth().store(), self.handle.time().now)
     }
 }

@@ -4,9 +4,8 @@ use std::cell::Cell;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use kvorum_admin_api::applications::RejectedCertificate;
 use kvorum_core::ca::{CaState, KeyRejection};
-use kvorum_member::{AdminIdentity, MemberHandle};
+use kvorum_member::AdminIdentity;
 use kvorum_peer::WallClock;
 use kvorum_pki::{CertificateError, CertificateIdentity, Serial, TrustStore, Validity};
 use kvorum_proto::kvorumpb::PresentedKey;
@@ -144,27 +143,15 @@ impl ClientCertAuthenticator {
         Ok(identity)
     }
 
-    /// Counts a rejected chain as a denial of its user, if it is a revoked or expired certificate of the cluster CA.
-    pub fn record_rejection(
+    /// Returns the holder of a rejected chain if that is a revoked or expired certificate of the cluster CA, and `true`
+    /// if it has expired. The client has not proven that it has the key.
+    #[must_use]
+    pub fn ended_client(
         &self,
-        member: &MemberHandle,
         chain: &[CertificateDer<'static>],
-        address: IpAddr,
-    ) {
-        let now = self.clock.time().now;
+    ) -> Option<(CertificateIdentity, bool)> {
         let trust = self.trust.borrow().clone();
-        let Some((identity, is_expired)) = trust.ended_client(chain, now) else {
-            return;
-        };
-
-        // The hosts of a removed application may keep trying for years.
-        let users = member.auth().store();
-        if let Some(user) = identity.user().filter(|user| users.user(user).is_some()) {
-            let series = identity.serial.to_string();
-            let certificate = RejectedCertificate { series, is_expired };
-            let denials = member.telemetry().denials();
-            denials.record_certificate(user, certificate, address, now);
-        }
+        trust.ended_client(chain, self.clock.time().now)
     }
 
     /// Verifies the client of an open connection again.

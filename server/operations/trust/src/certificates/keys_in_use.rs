@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use kvorum_core::ca::{CaState, access_end, self_issuer};
 use kvorum_proto::kvorumpb::{ClientKey, KeyRenewal};
-use kvorum_telemetry::clients::KeyConnections;
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 use prometheus::GaugeVec;
@@ -84,17 +83,6 @@ impl KeysInUse {
         used.last_open = now;
         used.address = address;
         used.connections.clone()
-    }
-
-    /// Returns the connections of each key.
-    pub(crate) fn connections(&self) -> BTreeMap<[u8; 32], KeyConnections> {
-        let describe = |used: &KeyUse| KeyConnections {
-            open: Arc::strong_count(&used.connections.0) as u64 - 1,
-            last_open: used.last_open,
-        };
-        let uses = self.0.lock();
-        let uses = uses.iter().map(|(digest, used)| (*digest, describe(used)));
-        uses.collect()
     }
 
     /// Updates the metric, and describes the keys in use whose access ends soon.

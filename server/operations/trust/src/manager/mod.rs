@@ -176,7 +176,6 @@ impl CertificateManager {
             handle.local_checks().set(RENEWAL_OVERDUE, overdue);
 
             let in_use = &self.listeners.authenticator.in_use;
-            handle.telemetry().key_uses().set(in_use.connections());
             let expiring =
                 || in_use.report_expiry(&handle.ca().state(), handle.time().now, &client_expiry);
             // To a member that is joining, cut off or behind, new keys look forged and renewed ones expired.

@@ -12,7 +12,7 @@ use leptos::html;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
 
-use crate::components::{CommandLine, ConfirmContext, FormError};
+use crate::components::{CommandLine, ConfirmContext, FormError, with_code};
 use crate::tab_storage;
 
 /// Input of a form: a list of values for each field.
@@ -234,7 +234,9 @@ fn field_view(field: FormField, index: usize, input: Input) -> AnyView {
         move |event: Event| input.update(|input| input[index] = vec![event_target_value(&event)]);
 
     let control = match field.kind {
-        FieldKind::Note => return view! { <p class="callout">{field.label}</p> }.into_any(),
+        FieldKind::Note => {
+            return view! { <p class="callout">{with_code(&field.label)}</p> }.into_any();
+        }
         FieldKind::Checkbox => {
             let checkbox = checkbox(CHECKED.to_owned(), field.label, index, input);
             return view! { <div class="field">{checkbox}{hint}</div> }.into_any();

@@ -9,6 +9,8 @@ use crate::components::dialogs::confirm::Confirmation;
 pub enum Cell {
     /// Text, followed by a muted note.
     Text(String, String),
+    /// Sentence that may wrap, followed by a muted note. It is red if the flag is set.
+    Remark(bool, String, String),
     /// Name, key or ID in a monospace font.
     Code(String),
     /// Warning badge, followed by a muted note.

@@ -74,9 +74,10 @@ fn searchable_text(cell: &Cell) -> String {
 
 fn text_and_note(cell: &Cell) -> (String, &str) {
     match cell {
-        Cell::Text(text, note) | Cell::Warning(text, note) | Cell::Badge(_, text, note) => {
-            (text.clone(), note)
-        }
+        Cell::Text(text, note)
+        | Cell::Remark(_, text, note)
+        | Cell::Warning(text, note)
+        | Cell::Badge(_, text, note) => (text.clone(), note),
         Cell::Code(text)
         | Cell::Abbreviated(_, text)
         | Cell::Usage(text, _)
