@@ -13,6 +13,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::Error;
 use kvorum_member::{CallerIdentity, MemoryReservation};
+use kvorum_proto::REJECT_DISCARDED_PASSWORD;
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
 use crate::access::credentials::Credentials;
@@ -127,6 +128,8 @@ async fn identify(
         cert_user: identity.user().filter(|_| !is_kv).cloned(),
         key: if is_kv { None } else { identity.key() },
         connection: Arc::clone(client),
+        rejects_discarded_password: !is_kv
+            && call_head.headers.contains_key(REJECT_DISCARDED_PASSWORD),
         stream_guard: None,
     };
 

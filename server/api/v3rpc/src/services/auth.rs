@@ -23,6 +23,9 @@ use crate::generated::etcdserverpb::auth_server::Auth;
 use crate::services::caller::{Caller, Reply, to_reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
 
+const NO_PASSWORD_TEXT: &str = "kvorum: this user was created without a password, and cannot be given one: delete the user \
+    and add it again. For an application, use `kvorum app remove` and `kvorum app add --password`";
+
 impl ServiceContext {
     /// Applies a change to users or roles. Returns the header of the response.
     async fn change_auth(
@@ -36,6 +39,16 @@ impl ServiceContext {
         })
         .await?;
         Ok(self.header())
+    }
+
+    /// Rejects a user that was created without a password. As in etcd, a change of its password succeeds without effect.
+    async fn check_can_have_password(&self, name: &str) -> Result<(), Status> {
+        self.handle.read_barrier().await?;
+
+        if self.handle.auth().store().password_hash(name) == Err(Error::NoPasswordUser) {
+            return Err(Status::new(Code::FailedPrecondition, NO_PASSWORD_TEXT));
+        }
+        Ok(())
     }
 }
 
@@ -172,6 +185,10 @@ impl Auth for ServiceContext {
     ) -> Reply<AuthUserChangePasswordResponse> {
         let (caller, request) = unpack(request)?;
         let password = Zeroizing::new(request.password);
+        if caller.rejects_discarded_password {
+            self.check_can_have_password(&request.name).await?;
+        }
+
         let password_hash = if password.is_empty() {
             STANDARD
                 .decode(&request.hashed_password)

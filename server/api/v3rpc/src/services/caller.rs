@@ -33,6 +33,8 @@ pub(crate) struct Caller {
     pub(crate) key: Option<Arc<PresentedKey>>,
     /// Entry of the connection in the table of instances.
     pub(crate) connection: Arc<ClientConnection>,
+    /// True if the client wants an error for a password that would be discarded.
+    pub(crate) rejects_discarded_password: bool,
     /// Counts a blocking call against the client's stream limit.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kvorum_pki::shell_quote;
+use kvorum_proto::REJECT_DISCARDED_PASSWORD;
 use kvorum_proto::authpb::UserAddOptions;
 use kvorum_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleGetRequest,
@@ -13,7 +14,8 @@ use kvorum_proto::etcdserverpb::{
 };
 use serde_json::Value;
 use tokio::time::timeout;
-use tonic::Code;
+use tonic::metadata::MetadataValue;
+use tonic::{Code, Request};
 
 use crate::commands::roles::{ROOT, change, exactly, show_role};
 use crate::failure::Failure;
@@ -128,11 +130,16 @@ impl User {
                     "user passwd command requires user name as its argument",
                 )?;
                 let password = new_password(&name, interactive)?;
-                let request = AuthUserChangePasswordRequest {
+                let mut request = Request::new(AuthUserChangePasswordRequest {
                     name,
                     password,
                     ..Default::default()
-                };
+                });
+                let metadata = request.metadata_mut();
+                metadata.insert(
+                    REJECT_DISCARDED_PASSWORD,
+                    MetadataValue::from_static("true"),
+                );
                 change!(session, user_change_password, request, "Password updated\n")
             }
             Self::GrantRole { args } => {
@@ -194,6 +201,12 @@ impl Add {
             self.args,
             "user add command requires user name as its argument",
         )?;
+        if self.no_password && !self.new_user_password.is_empty() {
+            return Err(Failure::bad_args(
+                "--no-password would discard --new-user-password; omit one of them",
+            ));
+        }
+
         let (name, password) = match name.split_once(':') {
             _ if self.no_password => (name, String::new()),
             _ if !self.new_user_password.is_empty() => (name, self.new_user_password),
