@@ -556,8 +556,8 @@ fn error_rate_requires_persistent_errors() {
         error_rate("a", &vec![point; seconds], &Tracker::default()).is_some()
     };
 
-    assert!(fails(unavailable, 6.0, 30) && fails(denied, 30.0, 30));
-    assert!(!fails(unavailable, 4.0, 30) && !fails(denied, 20.0, 30));
+    assert!(fails(unavailable, 6.0, 30));
+    assert!(!fails(unavailable, 4.0, 30) && !fails(denied, 100.0, 60));
     assert!(!fails(unavailable, 100.0, 10) && !fails(canceled, 100.0, 60));
 }
 
