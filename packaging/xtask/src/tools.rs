@@ -27,6 +27,7 @@ pub(crate) const TEST_TOOLS: &[Tool] = &[
     // The Prometheus of conda-forge lacks it.
     Tool::debian_archive("promtool", "prometheus"),
     Tool::debian("strace", "strace"),
+    Tool::debian("stunnel", "stunnel4").probed_with(&["-version"]),
 ];
 
 /// What the tests of the slow tier need in addition.

@@ -13,4 +13,5 @@ mod safeguards;
 mod sudo;
 mod support_bundle;
 mod total_loss;
+mod without_certificates;
 mod wrong_commands;

@@ -1,0 +1,145 @@
+//! Programs that cannot present a certificate, beside those that can.
+
+use std::fs;
+use std::process::Command;
+
+use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::cluster::Cluster;
+use kvorum_tests::member::Member;
+use kvorum_tests::process::{Process, TestDir, free_port, repo_path};
+use kvorum_tests::reference;
+use kvorum_tests::skip::program_or_skip;
+use kvorum_tests::until::until;
+
+fn etcdctl(flags: &[String], args: &[&str]) -> Result<String, String> {
+    let mut command = Command::new(reference::client());
+    command.args(["--dial-timeout=20s", "--command-timeout=20s"]);
+    succeeded(&output(command.args(flags).args(args)))
+}
+
+/// Returns the manual's configuration for stunnel, with the addresses of a test.
+fn stunnel_config(members: &[Member], port: u16) -> String {
+    let page = fs::read_to_string(repo_path("assets/manual/clients.md")).expect("it exists");
+    let (_, rest) = page.split_once("```ini stunnel.conf\n").expect("a recipe");
+    let (start, _) = rest.split_once("connect = 127").expect("a member");
+
+    let mut config = start.replace("23790", &port.to_string());
+    for address in members.iter().map(Member::address) {
+        config += &format!("connect = {address}\ncheckIP = {}\n", address.ip());
+    }
+    config
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn certificate_password_and_tunnel_each_reach_only_their_own_keys() {
+    let Some(stunnel) = program_or_skip("stunnel") else {
+        return;
+    };
+    let dir = TestDir::new("three-clients");
+    let mut cluster = Cluster::with_ca(&dir, 3, &["--client-cert-auth=false"]);
+    let first = &cluster.members[0];
+    let endpoint = format!("--endpoints={}", cluster.members[1].url());
+
+    let till = first.issue(&dir.path().join("till"), "till", &["--prefix=/till/"]);
+    let certificate = [&till.flags()[..], std::slice::from_ref(&endpoint)].concat();
+    until(|| etcdctl(&certificate, &["put", "/till/a", "1"]));
+    etcdctl(&certificate, &["get", "/rules/a"]).expect_err("also without authentication");
+
+    // The command says that all keys are open, until it is repeated with what it advises.
+    let rules = dir.path().join("rules");
+    let out_dir = format!("--out-dir={}", rules.display());
+    let add = [
+        "app",
+        "add",
+        "rules",
+        "--prefix=/rules/",
+        "--password",
+        &out_dir,
+    ];
+    let added = text(&first.run_cli(&add));
+    assert!(added.contains("can read and write all keys"), "{added}");
+    let added = text(&first.run_cli(&[&add[..], &["--enable-auth"]].concat()));
+    assert_eq!(
+        added,
+        "application rules exists as requested; authentication is now on\n"
+    );
+
+    let secret = fs::read_to_string(rules.join("rules.password")).expect("it was written");
+    let anonymous = [endpoint, format!("--cacert={}", till.roots.display())];
+    let password = [&anonymous[..], &[format!("--user=rules:{secret}")]].concat();
+
+    let (files, port) = (dir.path().join("app"), free_port());
+    first.issue(&files, "app", &["--prefix=/app/"]);
+    let config = stunnel_config(&cluster.members, port);
+    fs::write(files.join("stunnel.conf"), config).expect("the directory is writable");
+    let mut command = Command::new(stunnel);
+    command.arg("stunnel.conf").current_dir(&files);
+    let _stunnel = Process::spawn(command, "stunnel");
+    let tunnel = vec![format!("--endpoints=http://127.0.0.1:{port}")];
+
+    let clients = [
+        ("/till/a", &certificate),
+        ("/rules/a", &password),
+        ("/app/a", &tunnel),
+    ];
+    for (own, flags) in clients {
+        until(|| etcdctl(flags, &["put", own, "1"]));
+        for (key, _) in clients.iter().filter(|(key, _)| *key != own) {
+            let error = etcdctl(flags, &["get", key]).expect_err(key);
+            assert!(error.contains("permission denied"), "{error}");
+        }
+        etcdctl(&anonymous, &["get", own]).expect_err("it has no user");
+    }
+
+    let list = first.run_ok(&["app", "list", "rules"]);
+    let expected = ["Working", "It sent requests without credentials"];
+    assert!(expected.iter().all(|part| list.contains(part)), "{list}");
+
+    cluster.members[0].kill();
+    until(|| etcdctl(&tunnel, &["put", "/app/a", "2"]));
+}
+
+#[test]
+fn commands_say_what_a_password_needs_and_discard_none() {
+    let dir = TestDir::new("password-needs");
+    let member = Member::with_ca(&dir, "a").started();
+    let till = member.issue(&dir.path().join("till"), "till", &["--prefix=/till/"]);
+
+    let out_dir = format!("--out-dir={}", dir.path().join("rules").display());
+    let add = ["app", "add", "rules", "--prefix=/rules/", &out_dir];
+    let added = text(&member.run_cli(&[&add[..], &["--password"]].concat()));
+    for part in ["--enable-auth", "client-cert-auth = false", "first"] {
+        assert!(added.contains(part), "{part}: {added}");
+    }
+    let error = succeeded(&member.run_cli(&add)).expect_err("it has a password");
+    assert!(error.contains("Add --password"), "{error}");
+
+    let input = dir.path().join("input");
+    fs::write(&input, "correct-horse\n").expect("the directory is writable");
+    let change = |mut command: Command, user: &str| {
+        command.args(["user", "passwd", user, "--interactive=false"]);
+        command.stdin(fs::File::open(&input).expect("it exists"));
+        succeeded(&command.output().expect("it starts"))
+    };
+    let own = || member.host.kvorum(&["ctl", "--endpoints", &member.url()]);
+    let as_administrator = |mut command: Command| {
+        command.args(member.admin_files().flags());
+        command
+    };
+    change(as_administrator(own()), "rules").expect("it has a password");
+    let error = change(as_administrator(own()), "till").expect_err("it would be discarded");
+    assert!(error.contains("cannot be given one"), "{error}");
+
+    let denied = text(&member.etcdctl(&till, &["user", "list"]));
+    assert!(
+        denied.contains("only administrators") && !denied.contains("admin.key"),
+        "{denied}"
+    );
+
+    if let Some(etcdctl) = reference::etcdctl() {
+        let mut etcdctl = Command::new(etcdctl);
+        etcdctl.args(["--endpoints", &member.url()]);
+        change(as_administrator(etcdctl), "till").expect("the RPC responds as etcd's does");
+    }
+}
