@@ -118,10 +118,12 @@ pub(super) fn remove_incoming(disk: &dyn Disk) -> Result<(), StorageError> {
 
 /// redb fills its cache with every page that it reads or writes, live or not, and cannot resize it. So the cache is
 /// sized by the file when it is opened. A miss usually costs no more than a read from the kernel's page cache.
+///
+/// Most of an old cluster's file is history, which only starts, scrubs and backups read, so the cache is a small part of it.
 fn builder(options: StateStoreOptions, file_bytes: u64) -> Builder {
     const CACHE_BYTES_MIN: usize = 1 << 20;
 
-    let share = usize::try_from(file_bytes / 4).unwrap_or(usize::MAX);
+    let share = usize::try_from(file_bytes / 16).unwrap_or(usize::MAX);
     let mut builder = Builder::new();
     builder.set_cache_size(share.max(CACHE_BYTES_MIN).min(options.cache_bytes));
     builder
