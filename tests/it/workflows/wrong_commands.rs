@@ -20,6 +20,13 @@ fn errors_name_the_right_command() {
         ("--data-dir d status", "options after the command"),
         ("--endpoints e get a", "options after the command"),
         ("keys rollback a --rev 2", "--revision"),
+        ("snapshot save -", "standard output is not supported"),
+        ("ctl snapshot save -", "standard output is not supported"),
+        ("snapshot save /dev/null", "specify a regular file"),
+        ("ctl snapshot save /dev/stdout", "specify a regular file"),
+        ("ca crl --out /dev/stdout", "specify a regular file"),
+        ("backup download name -", "standard output is not supported"),
+        ("doctor --bundle -", "standard output is not supported"),
     ] {
         let result = output(std::process::Command::new(kvorum_bin()).args(line.split(' ')));
         let text = text(&result);

@@ -13,6 +13,7 @@ use kvorum_pki::safe_path;
 use serde_json::json;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs};
+use crate::output::file::output_file_parser;
 use crate::output::progress::{Progress, Unit};
 use crate::output::report::{JsonFlag, table};
 use crate::{UsageError, block_on};
@@ -33,6 +34,7 @@ pub(crate) enum SnapshotCommand {
 #[command(after_help = SAVE_HELP)]
 pub(crate) struct SaveArgs {
     /// Output file
+    #[arg(value_parser = output_file_parser())]
     file: PathBuf,
     #[command(flatten)]
     cluster: EndpointArgs,

@@ -43,7 +43,7 @@ pub use cobra::{like_cobra, subcommands_first};
 pub use commands::dispatch::{command, run};
 pub use commands::endpoints::print_status;
 pub use commands::maintenance::SnapshotExtension;
-pub use commands::snapshot::save_snapshot;
+pub use commands::snapshot::{check_output_file, save_snapshot};
 pub use failure::Failure;
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;

@@ -18,6 +18,7 @@ use kvorum_settings::BACKUP_TARGET;
 
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
+use crate::output::file::output_file_parser;
 use crate::output::progress::Progress;
 use crate::output::report::{JsonFlag, table};
 
@@ -51,6 +52,7 @@ pub(crate) enum BackupCommand {
         /// Name from `kvorum backup list`
         snapshot: String,
         /// Output file; must not exist
+        #[arg(value_parser = output_file_parser())]
         file: PathBuf,
         #[command(flatten)]
         cluster: EndpointArgs,

@@ -15,6 +15,7 @@ use kvorum_pki::safe_path;
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, BACKUP_TARGET};
 
 use crate::client::{AdminClient, EndpointArgs};
+use crate::output::file::output_file_parser;
 use crate::{confirm, print};
 
 const AFTER_HELP: &str = "\
@@ -42,7 +43,7 @@ pub(crate) struct SetupArgs {
     member: Option<String>,
     /// Instead of contacting a cluster, write the key with which members encrypt backups to this file. Give the file to
     /// the members in the setting backup-key-file
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["target", "member"])]
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["target", "member"], value_parser = output_file_parser())]
     backup_key_file: Option<PathBuf>,
     #[command(flatten)]
     cluster: EndpointArgs,

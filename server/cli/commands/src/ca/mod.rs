@@ -21,6 +21,7 @@ use kvorum_types::Timestamp;
 use crate::client::{AdminClient, EndpointArgs, ca_status};
 use crate::credentials::write_public;
 use crate::output::escape::escape_for_terminal;
+use crate::output::file::output_file_parser;
 use crate::output::report::JsonFlag;
 use crate::output::time;
 use crate::read_settings;
@@ -80,7 +81,7 @@ pub(crate) struct RotateArgs {
 #[derive(Debug, Args)]
 pub(crate) struct CrlArgs {
     /// Output file, replaced atomically [default: standard output]
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", value_parser = output_file_parser())]
     out: Option<PathBuf>,
     /// Validity period of the CRL
     #[arg(long, value_name = "DURATION", default_value = "7d")]

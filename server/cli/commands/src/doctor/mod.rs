@@ -22,6 +22,7 @@ use kvorum_types::Timestamp;
 use serde_json::{Value, json};
 
 use crate::output::escape::escape_lines;
+use crate::output::file::output_file_parser;
 use crate::output::report::JsonFlag;
 use crate::output::terminal::{self, Tone, fit};
 use crate::setting_flags::SettingFlags;
@@ -52,7 +53,7 @@ pub(crate) struct DoctorArgs {
     #[arg(long)]
     certificates: bool,
     /// Also write a support archive (.tar.gz) without keys, values or secrets to this new file
-    #[arg(long, value_name = "FILE", conflicts_with = "json")]
+    #[arg(long, value_name = "FILE", conflicts_with = "json", value_parser = output_file_parser())]
     bundle: Option<PathBuf>,
     #[command(flatten)]
     json: JsonFlag,

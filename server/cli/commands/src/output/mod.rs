@@ -2,6 +2,7 @@
 
 pub(crate) mod confirm;
 pub(crate) mod escape;
+pub(crate) mod file;
 pub(crate) mod progress;
 pub(crate) mod report;
 pub(crate) mod snapshot_format;

@@ -198,6 +198,8 @@ impl<S: SnapshotExtension> Snapshot<S> {
             ));
         };
 
+        snapshot::check_output_file(file)?;
+
         let addresses = &session.flags.endpoints;
         if addresses.len() > 1 {
             let text = format!(

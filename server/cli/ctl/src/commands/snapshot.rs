@@ -12,6 +12,30 @@ use crate::client::endpoint::Endpoint;
 use crate::failure::Failure;
 use crate::session::{Client, credentials};
 
+/// Checks that a command may create or replace the file at `path`.
+///
+/// Output files get their name by a rename. That would replace a pipe, a device or a link such as `/dev/stdout`, and its
+/// reader would get nothing.
+///
+/// # Errors
+/// Fails for `-`, and if `path` exists and is not a regular file.
+pub fn check_output_file(path: &Path) -> Result<(), Failure> {
+    if path == Path::new("-") {
+        return Err(Failure::bad_args(
+            "writing to standard output is not supported; specify a file",
+        ));
+    }
+
+    // Any other problem with the path is reported when the file is created.
+    if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
+        return Err(Failure::bad_args(format!(
+            "{} is a directory, link, pipe or device; specify a regular file",
+            path.display()
+        )));
+    }
+    Ok(())
+}
+
 /// Saves a snapshot of the member at `endpoint` and returns the version that it reports. No file is left on failure.
 ///
 /// `user` is `NAME` or `NAME:PASSWORD`. Without a password there or in `password`, the user is prompted for one.
