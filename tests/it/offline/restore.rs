@@ -381,3 +381,34 @@ async fn restored_members_agree_on_ids() {
     assert!(output.contains("must match"), "{output}");
     assert!(!data.exists());
 }
+
+#[tokio::test]
+async fn failed_restore_leaves_the_member_in_place() {
+    let dir = TestDir::new("restore-fails");
+    let file = saved(&dir).await;
+    let data = dir.path().join("restored");
+    run_ok(&restore_args(&file, &data));
+    let identity = fs::read(data.join("member.json")).expect("is restored");
+
+    let truncated = dir.path().join("truncated.db");
+    fs::write(&truncated, &fs::read(&file).expect("exists")[..5000]).expect("writes");
+    let restore = |file, flags: &[&str]| {
+        let args = ["restore", "--from", path(file), "--data-dir", path(&data)];
+        run_failing(&[&args, flags].concat())
+    };
+
+    for flag in ["--dry-run", "--replace-files"] {
+        let printed = restore(&truncated, &[flag]);
+        assert!(!data.join("replaced").exists(), "{printed}");
+    }
+
+    // This one fails only after the import.
+    let bump = format!("--bump-revision={}", i64::MAX);
+    let printed = restore(&file, &["--replace-files", &bump]);
+    assert!(printed.contains("files back"), "{printed}");
+    assert_eq!(
+        fs::read(data.join("member.json")).expect("is back"),
+        identity
+    );
+    Member::plain(&dir).in_dir(&data).start();
+}

@@ -1,9 +1,7 @@
 //! `kvorum join` and `kvorum member rejoin`: use a join token to add this host to a cluster or to replace its
 //! member's certificate.
 
-use std::fs;
 use std::net::IpAddr;
-use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow};
 use clap::Args;
@@ -13,7 +11,6 @@ use kvorum_daemon::data_dir::owner;
 use kvorum_daemon::host::{network, sudo};
 use kvorum_daemon::startup::{bind, certificates, transport};
 use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
-use kvorum_storage::DataDir;
 use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
 use kvorum_trust::{JoinError, JoinOptions, JoinedMember};
 
@@ -227,29 +224,15 @@ fn use_token(
 
     owner::as_owner(dir, || {
         let joined = kvorum_trust::join(token, &options(settings));
-        if let Some(kept) = kept.filter(|kept| joined.is_err() && kept.join(IDENTITY).exists()) {
-            move_back(dir, &kept);
+        // The cluster may have rejected this host for being the earlier member.
+        if let Some(kept) = kept.filter(|_| joined.is_err()) {
+            set_aside::move_back(dir, &kept);
         }
 
         let joined = joined?;
         save_for_later_starts(settings)?;
         Ok(joined)
     })
-}
-
-/// Reinstates the earlier member after a failed attempt, because the cluster may have rejected this host for being that
-/// member.
-fn move_back(data_dir: &Path, kept: &Path) {
-    let reinstate = || -> Result<()> {
-        // All that the attempt has written is its key.
-        let attempt = DataDir::open_without_identity(data_dir)?.reinstate(kept)?;
-        Ok(attempt.map_or(Ok(()), fs::remove_dir_all)?)
-    };
-
-    match reinstate() {
-        Ok(()) => eprintln!("Moved the member's files back."),
-        Err(error) => eprintln!("warning: failed to move the member's files back: {error:#}"),
-    }
 }
 
 fn options(settings: &HostSettings) -> JoinOptions {

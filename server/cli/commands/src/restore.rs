@@ -9,12 +9,13 @@ use clap::{Args, value_parser};
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
     PreparedRestore, RestoreOptions, RestorePoint, RestoreStep, RestoredMember, SiteOptions,
-    TimelineId, check_empty, restore_snapshot_file,
+    TimelineId, check_empty, restore_snapshot_file, verify_snapshot_file,
 };
 use kvorum_core::formation::HostList;
 use kvorum_daemon::backup::first_member;
 use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
+use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_settings::BACKUP_TARGET;
 use kvorum_storage::data_dir::{IDENTITY, PKI};
 use kvorum_types::Timestamp;
@@ -72,7 +73,7 @@ pub(crate) struct RestoreArgs {
     /// Move the files of the stopped member in the data directory to its folder `replaced`
     #[arg(long)]
     replace_files: bool,
-    /// Only show what would be restored
+    /// Only verify the source, and show what would be restored
     #[arg(long)]
     dry_run: bool,
     /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision, and the history of a snapshot file
@@ -106,33 +107,22 @@ impl RestoreArgs {
             .as_deref()
             .map(read_recovery_key)
             .transpose()?;
-        let prepared = if Path::new(from).is_file() {
-            ensure!(
-                self.point() == RestorePoint::Latest && self.timeline.is_none(),
-                "a snapshot file has only one point in time"
-            );
-            if let Some(dir) = self.pki_dir.as_ref().filter(|dir| !dir.is_dir()) {
-                bail!(
-                    "--pki-dir {}: no such directory; specify the pki directory of a member of the snapshot's cluster, \
-                     or omit the flag to create a new CA",
-                    dir.display()
-                );
-            }
+        let prepared = self.prepare(from, recovery_key.as_ref())?;
 
-            print(&format!(
-                "Snapshot:  {from}\nLost:      all changes and revocations after it was saved\n"
-            ));
-            None
-        } else {
-            let key = recovery_key
-                .as_ref()
-                .context("specify the file from `kvorum backup setup` with --recovery-key")?;
-            let prepared = PreparedRestore::open(from, key, self.timeline, self.point())?;
-            print(&describe_plan(&prepared));
-            Some(prepared)
-        };
+        // A restore into an empty directory leaves nothing behind if it fails, so it need not read its source twice.
+        if self.dry_run || self.replace_files {
+            let _progress = Progress::of("verifying the source");
+            match &prepared {
+                Some(prepared) => prepared.verify()?,
+                None => verify_snapshot_file(
+                    Path::new(from),
+                    recovery_key.as_ref(),
+                    self.pki_dir.as_deref(),
+                )?,
+            }
+        }
         if self.dry_run {
-            return Ok(String::new());
+            return Ok("The source is intact. Nothing was restored.\n".to_owned());
         }
         ensure!(
             self.replace_files || !current.data_dir.join(IDENTITY).exists(),
@@ -152,6 +142,7 @@ impl RestoreArgs {
                 .as_ref()
                 .is_none_or(|prepared| prepared.setting(BACKUP_TARGET).is_some());
         let mut flags = flags.clone();
+        let mut kept = None;
         if self.replace_files {
             let own_pki = current.data_dir.join(PKI).canonicalize().ok();
             let uses_own_pki = self
@@ -160,12 +151,13 @@ impl RestoreArgs {
                 .is_some_and(|dir| dir.canonicalize().ok() == own_pki);
 
             set_aside::add_saved_settings(&current, &mut flags);
-            let kept = set_aside::move_member(&current.data_dir)?;
-            if let Some(kept) = kept.filter(|_| uses_own_pki) {
+            kept = set_aside::move_member(&current.data_dir)?;
+            if let Some(kept) = kept.as_ref().filter(|_| uses_own_pki) {
                 self.pki_dir = Some(kept.join(PKI));
             }
         }
-        create_first_member(&flags, |settings| {
+
+        let created = create_first_member(&flags, |settings| {
             let restored = self.restore(
                 settings,
                 from,
@@ -188,7 +180,45 @@ impl RestoreArgs {
                          set it again\n";
             }
             Ok(text + if is_drill { DRILL_NOTICE } else { "" })
-        })
+        });
+
+        // The identity is written last. With it, the restore is complete, and only a later step has failed.
+        let dir = &current.data_dir;
+        if let Some(kept) = kept.filter(|_| created.is_err() && !dir.join(IDENTITY).exists()) {
+            owner::as_owner(dir, || {
+                set_aside::move_back(dir, &kept);
+                Ok(())
+            })?;
+        }
+        created
+    }
+
+    /// Checks the flags against the source, and prints what would be restored. Returns `None` for a snapshot file.
+    fn prepare(&self, from: &str, key: Option<&RecoveryKey>) -> Result<Option<PreparedRestore>> {
+        if is_backup_target(from)? {
+            let key =
+                key.context("specify the file from `kvorum backup setup` with --recovery-key")?;
+            let prepared = PreparedRestore::open(from, key, self.timeline, self.point())?;
+            print(&describe_plan(&prepared));
+            return Ok(Some(prepared));
+        }
+
+        ensure!(
+            self.point() == RestorePoint::Latest && self.timeline.is_none(),
+            "a snapshot file has only one point in time"
+        );
+        if let Some(dir) = self.pki_dir.as_ref().filter(|dir| !dir.is_dir()) {
+            bail!(
+                "--pki-dir {}: no such directory; specify the pki directory of a member of the snapshot's cluster, or \
+                 omit the flag to create a new CA",
+                dir.display()
+            );
+        }
+
+        print(&format!(
+            "Snapshot:  {from}\nLost:      all changes and revocations after it was saved\n"
+        ));
+        Ok(None)
     }
 
     fn point(&self) -> RestorePoint {
@@ -227,8 +257,24 @@ impl RestoreArgs {
         };
         drop(progress);
 
-        save_for_later_starts(settings)?;
+        save_for_later_starts(settings)
+            .context("the data is restored, but the member's settings were not saved")?;
         Ok(restored)
+    }
+}
+
+/// Returns `true` if `from` names a bucket or a directory, and `false` for a regular file.
+fn is_backup_target(from: &str) -> Result<bool> {
+    match Path::new(from).metadata() {
+        Ok(found) if found.is_file() => Ok(false),
+        Ok(found) if !found.is_dir() => {
+            bail!("--from {from}: not a regular file; save the snapshot to a file first")
+        }
+        Err(error) if error.kind() == io::ErrorKind::NotFound && !from.contains("://") => {
+            bail!("--from {from}: no such file or directory")
+        }
+        // Root may have no access to a network share, which is then read as its owner.
+        _ => Ok(true),
     }
 }
 
@@ -257,9 +303,9 @@ pub(crate) fn create_first_member(
 
     if service::can_manage() && service::is_targeted_by(flags) {
         let settings = init::settings(flags.clone())?;
-        let output = service::start_with(&settings, create)?;
+        service::start_with(&settings, create)?;
         return Ok(format!(
-            "{output}The service is running. On any remaining members of the old cluster, run `systemctl disable --now \
+            "The service is running. On any remaining members of the old cluster, run `systemctl disable --now \
              kvorum`. To add more members:\n{}",
             instructions(&settings)
         ));

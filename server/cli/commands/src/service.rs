@@ -23,6 +23,7 @@ use kvorum_settings::{
 
 use crate::client::AdminClient;
 use crate::output::progress::Progress;
+use crate::print;
 
 const UNIT: &str = "kvorum.service";
 const UNIT_DIRS: [&str; 3] = [
@@ -167,14 +168,14 @@ pub(crate) fn service_user() -> Result<(u32, u32)> {
     ids(USER).context("user kvorum does not exist; reinstall the package")
 }
 
-/// Calls `create` to write the first member's data, then starts the service.
+/// Calls `create` to write the first member's data, prints its report, and then starts the service.
 ///
 /// `create` runs as root, because backups, keys and etcd's data may be readable only by root. The directory is owned by
 /// root meanwhile, so that no other user can write to it.
 pub(crate) fn start_with(
     settings: &HostSettings,
     create: impl FnOnce(&HostSettings) -> Result<String>,
-) -> Result<String> {
+) -> Result<()> {
     let dir = &settings.data_dir;
     if check_empty(dir).is_err() {
         bail!(
@@ -190,9 +191,10 @@ pub(crate) fn start_with(
 
     let output = create(settings);
     chown_recursive(dir, owner).with_context(context)?;
-    let output = output?;
-    start(settings, |_| true)?;
-    Ok(output)
+
+    // The data is written even if the service fails, and the report may have warnings that are shown nowhere else.
+    print(&output?);
+    start(settings, |_| true).map(drop)
 }
 
 /// Makes root the only user who can change a tree, parents first, and removes the links that its owner has left in it.

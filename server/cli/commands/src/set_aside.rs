@@ -30,6 +30,28 @@ pub(crate) fn move_member(data_dir: &Path) -> Result<Option<PathBuf>> {
     Ok(Some(kept))
 }
 
+/// Reverses [`move_member`] after a command has failed to create the new member, and deletes what that attempt has
+/// written. Call it as the owner of the directory. Prints where the files are.
+pub(crate) fn move_back(data_dir: &Path, kept: &Path) {
+    let reinstate = || -> Result<()> {
+        let attempt = DataDir::open_without_identity(data_dir)?.reinstate(kept)?;
+        Ok(attempt.map_or(Ok(()), fs::remove_dir_all)?)
+    };
+
+    // Files without an identity cannot start, and would only be in the way of the next attempt.
+    if !kept.join(IDENTITY).exists() {
+        eprintln!("The earlier files remain in {}.", kept.display());
+        return;
+    }
+    match reinstate() {
+        Ok(()) => eprintln!("Moved the member's files back."),
+        Err(error) => eprintln!(
+            "warning: failed to move the member's files back from {}: {error:#}",
+            kept.display()
+        ),
+    }
+}
+
 /// Rejects a directory that has foreign files and no identity. A mistyped path, such as /var, would otherwise lose its
 /// folder `log` or `pki`, because a member has folders with these names.
 fn check_is_data_dir(dir: &Path) -> Result<()> {

@@ -205,7 +205,14 @@ impl Site {
     /// Writes a decrypted snapshot to `copy`.
     pub(crate) async fn snapshot(&self, entry: Entry, copy: &Path) -> Result<(), TargetError> {
         self.folder
-            .download(entry.content(), entry.digest, &self.readers, copy)
+            .download(entry.content(), entry.digest, &self.readers, Some(copy))
+            .await
+    }
+
+    /// Reads and authenticates a snapshot without storing it.
+    pub(crate) async fn verify_snapshot(&self, entry: Entry) -> Result<(), TargetError> {
+        self.folder
+            .download(entry.content(), entry.digest, &self.readers, None)
             .await
     }
 

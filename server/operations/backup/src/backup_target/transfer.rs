@@ -41,16 +41,17 @@ impl BackupTarget {
     }
 
     /// Downloads a file, checks that it has `digest`, and decrypts it to `copy`. After an error, `copy` is garbage.
+    /// Without `copy`, the content is discarded.
     pub(crate) async fn download(
         &self,
         file: BackupFile,
         digest: u128,
         keys: &DecryptionKeys,
-        copy: &Path,
+        copy: Option<&Path>,
     ) -> Result<(), TargetError> {
         let store_error = |cause| self.file_error(file, cause);
         let write_error = |cause| TargetError::Copy {
-            path: copy.to_owned(),
+            path: copy.map(Path::to_owned).unwrap_or_default(),
             cause,
         };
         let response = self
@@ -60,7 +61,10 @@ impl BackupTarget {
 
         let mut options = File::options();
         options.write(true).create(true).truncate(true).mode(0o600);
-        let mut output = options.open(copy).map_err(write_error)?;
+        let mut output: Box<dyn io::Write + Send> = match copy {
+            Some(copy) => Box::new(options.open(copy).map_err(write_error)?),
+            None => Box::new(io::sink()),
+        };
 
         // Decryption needs a blocking reader, so the download is piped to a blocking task.
         let (sender, receiver) = mpsc::channel(1);

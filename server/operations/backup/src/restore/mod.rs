@@ -10,12 +10,14 @@ mod point_in_time;
 mod site_state;
 mod snapshot;
 mod snapshot_copy;
+mod snapshot_file;
 mod squashed_root;
 mod time_check;
 
 pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};
-pub use point_in_time::{PreparedRestore, RestoreError, RestoreStep, restore_snapshot_file};
+pub use point_in_time::{PreparedRestore, RestoreError, RestoreStep};
 pub(crate) use snapshot::import_database;
 pub use snapshot::{RestoredMember, check_empty, restore};
 pub use snapshot_copy::SnapshotCopy;
+pub use snapshot_file::{restore_snapshot_file, verify_snapshot_file};

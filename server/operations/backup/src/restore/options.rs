@@ -31,6 +31,12 @@ pub struct RestoreOptions {
     pub site: Option<SiteOptions>,
 }
 
+impl RestoreOptions {
+    pub(super) fn recovery_key(&self) -> Option<&RecoveryKey> {
+        self.site.as_ref()?.recovery_key.as_ref()
+    }
+}
+
 /// How a restored cluster continues its site.
 #[derive(Clone, Debug)]
 pub struct SiteOptions {

@@ -1,8 +1,6 @@
 //! Point-in-time restore from a backup target. It gives a state that one timeline had, or fails.
 
-use std::fs::File;
-use std::io::{self, Read as _, Seek as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
 
 use kvorum_core::ca::{default_cluster_name, merge_timelines};
 use kvorum_core::mvcc::time_search::UnknownState;
@@ -14,14 +12,12 @@ use tokio::runtime::Runtime;
 use super::access_control::LaterAccess;
 use super::live_leases::{LiveLeases, state_after};
 use super::options::RestoreOptions;
-use super::snapshot::{LaterChanges, RestoredMember, restore, restore_with};
+use super::snapshot::{LaterChanges, RestoredMember, restore_with};
 use super::snapshot_copy::SnapshotCopy;
 use super::{squashed_root, time_check};
 use crate::backup_target::{BackupTarget, SITE_PREFIX, TargetError};
 use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
-use crate::format::{
-    DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId, decode_snapshot,
-};
+use crate::format::{DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId};
 use crate::offline::OfflineError;
 use crate::site::Site;
 
@@ -219,6 +215,27 @@ impl PreparedRestore {
     /// Returns the state whose CA and settings will be restored.
     fn latest_state(&self) -> SiteState {
         SiteState::decode(&self.access.latest)
+    }
+
+    /// Reads every file that [`Self::run`] needs, and writes nothing.
+    ///
+    /// # Errors
+    /// Fails as the restore would if a file is missing, corrupt or altered.
+    pub fn verify(&self) -> Result<(), RestoreError> {
+        let Self {
+            runtime,
+            site,
+            plan,
+            ..
+        } = self;
+
+        let snapshot = runtime.block_on(site.verify_snapshot(plan.snapshot));
+        snapshot.map_err(|error| explain(site, plan.snapshot, error))?;
+        for file in &plan.changes {
+            let changes = runtime.block_on(site.changes(*file));
+            changes.map_err(|error| explain(site, *file, error))?;
+        }
+        Ok(())
     }
 
     /// Writes the data directory. `options.file` is ignored.
@@ -457,41 +474,4 @@ async fn describe_choice(site: &Site) -> String {
         .last_restorable()
         .map_or("incomplete".to_owned(), |last| format!("up to {last}"));
     format!("--from {}   {name}{last}", site.folder)
-}
-
-/// Restores `options.file`, which may be an encrypted snapshot from a backup target.
-pub fn restore_snapshot_file(mut options: RestoreOptions) -> Result<RestoredMember, RestoreError> {
-    const AGE_MAGIC: &[u8] = b"age-encryption.org/";
-
-    let mut file = File::open(&options.file)?;
-    let mut start = Vec::new();
-    file.by_ref()
-        .take(AGE_MAGIC.len() as u64)
-        .read_to_end(&mut start)?;
-    if start != AGE_MAGIC {
-        return Ok(restore(&options)?);
-    }
-
-    let key = options
-        .site
-        .as_ref()
-        .and_then(|site| site.recovery_key.as_ref())
-        .ok_or_else(|| {
-            OfflineError::Rejected("the snapshot is encrypted: specify --recovery-key".to_owned())
-        })?;
-    let copy = SnapshotCopy::new(&options.data_dir)?;
-    let mut output = File::options()
-        .write(true)
-        .create_new(true)
-        .mode(0o600)
-        .open(&copy.path)?;
-    file.rewind()?;
-    decode_snapshot(
-        file,
-        &DecryptionKeys::new(vec![key.private_key().clone()]),
-        &mut output,
-    )??;
-
-    options.file = copy.path.clone();
-    Ok(restore(&options)?)
 }

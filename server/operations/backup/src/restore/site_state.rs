@@ -1,5 +1,7 @@
 //! Decides which parts of the old site a restored member keeps: its CA, its settings, and its backup folder.
 
+use std::path::Path;
+
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
@@ -30,7 +32,7 @@ pub(super) fn restore_site(
     notes: &mut Vec<String>,
 ) -> Result<Vec<MetadataWrite>, OfflineError> {
     let ca = state.ca.for_restored_cluster();
-    let cluster_key = cluster_key(state, options)?;
+    let cluster_key = cluster_key(state, options.recovery_key(), options.pki_dir.as_deref())?;
     let mut writes = Vec::new();
     match &cluster_key {
         Some(key) => {
@@ -95,15 +97,13 @@ fn key_record(
     })
 }
 
-fn cluster_key(
+/// Returns the key that opens the CA and the secrets of `state`; `None` if the new cluster gets its own CA.
+pub(super) fn cluster_key(
     state: &SiteState,
-    options: &RestoreOptions,
+    recovery_key: Option<&RecoveryKey>,
+    pki_dir: Option<&Path>,
 ) -> Result<Option<ClusterKey>, OfflineError> {
-    let recovery_key = options
-        .site
-        .as_ref()
-        .and_then(|site| site.recovery_key.as_ref());
-    match (&options.pki_dir, recovery_key) {
+    match (pki_dir, recovery_key) {
         (Some(_), _) if !state.ca.is_initialized() => Err(rejected(
             "--pki-dir: the snapshot contains no certificate authority that this version can restore: omit this option, \
              and the new cluster will create one",
