@@ -52,6 +52,11 @@ fn corrupt_member_prints_the_command_that_restores_it() {
 
     member.start();
     assert!(member.run_ok(&["get", "k"]).contains("saved"));
+    let events = member.run_ok(&["events"]);
+    assert!(
+        events.contains("to revision 2 from the backups"),
+        "{events}"
+    );
     let kept = member.data_dir.join("replaced/kept-1/state.redb");
     assert_eq!(fs::read(kept).expect("is kept"), b"corrupt");
 }

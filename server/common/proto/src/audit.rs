@@ -93,6 +93,7 @@ operations! {
     LeadershipTransferred "leadership transferred",
     UpgradeFinalized "upgrade finalized",
     ClusterRecovered "cluster recovered",
+    ClusterRestored "cluster restored",
     RecoveryFinished "recovery finished",
 
     // Settings and maintenance

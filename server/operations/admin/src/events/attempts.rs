@@ -52,6 +52,7 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::LeadershipTransferred => "transfer leadership",
         Op::UpgradeFinalized => "finalize upgrade",
         Op::ClusterRecovered => "recover cluster",
+        Op::ClusterRestored => "restore cluster",
         Op::RecoveryFinished => "finish recovery",
         Op::SettingChanged => "change setting",
         Op::SettingUnset => "unset setting",

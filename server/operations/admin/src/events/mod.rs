@@ -254,6 +254,7 @@ const fn kind_of(operation: AuditOperation) -> EventKind {
         | Op::LockoutFinished => EventKind::Membership,
         Op::MemberRestartRequested | Op::UpgradeFinalized => EventKind::Upgrade,
         Op::ClusterRecovered
+        | Op::ClusterRestored
         | Op::RecoveryFinished
         | Op::PrefixRestored
         | Op::KeysRestoredFromBackup => EventKind::Recovery,

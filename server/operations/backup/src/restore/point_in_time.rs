@@ -291,7 +291,8 @@ impl PreparedRestore {
             }))
         };
 
-        restore_with(&options, &mut next).map_err(|error| match error {
+        let origin = format!("the backups, as of {}", reached.time);
+        restore_with(&options, &origin, &mut next).map_err(|error| match error {
             OfflineError::Changes(cause) => cause
                 .downcast()
                 .map_or_else(|cause| OfflineError::Changes(cause).into(), |cause| *cause),

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
@@ -9,12 +10,15 @@ use kvorum_member::settings::seal_purpose;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
+use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
-use kvorum_proto::kvorumpb::{ClusterSetting, TaskRecord};
+use kvorum_proto::kvorumpb::console_op::Op;
+use kvorum_proto::kvorumpb::{AuditEvent, ClusterSetting, ConsoleOp, TaskRecord};
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, RESTORE_DRILL};
 use kvorum_storage::data_dir::PKI;
 use kvorum_trust::{migrate_ca, saved_cluster_key};
+use kvorum_types::Timestamp;
 
 use super::options::{RestoreOptions, SiteOptions};
 use crate::keys::{KEY_RECORD, MemberKeys};
@@ -65,6 +69,29 @@ pub(super) fn restore_site(
                 .chain(&key_record),
         ));
     }
+    Ok(writes)
+}
+
+/// Returns the rows that start the audit log with the restore. Without them, nothing shows that the data went back in time.
+pub(super) fn event_writes(
+    detail: String,
+    auth: &AuthStore,
+) -> Result<Vec<MetadataWrite>, OfflineError> {
+    let event = AuditEvent {
+        operation: AuditOperation::ClusterRestored.into(),
+        result: "ok".to_owned(),
+        detail,
+        ..AuditEvent::default()
+    };
+    let change = ConsoleOp {
+        now_unix_ms: Timestamp::now().unix_ms(),
+        op: Some(Op::Audit(event)),
+    };
+
+    let mut writes = Vec::new();
+    ConsoleStore::default()
+        .apply(&change, auth, &mut writes)
+        .map_err(|error| rejected(format!("failed to record the restore: {error}")))?;
     Ok(writes)
 }
 

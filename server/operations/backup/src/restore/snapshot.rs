@@ -36,7 +36,7 @@ use rustix::fs::{FlockOperation, flock};
 use super::access_control::LaterAccess;
 use super::initial_cluster::InitialMembers;
 use super::options::RestoreOptions;
-use super::site_state::restore_site;
+use super::site_state::{event_writes, restore_site};
 use crate::format::{LeaseTable, full_lease};
 use crate::offline::{
     OfflineError, canonical_record, initial_metadata, open, reject_database_copy, rejected,
@@ -91,19 +91,20 @@ pub(super) type NextChanges<'a> =
 /// Fails if the directory is not empty, the file is corrupt, or the name and URLs do not match the initial cluster. A
 /// failed restore leaves no files.
 pub fn restore(options: &RestoreOptions) -> Result<RestoredMember, OfflineError> {
-    restore_with(options, &mut || Ok(None))
+    restore_with(options, "a snapshot file", &mut || Ok(None))
 }
 
-/// Restores a snapshot and the changes after it into an empty directory.
+/// Restores a snapshot and the changes after it into an empty directory. `origin` names them in the cluster's first event.
 pub(super) fn restore_with(
     options: &RestoreOptions,
+    origin: &str,
     later: &mut NextChanges<'_>,
 ) -> Result<RestoredMember, OfflineError> {
     let dir = &options.data_dir;
     let existed = check_empty(dir)?;
     check_names(options)?;
     let _lock = begin_restore(dir)?;
-    let restored = RestoreJob::run(options, later);
+    let restored = RestoreJob::run(options, origin, later);
     if restored.is_err() {
         clear(dir);
     }
@@ -257,6 +258,7 @@ impl RestoreJob {
 
     fn run(
         options: &RestoreOptions,
+        origin: &str,
         later: &mut NextChanges<'_>,
     ) -> Result<RestoredMember, OfflineError> {
         let source = open(&options.file)?;
@@ -308,6 +310,14 @@ impl RestoreJob {
             own,
             &mut notes,
         )?);
+
+        // Members that are restored separately, as with etcdutl, must get the same state, and an event has a time.
+        if options.site.is_some() {
+            let restored = summary.revision;
+            let detail =
+                format!("to revision {restored} from {origin}; any later changes are lost");
+            writes.extend(event_writes(detail, &job.auth)?);
+        }
 
         job.finish(FlushMetadata {
             applied: FIRST_INDEX,
