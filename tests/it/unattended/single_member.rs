@@ -4,7 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use kvorum_tests::backup::BackupKeys;
-use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until;
@@ -24,6 +24,38 @@ fn missing_state_store_fails_startup() {
 
     let exit = site.member_mut(1).wait_exit();
     assert_eq!(exit.code(), Some(3));
+}
+
+#[test]
+fn deleted_state_file_is_reported_while_a_snapshot_can_save_the_data() {
+    let dir = TestDir::new("deleted-state");
+    let mut member = Member::with_ca(&dir, "only").started();
+    member.wait_for_ca();
+    member.run_ok(&["put", "k", "saved"]);
+    until(|| succeeded(&member.run_cli(&["status"])));
+
+    // Only the link count shows that this is not the file that the member writes to.
+    let state = member.data_dir.join("state.redb");
+    fs::remove_file(&state).expect("exists");
+    fs::write(&state, "another file").expect("writes");
+    until(|| {
+        let status = text(&member.run_cli(&["status"]));
+        status
+            .contains("has lost state.redb")
+            .then_some(())
+            .ok_or(status)
+    });
+    let verdict = text(&member.run_cli(&["member", "can-restart", "--allow-downtime"]));
+    assert!(verdict.contains("must not be restarted"), "{verdict}");
+
+    let file = dir.path().join("saved.db").display().to_string();
+    member.run_ok(&["snapshot", "save", &file]);
+    member.stop();
+    let pki = format!("--pki-dir={}", member.data_dir.join("pki").display());
+    let restore = ["restore", "--from", &file, "--replace-files", &pki];
+    succeeded(&output(&mut member.cli_with_settings(&restore))).expect("restores");
+    member.start();
+    assert!(member.run_ok(&["get", "k"]).contains("saved"));
 }
 
 #[test]

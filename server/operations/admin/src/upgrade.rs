@@ -3,6 +3,7 @@
 //! The loop is [`kvorum_admin_api::upgrade::RollingUpgrade`]. It runs in the client, which outlives every restart.
 
 use futures_util::future::join_all;
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_admin_api::upgrade::{
     BinaryState, FinalizedUpgrade, RestartMemberRequest, UpgradeMember, UpgradePlan,
 };
@@ -152,6 +153,20 @@ pub async fn plan(admin: &Admin) -> UpgradePlan {
     for status in admin.overview().members {
         if let Some(member) = members.iter_mut().find(|member| member.id == status.id) {
             member.role = status.role;
+        }
+    }
+
+    // A restart would destroy the only copy of the data.
+    let losses = overview.checks.iter().filter(|check| {
+        check.name == CheckName::DataLoss && check.severity == CheckSeverity::Critical
+    });
+    for loss in losses {
+        if let Some(member) = members
+            .iter_mut()
+            .find(|member| member.name == loss.subject)
+        {
+            let reason = loss.detail.clone();
+            member.binary = BinaryState::Unusable { reason };
         }
     }
     UpgradePlan::new(members)

@@ -1,5 +1,8 @@
 //! Reports of lost writes. A report is a file in the data directory, so that it stays until an administrator has read it.
 
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
@@ -7,14 +10,32 @@ use kvorum_core::formation::SuspectedLoss;
 use kvorum_core::start_decision::Fleet;
 use kvorum_pki::secret_files::DOMAIN;
 use kvorum_pki::shell_quote;
-use kvorum_storage::data_dir::{LOG, Marker, PKI, REPLACED, kept_directories};
+use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, REPLACED, STATE, kept_directories};
 use kvorum_telemetry::Condition;
 
+use crate::handle::MemberHandle;
 use crate::options::MemberOptions;
 
 /// Holds while this member may have lost log entries, and waits for its peers.
 pub const LOG_DAMAGED: Condition =
     Condition::new(CheckName::DataLoss, CheckSeverity::Warning, "Log damaged");
+
+/// Returns the entries that a member's next start needs, and that its data directory has. A state file counts only if it is
+/// the one that the member has open. Blocks on the disk.
+#[must_use]
+pub fn intact_files(member: &MemberHandle) -> BTreeSet<&'static str> {
+    let data_dir = &member.options().data_dir;
+    // Only a definite answer of the file system counts as a loss.
+    let is_intact = |name: &&str| match fs::read_dir(data_dir.join(name)) {
+        Ok(mut entries) => entries.next().is_some(),
+        Err(error) if error.kind() == ErrorKind::NotFound => false,
+        Err(_) => *name != STATE || !member.shared.store.file().is_unlinked(),
+    };
+    [IDENTITY, LOG, PKI, STATE]
+        .into_iter()
+        .filter(is_intact)
+        .collect()
+}
 
 /// Returns this member's report about writes that may have been lost, if it has one.
 #[must_use]
@@ -94,7 +115,7 @@ pub fn report_kept_writes(data_dir: &Path, kept: &Path, loss: SuspectedLoss) {
 /// Returns a notice for as long as files of an earlier member are kept for an administrator.
 #[must_use]
 pub fn kept_files_notice(data_dir: &Path) -> Option<String> {
-    let domain = |dir: &Path| std::fs::read(dir.join(PKI).join(DOMAIN)).ok();
+    let domain = |dir: &Path| fs::read(dir.join(PKI).join(DOMAIN)).ok();
     let own = domain(data_dir);
 
     let describe = |kept: PathBuf| match domain(&kept) {

@@ -135,6 +135,11 @@ pub trait DiskFile: Send + Sync + Debug {
         Ok(self.len()? == 0)
     }
 
+    /// Returns `true` if the file is known to have no name any more, so that closing it deletes its content.
+    fn is_unlinked(&self) -> bool {
+        false
+    }
+
     /// Makes all completed writes durable.
     ///
     /// # Errors

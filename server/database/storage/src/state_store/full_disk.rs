@@ -64,6 +64,10 @@ impl DeferringFile {
 }
 
 impl DiskFile for DeferringFile {
+    fn is_unlinked(&self) -> bool {
+        self.file.is_unlinked()
+    }
+
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {
         let deferred = self.deferred.read().unwrap_or_else(PoisonError::into_inner);
         self.file.read_at(offset, buf)?;

@@ -299,6 +299,13 @@ impl StateStore {
         len.map_err(|e| StorageError::io(&self.path, "read the length of", e))
     }
 
+    /// Returns `true` if the open file has been deleted or replaced. That also holds for a moment while the store installs
+    /// a snapshot or a defragmented copy. Blocks on the disk.
+    #[must_use]
+    pub fn is_unlinked(&self) -> bool {
+        self.opened().file.is_unlinked()
+    }
+
     /// Creates the error for a corrupt record of this store.
     #[must_use]
     pub fn corrupt_record(&self, revision: Revision, reason: &str) -> StorageError {

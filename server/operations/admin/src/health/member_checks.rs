@@ -1,5 +1,6 @@
 //! Checks that need the local state of a member.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
@@ -10,7 +11,7 @@ use kvorum_admin_api::{
 };
 use kvorum_keys::inspect::Inspector;
 use kvorum_keys::text::quote;
-use kvorum_member::{MemberHandle, earlier_files};
+use kvorum_member::{MemberHandle, data_loss, earlier_files};
 use kvorum_settings::{BACKUP_TARGET, QUOTA_BACKEND_BYTES};
 use kvorum_types::Timestamp;
 use tokio::sync::watch;
@@ -18,6 +19,7 @@ use tokio::task::{JoinHandle, spawn_blocking};
 
 use super::declared_hosts::{self, Absences};
 use super::error_rate::error_rate;
+use super::lost_files::{self, LostFiles};
 use super::space::{QUOTA_CLEAR, usage};
 use super::stuck_watchers::StuckWatchers;
 use super::tracker::{Tracker, link};
@@ -90,6 +92,8 @@ pub(super) struct MemberChecks {
     plans: Option<Plans>,
     plans_job: BlockingJob<Plans>,
     binary_job: BlockingJob<bool>,
+    lost_files: LostFiles,
+    files_job: BlockingJob<BTreeSet<&'static str>>,
 }
 
 impl MemberChecks {
@@ -108,6 +112,8 @@ impl MemberChecks {
             plans: None,
             plans_job: BlockingJob::default(),
             binary_job: BlockingJob::default(),
+            lost_files: LostFiles::default(),
+            files_job: BlockingJob::default(),
         }
     }
 
@@ -145,6 +151,7 @@ impl MemberChecks {
         results.extend(self.access_control());
         results.extend(self.settings_not_applied());
         results.extend(self.restart_pending().await);
+        results.extend(self.lost_files().await);
 
         let warming_up = CheckName::ALL
             .into_iter()
@@ -190,6 +197,23 @@ impl MemberChecks {
         );
         let check = HealthCheck::new(name, Advice, "Restart pending", detail);
         is_replaced.then(|| check.with_remedy(link("Upgrade", "/upgrade")))
+    }
+
+    async fn lost_files(&mut self) -> Option<HealthCheck> {
+        let handle = self.handle.clone();
+        let Some(intact) = self
+            .files_job
+            .run(move || data_loss::intact_files(&handle))
+            .await
+        else {
+            return Some(HealthCheck::unknown(CheckName::DataLoss));
+        };
+
+        let missing = self.lost_files.update(&intact, Instant::now());
+        let (_, voters) = self.handle.cluster().online_voters();
+        let is_only_voter = voters == 1 && !self.handle.is_learner();
+        (!missing.is_empty())
+            .then(|| lost_files::check(&self.handle.identity().name, &missing, is_only_voter))
     }
 
     fn unreachable(&self) -> Vec<MemberId> {

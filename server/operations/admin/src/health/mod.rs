@@ -13,6 +13,7 @@ mod declared_hosts;
 mod error_rate;
 pub mod forced_recovery;
 mod formation;
+mod lost_files;
 mod member_checks;
 mod membership;
 mod memory;
