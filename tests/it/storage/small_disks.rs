@@ -350,7 +350,8 @@ async fn member_without_space_for_a_snapshot_is_not_online() {
     site.occupy(0, 48);
     site.cluster.spawn(0);
 
-    site.wait_status(1, "Disk stalled").await;
+    site.wait_status(1, "had no disk space for the leader's data")
+        .await;
     let logs = [1, 2]
         .map(|index| site.cluster.members[index].log())
         .concat();

@@ -4,7 +4,8 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::health::{
-    CheckSeverity, HealthCheck, Severity, describe_tolerance, member_label, needing_attention,
+    CheckSeverity, HealthCheck, Severity, describe_offline, describe_tolerance, member_label,
+    needing_attention,
 };
 use kvorum_admin_api::{
     BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
@@ -377,22 +378,8 @@ pub(crate) const fn role(member: &MemberStatus) -> &'static str {
 }
 
 fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
-    let state = match member.unreachable_since_unix_ms {
-        Some(_) if member.is_awaiting_replacement => "corrupt, waiting for replacement".to_owned(),
-        Some(since_ms) if member.is_disk_stalled => format!(
-            "disk stalled for {}",
-            format::duration(now_ms.saturating_sub(since_ms))
-        ),
-        Some(since_ms) if member.name.is_empty() => {
-            format!(
-                "not started yet ({})",
-                format::duration(now_ms.saturating_sub(since_ms))
-            )
-        }
-        Some(since_ms) => format!(
-            "unreachable for {}",
-            format::duration(now_ms.saturating_sub(since_ms))
-        ),
+    let state = match describe_offline(member, now_ms) {
+        Some(state) => state,
         None if member.is_self => "running, this member".to_owned(),
         None => "running".to_owned(),
     };

@@ -198,7 +198,7 @@ impl MemberAction {
         }
 
         if overview.raft.leader_id.is_none() {
-            return Some("Leader election in progress: wait a moment.".to_owned());
+            return Some("No changes are possible while this member has no leader.".to_owned());
         }
 
         match self {
@@ -506,6 +506,6 @@ mod tests {
 
         overview.raft.leader_id = None;
         let obstacle = Remove.blocker(&overview, find(&overview, "b"));
-        assert!(obstacle.is_some_and(|text| text.contains("election")));
+        assert!(obstacle.is_some_and(|text| text.contains("no leader")));
     }
 }

@@ -93,6 +93,15 @@ pub struct MemberStatus {
     /// True if the member responds, but is not online because a write to its log has been pending for 10 seconds.
     #[serde(default)]
     pub is_disk_stalled: bool,
+    /// True if `is_disk_stalled` is, and the member has reported a lack of space as the reason.
+    #[serde(default)]
+    pub is_disk_full: bool,
+    /// True if the member responds, but is not online because it does not follow the responding member's leader.
+    #[serde(default)]
+    pub is_cut_off: bool,
+    /// Leader that the member follows; `None` if it has none, or does not respond.
+    #[serde(default)]
+    pub leader_id: Option<MemberId>,
     /// True if the member has corrupt files, and waits until a quorum of the others replaces it.
     #[serde(default)]
     pub is_awaiting_replacement: bool,

@@ -355,6 +355,7 @@ impl PeerService {
                 let progress = state.progress();
                 pong.leader = progress.leader;
                 pong.log_wait_ms = progress.log_wait.as_millis().try_into().unwrap_or(u64::MAX);
+                pong.is_disk_full = progress.is_disk_full;
                 pong.unix_ms = Some(Timestamp::now().unix_ms());
             }
 

@@ -47,6 +47,8 @@ pub struct LogProgress {
     pub leader: u64,
     /// Time for which the oldest unfinished log write has been pending, or snapshots could not be stored.
     pub log_wait: Duration,
+    /// True if the disk lacks space for the log or for a snapshot.
+    pub is_disk_full: bool,
 }
 
 /// Returns the start of a log write that has been pending for `log_wait`, if that counts as a stalled disk.
@@ -131,6 +133,8 @@ pub struct PeerStatus {
     pub build: Option<PeerBuild>,
     /// True if the peer has lost its data, and waits until the cluster replaces it.
     pub is_awaiting_replacement: bool,
+    /// Leader that the peer followed at its last pong; `None` if it had none.
+    pub leader: Option<MemberId>,
     /// Time since which the peer has not followed this member's leader.
     pub(crate) apart_since: Option<Instant>,
     /// True if the last attempt to connect failed because one side rejected the other's certificate.
@@ -139,28 +143,30 @@ pub struct PeerStatus {
     pub has_other_secret: bool,
     /// Start of the peer's pending log write, if its disk has stalled.
     pub stalled_since: Option<Instant>,
+    /// True if the peer has reported that its disk is full.
+    pub is_disk_full: bool,
     /// Snapshots that were sent to the peer, or received from it.
     pub snapshots: SnapshotTransfers,
 }
 
 impl PeerStatus {
-    /// Returns the time since which the peer has exchanged no Raft messages with this member's leader, or `None` if it
-    /// does. A connection alone proves nothing: the peer may be cut off from the leader, or have a history of its own.
-    pub fn unreachable_since(&self) -> Option<Instant> {
-        let apart_since = self
-            .apart_since
-            .filter(|since| since.elapsed() >= APART_MAX);
-        apart_since.or((!self.is_connected).then_some(self.since))
+    /// Returns the time since which the peer has not followed this member's leader, or `None` if it does. A connection alone
+    /// proves nothing: the peer may be cut off from the leader, or have a history of its own.
+    pub fn cut_off_since(&self) -> Option<Instant> {
+        self.apart_since
+            .filter(|since| since.elapsed() >= APART_MAX)
     }
 
     /// Records how long the peer's oldest log write has been pending.
-    pub(crate) fn record_log_wait(&mut self, log_wait: Duration) {
+    pub(crate) fn record_log_wait(&mut self, log_wait: Duration, is_disk_full: bool) {
+        self.is_disk_full = is_disk_full;
         self.stalled_since =
             stalled_since(log_wait).map(|since| self.stalled_since.unwrap_or(since));
     }
 
     /// Compares the leader that the peer reports with this member's.
     pub(crate) fn record_leader(&mut self, reported: u64, own: u64) {
+        self.leader = (reported != 0).then_some(MemberId(reported));
         let is_apart = own != 0 && reported != own;
         self.apart_since = is_apart.then(|| self.apart_since.unwrap_or_else(Instant::now));
     }

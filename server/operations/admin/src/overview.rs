@@ -106,7 +106,16 @@ impl OverviewReader {
                 is_self: member.id == local_id,
                 unreachable_since_unix_ms: offline
                     .map(|offline| self.time_at(offline.since()).unsigned_ms()),
-                is_disk_stalled: matches!(offline, Some(Offline::DiskStalled(_))),
+                is_disk_stalled: matches!(
+                    offline,
+                    Some(Offline::DiskStalled(_) | Offline::DiskFull(_))
+                ),
+                is_disk_full: matches!(offline, Some(Offline::DiskFull(_))),
+                is_cut_off: matches!(offline, Some(Offline::CutOff(_))),
+                leader_id: match peer {
+                    Some(peer) => peer.leader.filter(|_| peer.is_connected),
+                    None => (member.id == local_id && leader != 0).then_some(MemberId(leader)),
+                },
                 is_awaiting_replacement: peer.is_some_and(|peer| peer.is_awaiting_replacement),
                 is_untrusted: peer.is_some_and(|peer| peer.is_untrusted && !peer.is_connected),
                 has_other_secret: peer.is_some_and(|peer| peer.has_other_secret),

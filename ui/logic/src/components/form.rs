@@ -1,12 +1,10 @@
 //! Text of a form's error message.
 
+use crate::text::case::capitalize;
+
 /// Formats a server error as a sentence, with an initial capital and a period.
 pub fn sentence(message: &str) -> String {
-    let mut text = message.to_owned();
-    // ASCII only: messages are in English, and Unicode case tables would enlarge the bundle.
-    if let Some(first) = text.get_mut(..1) {
-        first.make_ascii_uppercase();
-    }
+    let mut text = capitalize(message);
     if !text.ends_with(['.', '!', '?']) {
         text.push('.');
     }

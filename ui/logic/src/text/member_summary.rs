@@ -3,6 +3,7 @@
 use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, Overview, format, health};
 
 use crate::live::LiveState;
+use crate::text::case::capitalize;
 
 /// Member state, which determines the status icon.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -68,24 +69,11 @@ pub fn summarize(live: &LiveState, id: MemberId, now_ms: u64) -> Option<MemberSu
 }
 
 fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
-    if member.name.is_empty() {
+    if member.name.is_empty() && !member.is_disk_stalled {
         return (MemberState::New, "Not started".to_owned());
     }
-    if member.is_awaiting_replacement {
-        let status = "Corrupt, waiting for replacement";
-        return (MemberState::Unreachable, status.to_owned());
-    }
-    if let Some(since) = member.unreachable_since_unix_ms {
-        let downtime_ms = overview.now.unix_ms.saturating_sub(since);
-        let cause = if member.is_disk_stalled {
-            "Disk stalled"
-        } else {
-            "Unreachable"
-        };
-        return (
-            MemberState::Unreachable,
-            format!("{cause} for {}", format::duration(downtime_ms)),
-        );
+    if let Some(state) = health::describe_offline(member, overview.now.unix_ms) {
+        return (MemberState::Unreachable, capitalize(&state));
     }
 
     let behind = match member.entries_behind {
@@ -103,7 +91,7 @@ fn status(overview: &Overview, member: &MemberStatus) -> (MemberState, String) {
         }
         MemberRole::Leader => (MemberState::Leader, "Leader".to_owned()),
         MemberRole::Learner => (MemberState::Learner, format!("Learner{behind}")),
-        MemberRole::Follower if overview.raft.leader_id.is_none() => {
+        MemberRole::Follower if overview.raft.leader_id.or(member.leader_id).is_none() => {
             (MemberState::Follower, "Waiting for leader".to_owned())
         }
         MemberRole::Follower if member.is_arbiter => {

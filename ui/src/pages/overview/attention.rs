@@ -3,7 +3,7 @@
 use kvorum_admin_api::health::{
     CheckName, CheckRemedy, CheckSeverity, HealthCheck, needing_attention,
 };
-use kvorum_admin_api::{MemberStatus, Overview, format, space};
+use kvorum_admin_api::{Overview, format, space};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::icons::IconName;
@@ -17,10 +17,6 @@ use crate::components::{
     ConfirmContext, ConfirmDialog, Dialog, FormError, Icon, RelativeTime, with_code,
 };
 use crate::live_context::use_live;
-
-/// What to do about an unreachable member of a fleet. Removing it would disable its automatic replacement.
-const FLEET_ADVICE: &str =
-    " If the host is lost, boot an empty one with the same name and configuration.";
 
 /// State that the banner, the dialog and its items share.
 #[derive(Clone, Copy)]
@@ -83,18 +79,6 @@ fn shown_checks(overview: &Overview) -> Vec<HealthCheck> {
                 CheckName::NoBackups | CheckName::NoNotifications
             )
         });
-    }
-
-    for check in &mut checks {
-        let is_lost = |member: &MemberStatus| {
-            member.name == check.subject && member.unreachable_since_unix_ms.is_some()
-        };
-        if check.name == CheckName::MemberDown
-            && overview.identity.is_in_fleet
-            && overview.members.iter().any(is_lost)
-        {
-            check.detail += FLEET_ADVICE;
-        }
     }
     checks
 }

@@ -6,7 +6,7 @@ pub use crate::health_check::{
     is_passing,
 };
 pub use crate::health_summary::{HealthSummary, Severity};
-use crate::{MemberRole, MemberStatus, Overview};
+use crate::{MemberRole, MemberStatus, Overview, format};
 
 /// Returns the most urgent warning among the checks, or the failure tolerance of a healthy cluster. A warning that
 /// cannot be evaluated still counts; advice does not.
@@ -100,6 +100,85 @@ pub fn member_label(member: &MemberStatus) -> String {
     } else {
         member.name.clone()
     }
+}
+
+/// What has been observed of a member that is not online.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OfflineCause {
+    /// It does not respond.
+    Unreachable,
+    /// It responds, but does not follow the leader.
+    CutOff,
+    /// It cannot store the log or a snapshot.
+    DiskStalled,
+    /// It has no space for the log or a snapshot.
+    DiskFull,
+    /// It has corrupt files, and waits for its replacement.
+    Corrupt,
+}
+
+impl OfflineCause {
+    /// Returns why a member is not online; `None` if it is.
+    #[must_use]
+    pub fn of(member: &MemberStatus) -> Option<Self> {
+        member.unreachable_since_unix_ms?;
+        Some(if member.is_awaiting_replacement {
+            Self::Corrupt
+        } else if member.is_disk_full {
+            Self::DiskFull
+        } else if member.is_disk_stalled {
+            Self::DiskStalled
+        } else if member.is_cut_off {
+            Self::CutOff
+        } else {
+            Self::Unreachable
+        })
+    }
+
+    /// Returns the state in lowercase, such as "disk stalled".
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Unreachable => "unreachable",
+            Self::CutOff => "cut off from the leader",
+            Self::DiskStalled => "disk stalled",
+            Self::DiskFull => "disk full",
+            Self::Corrupt => "corrupt, waiting for replacement",
+        }
+    }
+}
+
+/// Returns the state of a member that is not online at `now_unix_ms`, such as "disk stalled for 12 s".
+#[must_use]
+pub fn describe_offline(member: &MemberStatus, now_unix_ms: u64) -> Option<String> {
+    let cause = OfflineCause::of(member)?;
+    let duration = format::duration(now_unix_ms.saturating_sub(member.unreachable_since_unix_ms?));
+    Some(match cause {
+        OfflineCause::Corrupt => cause.label().to_owned(),
+        OfflineCause::Unreachable if member.name.is_empty() => {
+            format!("not started yet ({duration})")
+        }
+        _ => format!("{} for {duration}", cause.label()),
+    })
+}
+
+/// Returns an online member that has a leader while the responding one has none, together with that leader. The cluster
+/// then works, and no election is taking place.
+#[must_use]
+pub fn leader_of_others(overview: &Overview) -> Option<(&MemberStatus, &MemberStatus)> {
+    if overview.raft.leader_id.is_some() {
+        return None;
+    }
+
+    let members = overview.members.iter();
+    let mut online = members
+        .clone()
+        .filter(|member| member.unreachable_since_unix_ms.is_none());
+    online.find_map(|follower| {
+        let is_its_leader =
+            |member: &&MemberStatus| !member.is_self && Some(member.id) == follower.leader_id;
+        Some((follower, members.clone().find(is_its_leader)?))
+    })
 }
 
 /// Describes the effect of an etcd alarm, and what causes it in kvorum.

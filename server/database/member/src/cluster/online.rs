@@ -19,10 +19,14 @@ const CALLBACK_TIMEOUT: Duration = Duration::from_secs(3);
 /// Why a member is not online.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Offline {
-    /// It has not been connected, or has not followed this member's leader, since this time.
+    /// It has not been connected since this time.
     Unreachable(Instant),
+    /// It responds, but has not followed this member's leader since this time.
+    CutOff(Instant),
     /// It responds, but has been unable to store log entries or a snapshot since this time, for at least 10 seconds.
     DiskStalled(Instant),
+    /// Like `DiskStalled`, for lack of space.
+    DiskFull(Instant),
 }
 
 impl Offline {
@@ -30,7 +34,18 @@ impl Offline {
     #[must_use]
     pub const fn since(self) -> Instant {
         match self {
-            Self::Unreachable(since) | Self::DiskStalled(since) => since,
+            Self::Unreachable(since)
+            | Self::CutOff(since)
+            | Self::DiskStalled(since)
+            | Self::DiskFull(since) => since,
+        }
+    }
+
+    const fn of_disk(since: Instant, is_full: bool) -> Self {
+        if is_full {
+            Self::DiskFull(since)
+        } else {
+            Self::DiskStalled(since)
         }
     }
 }
@@ -38,13 +53,21 @@ impl Offline {
 /// See [`ClusterHandle::offline`].
 pub(crate) fn offline(shared: &MemberState, id: MemberId) -> Option<Offline> {
     if id == shared.identity.member_id {
-        return stalled_since(shared.storage_wait()).map(Offline::DiskStalled);
+        let since = stalled_since(shared.storage_wait())?;
+        return Some(Offline::of_disk(since, shared.lacks_disk_space()));
     }
 
     let mut peers = shared.peers.statuses().into_iter();
     let peer = peers.find(|peer| peer.id == id)?;
-    let unreachable = peer.unreachable_since().map(Offline::Unreachable);
-    unreachable.or(peer.stalled_since.map(Offline::DiskStalled))
+    if !peer.is_connected {
+        return Some(Offline::Unreachable(peer.since));
+    }
+
+    // A member that cannot write its log may also miss an election, so the disk is the cause.
+    let stalled = peer
+        .stalled_since
+        .map(|since| Offline::of_disk(since, peer.is_disk_full));
+    stalled.or(peer.cut_off_since().map(Offline::CutOff))
 }
 
 impl ClusterHandle<'_> {

@@ -62,6 +62,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
                 applied: shared.published.applied.load(Ordering::Relaxed),
                 leader: shared.published.leader.load(Ordering::Relaxed),
                 log_wait: shared.storage_wait(),
+                is_disk_full: shared.lacks_disk_space(),
             })
         }),
     });

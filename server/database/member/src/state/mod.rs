@@ -269,6 +269,12 @@ impl MemberState {
         self.log_wait().max(failing.unwrap_or_default())
     }
 
+    /// Returns `true` if the disk is full, or is too small for the snapshot that this member needs.
+    pub(crate) fn lacks_disk_space(&self) -> bool {
+        let failure = self.snapshot_failure();
+        self.disk.is_full() || failure.is_some_and(|failure| failure.is_out_of_space)
+    }
+
     /// Returns how long the oldest unfinished log write has been pending, also if it waits for free space.
     pub(crate) fn log_wait(&self) -> Duration {
         // A replica thread that writes the log itself publishes nothing during a stall.

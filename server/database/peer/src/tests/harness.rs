@@ -116,6 +116,7 @@ impl TestMemberConfig {
             staging: self.staging,
             progress: Arc::new(|| LogProgress {
                 log_wait: Duration::ZERO,
+                is_disk_full: false,
                 leader: 0,
                 committed: 10,
                 applied: 7,

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Critical, Warning};
-use kvorum_admin_api::health::{CheckName, HealthCheck, member_label};
+use kvorum_admin_api::health::{
+    CheckName, HealthCheck, OfflineCause, leader_of_others, member_label,
+};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, Overview, format};
 use kvorum_types::Timestamp;
@@ -21,6 +23,11 @@ pub(super) const LAG_CLEAR: u64 = 1000;
 const UPGRADE_MS: u64 = 24 * 3600 * 1000;
 /// Time for which a connected voter may send no report, as during its start.
 const SILENCE_MAX: Duration = Duration::from_secs(20);
+/// Time by which the failure of a member shows in the reports of all others.
+const REPORT_DELAY_MAX: Duration = Duration::from_secs(15);
+/// What to do about an unreachable member of a fleet. Removing it would disable its automatic replacement.
+const FLEET_ADVICE: &str =
+    " If the host is lost, boot an empty one with the same name and configuration.";
 
 /// Describes why this member is not part of a quorum.
 pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
@@ -32,7 +39,7 @@ pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
     let quorum = Quorum::of(&overview.members);
     let voters: Vec<_> = unreachable(overview).filter(is_voter).collect();
     let detail = format!(
-        "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked.{}",
+        "{}. Only {} of {} voters online, {} required: writes and linearizable reads are blocked on this member.{}",
         describe_unreachable(&voters, overview),
         quorum.online,
         quorum.voters,
@@ -46,55 +53,144 @@ pub(super) fn quorum_lost(input: &ClusterInput<'_>) -> HealthCheck {
 
 pub(super) fn no_leader(overview: &Overview) -> Option<HealthCheck> {
     let leader_id = overview.raft.leader_id;
-    let detail = match unreachable(overview).find(|member| Some(member.id) == leader_id) {
-        Some(leader) => format!(
+    let offline_leader = unreachable(overview).find(|member| Some(member.id) == leader_id);
+    let detail = match (offline_leader, leader_of_others(overview)) {
+        (Some(leader), _) => format!(
             "The leader, {}, is not online: writes and linearizable reads are blocked until a new one is elected.",
             member_label(leader)
         ),
-        None if leader_id.is_none() => {
-            "Leader election in progress; writes and linearizable reads are blocked.".to_owned()
+        (_, Some((follower, leader))) => format!(
+            "{} has no contact with {}, which {} follows as the leader. Writes and linearizable reads are blocked on this \
+             member, so use another one.",
+            overview.identity.member_name,
+            member_label(leader),
+            member_label(follower)
+        ),
+        _ if leader_id.is_none() => {
+            "No leader has been elected; writes and linearizable reads are blocked.".to_owned()
         }
-        None => return None,
+        _ => return None,
     };
 
     let check = HealthCheck::new(CheckName::NoLeader, Critical, "No leader", detail);
     Some(check.with_remedy(link("View members", "/members")))
 }
 
-pub(super) fn members_down(overview: &Overview) -> impl Iterator<Item = HealthCheck> {
-    let quorum = Quorum::of(&overview.members);
-    unreachable(overview).map(move |member| {
-        let consequence = match quorum.online.saturating_sub(quorum.needed()) {
-            _ if !is_voter(&member) => "it has no vote, so writes are not affected".to_owned(),
-            0 => "one more failure stops writes".to_owned(),
-            1 => "one more failure is tolerated".to_owned(),
-            spare => format!("{spare} more failures are tolerated"),
-        };
-        let mut detail = format!(
-            "{}; {consequence}.{}",
-            describe_unreachable(&[member], overview),
-            describe_rejection(&[member])
-        );
-        if member.name.is_empty() {
-            detail += &format!(
+/// Reports a member that is not online; `None` if it is.
+///
+/// The remedy for a member that is down is to replace it, so one that another member can reach gets a different title. The
+/// report of that witness counts only if `is_settled` holds for it, because a starting member misses no one yet.
+pub(super) fn member_down(
+    input: &ClusterInput<'_>,
+    member: &MemberStatus,
+    is_settled: impl Fn(&MemberStatus) -> bool,
+) -> Option<HealthCheck> {
+    let overview = input.overview;
+    let subject = member_label(member);
+    let (title, advice) = match OfflineCause::of(member)? {
+        OfflineCause::Unreachable if member.name.is_empty() => (
+            "Member down",
+            format!(
                 " It has never been reached at {}: check that it runs, and that its firewall allows that port.",
                 member.peer_urls.join(" or ")
-            );
-        }
+            ),
+        ),
+        OfflineCause::Unreachable => match find_witness(input, member, is_settled) {
+            Some(witness) => (
+                "Link down",
+                format!(
+                    " It is running, because {} reaches it. {}",
+                    member_label(witness),
+                    link_advice(&overview.identity.member_name, &subject)
+                ),
+            ),
+            None if overview.identity.is_in_fleet => ("Member down", FLEET_ADVICE.to_owned()),
+            None => ("Member down", String::new()),
+        },
+        OfflineCause::CutOff => match leader_without_link(input, member) {
+            Some(leader) => (
+                "Link down",
+                format!(" {}", link_advice(&member_label(leader), &subject)),
+            ),
+            None => (
+                "Member cut off",
+                " Run `kvorum status` on its host.".to_owned(),
+            ),
+        },
+        OfflineCause::DiskStalled => ("Disk stalled", String::new()),
+        OfflineCause::DiskFull => (
+            "Disk full",
+            " Free some space, or enlarge the disk.".to_owned(),
+        ),
+        OfflineCause::Corrupt => ("Member down", String::new()),
+    };
 
-        let title = if member.is_disk_stalled {
-            "Disk stalled"
-        } else {
-            "Member down"
-        };
+    let quorum = Quorum::of(&overview.members);
+    let consequence = match quorum.online.saturating_sub(quorum.needed()) {
+        _ if !is_voter(&member) => "it has no vote, so writes are not affected".to_owned(),
+        0 => "one more failure stops writes".to_owned(),
+        1 => "one more failure is tolerated".to_owned(),
+        spare => format!("{spare} more failures are tolerated"),
+    };
+    let detail = format!(
+        "{}; {consequence}.{}{advice}",
+        describe_unreachable(&[member], overview),
+        describe_rejection(&[member])
+    );
 
-        HealthCheck {
-            since_unix_ms: member.unreachable_since_unix_ms.unwrap_or_default(),
-            ..HealthCheck::new(CheckName::MemberDown, Warning, title, detail)
-                .about(&member_label(member))
-                .with_remedy(link("View members", "/members"))
-        }
+    Some(HealthCheck {
+        since_unix_ms: member.unreachable_since_unix_ms.unwrap_or_default(),
+        ..HealthCheck::new(CheckName::MemberDown, Warning, title, detail)
+            .about(&subject)
+            .with_remedy(link("View members", "/members"))
     })
+}
+
+/// Returns a member that is connected to `member`, which this one cannot reach.
+fn find_witness<'a>(
+    input: &'a ClusterInput<'_>,
+    member: &MemberStatus,
+    is_settled: impl Fn(&MemberStatus) -> bool,
+) -> Option<&'a MemberStatus> {
+    // The reports take that long to show a failure. A rejected certificate is not a fault of the network.
+    let downtime_ms = input
+        .overview
+        .now
+        .unix_ms
+        .saturating_sub(member.unreachable_since_unix_ms?);
+    if Duration::from_millis(downtime_ms) < REPORT_DELAY_MAX
+        || Rejection::among(&[member]).is_some()
+    {
+        return None;
+    }
+
+    let mut others = input
+        .reporting()
+        .filter(|(other, _)| !other.is_self && is_settled(other));
+    let (witness, _) = others.find(|(_, report)| !report.unreachable.contains(&member.id))?;
+    Some(witness)
+}
+
+/// Returns the leader if it or `member` reports that it cannot connect to the other.
+fn leader_without_link<'a>(
+    input: &ClusterInput<'a>,
+    member: &MemberStatus,
+) -> Option<&'a MemberStatus> {
+    let overview = input.overview;
+    let leader = overview
+        .members
+        .iter()
+        .find(|leader| Some(leader.id) == overview.raft.leader_id)?;
+    let misses = |from: &MemberStatus, to: &MemberStatus| {
+        input
+            .report(from)
+            .is_some_and(|report| report.unreachable.contains(&to.id))
+    };
+    (misses(member, leader) || misses(leader, member)).then_some(leader)
+}
+
+fn link_advice(first: &str, second: &str) -> String {
+    format!("Check the firewalls and routes between the peer ports of {first} and {second}.")
 }
 
 /// Reports the members that cannot reach others which this member can. Its own view alone would count them as online.
@@ -244,12 +340,12 @@ fn describe_rejection(members: &[&MemberStatus]) -> String {
     })
 }
 
-/// Returns "b has been unreachable for 12 s", or that its disk has stalled. Members with one cause share a clause.
+/// Returns "b has been unreachable for 12 s", or what else has been observed. Members with one cause share a clause.
 fn describe_unreachable(members: &[&MemberStatus], overview: &Overview) -> String {
-    let describe = |is_disk_stalled| {
+    let describe = |cause| {
         let members = members
             .iter()
-            .filter(|member| member.is_disk_stalled == is_disk_stalled);
+            .filter(|member| OfflineCause::of(member) == Some(cause));
         let names: Vec<_> = members.clone().map(|member| member_label(member)).collect();
         let subject = match names.split_last()? {
             (last, []) => format!("{last} has"),
@@ -260,13 +356,20 @@ fn describe_unreachable(members: &[&MemberStatus], overview: &Overview) -> Strin
             .filter_map(|member| member.unreachable_since_unix_ms)
             .max()?;
         let duration = format::duration(overview.now.unix_ms.saturating_sub(since));
-        Some(if is_disk_stalled {
-            format!("{subject} not completed a disk write for {duration}")
-        } else {
-            format!("{subject} been unreachable for {duration}")
-        })
+        let observed = match cause {
+            OfflineCause::Unreachable => "been unreachable",
+            OfflineCause::CutOff => "responded, but not followed the leader,",
+            OfflineCause::DiskStalled => "not completed a disk write",
+            OfflineCause::DiskFull => "had no disk space for the leader's data",
+            OfflineCause::Corrupt => "been waiting for the replacement of corrupt files",
+        };
+        Some(format!("{subject} {observed} for {duration}"))
     };
 
-    let clauses: Vec<_> = [false, true].into_iter().filter_map(describe).collect();
+    let causes: BTreeSet<_> = members
+        .iter()
+        .filter_map(|member| OfflineCause::of(member))
+        .collect();
+    let clauses: Vec<_> = causes.into_iter().filter_map(describe).collect();
     clauses.join(", and ")
 }

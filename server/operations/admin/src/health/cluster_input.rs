@@ -40,9 +40,10 @@ impl ClusterInput<'_> {
     pub(super) fn report(&self, member: &MemberStatus) -> Option<&MemberHealth> {
         let mut reports = self.reports.iter();
         let report = reports.find(|report| report.member_id == member.id)?;
-        report
-            .report()
-            .filter(|_| member.unreachable_since_unix_ms.is_none() || member.is_disk_stalled)
+        let responds = member.unreachable_since_unix_ms.is_none()
+            || member.is_disk_stalled
+            || member.is_cut_off;
+        report.report().filter(|_| responds)
     }
 
     /// Returns the members that have reported, with their reports.

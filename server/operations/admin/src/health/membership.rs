@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
-use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck, member_label};
+use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck, OfflineCause, member_label};
 use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, format};
 use kvorum_pki::shell_quote;
 
@@ -166,9 +166,7 @@ impl MembershipChecks {
             checks.push(check);
         }
 
-        let mut down: BTreeMap<String, HealthCheck> = availability::members_down(overview)
-            .map(|check| (check.subject.clone(), check))
-            .collect();
+        let is_settled = |member: &MemberStatus| self.is_online_for(member, RESTART_GRACE);
         for member in &overview.members {
             let Some(record) = self.members.get(&member.id) else {
                 continue;
@@ -176,10 +174,15 @@ impl MembershipChecks {
             if should_vote(input, member) {
                 let stalled = self.now.saturating_sub(record.last_progress);
                 checks.push(join(input, member, stalled, record.transfer));
-            } else if let Some(mut check) = down.remove(&member_label(member)) {
+            } else if let Some(mut check) = availability::member_down(input, member, is_settled) {
                 // No routine work stalls a disk.
                 if record.offline.0 < RESTART_GRACE && !member.is_disk_stalled {
                     check.severity = Advice;
+                }
+                if let Some(error) =
+                    transfer_error(input, member).filter(|_| member.is_disk_stalled)
+                {
+                    check.detail += &format!(" Its last snapshot transfer failed: {error}.");
                 }
                 checks.push(check);
             } else if is_catching_up(input, member) {
@@ -248,6 +251,11 @@ fn transfer_to<'a>(
     transfers.find(|transfer| transfer.peer == member.id)
 }
 
+/// Returns why the leader's last snapshot transfer to a member has failed, if it has.
+fn transfer_error<'a>(input: &'a ClusterInput<'_>, member: &MemberStatus) -> Option<&'a str> {
+    transfer_to(input, member)?.last_error.as_deref()
+}
+
 fn count_ended(transfer: &TransferReport) -> u32 {
     transfer.completed.saturating_add(transfer.failed)
 }
@@ -289,7 +297,7 @@ fn catch_up(input: &ClusterInput<'_>, member: &MemberStatus, has_lasted: bool) -
         return host_check(Advice, "Member catching up", &subject, detail);
     }
 
-    let cause = match transfer_to(input, member).and_then(|transfer| transfer.last_error.as_ref()) {
+    let cause = match transfer_error(input, member) {
         Some(error) => format!("Its last snapshot transfer failed: {error}."),
         None => "Check its log, its disk and its link.".to_owned(),
     };
@@ -324,31 +332,45 @@ fn join(
 
 /// Returns the observed reason why a learner has no vote, and what to do.
 fn explain_join(input: &ClusterInput<'_>, member: &MemberStatus) -> String {
-    let transfer = transfer_to(input, member);
-
     if !input.pending_promotions.contains(&member.id) {
         let name = shell_quote(&member.name);
-        format!("It was added as a permanent learner: run `kvorum member promote {name}`.")
-    } else if member.is_disk_stalled {
-        "Its disk has stalled: check that disk.".to_owned()
-    } else if member.unreachable_since_unix_ms.is_some() {
-        format!(
+        return format!("It was added as a permanent learner: run `kvorum member promote {name}`.");
+    }
+
+    let cause = OfflineCause::of(member);
+    if cause == Some(OfflineCause::Unreachable) {
+        return format!(
             "It is unreachable at {}: check that it runs, and that its firewall allows that port.",
             member.peer_urls.join(" or ")
-        )
-    } else if let Some(TransferReport {
+        );
+    }
+
+    // A member that cannot store its snapshot also counts as stalled, and the error says more.
+    if let Some(TransferReport {
         failed,
         last_error: Some(error),
         ..
-    }) = transfer
+    }) = transfer_to(input, member)
     {
-        format!(
+        return format!(
             "Its snapshot transfer has failed {}: {error}. Correct that, and the join continues automatically.",
             format::plural(u64::from(*failed), "time", "times")
-        )
-    } else {
-        "It is connected, but does not catch up with the leader: check its log, its disk and its link.".to_owned()
+        );
     }
+
+    let observed = match cause {
+        Some(OfflineCause::DiskFull) => {
+            "Its disk has no space for the data: free some, or enlarge the disk."
+        }
+        Some(OfflineCause::DiskStalled) => "It does not complete its disk writes: check that disk.",
+        Some(OfflineCause::CutOff) => {
+            "It responds, but does not follow the leader: check the link between them."
+        }
+        _ => {
+            "It is connected, but does not catch up with the leader: check its log, its disk and its link."
+        }
+    };
+    observed.to_owned()
 }
 
 /// Reports a listed host that has had no member for `absent`.

@@ -92,9 +92,10 @@ fn row(cluster: &ClusterView, member: &Participant) -> RecoveryMember {
     let is_best = cluster.best().is_some_and(|best| best.member.is(member));
     let is_compared = !has_leader(cluster) && cluster.rejection().is_none();
     let state = match &member.report {
+        _ if member.status.is_disk_full => "disk full",
         _ if member.status.is_disk_stalled => "disk stalled",
         None if member.status.is_awaiting_replacement => "corrupt, waiting for replacement",
-        None if member.is_reachable() => "no report",
+        None if member.is_reachable() || member.status.is_cut_off => "no report",
         None if member.status.is_untrusted => "certificate rejected",
         None if member.status.has_other_secret => "other bootstrap secret",
         None => "unreachable",

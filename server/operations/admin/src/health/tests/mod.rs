@@ -1,5 +1,7 @@
 //! Tests of thresholds and transitions, with constructed inputs.
 
+mod offline;
+
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -76,6 +78,12 @@ impl Cluster {
     fn set_reachable(&mut self, member: usize, is_reachable: bool) {
         let since = (!is_reachable).then_some(self.overview.now.unix_ms);
         self.overview.members[member].unreachable_since_unix_ms = since;
+
+        let id = self.overview.members[member].id;
+        for report in &mut self.reports {
+            report.unreachable.retain(|other| *other != id);
+            report.unreachable.extend(since.map(|_| id));
+        }
     }
 
     /// Evaluates the checks one minute later, and returns the titles of the alerts that are listed.
@@ -147,24 +155,6 @@ impl Cluster {
         let mut checks = self.overview.checks.iter();
         checks.find(|check| check.name == name).expect("listed")
     }
-}
-
-#[test]
-fn failed_authentication_is_named_as_the_cause() {
-    let mut cluster = Cluster::new();
-    cluster.set_reachable(1, false);
-    cluster.overview.members[1].has_other_secret = true;
-    cluster.evaluate();
-    cluster.evaluate();
-    let detail = &cluster.check(CheckName::MemberDown).detail;
-    assert!(detail.contains("secret of b differs"), "{detail}");
-
-    cluster.set_reachable(2, false);
-    cluster.overview.members[2].is_untrusted = true;
-    cluster.evaluate();
-    cluster.evaluate();
-    let detail = &cluster.check(CheckName::Quorum).detail;
-    assert!(detail.contains("Connections to c fail"), "{detail}");
 }
 
 #[test]
@@ -605,27 +595,6 @@ fn link_between_two_other_members_is_reported() {
     // Then it is only one problem.
     cluster.set_reachable(2, false);
     assert!(!cluster.evaluate().concat().contains("Link down"));
-}
-
-#[test]
-fn stalled_disk_or_missing_link_lowers_the_tolerance() {
-    let mut cluster = Cluster::new();
-    cluster.evaluate();
-    cluster.reports[1].unreachable = vec![id("c")];
-    assert_eq!(cluster.evaluate(), ["Link down"]);
-    assert_eq!(
-        describe_tolerance(&cluster.overview),
-        "3 of 3 voters online; no failure is tolerated."
-    );
-
-    cluster.reports[1].unreachable.clear();
-    cluster.set_reachable(2, false);
-    cluster.overview.members[2].is_disk_stalled = true;
-    assert!(cluster.evaluate().contains(&"Disk stalled".to_owned()));
-    assert_eq!(
-        describe_tolerance(&cluster.overview),
-        "2 of 3 voters online; no failure is tolerated."
-    );
 }
 
 const WAITING: &str = "Waiting for a member";
