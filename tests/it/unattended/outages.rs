@@ -7,6 +7,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 
 use super::notifications::receiver;
+use super::site::Site;
 
 /// Waits until the output of a command contains all of `parts`.
 #[track_caller]
@@ -83,4 +84,31 @@ fn restart_of_a_single_member_is_a_shutdown() {
 
     member.restart();
     wait_for(&member, &["status"], &["all members were shut down"]);
+}
+
+#[test]
+#[ignore = "slow tier"]
+fn command_on_the_only_host_that_returns_names_the_lost_quorum() {
+    let Some(mut site) = Site::with_members("survivor", 3) else {
+        return;
+    };
+    site.power_off(&[1, 2, 3]);
+    site.start(&[3]);
+    site.eventually(3, &["get", "k", "--consistency=s"]);
+
+    let error = until(|| {
+        let error = text(
+            &site
+                .member(3)
+                .run_cli(&["get", "k", "--command-timeout=1s"]),
+        );
+        error
+            .contains("No quorum: ")
+            .then(|| error.clone())
+            .ok_or(error)
+    });
+    assert!(
+        !error.contains("Start it") && !error.contains("does not respond"),
+        "{error}"
+    );
 }

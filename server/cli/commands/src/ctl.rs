@@ -3,13 +3,22 @@
 use std::ffi::{OsStr, OsString};
 use std::path::Path;
 use std::process::ExitCode;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use clap::Command;
+use kvorum_admin_api::endpoints;
+use kvorum_admin_api::health::{Severity, summarize};
+use kvorum_ctl::{EndpointOptions, FindEndpoints};
 use kvorum_daemon::error_chain::error_chain;
 
-use crate::client::find_endpoints;
+use crate::client::{AdminClient, ClientError, find_endpoints, local_data_dir};
 use crate::etcdutl::SnapshotFileCommand;
+use crate::output::escape::escape_for_terminal;
 
+/// Time for which a failed command waits for the local member to name the cause.
+const EXPLAIN_TIMEOUT: Duration = Duration::from_secs(2);
 /// When invoked under this name, the binary behaves as etcdctl.
 const ETCDCTL: &str = "etcdctl";
 /// Commands that are also available without the `ctl` prefix, and have their own completions and man pages. Each has its
@@ -52,9 +61,40 @@ pub(crate) fn commands() -> Vec<Command> {
 /// Runs the command if it is one of etcdctl's. These have their own parser, to match etcdctl's errors and exit codes.
 pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ExitCode> {
     let args = ctl_args(args.collect())?;
-    Some(kvorum_ctl::run::<SnapshotFileCommand>(args, |access| {
-        find_endpoints(access).map_err(|error| error_chain(&error).into())
-    }))
+    let find: FindEndpoints =
+        |access| find_endpoints(access).map_err(|error| error_chain(&error).into());
+    Some(kvorum_ctl::run::<SnapshotFileCommand>(
+        args,
+        find,
+        explain_failure,
+    ))
+}
+
+/// Returns the first line of `kvorum status`, if the command was meant for the local member and that line is an alert.
+fn explain_failure(options: &EndpointOptions) -> Option<String> {
+    let data_dir = local_data_dir(options)?;
+
+    // A frozen member never responds. The thread then ends with the process.
+    let (sender, receiver) = mpsc::channel();
+    let query = move || {
+        sender
+            .send(AdminClient::local(&data_dir).get(endpoints::GetOverview))
+            .is_ok()
+    };
+    thread::Builder::new().spawn(query).ok()?;
+
+    let cause = match receiver.recv_timeout(EXPLAIN_TIMEOUT).ok()? {
+        Ok(overview) => {
+            let health = summarize(&overview);
+            (health.severity != Severity::Good)
+                .then(|| format!("{}: {}", health.title, health.reason))?
+        }
+        Err(error @ (ClientError::Fenced(_) | ClientError::AwaitingReplacement(_))) => {
+            error.to_string()
+        }
+        Err(_) => return None,
+    };
+    Some(escape_for_terminal(&cause.replace('\n', ". ")))
 }
 
 /// Returns the arguments for etcdctl's parser, starting with the program name.

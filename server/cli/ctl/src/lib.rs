@@ -47,6 +47,8 @@ pub use commands::snapshot::{check_output_file, save_snapshot};
 pub use failure::Failure;
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;
-pub use session::{Client, Credentials, EndpointOptions, FindEndpoints, credentials};
+pub use session::{
+    Client, Credentials, EndpointOptions, ExplainFailure, FindEndpoints, credentials,
+};
 pub use tips::with_tip;
 pub use unary::{RpcResult, call};

@@ -148,6 +148,13 @@ fn with_profile(flags: &EndpointOptions) -> Result<EndpointOptions> {
     Ok(options)
 }
 
+/// Returns the data directory of the local member, unless the flags or the workstation's profile select other endpoints.
+pub(crate) fn local_data_dir(flags: &EndpointOptions) -> Option<PathBuf> {
+    let options = with_profile(flags).ok()?;
+    (options.endpoints.is_empty() && !has_files(&options))
+        .then(|| data_dir_or_default(options.data_dir.as_ref()))
+}
+
 fn has_files(options: &EndpointOptions) -> bool {
     options.trusted_ca.is_some() || options.cert.is_some() || options.key.is_some()
 }

@@ -20,6 +20,7 @@ use rustls::pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::watch;
+use tokio::time::{Instant, timeout_at};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tokio_util::io::InspectReader;
@@ -232,6 +233,8 @@ pub(super) fn root_cause(error: &(dyn Error + 'static), offered: Offered) -> Str
 /// Connects to the first member that responds within `timeout`, and skips learners if there are several endpoints. Returns
 /// its position in `endpoints` too.
 ///
+/// A member that has had no leader since its start is silent until it gets a request. It is used if there is no other.
+///
 /// # Errors
 /// Returns one error for each endpoint. No request has been sent then.
 pub(crate) async fn first_responding(
@@ -246,41 +249,67 @@ pub(crate) async fn first_responding(
     let mut untried = 0..endpoints.len();
     let mut attempts = FuturesUnordered::new();
     let mut errors = BTreeMap::new();
+    let mut silent = BTreeMap::new();
     while errors.len() < endpoints.len() {
         attempts.extend(untried.next().map(attempt));
         match tokio::time::timeout(ATTEMPT_DELAY, attempts.next()).await {
-            Ok(Some((position, Ok(connection)))) => return Ok((position, connection)),
+            Ok(Some((position, Ok(Reached::Serving(connection))))) => {
+                return Ok((position, connection));
+            }
+            Ok(Some((position, Ok(Reached::Silent(connection))))) => {
+                errors.insert(position, no_response(&endpoints[position]));
+                silent.insert(position, connection);
+            }
             Ok(Some((position, Err(error)))) => drop(errors.insert(position, error)),
             Ok(None) | Err(_) => {}
         }
     }
-    Err(errors.into_values().collect())
+
+    // The caller may prefer a learner, which at least responds.
+    let has_learner = errors
+        .values()
+        .any(|error| matches!(error, ConnectError::Learner { .. }));
+    let fallback = silent.pop_first().filter(|_| !has_learner);
+    fallback.ok_or_else(|| errors.into_values().collect())
+}
+
+/// Member that has accepted a connection.
+enum Reached {
+    /// It serves requests, or was not tested.
+    Serving(Connection),
+    /// It has not responded in time.
+    Silent(Connection),
 }
 
 async fn connect_within(
     endpoint: &Endpoint,
     timeout: Duration,
     has_alternative: bool,
-) -> Result<Connection, ConnectError> {
-    let connect = async {
-        let connection = endpoint.connect().await?;
-        // Without an alternative, the request's own timeout applies.
-        if has_alternative {
-            connection.wait_for_greeting().await?.reject_learner().await
-        } else {
-            Ok(connection)
-        }
-    };
+) -> Result<Reached, ConnectError> {
+    let deadline = Instant::now() + timeout;
+    let connected = timeout_at(deadline, endpoint.connect()).await;
+    let connection = connected.map_err(|_| no_response(endpoint))??;
+    // Without an alternative, the request's own timeout applies.
+    if !has_alternative {
+        return Ok(Reached::Serving(connection));
+    }
 
-    let silent = |_| {
-        Err(ConnectError::connection(
-            &endpoint.authority().1,
-            "the member does not respond",
-        ))
+    let probe = async {
+        connection
+            .clone()
+            .wait_for_greeting()
+            .await?
+            .reject_learner()
+            .await
     };
-    tokio::time::timeout(timeout, connect)
-        .await
-        .unwrap_or_else(silent)
+    match timeout_at(deadline, probe).await {
+        Ok(probed) => probed.map(Reached::Serving),
+        Err(_) => Ok(Reached::Silent(connection)),
+    }
+}
+
+fn no_response(endpoint: &Endpoint) -> ConnectError {
+    ConnectError::connection(&endpoint.authority().1, "the member does not respond")
 }
 
 impl Endpoint {

@@ -24,7 +24,7 @@ use crate::failure::{ERROR, Failure};
 use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
 use crate::guard;
 use crate::output::printer::print;
-use crate::session::{FindEndpoints, Session};
+use crate::session::{ExplainFailure, FindEndpoints, Session};
 use crate::tips::with_tip;
 
 /// The etcdctl version that these commands imitate.
@@ -128,8 +128,13 @@ pub fn command<S: SnapshotExtension>() -> Command {
 
 /// Runs a command line. The first argument is the command name shown in help output.
 #[must_use]
-pub fn run<S: SnapshotExtension>(args: Vec<OsString>, find: FindEndpoints) -> ExitCode {
-    let result = guard::run_stage(&args).unwrap_or_else(|| execute::<S>(args, find).map(|()| 0));
+pub fn run<S: SnapshotExtension>(
+    args: Vec<OsString>,
+    find: FindEndpoints,
+    explain: ExplainFailure,
+) -> ExitCode {
+    let result =
+        guard::run_stage(&args).unwrap_or_else(|| execute::<S>(args, find, explain).map(|()| 0));
     let failure = match result {
         Ok(code) => return ExitCode::from(code),
         Err(failure) => failure,
@@ -140,7 +145,11 @@ pub fn run<S: SnapshotExtension>(args: Vec<OsString>, find: FindEndpoints) -> Ex
     ExitCode::from(failure.code)
 }
 
-fn execute<S: SnapshotExtension>(args: Vec<OsString>, find: FindEndpoints) -> Result<(), Failure> {
+fn execute<S: SnapshotExtension>(
+    args: Vec<OsString>,
+    find: FindEndpoints,
+    explain: ExplainFailure,
+) -> Result<(), Failure> {
     let name = args.first().map(|name| name.to_string_lossy().into_owned());
     let mut command = command::<S>().bin_name(name.unwrap_or_default());
     let args = subcommands_first(&command, args);
@@ -165,10 +174,18 @@ fn execute<S: SnapshotExtension>(args: Vec<OsString>, find: FindEndpoints) -> Re
     }
 
     let session = Session::new(ctl.flags, find)?;
+    let options = session.endpoint_options();
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .build();
-    runtime?.block_on(dispatch(ctl.verb, session))
+    let result = runtime?.block_on(dispatch(ctl.verb, session));
+
+    result.map_err(|mut failure| {
+        if let Some(cause) = failure.is_transient.then(|| explain(&options)).flatten() {
+            failure.text += &format!("\n{cause}");
+        }
+        failure
+    })
 }
 
 async fn dispatch<S: SnapshotExtension>(verb: Verb<S>, session: Session) -> Result<(), Failure> {

@@ -15,6 +15,10 @@ use crate::failure::Failure;
 const RETRY_DELAY_MIN: Duration = Duration::from_millis(50);
 const RETRY_DELAY_MAX: Duration = Duration::from_millis(500);
 
+/// Advice for when the command is meant for the local member, and nothing listens at its address.
+const NO_LOCAL_MEMBER: &str =
+    "; is a member running here? Start it, or specify a running member with --endpoints";
+
 /// Authenticated client of one member at a time.
 #[derive(Clone)]
 pub(crate) struct Link<'a> {
@@ -67,7 +71,14 @@ impl<'a> Link<'a> {
                 // Without a voter, a learner can still serve a serializable read.
                 Err(errors) => match errors.iter().position(is_learner) {
                     Some(position) => endpoints = vec![endpoints.swap_remove(position)],
-                    None => return Err(unreachable(&errors)),
+                    None => {
+                        let mut failure = unreachable(&errors);
+                        let is_refused = matches!(errors[0], ConnectError::NotListening { .. });
+                        if is_refused && endpoints[0].data_dir.is_some() {
+                            failure.text += NO_LOCAL_MEMBER;
+                        }
+                        return Err(failure);
+                    }
                 },
             }
             sleep(RETRY_DELAY_MIN).await;

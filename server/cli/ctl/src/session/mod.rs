@@ -33,10 +33,6 @@ const MAX_REQUEST_BYTES: usize = 2 << 20;
 /// Default request timeout, as in etcdctl.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Advice for when no endpoints were specified and no local member is reachable.
-const NO_LOCAL_MEMBER: &str =
-    "; is a member running here? Start it, or specify a running member with --endpoints";
-
 /// Endpoints and certificates as specified by the user.
 #[derive(Clone, Debug, Default)]
 pub struct EndpointOptions {
@@ -54,6 +50,10 @@ pub struct EndpointOptions {
 
 /// Resolves the endpoints, taking defaults from the files of the member on this host.
 pub type FindEndpoints = fn(&EndpointOptions) -> Result<Vec<Endpoint>, Box<dyn std::error::Error>>;
+
+/// Returns what the member on this host says about the cluster's health, if the options select that member and something
+/// is wrong. etcd's errors, such as "context deadline exceeded", name no cause.
+pub type ExplainFailure = fn(&EndpointOptions) -> Option<String>;
 
 /// User name and password.
 pub type Credentials = (String, String);
@@ -78,17 +78,20 @@ impl Session {
         })
     }
 
-    /// Resolves the endpoints. The result is never empty.
-    pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+    pub(crate) fn endpoint_options(&self) -> EndpointOptions {
         let flags = &self.flags;
-        let options = EndpointOptions {
+        EndpointOptions {
             endpoints: flags.endpoints.clone(),
             data_dir: flags.data_dir.clone(),
             trusted_ca: flags.cacert.clone(),
             cert: flags.cert.clone(),
             key: flags.key.clone(),
-        };
-        let resolved = (self.find)(&options).map_err(Failure::bad_args)?;
+        }
+    }
+
+    /// Resolves the endpoints. The result is never empty.
+    pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, Failure> {
+        let resolved = (self.find)(&self.endpoint_options()).map_err(Failure::bad_args)?;
         if resolved.is_empty() {
             return Err(Failure::bad_args(
                 "--endpoints: specify the URL of a running member",
@@ -125,13 +128,7 @@ impl Session {
 
     /// Like [`Self::connect`], for a command that continues on another member after a failure.
     pub(crate) async fn link(&self) -> Result<Link<'_>, Failure> {
-        let linked = Link::open(self, self.endpoints()?, self.user()?).await;
-        linked.map_err(|failure| match self.flags.endpoints.as_slice() {
-            [] if failure.is_transient && failure.code != BAD_CONNECTION => {
-                Failure::error(failure.text + NO_LOCAL_MEMBER)
-            }
-            _ => failure,
-        })
+        Link::open(self, self.endpoints()?, self.user()?).await
     }
 
     /// Sends a request that is harmless to repeat, and repeats it after a transient failure until the command's timeout.
