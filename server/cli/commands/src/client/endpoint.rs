@@ -2,6 +2,7 @@
 //! the local member's files.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 
 use anyhow::{Result, anyhow, bail, ensure};
 use clap::{Arg, Args};
@@ -40,6 +41,9 @@ pub(crate) struct EndpointArgs {
     /// Log in as this user, who needs the root role except for `kvorum keys`. The password is $KVORUM_PASSWORD, or is prompted for
     #[arg(long = "user", value_name = "NAME[:PASSWORD]")]
     login: Option<String>,
+    /// Kept so that a command with several requests prompts for the password once.
+    #[arg(skip)]
+    credentials: Box<OnceLock<Option<Credentials>>>,
 }
 
 impl EndpointArgs {
@@ -80,13 +84,18 @@ impl EndpointArgs {
 
     /// Returns the user's name and password, which may be prompted for.
     pub(crate) fn credentials(&self) -> Result<Option<Credentials>> {
+        if let Some(known) = self.credentials.get() {
+            return Ok(known.clone());
+        }
+
         let profile = read_profile(self.data_dir.as_deref())?;
         let user = self.login.clone().or(profile.user);
         let password = profile
             .password
             .filter(|_| user.as_ref().is_some_and(|user| !user.contains(':')));
-        credentials(user.as_deref(), password.as_deref(), "Password: ")
-            .map_err(|failure| anyhow!(failure.text))
+        let entered = credentials(user.as_deref(), password.as_deref(), "Password: ")
+            .map_err(|failure| anyhow!(failure.text))?;
+        Ok(self.credentials.get_or_init(|| entered).clone())
     }
 
     /// Returns a client of the admin API.
@@ -263,6 +272,23 @@ mod tests {
 
         let cli: Cli = clap::Parser::parse_from(["test"].iter().chain(args));
         cli.cluster.resolve()
+    }
+
+    #[test]
+    fn credentials_are_read_once() {
+        #[derive(clap::Parser)]
+        struct Cli {
+            #[command(flatten)]
+            cluster: EndpointArgs,
+        }
+
+        let args = ["test", "--data-dir=d", "--user=ada:secret"];
+        let Cli { mut cluster } = clap::Parser::parse_from(args);
+        let first = cluster.credentials().expect("has a password");
+
+        // Reading them again would prompt, or find the new value.
+        cluster.login = Some("ada:other".to_owned());
+        assert_eq!(cluster.credentials().expect("is known"), first);
     }
 
     #[test]
