@@ -2,8 +2,10 @@
 
 use std::fs;
 
-use kvorum_tests::cli::{succeeded, text, token_of};
+use kvorum_tests::cli::{Host, output, succeeded, text, token_of};
 use kvorum_tests::network::address;
+use kvorum_tests::process::kvorum_bin;
+use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::until;
 
 use super::site::{APP, CLIENT, MEMBERS, Site};
@@ -284,4 +286,38 @@ fn member_keeps_its_address_while_only_another_interface_has_one() {
 
     let saved = fs::read_to_string(site.member(1).pki("advertise")).expect("exists");
     assert_eq!(saved, format!("auto,{}", address(1)));
+}
+
+/// The service is a stand-in that fails, in namespaces of its own. The member is then started as the real one would.
+#[test]
+fn init_accepts_a_forwarded_address() {
+    const SCRIPT: &str = r#"
+        set -e
+        ip link set lo up
+        for dir in /run /etc /var/lib; do mount -t tmpfs none $dir; done
+        mkdir -p /run/systemd/system /etc/systemd/system /etc/kvorum /run/bin
+        touch /etc/systemd/system/kvorum.service /etc/kvorum/kvorum.toml
+        echo 'kvorum:x:0:0::/:/bin/false' >/etc/passwd
+        echo 'kvorum:x:0:' >/etc/group
+        printf '#!/bin/sh\necho ActiveState=failed\n' >/run/bin/systemctl
+        chmod +x /run/bin/systemctl
+
+        PATH=/run/bin:$PATH "$0" init --advertise 203.0.113.5 || true
+        "$0" serve --existing --config /etc/kvorum/kvorum.toml &
+        until "$0" member list | grep https://; do kill -0 $!; sleep 0.2; done
+        kill $!
+    "#;
+
+    if !can_unshare_or_skip("mount and network namespaces", "-rmn") {
+        return;
+    }
+    let mut command = Host::LOCAL.command("unshare");
+    command.args(["-rmn", "sh", "-c", SCRIPT]);
+    let printed = text(&output(command.arg(kvorum_bin())));
+
+    assert!(printed.contains("must be forwarded"), "{printed}");
+    assert!(
+        printed.contains("  https://203.0.113.5:2380  "),
+        "{printed}"
+    );
 }

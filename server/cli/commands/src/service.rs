@@ -12,7 +12,7 @@ use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_admin_api::{StatusReport, endpoints};
 use kvorum_backup::check_empty;
 use kvorum_daemon::config::service::{CONFIG_FILE, ENVIRONMENT_FILE};
-use kvorum_daemon::config::{DATA_DIR, Flags, HostSettings};
+use kvorum_daemon::config::{DATA_DIR, Flags, HostSettings, SingleAddress};
 use kvorum_daemon::host::file_owner::{ids, user};
 use kvorum_daemon::startup::{bind, decide};
 use kvorum_daemon::{config, listeners};
@@ -121,7 +121,21 @@ pub(crate) fn prepare(settings: &HostSettings) -> Result<()> {
 
     // Stop a service that is in a restart loop, or waits for its cluster.
     systemctl(&["stop", UNIT])?;
-    check_ports(settings)?;
+    match bind::forwarded_address(settings) {
+        None => check_ports(settings)?,
+        Some(address) => {
+            eprintln!(
+                "note: this host does not have the address {address}. The member advertises it and listens on all \
+                 addresses, so ports 2379 and 2380 must be forwarded from there (NAT)."
+            );
+
+            // With `auto`, the listeners are the same as those of the service.
+            let mut flags = settings.explicit_flags();
+            flags.retain(|(name, _)| *name == LISTEN_CONSOLE_URL);
+            flags.push((config::ADVERTISE, SingleAddress::auto(address).to_string()));
+            check_ports(&self::settings(&flags)?)?;
+        }
+    }
     create_data_dir(&settings.data_dir)
 }
 

@@ -1,7 +1,7 @@
 //! Binds the ports, checks that listen and advertise addresses belong to this host, and explains bind failures.
 
 use std::io;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::thread;
 
 use anyhow::{Result, anyhow, bail};
@@ -9,11 +9,14 @@ use kvorum_member::StartError;
 use kvorum_storage::data_dir::PKI;
 use tracing::{error, warn};
 
-use crate::config::{HostSettings, SAVED_ADDRESS_FILE};
+use crate::config::{ADVERTISE, HostSettings, SAVED_ADDRESS_FILE, SingleAddress};
 use crate::error_chain::error_chain;
 use crate::exit::ProcessExit;
 use crate::host::{network, port_user};
 use crate::listeners::{self, BindError, Listeners};
+
+const NAT_ADVICE: &str = "For a forwarded (NAT) address, pass it alone to `kvorum init` or `kvorum join` with \
+                          --advertise, or set the listen and advertise URLs individually";
 
 /// Binds all ports and Unix sockets of the settings.
 pub(super) fn run(settings: &HostSettings) -> Result<Listeners, ProcessExit> {
@@ -75,7 +78,7 @@ pub fn describe(bind_error: &BindError, remedy: &str) -> String {
             format!("{process} uses {address}; stop it, or {remedy}")
         }
         io::ErrorKind::AddrNotAvailable => format!(
-            "this host does not have the address {}; use one of its addresses, or a name that resolves to one",
+            "this host does not have the address {}; use one of its addresses, or a name that resolves to one. {NAT_ADVICE}",
             address.ip()
         ),
         _ => format!("failed to bind {address}: {error}; {remedy}"),
@@ -101,10 +104,9 @@ fn report_unavailable(settings: &HostSettings, bind_error: &BindError) {
                 .join(SAVED_ADDRESS_FILE)
                 .display()
         ),
-        Some(_) => format!(
-            "this host does not have the address in --advertise; {hint}. For a forwarded (NAT) address, set the listen \
-             and advertise URLs individually"
-        ),
+        Some(_) => {
+            format!("this host does not have the address in --advertise; {hint}. {NAT_ADVICE}")
+        }
         None => format!("this host does not have the address in --{key}; {hint}"),
     };
     error!(key, %address, error, "failed to bind listener");
@@ -128,6 +130,18 @@ fn check_advertised_name(settings: &HostSettings) {
     {
         warn!(%error, "failed to start the check of advertised names");
     }
+}
+
+/// Returns the address in `--advertise` if it is a single one that this host does not have, as behind NAT. A member that
+/// starts with such an address saved listens on all addresses.
+pub fn forwarded_address(settings: &HostSettings) -> Option<IpAddr> {
+    let flags = settings.explicit_flags();
+    let (_, value) = flags.iter().find(|(name, _)| *name == ADVERTISE)?;
+    let address = SingleAddress::parse(value).filter(|address| !address.is_auto)?;
+
+    let error = UdpSocket::bind((address.ip, 0)).err()?;
+    (error.kind() == io::ErrorKind::AddrNotAvailable && settings.advertise.is_some())
+        .then_some(address.ip)
 }
 
 /// Checks that all advertised names resolve. Blocks on DNS.
