@@ -138,7 +138,7 @@ fn reaches_self_signed_server_through_proxy_in_either_style() {
     fs::write(&ca_file, certificate.pem()).expect("writes");
 
     let proxy = serve_proxy(serve_with(&certificate, &key));
-    for host in hosts {
+    for host in hosts.into_iter().chain(["s3.invalid/b"]) {
         let mut command = restore_command(&dir, &format!("https://{host}/"), Some(&ca_file));
         let error = text(&output(command.env("HTTPS_PROXY", &proxy)));
         assert!(error.contains("no kvorum backups found"), "{host}: {error}");

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use http_body_util::BodyExt as _;
+use hyper::header::CONTENT_TYPE;
 use kvorum_net::RequestError;
 use object_store::ClientOptions;
 use object_store::client::{
@@ -42,6 +43,11 @@ pub(crate) enum S3ConnectError {
     UnknownIssuer { host: String },
     #[error("the certificate of S3 server {host} is invalid: {source}")]
     Certificate { host: String, source: rustls::Error },
+    #[error(
+        "{host} responds with a web page instead of a list of files: check the S3 endpoint (backup-s3-endpoint or \
+         AWS_ENDPOINT_URL), including its port"
+    )]
+    WebPage { host: String },
     #[error("{0}")]
     Request(RequestError),
 }
@@ -104,6 +110,10 @@ struct S3Client(Arc<ClientConfig>);
 impl HttpService for S3Client {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let host = request.uri().host().unwrap_or_default().to_owned();
+        let is_listing = request
+            .uri()
+            .query()
+            .is_some_and(|query| query.contains("list-type="));
         let response = kvorum_net::send(request, &self.0).await.map_err(|error| {
             // `object_store` repeats an interrupted request only if it is idempotent.
             let is_sent = matches!(error, RequestError::Http(_));
@@ -112,8 +122,16 @@ impl HttpService for S3Client {
             } else {
                 HttpErrorKind::Connect
             };
-            HttpError::new(kind, S3ConnectError::new(host, error))
+            HttpError::new(kind, S3ConnectError::new(host.clone(), error))
         })?;
+
+        // The web console of an S3 server responds like this, and the error of the XML parser would not show it.
+        let content_type = response.headers().get(CONTENT_TYPE);
+        let is_page = content_type.is_some_and(|value| value.as_bytes().starts_with(b"text/html"));
+        if is_listing && is_page && response.status().is_success() {
+            let error = S3ConnectError::WebPage { host };
+            return Err(HttpError::new(HttpErrorKind::Decode, error));
+        }
 
         let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
         Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))

@@ -1,4 +1,4 @@
-//! Decides whether an S3 endpoint has the bucket in its host name, or expects it in the path.
+//! Decides whether an S3 endpoint already names the bucket, or expects it after its path.
 
 use futures_util::StreamExt as _;
 use object_store::aws::{AmazonS3Builder, AmazonS3ConfigKey};
@@ -11,8 +11,9 @@ const PROBE: &str = "kvorum-probe";
 
 /// Returns the builder for the addressing style of its endpoint. Blocks.
 ///
-/// A host name that starts with the bucket's may be a coincidence, as for the bucket `backups` on the server
-/// `backups.example.com`. The path is therefore tried first for such an endpoint.
+/// Providers display endpoints that include the bucket, at the start of the host name or at the end of the path. Either may
+/// be a coincidence, as for the bucket `backups` on the server `backups.example.com`. Appending the bucket to the path is
+/// therefore tried first.
 pub(super) fn with_addressing_style(
     builder: AmazonS3Builder,
     bucket: &str,
@@ -21,7 +22,10 @@ pub(super) fn with_addressing_style(
     let endpoint = builder
         .get_config_value(&AmazonS3ConfigKey::S3Endpoint)
         .or_else(|| builder.get_config_value(&AmazonS3ConfigKey::Endpoint));
-    let Some(endpoint) = endpoint.filter(|endpoint| starts_with_bucket(endpoint, bucket)) else {
+    let has_bucket = |endpoint: &String| {
+        starts_with_bucket(endpoint, bucket) || ends_with_bucket(endpoint, bucket)
+    };
+    let Some(endpoint) = endpoint.filter(has_bucket) else {
         return Ok(builder);
     };
 
@@ -33,6 +37,7 @@ pub(super) fn with_addressing_style(
         return Ok(builder);
     }
 
+    // In this style, the endpoint is the URL of the bucket, wherever it has the name.
     Ok(builder
         .with_config(
             AmazonS3ConfigKey::S3Endpoint,
@@ -49,8 +54,13 @@ fn starts_with_bucket(endpoint: &str, bucket: &str) -> bool {
     rest.is_some_and(|rest| rest.starts_with('.'))
 }
 
-/// Lists with the bucket in the path. A server that takes the bucket from the host name sees a request for a missing
-/// file instead.
+fn ends_with_bucket(endpoint: &str, bucket: &str) -> bool {
+    let url = Url::parse(endpoint).ok();
+    url.is_some_and(|url| url.path().trim_end_matches('/').rsplit('/').next() == Some(bucket))
+}
+
+/// Lists with the bucket appended to the path. A server that takes the bucket from the endpoint sees a request for a
+/// missing file instead.
 fn is_bucket_in_path(builder: AmazonS3Builder, probe: &Path) -> Result<bool, Error> {
     let store = builder.build()?;
     let runtime = tokio::runtime::Builder::new_current_thread()
