@@ -69,6 +69,8 @@ fn bundle_contains_no_keys_values_or_secrets() {
             assert!(content.contains(expected), "{expected}: {content}");
         }
 
+        assert!(!content.contains(" daemon: <omitted>"), "{content}");
+
         let token_parts = token_of(&token).split('.').skip(1).take(2);
         for secret in token_parts.chain(["canary", "PRIVATE KEY", link_secret]) {
             assert!(!content.contains(secret), "{secret}: {content}");

@@ -63,15 +63,32 @@ const LABELS: [&str; 25] = [
 ];
 
 /// Our own crates, which put variable text into log fields. Libraries put it into the message.
-const LOG_COMPONENTS: [&str; 9] = [
+const LOG_COMPONENTS: [&str; 26] = [
     "admin",
+    "admin_api",
     "admin_http",
     "backup",
+    "commands",
+    "core",
+    "ctl",
+    "daemon",
+    "etcd_files",
+    "host",
+    "key_files",
+    "keys",
     "kvorum",
     "member",
+    "musl_overrides",
+    "net",
     "notify",
+    "peer",
     "pki",
+    "proto",
+    "settings",
     "storage",
+    "telemetry",
+    "trust",
+    "types",
     "v3rpc",
 ];
 /// Log fields with IDs and counters.
@@ -170,6 +187,9 @@ fn next_field(text: &str) -> Option<(&str, &str, &str)> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+    use std::path::Path;
+
     use super::*;
 
     #[test]
@@ -194,6 +214,29 @@ mod tests {
             assert_eq!(log_text("member", text), expected);
         }
         assert_eq!(log_text("hyper", "canary"), OMITTED);
+    }
+
+    /// Returns the names under which the crates in a folder, and below it, log.
+    fn components(dir: &Path) -> Vec<String> {
+        let Ok(manifest) = fs::read_to_string(dir.join("Cargo.toml")) else {
+            let entries = fs::read_dir(dir).into_iter().flatten().flatten();
+            return entries
+                .flat_map(|entry| components(&entry.path()))
+                .collect();
+        };
+
+        let name = manifest
+            .lines()
+            .find_map(|line| line.strip_prefix("name = "));
+        let name = name.expect("a package").trim_matches('"');
+        vec![name.trim_start_matches("kvorum-").replace('-', "_")]
+    }
+
+    #[test]
+    fn log_components_are_the_crates_of_the_server() {
+        let mut crates = components(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../.."));
+        crates.sort();
+        assert_eq!(crates, LOG_COMPONENTS);
     }
 
     #[test]
