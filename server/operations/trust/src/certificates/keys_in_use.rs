@@ -18,6 +18,8 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 const TRACKED_MAX: usize = 1 << 16;
 /// Remaining time below which the status warns about a key.
 const WARNING: Duration = DAY.saturating_mul(14);
+/// Longest lifetime of a certificate without renewal whose end is not warned of.
+const SHORT_GRANT_MAX: Duration = DAY.saturating_mul(30);
 /// Maximum number of keys in the warning.
 const NAMED_MAX: usize = 5;
 /// Time after which a missing record is not just this member lagging behind.
@@ -226,6 +228,16 @@ fn list(mut all: impl Iterator<Item = String>) -> Option<String> {
 
 /// Returns `true` if a key warrants a warning. One that is renewed regularly does only once its renewal is overdue.
 fn ends_soon(key: &ClientKey, now: Timestamp) -> bool {
+    // Whoever grants access for a short time and without renewal wants it to end, and a warning would last throughout.
+    let lifetime = Duration::from_secs(
+        (key.not_after_unix_s - key.issued_unix_s)
+            .max(0)
+            .unsigned_abs(),
+    );
+    if key.renewal() == KeyRenewal::None && lifetime <= SHORT_GRANT_MAX {
+        return false;
+    }
+
     let is_renewed = match key.renewal() {
         _ if key.replaced_unix_s != 0 => false,
         KeyRenewal::Managed | KeyRenewal::Timer => true,
@@ -233,8 +245,7 @@ fn ends_soon(key: &ClientKey, now: Timestamp) -> bool {
         KeyRenewal::None => false,
     };
     let warning = if is_renewed {
-        let lifetime_s = (key.not_after_unix_s - key.issued_unix_s).max(0);
-        WARNING.min(Duration::from_secs(lifetime_s.unsigned_abs() / 6))
+        WARNING.min(lifetime / 6)
     } else {
         WARNING
     };
@@ -280,6 +291,25 @@ mod tests {
         let text = describe_last(&ca_state, NOW).expect("one is due");
         let expected = format!(": nightly ({}). ", after(7200));
         assert!(text.contains(&expected), "{text}");
+    }
+
+    #[test]
+    fn short_grant_without_renewal_ends_without_a_warning() {
+        let ending = |lifetime_s: i64, renewal: KeyRenewal| {
+            let end_unix_s = after(3600).unix_s();
+            let key = ClientKey {
+                renewal: renewal.into(),
+                issued_unix_s: end_unix_s - lifetime_s,
+                not_after_unix_s: end_unix_s,
+                certified_until_unix_s: end_unix_s,
+                ..ClientKey::default()
+            };
+            ends_soon(&key, NOW)
+        };
+
+        assert!(!ending(3 * 3600, KeyRenewal::None));
+        assert!(ending(3 * 3600, KeyRenewal::Holder));
+        assert!(ending(90 * DAY_S, KeyRenewal::None));
     }
 
     #[test]
