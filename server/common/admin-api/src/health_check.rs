@@ -83,6 +83,7 @@ macro_rules! checks {
     };
 }
 
+// Checks of equal severity are listed in this order, so a cause goes before its symptoms.
 checks! {
     /// A majority of the voters is unreachable. Replaces `no-leader`, `writes-failing` and `member-down`.
     Quorum "quorum": Cluster, Public, OutageSymptom;
@@ -98,14 +99,14 @@ checks! {
     MemberDown "member-down": Quorum, Public, OutageSymptom;
     /// The disk of a member is full, will be soon, or is too small for the database.
     DiskSpace "disk-space": Member, Public;
+    /// An application is close to its share of the quota or of the memory. The subject is the application.
+    ApplicationLimit "application-limit": Cluster;
     /// The database is close to its quota.
     Quota "quota": Quorum, Public;
     /// History that an explicit retention asks for was compacted for lack of space. The subject is the member.
     HistoryShortened "history-shortened": Quorum;
     /// The key index of a member is close to its share of the memory limit.
     MemoryLimit "memory-limit": Member, Public;
-    /// An application is close to its share of the quota or of the memory. The subject is the application.
-    ApplicationLimit "application-limit": Cluster;
     /// An instance of an application is failing. The subject is the application if its requests are rejected, and
     /// `connections of NAME` if its connections are.
     ApplicationRejected "application-rejected": Cluster;

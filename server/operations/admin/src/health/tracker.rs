@@ -108,3 +108,17 @@ pub(super) fn link(label: &str, path: &str) -> CheckRemedy {
         path: path.to_owned(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn application_at_its_share_comes_before_the_full_quota() {
+        let warning = |name| HealthCheck::new(name, CheckSeverity::Warning, "", String::new());
+        let results = [CheckName::Quota, CheckName::ApplicationLimit].map(warning);
+
+        let checks = Tracker::default().update(results.into(), Timestamp::EPOCH);
+        assert_eq!(checks[0].name, CheckName::ApplicationLimit);
+    }
+}
