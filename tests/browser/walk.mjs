@@ -167,16 +167,12 @@ await step("reports an exceeded quota on every page", "7-full", async () => {
   expect(rejection.includes("database space exceeded"), rejection || "everything was written");
   await page.getByLabel("Health").getByText("Out of space").waitFor();
   await open("Overview", "/");
-  await anchor("View storage").first().click();
-  await heading("Storage").waitFor();
-  await page.getByRole("row", { name: /^Compact old versions Resolves it/ }).waitFor();
+  await page.getByRole("region", { name: "Most urgent alert" }).getByText("Compacting old versions frees enough").waitFor();
 });
 
 await step("clears the alarm and accepts writes again", "8-compacted", async () => {
-  const compaction = page.getByRole("row", { name: /^Compact old versions/ });
-  await compaction.getByRole("button", { name: /^Compact: / }).click();
-  await dialog.getByRole("button", { name: "Compact", exact: true }).click();
-  await page.getByRole("heading", { name: "Alarms" }).waitFor({ state: "detached" });
+  await page.getByRole("region", { name: "Most urgent alert" }).getByRole("button", { name: "Compact history" }).click();
+  await dialog.getByRole("button", { name: "Compact history", exact: true }).click();
   await page.getByLabel("Health").getByText("Healthy").waitFor();
   await reports.put(KEY, "limit: 30\n");
 });

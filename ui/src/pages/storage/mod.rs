@@ -1,4 +1,4 @@
-//! Storage pages: what uses the space and how to free it, and each member's disk.
+//! Storage pages: what uses the space, and each member's disk.
 
 mod members;
 mod prefixes;
@@ -50,7 +50,7 @@ pub(crate) fn StoragePage() -> impl IntoView {
             Some((overview.now.store, space::describe_quota(overview)))
         })
     });
-    // The actions are fetched again after a change, and when an alarm is raised or cleared.
+    // The alarms are fetched again after a change, and when an alarm is raised or cleared.
     let changed = RwSignal::new(0);
     let params = Memo::new(move |_| {
         let alarms = live.with(|live| {
@@ -60,7 +60,7 @@ pub(crate) fn StoragePage() -> impl IntoView {
         });
         format!("{alarms} {}", changed.get())
     });
-    let actions = is_root.then(|| {
+    let alarms = is_root.then(|| {
         view! { <DataTables params fetch=tables::fetch refresh_ms=REFRESH_MS refresh=RwSignal::new(0) confirm/> }
     });
 
@@ -77,7 +77,7 @@ pub(crate) fn StoragePage() -> impl IntoView {
                 })}
             </PageHeader>
             {move || store.get().map(quota)}
-            {actions}
+            {alarms}
             {usage}
             <ConfirmDialog confirm refresh=changed/>
         </div>

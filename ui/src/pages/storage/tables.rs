@@ -1,15 +1,11 @@
-//! Alarms, the actions that free space, and compaction.
+//! Alarms and compaction.
 
-use kvorum_admin_api::space::{Advice, Benefit, Remedy, advise};
-use kvorum_admin_api::{
-    Alarm, CompactionPlan, DiskReport, HistoryRetention, MemberReport, endpoints, format,
-};
+use kvorum_admin_api::{Alarm, CompactionPlan, HistoryRetention, endpoints, format};
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
 };
 use kvorum_ui_logic::components::dialogs::confirm::{ChangeFuture, Confirmation};
-use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::pages::storage::tables::{NO_SPACE, alarms};
 
 use crate::api;
@@ -18,79 +14,21 @@ use crate::components::TablesFuture;
 /// Default number of revisions that a compaction retains.
 const KEEP_DEFAULT: u64 = 1000;
 
-/// Fetches the alarms and the recommended actions. A cluster with enough space has neither.
+/// Fetches the table of alarms, if there are any.
 pub(super) fn fetch(_: String) -> TablesFuture {
     Box::pin(async move {
         let overview = api::get(endpoints::GetOverview).await?;
-        let disks = api::get(endpoints::ListDisks).await?;
-        // Planning a compaction scans all keys.
-        let has_space = advise(&disks, 0).is_empty();
-        let plans = if has_space {
-            Vec::new()
-        } else {
-            api::compactions(KEEP_DEFAULT).await?
-        };
+        if overview.alarms.is_empty() {
+            return Ok(Vec::new());
+        }
 
-        let is_raised = overview.alarms.iter().any(|alarm| alarm.kind == NO_SPACE);
-        let mut tables = vec![
-            alarms(&overview, &disks, send_clear),
-            recommended_actions(&disks, &plans, is_raised),
-        ];
-        tables.retain(|table| !table.rows.is_empty());
-        Ok(tables)
+        let disks = api::get(endpoints::ListDisks).await?;
+        Ok(vec![alarms(&overview, &disks, send_clear)])
     })
 }
 
 fn send_clear(alarm: Alarm) -> ChangeFuture {
     Box::pin(async move { api::clear_alarm(alarm).await.map(drop) })
-}
-
-/// Lists only actions that help.
-fn recommended_actions(
-    disks: &[MemberReport<DiskReport>],
-    plans: &[CompactionPlan],
-    is_raised: bool,
-) -> DataTable {
-    let largest = plans.iter().max_by_key(|plan| plan.bytes);
-    let row = |advice: Advice| {
-        let action = match advice.remedy {
-            Remedy::FreeDisk => Cell::text("Free disk space"),
-            Remedy::Wait => Cell::text("Wait"),
-            Remedy::Compact => Cell::text("Compact old versions"),
-            Remedy::Defragment => Cell::text("Defragment"),
-            Remedy::DeleteKeys => Cell::text("Delete keys"),
-            Remedy::RaiseQuota => {
-                Cell::Link("Increase quota".to_owned(), "/settings?edit=1".to_owned())
-            }
-        };
-        let (level, effect) = match advice.benefit {
-            _ if advice.remedy == Remedy::Wait => ("neutral", "In progress"),
-            Benefit::Sufficient => ("good", "Resolves it"),
-            Benefit::Partial => ("neutral", "Helps"),
-            Benefit::Ineffective => return None,
-        };
-
-        let plan = largest.filter(|_| advice.remedy == Remedy::Compact);
-        Some(TableRow {
-            id: plan.map_or_else(|| advice.text.clone(), |_| "old versions".to_owned()),
-            cells: vec![
-                action,
-                Cell::Badge(level, effect.to_owned(), String::new()),
-                Cell::text(advice.text),
-            ],
-            actions: Vec::from_iter(
-                plan.map(|plan| ("Compact", confirm_compact(plan, is_raised).remedy())),
-            ),
-        })
-    };
-
-    let advice = advise(disks, largest.map_or(0, |plan| plan.bytes));
-    DataTable {
-        title: "Recommended actions".to_owned(),
-        columns: &["Action", "Effect", "Details"],
-        rows: advice.into_iter().filter_map(row).collect(),
-        ..DataTable::default()
-    }
 }
 
 /// Returns the form that asks for a retention, and then shows what the compaction would remove.

@@ -3,11 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use kvorum_admin_api::space::{Benefit, Remedy, advise};
-use kvorum_admin_api::{
-    AuditPage, CompactionPlan, DiskReport, ErrorCode, HistoryRetention, MemberReport,
-    SnapshotSummary,
-};
+use kvorum_admin_api::{AuditPage, CompactionPlan, ErrorCode, HistoryRetention, SnapshotSummary};
 use kvorum_member::{AuthInfo, Error, MemberOptions};
 use kvorum_proto::etcdserverpb::PutRequest;
 use serde_json::json;
@@ -61,14 +57,6 @@ async fn compaction_clears_nospace_alarm() {
         ]
     );
     assert_eq!(plans[0].versions + 10, plans[1].versions);
-
-    let disks: Vec<MemberReport<DiskReport>> = browser.get("/admin/v1/disk").await.json();
-    let advice = advise(&disks, plans[1].bytes);
-    assert_eq!(
-        (advice[0].remedy, advice[0].benefit),
-        (Remedy::Compact, Benefit::Sufficient),
-        "{advice:?}"
-    );
 
     let request = json!({"revision": plans[0].revision, "clear_alarm": true});
     let done = browser.post(COMPACTIONS, request.clone()).await;

@@ -142,28 +142,28 @@ pub(super) fn alarms(input: &ClusterInput<'_>) -> Vec<HealthCheck> {
     alarms.sort_by_key(|alarm| &alarm.kind);
     alarms.dedup_by_key(|alarm| alarm.kind.clone());
 
-    let mut reports = input.reporting();
-    let has_space = reports.all(|(_, report)| has_headroom(report.db_size, report.quota));
+    let mut reports = input.reporting().map(|(_, report)| report);
+    let lacking = reports.find(|report| !has_headroom(report.db_size, report.quota));
     let check = |alarm: &Alarm| {
         let clear = CheckRemedy::ClearAlarm(alarm.clone());
-        let (title, detail, remedy) = match alarm.kind.as_str() {
-            NOSPACE if has_space => (
+        let (title, detail, remedy) = match (alarm.kind.as_str(), lacking) {
+            (NOSPACE, None) => (
                 "Out of space",
-                "Writes are rejected until the alarm is cleared. There is enough space again.",
+                "Writes are rejected until the alarm is cleared. There is enough space again.".to_owned(),
                 clear,
             ),
-            NOSPACE => (
-                "Out of space",
-                "Writes are rejected because the database has reached its quota.",
-                link("View storage", "/storage"),
-            ),
+            (NOSPACE, Some(report)) => {
+                let (remedy, advice) = quota_remedy(input, report);
+                let detail = format!("Writes are rejected because the database has reached its quota. {advice}");
+                ("Out of space", detail, remedy)
+            }
             _ => (
                 "Corruption alarm",
-                "All changes are rejected because a client raised this alarm. Clear it if the data is correct.",
+                "All changes are rejected because a client raised this alarm. Clear it if the data is correct.".to_owned(),
                 clear,
             ),
         };
-        HealthCheck::new(CheckName::Alarm, Critical, title, detail.to_owned())
+        HealthCheck::new(CheckName::Alarm, Critical, title, detail)
             .about(&alarm.kind)
             .with_remedy(remedy)
     };

@@ -25,8 +25,9 @@ pub fn alarms(
                 .to_owned(),
         ),
         (true, Some(_)) => Some(
-            "free up space with the recommended actions below; the alarm then clears automatically, unless the \
-             members were started with kvorum etcd".to_owned(),
+            "free up space as the alert advises; the alarm then clears automatically, unless the \
+             members were started with kvorum etcd"
+                .to_owned(),
         ),
     };
 

@@ -307,18 +307,19 @@ fn offers_only_remedies_that_work() {
 
     let raise = CheckRemedy::RaiseQuota { bytes: 400 };
     assert_eq!(remedy(CheckName::Quota, full.clone()), raise);
+    assert_eq!(remedy(CheckName::Alarm, full.clone()), raise);
     let locked = MemberHealth {
         is_quota_locked: true,
         ..full.clone()
     };
     let small_disk = MemberHealth {
         disk_free_bytes: Some(1000),
-        ..full.clone()
+        ..full
     };
     for (name, report) in [
         (CheckName::Quota, locked),
-        (CheckName::Quota, small_disk),
-        (CheckName::Alarm, full),
+        (CheckName::Quota, small_disk.clone()),
+        (CheckName::Alarm, small_disk),
     ] {
         assert!(matches!(remedy(name, report), CheckRemedy::Link { .. }));
     }
