@@ -266,9 +266,10 @@ await step("finds what fills the store", "full", async () => {
   const megabyte = join(cluster.dir, "megabyte");
   await asApplication(`cat >${megabyte}; i=0; while etcdctl put /billing/uploads/$i <${megabyte}; do i=$((i + 1)); done`, "x".repeat(1_200_000));
   await follow("Overview");
-  await follow("View storage", banner);
+  await banner.getByRole("button", { name: /^Raise quota/ }).waitFor();
+  await follow("Storage");
   await page.getByRole("table", { name: "Largest keys" }).getByRole("row", { name: /uploads.*1\.1\d* MiB/ }).first().waitFor();
-  await page.getByRole("row", { name: /^Delete keys/ }).waitFor();
+  await page.getByRole("region", { name: "Alert", exact: true }).getByText("Out of space").waitFor();
   return audit(page);
 });
 

@@ -14,6 +14,7 @@ mod form;
 mod icon;
 mod link_tabs;
 mod menu;
+mod page_alert;
 mod page_header;
 mod placeholders;
 mod polled_view;

@@ -8,11 +8,12 @@ use kvorum_ui_logic::page_list::{self, PageInfo, Place};
 use leptos::prelude::*;
 use leptos_router::hooks::use_location;
 
+use super::page_alert::PageAlert;
 use crate::auth::use_auth;
 use crate::live_context::use_live;
 use crate::query::use_query;
 
-/// Heading of a page: the name of its menu entry, one line of help, and the tabs of that entry.
+/// Heading of a page: the name of its menu entry, one line of help, the tabs of that entry, and any alert about it.
 ///
 /// `children`, such as a range picker or a primary button, are placed on the right.
 #[component]
@@ -74,6 +75,7 @@ pub(crate) fn PageHeader(
             {children.map(|children| children())}
         </header>
         {tabs}
+        <PageAlert path=page.map_or("", |page| page.path)/>
     }
     .into_any()
 }

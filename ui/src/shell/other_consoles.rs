@@ -1,4 +1,4 @@
-//! Banner that links to the other members' consoles when this one stops responding.
+//! Banner for when this member stops responding, with links to the other members' consoles.
 
 use kvorum_admin_api::{MemberProcess, MemberReport, endpoints};
 use kvorum_ui_logic::loopback::is_loopback;
@@ -52,10 +52,13 @@ pub(crate) fn OtherConsoles() -> impl IntoView {
     };
 
     move || {
-        (is_lost.get() && !consoles.with(Vec::is_empty)).then(|| {
+        let has_others = !consoles.with(Vec::is_empty);
+        // The Overview's heading says it too.
+        (is_lost.get() && (has_others || path.get() != "/")).then(|| {
+            let advice = has_others.then_some(" Continue on another member's console.");
             view! {
                 <div class="other-consoles" role="alert">
-                    <p><strong>"This member is not responding."</strong> " Continue on another member's console."</p>
+                    <p><strong>"This member is not responding."</strong> " This page may be outdated." {advice}</p>
                     {consoles.get().into_iter().map(link).collect_view()}
                 </div>
             }

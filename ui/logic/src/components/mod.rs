@@ -4,5 +4,6 @@ pub mod charts;
 pub mod dialogs;
 pub mod diff;
 pub mod form;
+pub mod page_alert;
 pub mod tables;
 pub mod tile;

@@ -5,6 +5,7 @@ use kvorum_ui_logic::charts::leadership;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
 use kvorum_ui_logic::components::tile::Stat;
 use kvorum_ui_logic::pages::events::leaders::Pauses;
+use kvorum_ui_logic::pages::overview::tiles::missing_leader;
 use leptos::prelude::*;
 
 use super::charts_link;
@@ -67,7 +68,7 @@ fn Tiles(changes: Signal<Vec<LeaderChange>>) -> impl IntoView {
     });
 
     let leader = use_live().select(|overview| match &overview.raft {
-        raft if raft.leader_id.is_none() => Stat::new("None", "writes are blocked").warn_if(true),
+        raft if raft.leader_id.is_none() => missing_leader(overview).unwrap_or_default(),
         raft => Stat::new(
             &raft.leader_name,
             format!("term {}", format::count(raft.term)),

@@ -3,12 +3,14 @@
 use kvorum_admin_api::KeyListing;
 use kvorum_admin_api::format;
 use kvorum_ui_logic::keys_url::KeysUrl;
+use kvorum_ui_logic::live::ConnectionStatus;
 use kvorum_ui_logic::pages::keys::listing::{describe_position, parent_of};
 use leptos::prelude::*;
 
 use super::KeysContext;
 use super::jump_controls::JumpControls;
 use super::rows::KeyTable;
+use crate::live_context::use_live;
 
 #[component]
 pub(super) fn Listing() -> impl IntoView {
@@ -61,7 +63,14 @@ fn Footer(listing: Memo<KeyListing>) -> impl IntoView {
             .map(|href| view! { <a href=href class="button">"Next page"</a> })
     };
 
-    let is_live = move || context.url.with(KeysUrl::is_live);
+    // A member without a leader, or a lost connection, delivers no changes.
+    let live = use_live();
+    let has_leader = live.select(|overview| overview.raft.leader_id.is_some());
+    let is_live = move || {
+        context.url.with(KeysUrl::is_live)
+            && has_leader.get()
+            && live.connection_status() == ConnectionStatus::Live
+    };
     let revision = move || {
         let listed = listing.with(|listing| listing.revision);
         format::signed(context.unchanged_until.get().unwrap_or(listed))

@@ -1,8 +1,8 @@
 //! One row for each member's disk: what uses its space, how fast it is, and how much is written to it.
 
 use kvorum_admin_api::Latency;
-use kvorum_admin_api::health::Severity;
-use kvorum_admin_api::{DiskReport, MemberReport, endpoints, format};
+use kvorum_admin_api::health::{OfflineCause, Severity};
+use kvorum_admin_api::{DiskReport, MemberId, MemberReport, MemberStatus, endpoints, format};
 use kvorum_ui_logic::charts::lines::Members;
 use kvorum_ui_logic::charts::lines::member_name;
 use leptos::prelude::*;
@@ -12,6 +12,7 @@ use crate::charts::history::HistoryContext;
 use crate::components::PressureNotice;
 use crate::components::{PolledView, UsageBar};
 use crate::last_response::{self, PolledValue, use_polled_value};
+use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 
 const REFRESH_MS: u32 = 10_000;
@@ -44,10 +45,24 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
     let status = last_response::status(state);
     let response = last_response::response(state);
 
+    let stalled = use_live().select(|overview| {
+        let is_stalled =
+            |member: &&MemberStatus| OfflineCause::of(member) == Some(OfflineCause::DiskStalled);
+        Vec::from_iter(
+            overview
+                .members
+                .iter()
+                .filter(is_stalled)
+                .map(|member| member.id),
+        )
+    });
+
     let disks = move || {
-        let response = response.get();
+        let (response, stalled) = (response.get(), stalled.get());
         let members = response.iter().flat_map(|members| members.iter());
-        members.filter_map(disk).collect_view()
+        members
+            .filter_map(|member| disk(member, &stalled))
+            .collect_view()
     };
 
     view! {
@@ -103,7 +118,7 @@ fn shortage(member: &MemberReport<DiskReport>) -> Option<AnyView> {
     Some(view! { <p class="callout" data-level=level><b>{headline}</b>{cause}</p> }.into_any())
 }
 
-fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
+fn disk(member: &MemberReport<DiskReport>, stalled: &[MemberId]) -> Option<AnyView> {
     let (disk, name) = (member.report()?, member_name(member));
     let [own, others] = usage(disk);
     // As in `df`, the blocks that are reserved for root are neither used nor free.
@@ -129,6 +144,12 @@ fn disk(member: &MemberReport<DiskReport>) -> Option<AnyView> {
     let fsync = recorded
         .and_then(|own| own.slowest(Latency::Fsync))
         .map(|(_, p99_ms)| format::millis(p99_ms));
+    // A write that has not completed is in no latency.
+    let fsync = if stalled.contains(&member.member_id) {
+        Some("Stalled".to_owned())
+    } else {
+        fsync
+    };
     let is_long = latest
         .as_ref()
         .is_some_and(|latest| latest.time().span_ms >= DAILY_SPAN_MIN_MS);

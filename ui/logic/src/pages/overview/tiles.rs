@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use kvorum_admin_api::LeaderChangeCause;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
-use kvorum_admin_api::health::{CheckRemedy, Severity, member_label};
+use kvorum_admin_api::health::{CheckRemedy, Severity, leader_of_others, member_label};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{
     HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, explain, format,
@@ -276,11 +276,13 @@ fn stalled_disks(overview: &Overview) -> Option<Stat> {
         .members
         .iter()
         .filter(|member| member.is_disk_stalled);
-    let names = Vec::from_iter(stalled.map(member_label));
+    let names = Vec::from_iter(stalled.clone().map(member_label));
+    let is_full = stalled.clone().all(|member| member.is_disk_full);
+    let state = if is_full { "Full" } else { "Stalled" };
 
     (!names.is_empty()).then(|| Stat {
         value_severity: Some(Severity::Critical),
-        ..Stat::new("Stalled", format!("on {}", names.join(" and ")))
+        ..Stat::new(state, format!("on {}", names.join(" and ")))
     })
 }
 
@@ -346,14 +348,27 @@ fn count_changes(changes: &[LeaderChange], time: TimeRange) -> String {
     format::plural(count, "change", "changes")
 }
 
+/// Returns the tile of a member without a leader; `None` if it has one. Only its own writes are known to be blocked.
+pub fn missing_leader(overview: &Overview) -> Option<Stat> {
+    if overview.raft.leader_id.is_some() {
+        return None;
+    }
+
+    let stat = match leader_of_others(overview) {
+        Some((_, leader)) => Stat::new(&leader.name, "no contact from here"),
+        None => Stat::new("None", "writes are blocked here"),
+    };
+    Some(Stat {
+        severity: Some(Severity::Critical),
+        ..stat
+    })
+}
+
 /// Names the leader, with its time in office and either a recent failure or the number of changes.
 fn leader(overview: &Overview, changes: &[LeaderChange], time: TimeRange) -> Stat {
     let raft = &overview.raft;
-    if raft.leader_id.is_none() {
-        return Stat {
-            severity: Some(Severity::Critical),
-            ..Stat::new("None", "writes are blocked")
-        };
+    if let Some(stat) = missing_leader(overview) {
+        return stat;
     }
 
     let Some(latest) = changes.first().filter(|latest| latest.term == raft.term) else {
@@ -449,7 +464,7 @@ mod tests {
         let lost = "–|no quorum";
         assert_eq!(
             texts(TileStats::new(Some(&overview(None)), &range, &[])),
-            [lost, lost, "None|writes are blocked", lost, lost]
+            [lost, lost, "None|writes are blocked here", lost, lost]
         );
         assert_eq!(
             texts(TileStats::new(None, &range, &[])),
