@@ -305,9 +305,10 @@ fn ListingView() -> impl IntoView {
     let context: KeysContext = expect_context();
     let state = Memo::new(move |_| {
         let is_first_page = context.url.with(|url| url.cursor.is_none());
+        let is_outdated = context.is_outdated.get();
         context
             .listing
-            .with(|listing| ListingState::of(listing, is_first_page))
+            .with(|listing| ListingState::of(listing, is_first_page, is_outdated))
     });
     move || match state.get() {
         ListingState::Loading => view! { <div class="card"><Skeleton lines=8/></div> }.into_any(),

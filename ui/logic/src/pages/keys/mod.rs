@@ -26,8 +26,12 @@ pub enum ListingState {
 
 impl ListingState {
     /// An empty page means that there are no keys only if it is both the first and the last page.
-    pub fn of(fetched: &AsyncValue<KeyListing>, is_first_page: bool) -> Self {
+    ///
+    /// `is_outdated` says that `fetched` is the result for a previous URL. Its rows may stay, dimmed, but neither its lack
+    /// of keys nor its error says anything about this one.
+    pub fn of(fetched: &AsyncValue<KeyListing>, is_first_page: bool, is_outdated: bool) -> Self {
         match (&fetched.value, &fetched.failure) {
+            (listed, _) if is_outdated && listed.as_ref().is_none_or(is_exhausted) => Self::Loading,
             (Some(listed), _) if is_first_page && is_exhausted(listed) => Self::Empty,
             (Some(_), _) => Self::Loaded,
             (None, None) => Self::Loading,
@@ -64,23 +68,30 @@ mod tests {
             loading: true,
             ..loaded(page)
         };
-        assert_eq!(ListingState::of(&fetched, true), ListingState::Loaded);
+        assert_eq!(
+            ListingState::of(&fetched, true, false),
+            ListingState::Loaded
+        );
     }
 
     #[test]
     fn distinguishes_empty_from_loading() {
         assert_eq!(
-            ListingState::of(&AsyncValue::default(), true),
+            ListingState::of(&AsyncValue::default(), true, false),
             ListingState::Loading
         );
         let fetched = loaded(KeyListing::default());
-        assert_eq!(ListingState::of(&fetched, true), ListingState::Empty);
+        assert_eq!(ListingState::of(&fetched, true, false), ListingState::Empty);
+        assert_eq!(
+            ListingState::of(&fetched, true, true),
+            ListingState::Loading
+        );
     }
 
     #[test]
     fn empty_page_with_neighbors_is_not_empty_listing() {
         assert_eq!(
-            ListingState::of(&loaded(KeyListing::default()), false),
+            ListingState::of(&loaded(KeyListing::default()), false, false),
             ListingState::Loaded
         );
 
@@ -89,7 +100,7 @@ mod tests {
             ..KeyListing::default()
         };
         assert_eq!(
-            ListingState::of(&loaded(with_next_page), true),
+            ListingState::of(&loaded(with_next_page), true, false),
             ListingState::Loaded
         );
     }

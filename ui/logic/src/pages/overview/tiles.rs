@@ -49,6 +49,8 @@ pub fn watcher_counts(members: Members<'_>) -> Line {
 /// What the history says about the selected range. A value is `None` if it was not recorded.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RangeSummary {
+    /// False until the history has arrived.
+    is_loaded: bool,
     time: TimeRange,
     /// True if the range does not follow the current time, so that the live state says nothing about it.
     is_absolute: bool,
@@ -75,6 +77,7 @@ impl RangeSummary {
         let events = members.sum("", "", &|point| Some(point.watch_events_per_s));
 
         Self {
+            is_loaded: true,
             time,
             is_absolute: history.span.end_unix_s.is_some(),
             first_keys,
@@ -108,8 +111,13 @@ impl RangeSummary {
     fn describe_absence(&self, events: &str) -> String {
         match self.first_keys {
             Some(_) => format!("no {events}"),
-            None => NO_DATA.to_owned(),
+            None => self.describe_gap(),
         }
+    }
+
+    /// Says that the range has no data, once that is known.
+    fn describe_gap(&self) -> String {
+        if self.is_loaded { NO_DATA } else { "" }.to_owned()
     }
 }
 
@@ -199,7 +207,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
         .map(|per_s| range.with_period(&format::frequency(per_s, "writes")));
 
     let note = match (growth, writes) {
-        (_, None) => NO_DATA.to_owned(),
+        (_, None) => range.describe_gap(),
         (None | Some(0), Some(writes)) => writes,
         (Some(growth), Some(writes)) => {
             let sign = if growth > 0 { "+" } else { "" };
@@ -212,7 +220,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
 fn watches(count: Option<f64>, range: &RangeSummary) -> Stat {
     let note = match range.events_per_s {
         Some(per_s) => range.with_period(&format::frequency(per_s, "events")),
-        None => NO_DATA.to_owned(),
+        None => range.describe_gap(),
     };
     Stat::measured(count, Unit::Count, "", note)
 }
@@ -498,13 +506,19 @@ mod tests {
     #[test]
     fn missing_history_is_not_an_idle_site() {
         let overview = overview(Some(MemberId(1)));
-        let stats = TileStats::new(Some(&overview), &RangeSummary::default(), &[]);
+        for (is_loaded, note) in [(true, NO_DATA), (false, "")] {
+            let range = RangeSummary {
+                is_loaded,
+                ..RangeSummary::default()
+            };
+            let stats = TileStats::new(Some(&overview), &range, &[]);
 
-        assert_eq!([stats.commit.value, stats.disk.value], ["–"; 2]);
-        assert_eq!(
-            [stats.keys.note, stats.watches.note, stats.commit.note],
-            [NO_DATA; 3]
-        );
+            assert_eq!([stats.commit.value, stats.disk.value], ["–"; 2]);
+            assert_eq!(
+                [stats.keys.note, stats.watches.note, stats.commit.note],
+                [note; 3]
+            );
+        }
     }
 
     #[test]
