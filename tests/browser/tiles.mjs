@@ -174,7 +174,7 @@ await check("a quiet site has rates per minute", async () => {
   await open();
   await screenshot("quiet");
   const { note } = await read("Keys");
-  expect(note.includes(" writes/min over "), note);
+  expect(note.endsWith(" writes/min"), note);
 });
 for (const watch of quiet.watches) watch.kill();
 await waitFor("overview", ({ now }) => now.cluster.watchers === 0);

@@ -3,7 +3,6 @@
 use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::{LeaderChange, explain, format};
 
-use crate::charts::chart_span;
 use crate::charts::outages::{overlap, period, periods};
 use crate::charts::plot::TimeRange;
 use crate::components::tile::Stat;
@@ -58,13 +57,10 @@ impl Pauses {
             }
         }
 
-        let mut note = format!("in {}", chart_span::label(time.span_ms));
-        if outage_count > 0 {
-            note += &format!(
-                ", with {}",
-                format::plural(outage_count, "outage", "outages")
-            );
-        }
+        let note = match outage_count {
+            0 => String::new(),
+            count => format!("with {}", format::plural(count, "outage", "outages")),
+        };
 
         let is_incomplete = pauses.iter().any(|(ms, _)| ms.is_none());
         let sign = match (is_incomplete, is_upper_bound) {
@@ -108,16 +104,16 @@ mod tests {
             format!("{} {}", total.value, total.note)
         };
 
-        assert_eq!(total(&[]), "5 s in 1 h");
+        assert_eq!(total(&[]), "5 s ");
         assert_eq!(
             total(&[(600_000, Some(120_000))]),
-            "2 min 3 s in 1 h, with 1 outage"
+            "2 min 3 s with 1 outage"
         );
         assert_eq!(
             total(&[(3_660_000, Some(120_000))]),
-            "1 min 5 s in 1 h, with 1 outage"
+            "1 min 5 s with 1 outage"
         );
-        assert_eq!(total(&[(900_000, None)]), "≥ 5 s in 1 h, with 1 outage");
+        assert_eq!(total(&[(900_000, None)]), "≥ 5 s with 1 outage");
         assert_eq!(Pauses::new(&changes, None, HOUR).total.value, "–");
     }
 

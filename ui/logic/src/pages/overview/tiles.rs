@@ -10,7 +10,6 @@ use kvorum_admin_api::{
     HistoryPoint, Latency, LatencyQuantiles, LeaderChange, Overview, explain, format,
 };
 
-use crate::charts::chart_span;
 use crate::charts::history::SpanHistory;
 use crate::charts::leadership;
 use crate::charts::lines::member_name;
@@ -100,11 +99,6 @@ impl RangeSummary {
                 })
                 .collect(),
         }
-    }
-
-    /// Adds the period to a value that covers the whole range, because it stands beside a current count.
-    fn with_period(&self, value: &str) -> String {
-        format!("{value} over {}", chart_span::label(self.time.span_ms))
     }
 
     /// Says that no `events` occurred, or that this is unknown.
@@ -204,7 +198,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
         .map(|(last, first)| (last - first) as i64);
     let writes = range
         .writes_per_s
-        .map(|per_s| range.with_period(&format::frequency(per_s, "writes")));
+        .map(|per_s| format::frequency(per_s, "writes"));
 
     let note = match (growth, writes) {
         (_, None) => range.describe_gap(),
@@ -219,7 +213,7 @@ fn keys(count: Option<f64>, range: &RangeSummary) -> Stat {
 
 fn watches(count: Option<f64>, range: &RangeSummary) -> Stat {
     let note = match range.events_per_s {
-        Some(per_s) => range.with_period(&format::frequency(per_s, "events")),
+        Some(per_s) => format::frequency(per_s, "events"),
         None => range.describe_gap(),
     };
     Stat::measured(count, Unit::Count, "", note)
@@ -241,7 +235,7 @@ fn live_watches(overview: &Overview, range: &RangeSummary) -> Stat {
 
 fn commit(range: &RangeSummary) -> Stat {
     let note = match range.commit {
-        Some(commit) => range.with_period(&format!("median {}", format::millis(commit.p50_ms))),
+        Some(commit) => format!("median {}", format::millis(commit.p50_ms)),
         None => range.describe_absence("writes"),
     };
     let p99_ms = range.commit.map(|commit| commit.p99_ms);
@@ -457,10 +451,10 @@ mod tests {
         assert_eq!(
             texts(stats),
             [
-                "144|+144 · 2.4 writes/min over 1 h",
-                "2|4.8 events/min over 1 h",
+                "144|+144 · 2.4 writes/min",
+                "2|4.8 events/min",
                 "a|",
-                "800ms p99|median 3.00 ms over 1 h",
+                "800ms p99|median 3.00 ms",
                 "800ms fsync p99|on a",
             ]
         );
@@ -526,7 +520,7 @@ mod tests {
         let range = quiet(ChartSpan::between(0, 3600));
         let [keys, _, leader, ..] = texts(TileStats::new(Some(&Overview::default()), &range, &[]));
 
-        assert_eq!(keys, "144|+144 · 2.4 writes/min over 1 h");
+        assert_eq!(keys, "144|+144 · 2.4 writes/min");
         assert_eq!(leader, "a|at the end · 0 changes");
     }
 
