@@ -1,7 +1,6 @@
 //! Summary of the commit latency in the displayed range, compared with the threshold.
 
-use kvorum_admin_api::{Latency, format};
-use kvorum_ui_logic::charts::chart_span;
+use kvorum_admin_api::{Latency, LatencyQuantiles, format};
 use kvorum_ui_logic::charts::lines::{Line, Quantile};
 use kvorum_ui_logic::charts::plot::Unit;
 use kvorum_ui_logic::charts::pressure::SLOW_MS;
@@ -10,40 +9,30 @@ use kvorum_ui_logic::pages::metrics::latency_summary::{describe_slowest_stage, s
 use leptos::prelude::*;
 
 use crate::charts::history::HistoryContext;
-use crate::components::{PressureNotice, Tile, UsageBar, sparkline};
+use crate::components::{PressureNotice, Tile, sparkline};
 use crate::time_zone;
 
 #[component]
 pub(super) fn LatencySummary() -> impl IntoView {
     let history: HistoryContext = expect_context();
     let overall = history.select(|members| members.quantiles(Latency::Commit));
-    let period = move || format!("in {}", chart_span::label(history.time.get().span_ms));
 
     // The highest p99 of each step of the history, which says when a write was slow.
     let peaks = history.line(|members| members.max("", "", &|point| Some(point.commit?.p99_ms)));
     let verdict = Memo::new(move |_| peaks.with(verdict));
 
-    let share = Signal::derive(move || {
-        overall
-            .get()
-            .map_or(0.0, |overall| overall.p99_ms / SLOW_MS)
-    });
-    let p99_stat = Signal::derive(move || {
-        let p99_ms = overall.get().map(|overall| overall.p99_ms);
-        let note = match p99_ms {
-            Some(_) => format!(
-                "{} · {} of the threshold",
-                period(),
-                format::percent(share.get())
-            ),
-            None => period(),
-        };
-        Stat::measured(p99_ms, Unit::Millis, "", note).warn_if(p99_ms > Some(SLOW_MS))
-    });
-    let median_stat = Signal::derive(move || {
-        let p50_ms = overall.get().map(|overall| overall.p50_ms);
-        Stat::measured(p50_ms, Unit::Millis, "", period())
-    });
+    let quantile = move |pick: fn(LatencyQuantiles) -> f64| {
+        Signal::derive(move || {
+            Stat::measured(
+                overall.get().map(pick),
+                Unit::Millis,
+                "",
+                "of all writes".to_owned(),
+            )
+        })
+    };
+    let p99_stat = quantile(|overall| overall.p99_ms);
+    let median_stat = quantile(|overall| overall.p50_ms);
 
     let stage = history.select(slowest_stage);
     let stage_stat = Signal::derive(move || {
@@ -57,10 +46,10 @@ pub(super) fn LatencySummary() -> impl IntoView {
         <p class="status-line" data-level=move || verdict.get().0><i class="dot"></i>{move || verdict.get().1}</p>
         <PressureNotice/>
         <div class="tiles">
-            <Tile name="p99" stat=p99_stat><UsageBar label="Share of the threshold" used=share allocated=share/></Tile>
+            <Tile name="p99" stat=p99_stat>{move || p99.with(|line| sparkline(&line.points, history.time.get()))}</Tile>
             <Tile name="Median" stat=median_stat>{move || median.with(|line| sparkline(&line.points, history.time.get()))}</Tile>
             <Tile name="Highest p99" stat=Signal::derive(move || peaks.with(highest))>
-                {move || p99.with(|line| sparkline(&line.points, history.time.get()))}
+                {move || peaks.with(|line| sparkline(&line.points, history.time.get()))}
             </Tile>
             <Tile name="Slowest stage" stat=stage_stat/>
         </div>
