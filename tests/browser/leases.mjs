@@ -75,6 +75,7 @@ export async function checkLeases(browser, base, capture) {
     await dialog.getByRole("button", { name: "Release", exact: true }).click();
     expect((await waiting).includes(toBase64(`deploy/${WAITER.toString(16)}`)), "another key holds the lock");
     await row(WAITER).getByText("Holder").waitFor();
+    await page.waitForFunction(() => document.activeElement.closest("main .table-card"));
     return notes.join("; ");
   });
 

@@ -14,6 +14,7 @@ import { check, expect, finish } from "./checks.mjs";
 import { checkEditing } from "./editing.mjs";
 import { checkLeases } from "./leases.mjs";
 import { checkLogs } from "./logs.mjs";
+import { checkPlace } from "./place.mjs";
 import { checkStorage } from "./storage.mjs";
 import { checkMemberChanges } from "./members.mjs";
 import { checkWatches } from "./watches.mjs";
@@ -151,6 +152,7 @@ await checkUsers(browser, base, capture);
 await checkSettings(browser, base, capture);
 await checkLogs(browser, base, capture);
 await checkStorage(browser, base);
+await checkPlace(browser, base);
 
 await check("shows the account", async () => {
   await chooseFromMenu(page, "Account menu", "root Account");

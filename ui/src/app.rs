@@ -20,7 +20,9 @@ use crate::pages::{
     SetupPage, StoragePage, UpgradePage, UsersPage, WatchesPage,
 };
 use crate::settings::Settings;
-use crate::shell::{CommandPalette, IdleTopBar, Nav, OtherConsoles, ShortcutDialog, TopBar};
+use crate::shell::{
+    CommandPalette, IdleTopBar, Nav, OtherConsoles, ShortcutDialog, TopBar, keep_place,
+};
 use crate::shortcuts::{self, EscapeTarget};
 use crate::tab_storage;
 
@@ -125,6 +127,7 @@ fn Shell() -> impl IntoView {
     let palette = RwSignal::new(false);
     shortcuts::listen(help, palette, expect_context());
     announce_route();
+    keep_place();
     update_title();
 
     let path = use_location().pathname;

@@ -58,7 +58,13 @@ pub(crate) fn listen(help: RwSignal<bool>, palette: RwSignal<bool>, dismiss: Esc
             ShortcutAction::Search if focus_search() => {}
             ShortcutAction::Search => go("/keys?focus=prefix"),
             ShortcutAction::Dismiss => match dismiss.0.get_untracked() {
-                Some(to) => go(&to),
+                Some(to) => {
+                    let options = NavigateOptions {
+                        scroll: false,
+                        ..NavigateOptions::default()
+                    };
+                    navigate.with_value(|navigate| navigate(&to, options));
+                }
                 None => return,
             },
         }

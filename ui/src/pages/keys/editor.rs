@@ -115,7 +115,7 @@ pub(super) fn KeyEditor() -> impl IntoView {
             <header>
                 <h2 id="key-name">{title}</h2>
                 <span class="spacer"></span>
-                <a href=close class="ghost square" aria-label="Close" title="Close and keep draft">
+                <a href=close class="ghost square" aria-label="Close" title="Close and keep draft" data-noscroll="">
                     <Icon shape=IconName::Close/>
                 </a>
             </header>
@@ -359,9 +359,11 @@ impl EditorState {
                         let open = context
                             .url
                             .with_untracked(|url| url.latest_version().open(&key));
-                        navigate.with_value(|navigate| {
-                            navigate(&open.href(), NavigateOptions::default())
-                        });
+                        let options = NavigateOptions {
+                            scroll: false,
+                            ..NavigateOptions::default()
+                        };
+                        navigate.with_value(|navigate| navigate(&open.href(), options));
                     }
                     Ok(Some(theirs)) => {
                         self.step.set(EditorStep::Conflict(theirs, value));
@@ -591,7 +593,7 @@ fn Discard(state: EditorState) -> impl IntoView {
         })
     };
     view! {
-        <a href=back class="button" on:click=move |_| state.url.with_value(draft::discard)>"Discard"</a>
+        <a href=back class="button" data-noscroll="" on:click=move |_| state.url.with_value(draft::discard)>"Discard"</a>
     }
 }
 

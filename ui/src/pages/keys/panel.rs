@@ -83,14 +83,14 @@ pub(super) fn KeyPanel() -> impl IntoView {
     view! {
         <article class="card panel" aria-labelledby="key-name">
             <header>
-                <a href=close class="ghost square back" aria-label="Back to list">
+                <a href=close class="ghost square back" aria-label="Back to list" data-noscroll="">
                     <Icon shape=IconName::Back/>
                 </a>
                 <h2 id="key-name" class="key">{name}</h2>
                 <CopyButton text=name subject="key"/>
                 <span class="spacer"></span>
                 <Actions view/>
-                <a href=close class="ghost square" aria-label="Close" title="Close (Esc)">
+                <a href=close class="ghost square" aria-label="Close" title="Close (Esc)" data-noscroll="">
                     <Icon shape=IconName::Close/>
                 </a>
             </header>
@@ -153,7 +153,7 @@ fn Actions(view: RwSignal<FetchedKey>) -> impl IntoView {
         let href = || context.url.with(|url| url.editing().href());
         has_full_value
             .get()
-            .then(|| view! { <a href=href() class="button">"Edit"</a> })
+            .then(|| view! { <a href=href() class="button" data-noscroll="">"Edit"</a> })
     };
 
     let live = use_live().live;

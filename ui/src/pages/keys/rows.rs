@@ -190,7 +190,7 @@ fn key_row(
                     <input type="checkbox" aria-label=label.clone() prop:checked=is_selected on:change=toggle/>
                 </Show>
             </td>
-            <th scope="row"><a href=href class="row" title=title><span class="key">{name}</span></a></th>
+            <th scope="row"><a href=href class="row" title=title data-noscroll=""><span class="key">{name}</span></a></th>
             <td class="preview">{value}</td>
             <td class="number wide-only">{move || format::bytes(row.with(|row| row.value_bytes))}</td>
             <td class="stamp">{move || row.with(|row| row.unix_ms).map(|unix_ms| view! { <RelativeTime unix_ms=unix_ms.cast_signed()/> })}</td>
