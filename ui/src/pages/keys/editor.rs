@@ -513,11 +513,13 @@ fn Write(state: EditorState, save: Callback<Vec<u8>>) -> impl IntoView {
                     {(!state.is_new()).then(|| consequences(state))}
                     <LeaseField choice=state.lease current=current_lease/>
                     {move || state.lease.get().describe().map(|note| view! { <p class="callout">{note}</p> })}
-                    <FormError failure=state.failure/>
-                    <div class="form-buttons">
-                        <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd></span>
-                        <Discard state/>
-                        <SubmitButton label busy=state.busy/>
+                    <div class="edit-actions">
+                        <FormError failure=state.failure/>
+                        <div class="form-buttons">
+                            <span class="muted small shortcut"><kbd>"Ctrl"</kbd><kbd>"Enter"</kbd></span>
+                            <Discard state/>
+                            <SubmitButton label busy=state.busy/>
+                        </div>
                     </div>
                     {command}
                 </div>

@@ -76,7 +76,7 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
                             <th scope="col">"Member"</th>
                             <th scope="col" class="wide-only">"Usage"</th>
                             <th scope="col" class="number">"kvorum"</th>
-                            <th scope="col" class="number">"Other files"</th>
+                            <th scope="col" class="number wide-only">"Other files"</th>
                             <th scope="col" class="number">"Free"</th>
                             <th scope="col" class="number wide-only">"Size"</th>
                             <th scope="col" class="number wide-only">"Fsync p99"</th>
@@ -165,7 +165,7 @@ fn disk(member: &MemberReport<DiskReport>, stalled: &[MemberId]) -> Option<AnyVi
             <th scope="row">{name.clone()}</th>
             <td class="wide-only"><UsageBar label="File system usage" used=ratio(own, usable) allocated=ratio(own + others, usable)/></td>
             <td class="number" title=files>{format::bytes(own)}</td>
-            <td class="number">{known(others)}</td>
+            {cell(Some(known(others)))}
             <td class="number free">{known(disk.disk_free_bytes)}</td>
             {cell(Some(known(disk.disk_size_bytes)))}
             {cell(fsync)}
