@@ -8,13 +8,13 @@ use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
 };
+use kvorum_ui_logic::pages::backups::restore_guide::KEY_FILE;
 use leptos::prelude::document;
 use wasm_bindgen::JsCast as _;
 use web_sys::HtmlElement;
 
 use crate::api;
 
-const FILE_NAME: &str = "kvorum-recovery.key";
 const PASTED: &str = "pasted";
 
 /// Generates a key, and returns the form that applies it together with `changes`.
@@ -40,7 +40,7 @@ pub(super) async fn create(changes: SettingChanges) -> Result<FormOutcome, ApiEr
 
 /// Returns the form that applies `changes`. The key is never shown, so it can only be pasted from the saved file.
 fn confirm(secret: String, changes: SettingChanges) -> Form {
-    let hint = format!("Open {FILE_NAME}, and paste its contents.");
+    let hint = format!("Open {KEY_FILE}, and paste its contents.");
     let field = FormField::password(PASTED, "Contents of the saved file").hint(&hint);
     let apply = move |values: FormValues| {
         let (is_saved, changes) = (values.get(PASTED).contains(&secret), changes.clone());
@@ -65,7 +65,7 @@ fn download(file: &str) -> Result<(), ApiError> {
     let href = format!("data:text/plain;base64,{}", base64::encode(file.as_bytes()));
     let link = document().create_element("a").and_then(|link| {
         link.set_attribute("href", &href)?;
-        link.set_attribute("download", FILE_NAME)?;
+        link.set_attribute("download", KEY_FILE)?;
         Ok(link)
     });
 

@@ -4,6 +4,9 @@ use kvorum_admin_api::recovery::RecoveryStep;
 
 use crate::text::bytes::shell_word;
 
+/// Name under which the console saves the recovery key. The manual and the examples of the commands use it too.
+pub const KEY_FILE: &str = "recovery.key";
+
 /// Returns the steps for hosts with the kvorum package. `source` is the folder or bucket that has this cluster's backups.
 pub fn steps(source: &str, is_in_fleet: bool) -> Vec<RecoveryStep> {
     let step = |host: &str, text: &str, commands: &[&str]| RecoveryStep {
@@ -18,7 +21,7 @@ pub fn steps(source: &str, is_in_fleet: bool) -> Vec<RecoveryStep> {
         "It must be able to read that directory."
     };
     let restore = format!(
-        "sudo kvorum restore --from {} --recovery-key recovery.key --original-is-gone --replace-files",
+        "sudo kvorum restore --from {} --recovery-key {KEY_FILE} --original-is-gone --replace-files",
         shell_word(source.as_bytes())
     );
 
