@@ -95,7 +95,10 @@ fn edit_fields(old: &NotificationChannel) -> Vec<FormField> {
 
 fn url_field(kind: ChannelKind) -> FormField {
     let (placeholder, hint) = match kind {
-        ChannelKind::Slack => ("https://hooks.slack.com/services/…", SEALED_HINT),
+        ChannelKind::Slack => (
+            "https://hooks.slack.com/services/…",
+            "For Discord, append /slack to the URL of its webhook. Stored encrypted and not shown again.",
+        ),
         ChannelKind::Ntfy => ("https://ntfy.sh/topic", SEALED_HINT),
         _ => (
             "https://alerts.example.com/kvorum",

@@ -33,6 +33,11 @@ pub(crate) fn NotificationsPage() -> impl IntoView {
                 <PrimaryLink label="Add channel" href="/notifications?add=1"/>
             </PageHeader>
             <DataTables params fetch refresh_ms=REFRESH_MS refresh confirm filterable=true/>
+            <p class="muted">
+                "A site that is completely down cannot notify you. To learn of that, send "
+                <a href="/manual/notifications#heartbeats" rel="external">"heartbeats"</a>
+                " to a monitor elsewhere, with the setting "<code>"health-ping-url"</code>"."
+            </p>
             <ConfirmDialog confirm refresh/>
         </div>
     }
