@@ -47,7 +47,10 @@ export async function checkLeases(browser, base, capture) {
   });
 
   await check("finds and revokes a lease", async () => {
-    await page.getByLabel("Lease ID").fill(SESSION.toString(16));
+    const search = page.getByLabel("Search", { exact: true });
+    await search.fill("sessions/");
+    await row(0xcafe).waitFor({ state: "detached" });
+    await search.fill(SESSION.toString(16));
     await page.keyboard.press("Enter");
     await page.waitForURL(/id=5e551/);
     await row(0xcafe).waitFor({ state: "detached" });

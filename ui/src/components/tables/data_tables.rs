@@ -33,6 +33,9 @@ pub(crate) fn DataTables(
     /// Whether tables with several rows have a filter input.
     #[prop(optional)]
     filterable: bool,
+    /// Text by which the rows are filtered, for a page that has the input itself.
+    #[prop(optional)]
+    filter: Option<Signal<String>>,
 ) -> impl IntoView {
     poll_while_mounted(refresh, refresh_ms);
     let state = use_polled_value(params, refresh, fetch);
@@ -45,11 +48,8 @@ pub(crate) fn DataTables(
         // A memo, so that the rows can read the table without copying it.
         let read =
             move |_: Option<&_>| response.with(|tables| tables.as_ref()?.get(index).cloned());
-        table_card(
-            Memo::new_with_compare(read, |_, _| true).into(),
-            filterable,
-            confirm,
-        )
+        let table = Memo::new_with_compare(read, |_, _| true).into();
+        filtered_card(table, filterable, filter, confirm)
     };
     let cards = move || (0..count.get()).map(card).collect_view();
     view! { <PolledView status refresh lines=5>{cards}</PolledView> }.into_any()
@@ -59,6 +59,15 @@ pub(crate) fn DataTables(
 pub(crate) fn table_card(
     table: Signal<Option<DataTable>>,
     filterable: bool,
+    confirm: ConfirmContext,
+) -> AnyView {
+    filtered_card(table, filterable, None, confirm)
+}
+
+fn filtered_card(
+    table: Signal<Option<DataTable>>,
+    filterable: bool,
+    page_filter: Option<Signal<String>>,
     confirm: ConfirmContext,
 ) -> AnyView {
     let with = move |read: fn(&DataTable) -> String| {
@@ -83,7 +92,8 @@ pub(crate) fn table_card(
     let note = |text: String| view! { <p class="muted">{sentence(&text)}</p> };
 
     // Rows are keyed by ID, so that a refresh does not recreate a focused button.
-    let filter = RwSignal::new(String::new());
+    let own_filter = RwSignal::new(String::new());
+    let filter = page_filter.unwrap_or_else(|| own_filter.into());
     let sort = RwSignal::new(None);
     let ids = Memo::new(move |_| {
         let ids = |table: &DataTable| visible_ids(&table.rows, &filter.get(), sort.get());
@@ -104,7 +114,7 @@ pub(crate) fn table_card(
 
     let has_filter =
         Memo::new(move |_| filterable && (header.get().1 || !filter.with(String::is_empty)));
-    let filter_input = move || has_filter.get().then(|| filter_input(title, filter));
+    let filter_input = move || has_filter.get().then(|| filter_input(title, own_filter));
     let no_match = move || {
         let is_filtered_out = ids.with(Vec::is_empty) && !filter.with(String::is_empty);
         is_filtered_out.then(

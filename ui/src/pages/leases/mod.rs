@@ -3,9 +3,9 @@
 mod lease_table;
 mod lock_tables;
 
+use kvorum_admin_api::LeaseId;
 use kvorum_ui_logic::pages::leases::{HREF, lease_href};
 use leptos::ev::SubmitEvent;
-use leptos::html::Input;
 use leptos::prelude::*;
 use leptos_router::NavigateOptions;
 use leptos_router::hooks::use_navigate;
@@ -43,9 +43,18 @@ pub(crate) fn LeasesPage() -> impl IntoView {
             }
             .into_any()
         } else {
+            // A lease that was looked up is shown however its ID was written.
+            let text = RwSignal::new(String::new());
+            let filter = Signal::derive(move || {
+                if id.with(String::is_empty) {
+                    text.get()
+                } else {
+                    String::new()
+                }
+            });
             view! {
-                <div class="toolbar"><IdBox id/></div>
-                <DataTables params=id fetch=lease_table::fetch refresh_ms=LEASES_REFRESH_MS refresh confirm filterable=true/>
+                <div class="toolbar"><SearchBox id text/></div>
+                <DataTables params=id fetch=lease_table::fetch refresh_ms=LEASES_REFRESH_MS refresh confirm filter/>
             }
             .into_any()
         }
@@ -64,26 +73,45 @@ pub(crate) fn LeasesPage() -> impl IntoView {
     .into_any()
 }
 
-/// Input for looking up a lease by ID.
+/// Input whose `text` filters the listed leases. Enter looks up an ID, which also finds a lease beyond the list.
 #[component]
-fn IdBox(id: Memo<String>) -> impl IntoView {
-    let input = NodeRef::<Input>::new();
-    let navigate = use_navigate();
+fn SearchBox(id: Memo<String>, text: RwSignal<String>) -> impl IntoView {
+    let navigate = StoredValue::new_local(use_navigate());
+    let look_up = move |id: &str| {
+        navigate.with_value(|navigate| navigate(&lease_href(id), NavigateOptions::default()));
+    };
+
+    // The effect's value is the ID that it has put into the input.
+    Effect::new(move |shown: Option<String>| {
+        let id = id.get();
+        if !id.is_empty() || shown.is_some_and(|shown| shown == text.get_untracked().trim()) {
+            text.set(id.clone());
+        }
+        id
+    });
+
+    let edit = move |event| {
+        text.set(event_target_value(&event));
+        if !id.with_untracked(String::is_empty) {
+            look_up("");
+        }
+    };
     let submit = move |event: SubmitEvent| {
         event.prevent_default();
-        let text = input.get_untracked().map(|input| input.value());
-        let href = lease_href(&text.unwrap_or_default());
-        navigate(&href, NavigateOptions::default());
+        let text = text.get_untracked();
+        if text.trim().parse::<LeaseId>().is_ok() {
+            look_up(&text);
+        }
     };
     view! {
         <form class="prefix" role="search" on:submit=submit>
-            <label for=SEARCH_ID>"Lease ID"</label>
+            <label for=SEARCH_ID>"Search"</label>
             <input
                 id=SEARCH_ID
-                node_ref=input
                 type="text"
-                prop:value=id
-                placeholder="all leases"
+                prop:value=text
+                on:input=edit
+                placeholder="lease ID, key or client"
                 autocomplete="off"
                 spellcheck="false"
             />

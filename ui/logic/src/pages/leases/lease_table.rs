@@ -28,7 +28,7 @@ pub fn notes(report: &LeaseReport, is_search: bool) -> Vec<String> {
     match (is_search, report.is_truncated, hidden) {
         (true, ..) | (false, false, 0) => {}
         (false, true, _) => notes.push(
-            "Showing only the leases that expire soonest. Search by ID to find others.".to_owned(),
+            "Showing only the leases that expire soonest. To find another, type its ID and press Enter.".to_owned(),
         ),
         (false, false, hidden) => {
             let hidden = format::plural(hidden, "lease is", "leases are");
