@@ -110,8 +110,7 @@ await step("lists the next steps of an empty cluster", "first", async () => {
 });
 
 await step("sets the quota", "settings", async () => {
-  await open("Settings", "/settings");
-  await button("Edit settings").click();
+  await open("Settings", "/settings?edit=quota-backend-bytes");
   await dialog.getByLabel(/quota/i).fill(`${QUOTA_MIB}MiB`);
   await submit("Save");
   await page.getByRole("banner").getByText("harbor").waitFor();

@@ -27,14 +27,15 @@ export async function checkSettings(browser, base, capture) {
     await heading("Settings").waitFor();
     const dialog = page.getByRole("dialog");
     const row = page.getByRole("row").filter({ hasText: "Cluster name" });
-    await button("Edit settings").click();
-    await field("Cluster name").fill("production");
+    await button("Edit: History retention").click();
     await field("History retention").fill("soon");
     await browser.expectingErrors(async () => {
       await button("Save").click();
       await dialog.getByText("must be a duration").waitFor();
     });
-    await field("History retention").fill("");
+    await button("Close dialog").click();
+    await button("Edit: Cluster name").click();
+    await field("Cluster name").fill("production");
     await dialog.getByText("kvorum config set cluster-name=production").waitFor();
     const notes = [await capture("settings-edit")];
     await button("Save").click();

@@ -152,7 +152,7 @@ async fn name_cluster(name: &str) -> &'static str {
     if name.is_empty() || api::update_cluster_config(changes).await.is_ok() {
         "/"
     } else {
-        "/settings?edit=1"
+        "/settings?edit=cluster-name"
     }
 }
 

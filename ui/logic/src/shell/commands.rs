@@ -101,11 +101,19 @@ const ROOT_ACTIONS: &[Action] = &[
     ),
     (
         "Change storage quota",
-        "/settings?edit=1",
+        "/settings?edit=quota-backend-bytes",
         "increase raise limit size",
     ),
-    ("Rename cluster", "/settings?edit=1", "change name"),
-    ("Change log level", "/settings?edit=1", "debug verbose"),
+    (
+        "Rename cluster",
+        "/settings?edit=cluster-name",
+        "change name",
+    ),
+    (
+        "Change log level",
+        "/settings?edit=log-level",
+        "debug verbose",
+    ),
     (
         "Compact history",
         "/storage?compact=1",

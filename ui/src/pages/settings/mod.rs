@@ -5,6 +5,7 @@ mod effective;
 
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::settings::SettingChanges;
+use kvorum_settings::cluster_setting;
 use kvorum_ui_logic::components::dialogs::confirm::ChangeFuture;
 use kvorum_ui_logic::pages::settings::edit;
 use kvorum_ui_logic::pages::settings::effective::{DIFFERENT, SET};
@@ -13,8 +14,7 @@ use leptos::task::spawn_local;
 
 use crate::api;
 use crate::components::{
-    ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, PrimaryLink, QueryTabs,
-    fixed_options,
+    ConfirmContext, ConfirmDialog, DataTables, FilterBox, PageHeader, QueryTabs, fixed_options,
 };
 use crate::query::use_query;
 
@@ -46,9 +46,7 @@ pub(crate) fn SettingsPage() -> impl IntoView {
     };
     view! {
         <div class="page settings">
-            <PageHeader view=selected help="Cluster settings apply to all members without a restart. A member's own flag or file takes precedence.">
-                <PrimaryLink label="Edit settings" href="/settings?edit=1"/>
-            </PageHeader>
+            <PageHeader view=selected help="Cluster settings apply to all members without a restart. A member's own flag or file takes precedence."/>
             {body}
             <ConfirmDialog confirm refresh/>
         </div>
@@ -56,7 +54,7 @@ pub(crate) fn SettingsPage() -> impl IntoView {
     .into_any()
 }
 
-/// Opens the form for `?edit=1` with the current values.
+/// Opens the form for `?edit=NAME` with the current value of that setting.
 fn open_editor_on_query(confirm: ConfirmContext, refresh: RwSignal<u32>) {
     let query = use_query();
     let is_requested = Memo::new(move |_| query.with(|query| query.get("edit")).is_some());
@@ -77,7 +75,8 @@ fn open_editor_on_query(confirm: ConfirmContext, refresh: RwSignal<u32>) {
     });
 
     confirm.open_on_query("edit", move || {
-        config.with(|config| Some(edit::all(config.as_ref()?, send_changes).into()))
+        let definition = cluster_setting(&query.with(|query| query.get("edit"))?)?;
+        config.with(|config| Some(edit::one(config.as_ref()?, definition, send_changes).into()))
     });
 }
 

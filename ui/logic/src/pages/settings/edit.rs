@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::settings::{ClusterConfig, SettingChanges};
 use kvorum_settings::{
-    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, SettingDefinition, SettingKind, SettingTopic,
+    AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION, SettingDefinition, SettingKind,
     cluster_settings,
 };
 
@@ -14,23 +14,8 @@ use crate::text::bytes::shell_word;
 /// Settings that are only valid together.
 const COMPACTION: [&str; 2] = [AUTO_COMPACTION_MODE, AUTO_COMPACTION_RETENTION];
 
-/// Returns the form for the cluster name, the storage settings and the log level.
-pub fn all(config: &ClusterConfig, send: SendChange<SettingChanges>) -> Form {
-    form(
-        "Edit cluster settings",
-        config,
-        &|definition| {
-            matches!(
-                definition.topic,
-                SettingTopic::Cluster | SettingTopic::Storage | SettingTopic::Serving
-            )
-        },
-        send,
-    )
-}
-
 /// Returns the form for one setting.
-pub(super) fn one(
+pub fn one(
     config: &ClusterConfig,
     definition: &SettingDefinition,
     send: SendChange<SettingChanges>,
