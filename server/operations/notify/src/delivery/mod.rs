@@ -3,6 +3,7 @@
 mod email;
 mod heartbeat;
 mod message;
+mod reason;
 mod webhook;
 
 #[cfg(test)]
@@ -21,7 +22,7 @@ pub use message::Origin;
 /// Timeout of a whole attempt, including name resolution and the connection.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
-/// Failure of a delivery. It contains no credentials: no URL path, no response body and no reply to a login.
+/// Failure of a delivery. It contains no credentials: no URL path, no token and no reply to a login.
 #[derive(Debug, thiserror::Error)]
 #[allow(missing_docs, reason = "the messages describe the variants")]
 pub enum DeliveryError {
@@ -33,8 +34,11 @@ pub enum DeliveryError {
     Timeout,
     #[error("the server responded with {0}; redirects are not followed, so enter the final URL")]
     Redirect(hyper::StatusCode),
-    #[error("the server responded with {0}")]
-    Status(hyper::StatusCode),
+    #[error("the server responded with {status}{}", reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default())]
+    Status {
+        status: hyper::StatusCode,
+        reason: Option<String>,
+    },
     #[error("SMTP server {server}: {reason}")]
     Smtp { server: String, reason: String },
     #[error("the SMTP server rejected the login with code {0}; check the user name and password")]
@@ -54,7 +58,7 @@ impl From<DeliveryError> for Outcome {
     fn from(error: DeliveryError) -> Self {
         match error {
             // The content is rejected, and would block the notifications behind it.
-            DeliveryError::Status(status) if matches!(status.as_u16(), 400 | 413 | 422) => {
+            DeliveryError::Status { status, .. } if matches!(status.as_u16(), 400 | 413 | 422) => {
                 Self::Rejected(error.to_string())
             }
             _ => Self::Unavailable(error.to_string()),

@@ -122,6 +122,10 @@ async fn http_failures_reveal_no_credentials() {
             "HTTP/1.1 404 s3cret\r\nContent-Length: 6\r\n\r\ns3cret",
             "404 Not Found",
         ),
+        (
+            "HTTP/1.1 400 Bad\r\nContent-Length: 41\r\n\r\nempty\nmessage for %2Fs3cret, Bearer t0ken",
+            "400 Bad Request: empty message for %***, *** ***",
+        ),
         ("s3cret\r\n\r\n", "HTTP request failed"),
     ] {
         let (error, _) = converse(http(ChannelKind::Slack), &[("Reported by", response)]).await;

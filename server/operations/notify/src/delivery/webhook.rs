@@ -8,6 +8,7 @@ use kvorum_admin_api::notifications::ChannelKind;
 
 use super::DeliveryError;
 use super::message::Message;
+use super::reason::{self, Credentials};
 use crate::channels::{Target, parse_url};
 
 /// ntfy turns a longer message into an attachment.
@@ -29,12 +30,17 @@ pub(super) async fn exchange(mut request: Request<String>) -> Result<(), Deliver
         .await
         .map_err(DeliveryError::prepare)?
         .map_err(DeliveryError::prepare)?;
-    let status = kvorum_net::send(request, &tls).await?.status();
+    let credentials = Credentials::of(&request);
+    let response = kvorum_net::send(request, &tls).await?;
 
+    let status = response.status();
     match status {
         _ if status.is_success() => Ok(()),
         _ if status.is_redirection() => Err(DeliveryError::Redirect(status)),
-        _ => Err(DeliveryError::Status(status)),
+        _ => {
+            let reason = reason::read(response, &credentials).await;
+            Err(DeliveryError::Status { status, reason })
+        }
     }
 }
 
