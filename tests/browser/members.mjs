@@ -219,7 +219,7 @@ export async function checkMemberChanges(browser, base, capture) {
     b.unreachable_since_unix_ms = Date.now() - 5000;
     b.role = "follower";
     a.role = "leader";
-    await card("d").getByText("Without d there would be no quorum: restart b first.").waitFor();
+    await card("d").getByText("Without d there would be no quorum: bring b back online first.").waitFor();
     await openMenu(page, "More actions: d");
     expect(await button("Remove: d").isDisabled(), "the quorum can be lost");
     await page.keyboard.press("Escape");

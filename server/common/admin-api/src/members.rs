@@ -193,7 +193,7 @@ impl MemberAction {
             return Some(format!(
                 "No changes are possible without a quorum: {} first. If that is impossible, see \"Recover from a lost \
                  majority\" in the manual.",
-                restart_advice(&overview.members)
+                return_advice(&overview.members)
             ));
         }
 
@@ -212,7 +212,7 @@ impl MemberAction {
             Self::TransferLeadership | Self::Promote
                 if member.unreachable_since_unix_ms.is_some() =>
             {
-                Some(format!("{name} is unreachable: restart it first."))
+                Some(format!("{name} is not online: bring it back first."))
             }
             Self::TransferLeadership => match member.role {
                 MemberRole::Leader => Some(format!("{name} is already the leader.")),
@@ -293,7 +293,7 @@ fn removal_obstacle(overview: &Overview, member: &MemberStatus, now: Quorum) -> 
     if member.role != MemberRole::Learner && !after.is_met() {
         return Some(format!(
             "Without {name} there would be no quorum: {} first.",
-            restart_advice(&overview.members)
+            return_advice(&overview.members)
         ));
     }
 
@@ -309,13 +309,13 @@ fn removal_obstacle(overview: &Overview, member: &MemberStatus, now: Quorum) -> 
     None
 }
 
-/// Returns the advice to restart the unreachable voters.
-fn restart_advice(members: &[MemberStatus]) -> String {
+/// Names the voters that are not online. A restart would not help one with a stalled disk or a broken link.
+fn return_advice(members: &[MemberStatus]) -> String {
     let unreachable = members.iter().filter(|member| {
         member.role != MemberRole::Learner && member.unreachable_since_unix_ms.is_some()
     });
     let names: Vec<String> = unreachable.map(member_label).collect();
-    format!("restart {}", names.join(" and "))
+    format!("bring {} back online", names.join(" and "))
 }
 
 /// Returns `true` if a learner is too far behind for the leader to promote it. (etcd: readyPercentThreshold)
@@ -469,19 +469,24 @@ mod tests {
             ("abc", TransferLeadership, "c", None),
             ("a", Remove, "a", Some("add another member first")),
             ("abc", Remove, "a", Some("console of another member")),
-            ("abC", Remove, "b", Some("no quorum: restart c first")),
-            ("aBC", Remove, "c", Some("restart b and c first")),
+            (
+                "abC",
+                Remove,
+                "b",
+                Some("no quorum: bring c back online first"),
+            ),
+            ("aBC", Remove, "c", Some("bring b and c back online first")),
             (
                 "aBC",
                 TransferLeadership,
                 "b",
                 Some("No changes are possible"),
             ),
-            ("abC", TransferLeadership, "c", Some("c is unreachable")),
+            ("abC", TransferLeadership, "c", Some("c is not online")),
             ("abc", TransferLeadership, "a", Some("already the leader")),
             ("abx", TransferLeadership, "x", Some("promote it first")),
             ("abc", Promote, "b", Some("already a voter")),
-            ("abX", Promote, "x", Some("is unreachable")),
+            ("abX", Promote, "x", Some("is not online")),
         ] {
             let overview = cluster(members);
             let obstacle = action.console_blocker(&overview, find(&overview, name));

@@ -32,7 +32,8 @@ pub(super) fn Actions(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let member = Memo::new(move |_| {
         context.live.with(|live| {
             let member = find_member(live, id)?;
-            let is_unreachable = member.unreachable_since_unix_ms.is_some();
+            // A member that has only lost its link to the leader needs no replacement.
+            let is_unreachable = member.unreachable_since_unix_ms.is_some() && !member.is_cut_off;
             let actions = available_actions(member.role, member.is_arbiter);
             Some((member_label(member), actions, is_unreachable))
         })

@@ -7,6 +7,7 @@ mod join;
 mod lockout;
 mod replace;
 
+use kvorum_admin_api::health::describe_tolerance;
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberId, MemberStatus, endpoints, format};
 use kvorum_ui_logic::icons::IconName;
@@ -177,8 +178,9 @@ fn MemberList(refresh: RwSignal<u32>, confirm: ConfirmContext) -> impl IntoView 
         if outdated.get() {
             return context.summary.get().map(|summary| summary.reason);
         }
-        let quorum = quorum.get();
-        quorum.map(|quorum| format!("{}; {}.", quorum.describe(), quorum.describe_tolerance()))
+        context
+            .live
+            .with(|live| live.overview.as_ref().map(describe_tolerance))
     };
 
     let level = move || match quorum.get() {

@@ -44,7 +44,7 @@ pub(super) fn SlowRequests() -> impl IntoView {
 fn table(slow: &SlowRequestList) -> AnyView {
     if slow.is_empty() {
         return view! {
-            <p class="muted">"No slow requests since the members were last started."</p>
+            <p class="muted">"No slow requests on the members that responded, since they were last started."</p>
         }
         .into_any();
     }

@@ -1,7 +1,7 @@
 //! The state of the cluster in a word or two, and how many more failures it tolerates.
 
 use kvorum_admin_api::Overview;
-use kvorum_admin_api::health::{self, CheckName, HealthSummary, Severity};
+use kvorum_admin_api::health::{self, HealthSummary, Severity};
 use kvorum_admin_api::quorum::Quorum;
 use leptos::prelude::*;
 
@@ -42,15 +42,7 @@ fn verdict(overview: &Overview, summary: HealthSummary) -> HealthSummary {
         Severity::Warning => "Needs attention".to_owned(),
         Severity::Good | Severity::Critical => summary.title,
     };
-    let reason = if health::is_passing(&overview.checks, CheckName::Quorum, "") {
-        health::describe_tolerance(overview)
-    } else {
-        format!(
-            "{}; {} are needed for writes.",
-            quorum.describe(),
-            quorum.needed()
-        )
-    };
+    let reason = health::describe_tolerance(overview);
     HealthSummary {
         title,
         reason,

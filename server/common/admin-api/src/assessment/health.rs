@@ -203,6 +203,14 @@ pub fn describe_alarm(kind: &str) -> &'static str {
 #[must_use]
 pub fn describe_tolerance(overview: &Overview) -> String {
     let quorum = Quorum::of(&overview.members);
+    if !quorum.is_met() {
+        return format!(
+            "{}; {} are needed for writes.",
+            quorum.describe(),
+            quorum.needed()
+        );
+    }
+
     let is_impaired = |member: &&MemberStatus| {
         let mut alerts = overview.checks.iter().filter(|check| is_alert(check));
         member.role != MemberRole::Learner
