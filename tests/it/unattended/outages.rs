@@ -95,6 +95,8 @@ fn command_on_the_only_host_that_returns_names_the_lost_quorum() {
     site.power_off(&[1, 2, 3]);
     site.start(&[3]);
     site.eventually(3, &["get", "k", "--consistency=s"]);
+    let exported = text(&site.member(3).run_cli(&["keys", "export"]));
+    assert!(exported.contains("its last known state"), "{exported}");
 
     let error = until(|| {
         let error = text(

@@ -5,6 +5,9 @@ use std::marker::PhantomData;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
+/// Header of a response from a member that has no leader, and so may lack recent changes. The console port omits it.
+pub const STALE_HEADER: &str = "kvorum-stale";
+
 /// Operation of the admin API. Each is a type without data, so the compiler checks handlers and clients against it.
 pub trait Endpoint: Copy + Send + Sync + 'static {
     /// Method, path and other properties.

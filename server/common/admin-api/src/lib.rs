@@ -61,7 +61,7 @@ pub use ca::{
     RevokeJoinTokenRequest, RevokeRequest, RootCertificate, RootState, RotateCaRequest,
     RotationStage, RotationStatus, TokenState,
 };
-pub use endpoint::{Download, Endpoint, Events, Input, Route};
+pub use endpoint::{Download, Endpoint, Events, Input, Route, STALE_HEADER};
 pub use error::{ErrorBody, ErrorCode};
 pub use event::OverviewEvent;
 pub use history::{

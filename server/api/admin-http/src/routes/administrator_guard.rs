@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::{Request, State};
+use axum::http::HeaderValue;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
-use kvorum_admin_api::ErrorCode;
+use kvorum_admin_api::{ErrorCode, STALE_HEADER};
 use kvorum_member::{Administrator, VerifiedUser};
 
 use super::access::authorize;
@@ -32,6 +33,10 @@ async fn guard_request(
     }
 
     let mut response = admission.scope(next.run(request)).await;
+    if gate.member.leader() == 0 {
+        let value = HeaderValue::from_static("true");
+        response.headers_mut().insert(STALE_HEADER, value);
+    }
     match response.extensions_mut().remove::<ApiError>() {
         Some(error) => error.with_request_id(""),
         None => response,

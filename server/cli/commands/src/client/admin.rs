@@ -2,6 +2,7 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use http::{Method, Request, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use kvorum_admin_api::{
-    Download, Empty, Endpoint as ApiEndpoint, ErrorBody, ErrorCode, Input, Route,
+    Download, Empty, Endpoint as ApiEndpoint, ErrorBody, ErrorCode, Input, Route, STALE_HEADER,
 };
 use kvorum_ctl::{
     CallError, Client, ConnectError, Credentials, Endpoint, HttpConnection, RpcResult,
@@ -23,6 +24,7 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::Code;
 
+use super::endpoint::warn_if_stale;
 use super::local_member;
 use crate::output::escape::escape_for_terminal;
 
@@ -85,6 +87,8 @@ pub(crate) struct AdminClient {
     credentials: Option<Credentials>,
     /// Token for `credentials`, kept because checking a password is slow.
     token: Mutex<Option<String>>,
+    /// True until a response from a member without a leader has been warned of.
+    warns_if_stale: AtomicBool,
 }
 
 impl AdminClient {
@@ -98,7 +102,14 @@ impl AdminClient {
             endpoints,
             credentials,
             token: Mutex::default(),
+            warns_if_stale: AtomicBool::new(false),
         }
+    }
+
+    /// Makes the client warn once if a member without a leader responds. For commands that print replicated data.
+    pub(crate) fn with_stale_warning(self) -> Self {
+        self.warns_if_stale.store(true, Ordering::Relaxed);
+        self
     }
 
     /// Creates a client of the member that runs on `data_dir`, and of no other.
@@ -271,6 +282,9 @@ impl AdminClient {
             .map_err(no_response)?;
 
         let status = response.status();
+        let is_stale = status.is_success() && response.headers().contains_key(STALE_HEADER);
+        warn_if_stale(is_stale && self.warns_if_stale.swap(false, Ordering::Relaxed));
+
         let mut body = response.into_body();
         let mut rejection = Vec::new();
         while let Some(frame) = timeout(limit, body.frame()).await.map_err(timed_out)? {

@@ -127,7 +127,7 @@ fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
 /// Warns if a response shows the last known state of a member without a quorum.
 pub(crate) fn warn_if_stale(is_stale: bool) {
     if is_stale {
-        eprintln!("warning: no quorum; this is the member's last known state");
+        eprintln!("warning: the member has no contact with a quorum; this is its last known state");
     }
 }
 

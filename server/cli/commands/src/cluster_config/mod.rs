@@ -65,15 +65,22 @@ pub(crate) enum ConfigCommand {
 impl ConfigCommand {
     pub(crate) fn run(self) -> Result<String> {
         match self {
-            Self::List { json, cluster } => {
-                json.render(&cluster.client()?.get(endpoints::GetConfig)?, list)
-            }
+            Self::List { json, cluster } => json.render(
+                &cluster
+                    .client()?
+                    .with_stale_warning()
+                    .get(endpoints::GetConfig)?,
+                list,
+            ),
             Self::Get {
                 name,
                 json,
                 cluster,
             } => {
-                let config = cluster.client()?.get(endpoints::GetConfig)?;
+                let config = cluster
+                    .client()?
+                    .with_stale_warning()
+                    .get(endpoints::GetConfig)?;
                 let text = get(&config, &name)?;
                 let setting = config.settings.iter().find(|setting| setting.name == name);
                 json.render(&setting, |_| text)

@@ -40,7 +40,7 @@ pub(crate) struct ChangesArgs {
 
 impl ChangesArgs {
     pub(super) fn run(self) -> Result<String> {
-        let client = self.cluster.client()?;
+        let client = self.cluster.client()?.with_stale_warning();
         let prefix = self.prefix.as_deref().unwrap_or_default().as_bytes();
         let mut query = ChangesQuery {
             prefix64: Some(base64::encode_url(prefix)),

@@ -83,7 +83,7 @@ impl ExportArgs {
             revision: self.revision,
             ..ExportQuery::default()
         };
-        let client = self.cluster.client()?;
+        let client = self.cluster.client()?.with_stale_warning();
         let mut lines = Lines {
             partial: Vec::new(),
             accept,

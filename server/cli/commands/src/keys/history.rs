@@ -40,6 +40,7 @@ impl HistoryArgs {
         let history = self
             .cluster
             .client()?
+            .with_stale_warning()
             .call(endpoints::GetKeyHistory, &query)?;
 
         if history.versions.is_empty() && self.before.is_none() && !self.json.is_set {

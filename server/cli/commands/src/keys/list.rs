@@ -26,7 +26,7 @@ pub(crate) struct ListArgs {
 
 impl ListArgs {
     pub(super) fn run(self) -> Result<String> {
-        let client = self.cluster.client()?;
+        let client = self.cluster.client()?.with_stale_warning();
         let mut query = KeysQuery {
             prefix64: self
                 .prefix

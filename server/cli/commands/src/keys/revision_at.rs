@@ -27,6 +27,7 @@ impl RevisionAtArgs {
         let found = self
             .cluster
             .client()?
+            .with_stale_warning()
             .call(endpoints::FindRevision, &query)?;
         self.json
             .render(&found, |found| format!("{}\n", found.revision))

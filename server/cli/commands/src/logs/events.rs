@@ -50,7 +50,11 @@ impl EventsArgs {
             ..EventsQuery::default()
         };
 
-        let mut list = self.cluster.client()?.call(endpoints::ListEvents, &query)?;
+        let mut list = self
+            .cluster
+            .client()?
+            .with_stale_warning()
+            .call(endpoints::ListEvents, &query)?;
         if list.is_restricted {
             eprintln!("only leader changes are shown; other events require the root role");
         }
