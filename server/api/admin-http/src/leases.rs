@@ -323,7 +323,7 @@ fn api_error(error: Error) -> ApiError {
         ),
         Error::NoLeader | Error::NotExecuted | Error::NotLeader | Error::LeaderChanged => (
             ErrorCode::Unavailable,
-            "leases are unavailable while the cluster has no leader: try again shortly",
+            "leases are unavailable while this member has no leader: try again shortly",
         ),
         other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
     };

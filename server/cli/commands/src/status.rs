@@ -4,8 +4,8 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::health::{
-    CheckSeverity, HealthCheck, Severity, describe_offline, describe_tolerance, member_label,
-    needing_attention,
+    CheckSeverity, HealthCheck, Severity, describe_offline, describe_tolerance, leader_of_others,
+    member_label, needing_attention,
 };
 use kvorum_admin_api::{
     BackupReport, ErrorCode, MemberRole, MemberStatus, Overview, RaftStatus, StatusReport,
@@ -167,7 +167,6 @@ fn find_split(views: &[(String, Overview)]) -> Option<String> {
 }
 
 fn describe(report: &StatusReport) -> String {
-    let now_ms = report.overview.now.unix_ms;
     let mut rows =
         vec![["NAME", "ROLE", "STATE", "BEHIND", "VERSION", "CLIENT URLS"].map(str::to_owned)];
     rows.extend(
@@ -175,7 +174,7 @@ fn describe(report: &StatusReport) -> String {
             .overview
             .members
             .iter()
-            .map(|member| row(member, now_ms)),
+            .map(|member| row(member, &report.overview)),
     );
 
     let details = format!(
@@ -377,8 +376,12 @@ pub(crate) const fn role(member: &MemberStatus) -> &'static str {
     }
 }
 
-fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
-    let state = match describe_offline(member, now_ms) {
+fn row(member: &MemberStatus, overview: &Overview) -> [String; 6] {
+    // To a member that has lost its leader, all voters are followers.
+    let leads_others = leader_of_others(overview).is_some_and(|(_, leader)| leader.id == member.id);
+    let role = if leads_others { "leader" } else { role(member) };
+
+    let state = match describe_offline(member, overview.now.unix_ms) {
         Some(state) => state,
         None if member.is_self => "running, this member".to_owned(),
         None => "running".to_owned(),
@@ -391,7 +394,7 @@ fn row(member: &MemberStatus, now_ms: u64) -> [String; 6] {
     let separator = terminal::width().map_or(",", |_| " ");
     [
         escape_for_terminal(&member_label(member)),
-        role(member).to_owned(),
+        role.to_owned(),
         state,
         behind.map_or_else(|| "-".to_owned(), format::count),
         escape_for_terminal(member.version.as_deref().unwrap_or("-")),
@@ -426,8 +429,10 @@ mod tests {
             entries_behind: Some(4),
             ..MemberStatus::default()
         };
+        let mut overview = Overview::default();
+        overview.now.unix_ms = 13_000;
         assert_eq!(
-            row(&member, 13_000)[..4],
+            row(&member, &overview)[..4],
             ["b", "follower", "unreachable for 12 s", "-"]
         );
     }

@@ -60,10 +60,15 @@ pub(super) fn WatchList() -> impl IntoView {
     let total = Memo::new(move |_| cluster.with(|cluster| cluster.total));
     let has_watches =
         Memo::new(move |_| cluster.with(|cluster| cluster.total > 0 || !cluster.churn.is_empty()));
-    let empty = || {
+    let empty = move || {
+        let title = if missing.with(Vec::is_empty) {
+            "No active watches"
+        } else {
+            "No active watches on the members that responded"
+        };
         view! {
             <EmptyView
-                title="No active watches"
+                title
                 text="A watch delivers each change of a key or prefix to a client. Open one on a member's host:"
                 command="kvorum watch --prefix /"
             />

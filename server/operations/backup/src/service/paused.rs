@@ -21,7 +21,7 @@ impl BackupTask {
             return Some("backups are paused in a restore drill".to_owned());
         }
         if self.handle.leader() == 0 && self.timeline.is_none() {
-            return Some("backups are paused: the cluster has no leader".to_owned());
+            return Some("backups are paused on this member, which has no leader".to_owned());
         }
 
         let name = self.config.member.as_ref()?;

@@ -27,7 +27,12 @@ pub fn table(reports: &[MemberReport<Vec<SettingReport>>], only: &str, text: &st
     };
 
     let mut notes = Vec::new();
-    if reports.len() > 1 {
+    if reports
+        .iter()
+        .filter(|member| member.report().is_some())
+        .count()
+        > 1
+    {
         notes.push(match different {
             0 => "Settings are consistent across members".to_owned(),
             1 => "1 setting differs between members".to_owned(),

@@ -153,7 +153,7 @@ impl UpgradePlan {
                 // Without a quorum, a member cannot be removed.
                 _ if !self.has_quorum() => {
                     return Some(
-                        "too few voters are healthy for a quorum: start the members that are down first"
+                        "too few voters are healthy for a quorum: bring the others back online first"
                             .to_owned(),
                     );
                 }
