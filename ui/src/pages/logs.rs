@@ -34,7 +34,7 @@ const COMPONENTS: [(&str, &str); 5] = [
     ("member", "Member"),
     ("v3rpc", "API"),
     ("admin", "Console"),
-    ("kvorum", "Server"),
+    ("daemon", "Server"),
 ];
 
 #[derive(Clone, Copy)]
