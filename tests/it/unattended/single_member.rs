@@ -59,6 +59,44 @@ fn deleted_state_file_is_reported_while_a_snapshot_can_save_the_data() {
 }
 
 #[test]
+fn dry_run_finds_a_corrupt_snapshot_in_the_backups() {
+    let dir = TestDir::new("corrupt-backup");
+    let target = dir.path().join("backups");
+    fs::create_dir(&target).expect("creates");
+    let keys = BackupKeys::new(&dir);
+    let mut member = Member::with_ca(&dir, "only")
+        .flag(format!("--backup-target={}", target.display()))
+        .flag(keys.member_flag())
+        .started();
+    until(|| succeeded(&member.run_cli(&["backup", "now"])));
+    member.stop();
+
+    let key = keys.recovery_flag();
+    let dry_run = || {
+        succeeded(&output(&mut member.cli_with_settings(&[
+            "restore",
+            "--dry-run",
+            &key,
+        ])))
+    };
+    dry_run().expect("the backups are intact");
+
+    let list = |dir| {
+        fs::read_dir(dir)
+            .expect("lists")
+            .map(|entry| entry.expect("lists").path())
+    };
+    for file in list(target).filter(|site| site.is_dir()).flat_map(list) {
+        let name = file.file_name().expect("has a name").to_string_lossy();
+        if name.contains("snapshot") && name.ends_with(".age") {
+            fs::write(&file, "corrupt").expect("writes");
+        }
+    }
+    let error = dry_run().expect_err("the snapshot is corrupt");
+    assert!(error.contains("corrupt, or was altered"), "{error}");
+}
+
+#[test]
 fn corrupt_member_prints_the_command_that_restores_it() {
     let dir = TestDir::new("corrupt-single");
     let target = dir.path().join("backups");
