@@ -24,7 +24,6 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 use tonic::Code;
 
-use super::endpoint::warn_if_stale;
 use super::local_member;
 use crate::output::escape::escape_for_terminal;
 
@@ -73,6 +72,13 @@ pub(crate) enum ClientError {
     NoAdminApi(StatusCode),
     #[error(transparent)]
     Io(#[from] io::Error),
+}
+
+/// Warns if a response shows the last known state of a member without a quorum.
+pub(crate) fn warn_if_stale(is_stale: bool) {
+    if is_stale {
+        eprintln!("warning: the member has no contact with a quorum; this is its last known state");
+    }
 }
 
 fn no_response(error: impl ToString) -> ClientError {

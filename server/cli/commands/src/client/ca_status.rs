@@ -5,7 +5,7 @@ use kvorum_admin_api::{CaResponse, ClusterCaStatus, endpoints};
 use kvorum_core::ca::CaError;
 
 use super::admin::AdminClient;
-use super::endpoint::warn_if_stale;
+use super::admin::warn_if_stale;
 
 /// Returns the status of the cluster CA, with a warning if it may be stale. Fails if the cluster has no CA.
 pub(crate) fn ca_status(client: &AdminClient) -> Result<ClusterCaStatus> {

@@ -124,13 +124,6 @@ fn data_dir_or_default(explicit: Option<&PathBuf>) -> PathBuf {
         .unwrap_or_else(default_data_dir)
 }
 
-/// Warns if a response shows the last known state of a member without a quorum.
-pub(crate) fn warn_if_stale(is_stale: bool) {
-    if is_stale {
-        eprintln!("warning: the member has no contact with a quorum; this is its last known state");
-    }
-}
-
 /// Reads the workstation's profile. `--data-dir` selects a local member, which may be of another cluster, so it disables
 /// the profile. So does its variable, unless another one names endpoints.
 fn read_profile(data_dir: Option<&Path>) -> Result<Profile> {

@@ -8,8 +8,8 @@ mod endpoint;
 mod local_member;
 mod profile;
 
-pub(crate) use admin::{AdminClient, ClientError};
+pub(crate) use admin::{AdminClient, ClientError, warn_if_stale};
 pub(crate) use ca_status::ca_status;
 pub(crate) use endpoint::{
-    EndpointArgs, find_endpoints, local_data_dir, rename_user_flag, split_list, warn_if_stale,
+    EndpointArgs, find_endpoints, local_data_dir, rename_user_flag, split_list,
 };
