@@ -6,6 +6,7 @@ use std::{
 };
 
 use kvorum_tests::member::Member;
+use kvorum_tests::until::until;
 
 use super::curl::Curl;
 use crate::support::compare::{start_both, start_kvorum};
@@ -59,21 +60,30 @@ impl Socket {
         self.0.write_all(&frame).expect("open");
     }
 
-    /// Returns the next text frame, or `None` if the server closes the connection.
+    /// Returns the next text message, or `None` if the server closes the connection.
     fn receive(&mut self) -> Option<String> {
-        let mut head = [0; 2];
-        self.0.read_exact(&mut head).ok()?;
-        let length = match head[1] {
-            126 => {
-                let mut long = [0; 2];
-                self.0.read_exact(&mut long).ok()?;
-                usize::from(u16::from_be_bytes(long))
+        let mut text = Vec::new();
+        loop {
+            let [first, length] = self.read()?;
+            let length = match length {
+                126 => u16::from_be_bytes(self.read()?).into(),
+                127 => u64::from_be_bytes(self.read()?),
+                short => short.into(),
+            };
+            (&self.0).take(length).read_to_end(&mut text).ok()?;
+
+            match first {
+                0x00 | 0x01 => {}
+                0x80 | 0x81 => return Some(String::from_utf8(text).expect("text")),
+                _ => return None,
             }
-            short => usize::from(short),
-        };
-        let mut text = vec![0; length];
-        self.0.read_exact(&mut text).ok()?;
-        (head[0] == 0x81).then(|| String::from_utf8(text).expect("text"))
+        }
+    }
+
+    fn read<const N: usize>(&mut self) -> Option<[u8; N]> {
+        let mut bytes = [0; N];
+        self.0.read_exact(&mut bytes).ok()?;
+        Some(bytes)
     }
 }
 
@@ -164,4 +174,37 @@ fn rejects_incomplete_handshake() {
             assert!(head.starts_with("http/1.1 400 "), "{head}");
         }
     }
+}
+
+#[test]
+fn unfinished_messages_are_charged_to_the_pool() {
+    let target = start_kvorum("gateway-websocket-unfinished", &[]);
+    let mut socket = Socket::open(&target, "/v3/watch");
+
+    // The frame announces 60,000 bytes.
+    let mut frame = b"\x81\xfe\xea\x60\0\0\0\0{\"create_request\":{\"key\":\"".to_vec();
+    frame.resize(50_000, b'A');
+    socket.0.write_all(&frame).expect("open");
+
+    let is_charged = |metrics: &str| {
+        let name = "kvorum_memory_used_bytes{use=\"requests\"} ";
+        let value = metrics.lines().find_map(|line| line.strip_prefix(name));
+        value.is_some_and(|value| value.parse::<f64>().expect("a number") >= 50_000.0)
+    };
+    until(|| {
+        let metrics = target.page("/metrics").expect("the member runs").text;
+        is_charged(&metrics).then_some(()).ok_or("not charged")
+    });
+}
+
+#[test]
+fn large_response_is_one_message() {
+    let target = start_kvorum("gateway-websocket-large", &[]);
+    target.run_ok(&["put", "foo", &"v".repeat(100_000)]);
+
+    let mut socket = Socket::open(&target, "/v3/kv/range");
+    socket.send(1, r#"{"key":"Zm9v"}"#);
+    let response = socket.receive().expect("a response");
+    let response: serde_json::Value = serde_json::from_str(&response).expect("it is complete");
+    assert_eq!(response["count"], "1");
 }

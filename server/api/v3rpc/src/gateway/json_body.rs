@@ -178,7 +178,7 @@ fn limit(code: Code, text: impl Into<Cow<'static, str>>) -> BodyError {
 }
 
 /// Returns the maximum size of a JSON message: base64 adds a third, and the rest is for field names and whitespace.
-pub(super) const fn value_bytes_max(limits: &MessageLimits) -> usize {
+const fn value_bytes_max(limits: &MessageLimits) -> usize {
     limits.message_bytes_max.saturating_mul(2)
 }
 

@@ -110,7 +110,7 @@ pub(crate) async fn respond(
                 ..info.clone()
             });
             if websocket::is_upgrade_request(request.headers()) {
-                websocket::upgrade(cx, &info, path, request).await
+                websocket::upgrade(cx, &info, path, request)
             } else {
                 let method = request.method();
                 let headers = request.headers();

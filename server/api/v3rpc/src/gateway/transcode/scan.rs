@@ -77,6 +77,10 @@ impl JsonSplitter {
             if self.open.is_empty() && matches!(self.expect, Expect::CommaOrEnd) {
                 self.expect = Expect::Value;
                 let value = self.buffer.split_to(std::mem::take(&mut self.scanned));
+                if value.len() > self.buffer.len() {
+                    // The rest shares its allocation with the value, and would keep it for as long as a stream stays open.
+                    self.buffer = BytesMut::from(&self.buffer[..]);
+                }
                 return Ok(Some(value.freeze()));
             }
 
