@@ -41,6 +41,11 @@ struct Site {
 impl Site {
     /// Creates one member for each disk size in MiB, and starts none.
     fn new(name: &str, sizes_mib: &[usize]) -> Option<Self> {
+        Self::with_options(name, sizes_mib, "rw")
+    }
+
+    /// Like `new`, with further options for each tmpfs.
+    fn with_options(name: &str, sizes_mib: &[usize], options: &str) -> Option<Self> {
         if !can_unshare_or_skip("mount namespaces", "-rm") {
             return None;
         }
@@ -52,7 +57,7 @@ impl Site {
             let path = mount_point(index);
             fs::create_dir(&path).expect("a directory");
             script += &format!(
-                "mount -t tmpfs -o size={size}m tmpfs '{}' && ",
+                "mount -t tmpfs -o size={size}m,{options} tmpfs '{}' && ",
                 path.display()
             );
         }
@@ -322,6 +327,35 @@ async fn backups_pause_before_the_store_lacks_space() {
     assert!(site.has_space_for(0, 0..4, 200).await);
     site.wait_status(0, "Backups paused").await;
     assert!(site.has_space_for(0, 0..60, 32).await);
+}
+
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn backups_of_a_small_store_warn_and_then_pause_for_the_last_inodes() {
+    let Some(mut site) = Site::with_options("backup-inodes", &[600], "nr_inodes=1000") else {
+        return;
+    };
+    site.back_up_on(0);
+    // The quota would need more than the disk, but the store does not.
+    site.cluster
+        .flags
+        .push("--quota-backend-bytes=2GiB".to_owned());
+    site.start();
+
+    let disk = site.disks[0].clone();
+    let mut names = 0..;
+    let mut leave_inodes = |free: u64| {
+        while DataDir::inodes(&disk).expect("a tmpfs counts them").0 > free {
+            let name = names.next().expect("endless").to_string();
+            fs::write(disk.join(name), "").expect("there is an inode");
+        }
+    };
+
+    leave_inodes(200);
+    site.wait_status(0, "running out of inodes").await;
+    leave_inodes(60);
+    site.write(0, 0..1, 1).await.expect("the store has space");
+    site.wait_status(0, "needs the remaining inodes").await;
 }
 
 #[tokio::test]

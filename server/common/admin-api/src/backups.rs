@@ -27,9 +27,15 @@ pub struct BackupReport {
     pub is_last_known: bool,
     /// True if the target is on the same file system as the member's data.
     pub is_on_data_disk: bool,
-    /// True if backups are paused because the store needs the remaining space of that file system.
+    /// True if backups are paused because the store needs the remaining space or inodes of that file system.
     #[serde(default)]
     pub is_out_of_space: bool,
+    /// True if that file system has so little space left for backups that they have paused, or soon will.
+    #[serde(default)]
+    pub is_low_on_space: bool,
+    /// Like `is_low_on_space`, for the inodes of that file system.
+    #[serde(default)]
+    pub is_low_on_inodes: bool,
     /// Number of change files queued on the member until the target is writable.
     pub pending_files: u64,
     /// True if no member can save backups now, for example without a quorum. The other fields then show what the

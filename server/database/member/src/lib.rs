@@ -68,6 +68,7 @@ pub use lifecycle::files::OpenedStorage;
 pub use lifecycle::files::inspect as inspect_data_dir;
 pub use options::{ClusterState, CompactionPolicy, InitialMember, MemberOptions};
 pub use runtime::audit_lines::AUDIT_LOG_TARGET;
+pub use runtime::backup_space::{BackupSpace, Spare};
 pub use runtime::free_space::SpaceStatus;
 pub use settings::SettingsHandle;
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};

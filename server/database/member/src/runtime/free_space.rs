@@ -52,8 +52,6 @@ pub(crate) const PUT_STEP_SHARE: u64 = 16;
 /// A log segment is at most the file system size divided by this value. The log keeps about four.
 const SEGMENT_SHARE: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 2 << 20;
-/// Space that backups leave to a store that is still small, unless its quota needs less.
-const STORE_BYTES_MIN: u64 = 1 << 30;
 /// Delay before a flush retries on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
@@ -297,28 +295,6 @@ impl MemberHandle {
             is_compacting: self.shared.store.compactions().is_pending(),
             has_alarm: self.shared.published.nospace.load(Ordering::SeqCst),
         }
-    }
-
-    /// Returns how many bytes backups may add to the file system of the data directory. Blocks on the disk.
-    ///
-    /// The rest is for the store to reach its quota, and to receive a snapshot. A store that is far below a large quota
-    /// is left 1 GiB, or four times its size.
-    #[must_use]
-    pub fn spare_disk_bytes(&self) -> u64 {
-        let shared = &self.shared;
-        let store_bytes = shared.store.read().size().total().unsigned_abs();
-        let factor = if self.members().len() > 1 { 4 } else { 3 };
-        let at_quota = shared
-            .settings
-            .quota_bytes()
-            .unsigned_abs()
-            .saturating_mul(factor);
-        let needed = at_quota.min(STORE_BYTES_MIN.max(4 * store_bytes));
-
-        let reserved = needed.saturating_sub(stored_bytes(shared));
-        DiskSpace::measure(shared)
-            .for_puts()
-            .saturating_sub(reserved)
     }
 
     /// Returns `true` if writes are waiting for a compaction, or will soon.

@@ -3,6 +3,7 @@
 //! Follow a write through [`replica_thread`], [`log_thread`] and [`store_thread`]. What they share is in [`crate::state`].
 
 pub(crate) mod audit_lines;
+pub(crate) mod backup_space;
 pub(crate) mod catch_up;
 pub(crate) mod clock_monitor;
 pub(crate) mod defrag;

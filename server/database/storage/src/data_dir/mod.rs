@@ -279,6 +279,14 @@ impl DataDir {
         Some(fs.f_blocks.saturating_mul(fs.f_frsize))
     }
 
+    /// Returns the number of inodes that are available to this user on the file system of `path`, and the total number.
+    /// Returns `None` if they are unknown, or if the file system has no fixed number, as Btrfs and FAT.
+    #[must_use]
+    pub fn inodes(path: &Path) -> Option<(u64, u64)> {
+        let fs = file_system(path).filter(|fs| fs.f_files > 0)?;
+        Some((fs.f_favail, fs.f_files))
+    }
+
     /// Returns the highest index that the Raft log is known to have reached, even if it is corrupt; `None` if unknown.
     #[must_use]
     pub fn last_log_index(&self) -> Option<u64> {

@@ -77,15 +77,34 @@ fn backup_disk(input: &ClusterInput<'_>) -> Option<HealthCheck> {
     Some(check.with_remedy(link("Edit backup settings", "/backups?setup=1")))
 }
 
-/// Has no grace period, because the space does not come back by itself for days.
-fn out_of_space(report: &BackupReport) -> HealthCheck {
+/// Reports backups that have paused for the store's sake, or soon will. Has no grace period, because the space does not come
+/// back by itself for days.
+fn data_disk_shortage(report: &BackupReport) -> Option<HealthCheck> {
+    let (resource, remedy) = if report.is_low_on_inodes {
+        ("inodes", "Delete other files")
+    } else {
+        ("space", "Free some space")
+    };
+
+    let (severity, title, state) = if report.is_out_of_space {
+        let state = format!("the store needs the remaining {resource}. No new backups are saved");
+        (Critical, "Backups paused", state)
+    } else if report.is_low_on_space || report.is_low_on_inodes {
+        let state = format!(
+            "that disk is running out of {resource}. Backups will pause to leave the rest to the store"
+        );
+        (Warning, "Backups about to pause", state)
+    } else {
+        return None;
+    };
+
     let detail = format!(
-        "{} is on the same disk as the data, and the store needs the remaining space. No new backups are saved. Free \
-         some space, or choose a target on another disk.",
+        "{} is on the same disk as the data, and {state}. {remedy}, shorten backup-retention, or choose a target on \
+         another disk.",
         report.target
     );
-    let check = HealthCheck::new(CheckName::StaleBackups, Critical, "Backups paused", detail);
-    check.with_remedy(link("View backups", "/backups"))
+    let check = HealthCheck::new(CheckName::StaleBackups, severity, title, detail);
+    Some(check.with_remedy(link("View backups", "/backups")))
 }
 
 impl BackupChecks {
@@ -156,7 +175,7 @@ impl BackupChecks {
         }
 
         if let Some(report) = report.filter(|report| report.is_out_of_space) {
-            return Some(out_of_space(report));
+            return data_disk_shortage(report);
         }
 
         let problem = match report {
@@ -169,7 +188,7 @@ impl BackupChecks {
                 }
                 None => {
                     self.failed_for = Duration::ZERO;
-                    return None;
+                    return data_disk_shortage(report);
                 }
             },
         };

@@ -85,7 +85,9 @@ pub enum TargetError {
     )]
     LongName(String, io::Error),
     /// The target shares its file system with the data directory.
-    #[error("{0}: backups are paused, because the store needs the remaining space of this disk")]
+    #[error(
+        "{0}: backups are paused, because the store needs the remaining space or inodes of this disk"
+    )]
     StoreNeedsSpace(String),
     #[error("{0}: the content read back differs from what was written")]
     ProbeMismatch(String),
@@ -311,7 +313,7 @@ impl BackupTarget {
 
     fn check_space(&self, bytes: usize) -> Result<(), TargetError> {
         match &self.shared_with {
-            Some(member) if bytes > 0 && bytes as u64 > member.spare_disk_bytes() => {
+            Some(member) if bytes > 0 && !member.backup_space().fits(bytes) => {
                 Err(TargetError::StoreNeedsSpace(self.display_name.clone()))
             }
             _ => Ok(()),

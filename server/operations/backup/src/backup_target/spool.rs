@@ -106,12 +106,12 @@ impl Spool {
         text.lines().map_while(parse).collect()
     }
 
-    /// Adds a file durably, unless it is larger than `spare_bytes`.
+    /// Adds a file durably, if `fits` accepts its size in bytes.
     pub(crate) fn add(
         &mut self,
         file: (i64, i64),
         log: &ChangeLog,
-        spare_bytes: u64,
+        fits: impl FnOnce(usize) -> bool,
     ) -> io::Result<()> {
         let content = &log.encode();
         if self.files.len() >= MAX_FILES || self.files.values().sum::<u64>() >= MAX_BYTES {
@@ -121,8 +121,8 @@ impl Spool {
             ));
         }
 
-        if content.len() as u64 > spare_bytes {
-            let error = "the store needs the remaining space of the data directory";
+        if !fits(content.len()) {
+            let error = "the store needs the remaining space or inodes of its disk";
             return Err(io::Error::new(io::ErrorKind::StorageFull, error));
         }
 

@@ -187,13 +187,13 @@ impl Archive {
     /// Spools one file. Returns `false` if there is no progress.
     async fn spool(&self, from: i64) -> bool {
         let log = self.changes(from).await;
-        let spare_bytes = self.handle.spare_disk_bytes();
+        let space = self.handle.backup_space();
         let mut local = self.local.lock();
         let added = match log {
             Ok(log) => match log.records.last() {
                 Some(last) => local
                     .spool
-                    .add((from, last.revision.main), &log, spare_bytes)
+                    .add((from, last.revision.main), &log, |bytes| space.fits(bytes))
                     .map_err(|error| error.to_string()),
                 None => return false,
             },
@@ -270,7 +270,12 @@ impl Archive {
                 .iter()
                 .map(|record| record.kv.len())
                 .sum::<usize>();
-            records.extend(page.records);
+            if records.is_empty() {
+                // A page has whole revisions, and one revision may take much of the memory.
+                records = page.records;
+            } else {
+                records.extend(page.records);
+            }
             tokio::task::yield_now().await;
         }
         Ok(records)

@@ -204,6 +204,7 @@ impl BackupTask {
 
         if is_responsible {
             self.back_up().await;
+            self.status.check_data_disk(&self.handle);
             self.status
                 .update(self.archive.spool_status(), self.config.interval);
             self.status.set_saving(self.snapshot.job.is_some());

@@ -236,6 +236,21 @@ impl BackupStatus {
             .send_modify(|report| self.get_or_init(report).is_on_data_disk = is_on_data_disk);
     }
 
+    /// Records whether a target on the data disk is close to a pause.
+    pub(super) fn check_data_disk(&self, member: &MemberHandle) {
+        let report = self.shared.report.borrow().clone();
+        let is_on_data_disk = report.is_some_and(|report| report.is_on_data_disk);
+        let space = is_on_data_disk.then(|| member.backup_space());
+
+        self.shared.report.send_if_modified(|report| {
+            let report = self.get_or_init(report);
+            let before = (report.is_low_on_space, report.is_low_on_inodes);
+            report.is_low_on_space = space.is_some_and(|space| space.bytes.is_low(before.0));
+            report.is_low_on_inodes = space.is_some_and(|space| space.inodes.is_low(before.1));
+            before != (report.is_low_on_space, report.is_low_on_inodes)
+        });
+    }
+
     pub(super) fn set_prune_failure(&self, failure: Option<PruneFailure>) {
         self.shared
             .report
