@@ -51,6 +51,8 @@ struct Waiter {
 struct Account {
     held_bytes: usize,
     standing_bytes: usize,
+    /// Part of `standing_bytes` that was admitted although the pool was full.
+    overdraft_bytes: usize,
     waiting: usize,
     last_turn: u64,
 }
@@ -78,6 +80,8 @@ pub(super) struct Ledger {
     room_bytes_min: usize,
     held_bytes: usize,
     overtaking_bytes: usize,
+    /// Sum of the accounts' overdrafts.
+    overdraft_bytes: usize,
     claims: BTreeMap<ClaimId, Claim>,
     accounts: BTreeMap<ClientId, Account>,
     /// Waiting requests by turn.
@@ -155,11 +159,15 @@ impl Ledger {
         let usage = self.usage;
         let account = self.accounts.entry(client).or_default();
 
-        // Even if keys have filled the pool, someone must be able to connect and delete them.
-        let is_essential = priority == Priority::Ordinary
-            && usage.standing_bytes + bytes <= usage.capacity_bytes / 8;
-        if !is_essential && !usage.admits(account.standing_bytes, bytes, priority) {
-            return false;
+        if !usage.admits(account.standing_bytes, bytes, priority) {
+            // Keys may take the margin that a leak has left, and the rest of the pool. Clients that hold little are not the
+            // cause, so they share an overdraft. Each leaves as much of it as it holds.
+            let left_bytes = (usage.capacity_bytes / 8).saturating_sub(self.overdraft_bytes);
+            if account.standing_bytes + 2 * bytes > left_bytes {
+                return false;
+            }
+            account.overdraft_bytes += bytes;
+            self.overdraft_bytes += bytes;
         }
 
         account.standing_bytes += bytes;
@@ -168,7 +176,12 @@ impl Ledger {
     }
 
     pub(super) fn remove_standing(&mut self, client: ClientId, bytes: usize) {
-        self.accounts.entry(client).or_default().standing_bytes -= bytes;
+        let account = self.accounts.entry(client).or_default();
+        let repaid_bytes = bytes.min(account.overdraft_bytes);
+        account.overdraft_bytes -= repaid_bytes;
+        self.overdraft_bytes -= repaid_bytes;
+
+        account.standing_bytes -= bytes;
         self.usage.standing_bytes -= bytes;
     }
 

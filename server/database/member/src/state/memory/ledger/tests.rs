@@ -208,6 +208,25 @@ fn requests_give_way_to_stored_memory() {
 
     ledger.release_to(first, 0);
     assert!(ledger.try_hold(second, 700), "keys can still be deleted");
-    assert!(ledger.add_standing(second.client, 100, Priority::Ordinary));
-    assert!(!ledger.add_standing(second.client, 100, Priority::Bulk));
+}
+
+#[test]
+fn small_clients_connect_after_keys_have_taken_the_margin_of_a_leak() {
+    let mut ledger = Ledger::new(CAPACITY, 0);
+    let leak = |ledger: &mut Ledger, client, priority| {
+        let add = || ledger.add_standing(ClientId(client), 10, priority);
+        std::iter::repeat_with(add)
+            .take_while(|is_added| *is_added)
+            .count()
+            * 10
+    };
+    let leaked_bytes = leak(&mut ledger, 0, Priority::Bulk);
+    ledger.set_stored(CAPACITY - leaked_bytes);
+
+    assert_eq!(leak(&mut ledger, 0, Priority::Ordinary), 0);
+    let held = [1, 2, 3].map(|client| leak(&mut ledger, client, Priority::Bulk));
+    assert_eq!(held, [500, 250, 120]);
+
+    ledger.remove_standing(ClientId(1), 500);
+    assert_eq!(leak(&mut ledger, 4, Priority::Ordinary), 310);
 }
