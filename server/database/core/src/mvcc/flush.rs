@@ -1,7 +1,7 @@
 //! Flushes and compactions, split into small steps for the store thread.
 
 use super::encoding::key_of;
-use super::key_index::KeyIndex;
+use super::key_index::{KeyIndex, REMOVALS_PER_STEP};
 use super::recent_records::SLOT_BYTES;
 use super::store::{
     META_DIGEST, META_FINISHED_COMPACT, META_HISTORY_DIGEST, META_SCHEDULED_COMPACT, MvccStore,
@@ -11,6 +11,8 @@ use crate::types::Revision;
 
 /// Maximum number of records evicted from the cache per lock of the store.
 const EVICTIONS_MAX: usize = 1024;
+/// Memory of a small write to the lease or meta table, in bytes. Grants and revocations cause no other writes.
+const METADATA_WRITE_BYTES: usize = size_of::<MetadataWrite>() + 32;
 
 /// Range of records and metadata to write in one flush.
 #[derive(Clone, Debug)]
@@ -96,7 +98,7 @@ impl MvccStore {
     /// Returns the number of bytes written since the last flush started.
     #[must_use]
     pub fn bytes_since_flush(&self) -> usize {
-        self.recent.bytes_since_flush()
+        self.recent.bytes_since_flush() + self.metadata_writes.len() * METADATA_WRITE_BYTES
     }
 
     /// Returns an upper bound on the disk space that the next flush needs for its records, in bytes.
@@ -156,7 +158,7 @@ impl MvccStore {
         ));
     }
 
-    /// Compacts the next `keys` keys of the index at revision `cursor.at`. Appends the revisions that became
+    /// Compacts up to `keys` further keys of the index at revision `cursor.at`. Appends the revisions that became
     /// unreadable to `removed`; delete them from the state store after a flush that covers them. Returns `true` if
     /// keys remain.
     pub fn compact_slice(
@@ -167,14 +169,19 @@ impl MvccStore {
     ) -> bool {
         let from = cursor.next.take().unwrap_or_default();
         let mut removed_keys = Vec::new();
+        let removed_max = removed.len() + REMOVALS_PER_STEP;
         let walk = self.index.iter_mut_from(&from);
         for (visited, (key, index)) in walk.enumerate() {
-            if visited == keys {
+            if visited == keys || removed.len() >= removed_max {
                 cursor.next = Some(key.to_vec());
                 break;
             }
             if index.compact(cursor.at, removed) {
                 removed_keys.push(key.to_vec());
+            } else if removed.len() >= removed_max {
+                // This key may have more to remove.
+                cursor.next = Some(key.to_vec());
+                break;
             }
         }
 

@@ -1,7 +1,12 @@
 //! Retained changes of one key. (etcd: server/storage/mvcc/key_index.go)
 
+use std::num::NonZeroI64;
+
 use crate::mutants::{self, Mutant};
 use crate::types::Revision;
+
+/// Number of changes after which a step of a compaction ends. Their revisions are in memory until their records are removed.
+pub(super) const REMOVALS_PER_STEP: usize = 1 << 17;
 
 /// Retained change of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,15 +65,34 @@ impl Change {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyIndex {
     current: Change,
-    create_revision: i64,
-    version: i64,
-    lease: i64,
+    state: State,
     #[allow(
         clippy::box_collection,
         reason = "8 bytes instead of 24 in each of millions of slots"
     )]
     older: Option<Box<Vec<Change>>>,
 }
+
+/// What the latest change has left of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum State {
+    Live {
+        create_revision: i64,
+        version: NonZeroI64,
+        lease: i64,
+    },
+    /// A deleted key has no metadata. If it has only one older change, that takes its place, so that a deletion
+    /// allocates nothing. Otherwise the change has revision 0.
+    Deleted(Change),
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self::Deleted(Change::default())
+    }
+}
+
+const _: () = assert!(size_of::<KeyIndex>() <= 48, "there are millions");
 
 /// Metadata of the latest version of a live key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,32 +110,48 @@ pub struct LatestVersion {
 impl KeyIndex {
     /// Appends a put and returns the new version.
     pub fn put(&mut self, revision: Revision, lease: i64) -> LatestVersion {
-        self.archive_current();
-        if self.version == 0 {
-            self.create_revision = revision.main;
-        }
-        self.version += 1;
-        self.lease = lease;
-        self.current = Change::new(revision, false);
-        self.to_latest()
+        let before = self.latest();
+        let latest = LatestVersion {
+            revision,
+            create_revision: before.map_or(revision.main, |before| before.create_revision),
+            version: before.map_or(1, |before| before.version + 1),
+            lease,
+        };
+        self.restore(latest);
+        latest
     }
 
     /// Appends a tombstone.
     pub fn tombstone(&mut self, revision: Revision) {
-        self.archive_current();
-        self.create_revision = 0;
-        self.version = 0;
-        self.lease = 0;
-        self.current = Change::new(revision, true);
+        self.restore(LatestVersion {
+            revision,
+            ..LatestVersion::default()
+        });
     }
 
-    /// Appends a change loaded from the state store.
+    /// Appends a change whose metadata is known, as one from the state store. A tombstone has version 0.
     pub fn restore(&mut self, latest: LatestVersion) {
-        self.archive_current();
-        self.current = Change::new(latest.revision, latest.version == 0);
-        self.create_revision = latest.create_revision;
-        self.version = latest.version;
-        self.lease = latest.lease;
+        if let State::Deleted(only) = self.state {
+            self.archive(only);
+        }
+
+        let change = Change::new(latest.revision, latest.version == 0);
+        let previous = std::mem::replace(&mut self.current, change);
+        self.state = match NonZeroI64::new(latest.version) {
+            None if self.older.is_none() => State::Deleted(previous),
+            None => {
+                self.archive(previous);
+                State::default()
+            }
+            Some(version) => {
+                self.archive(previous);
+                State::Live {
+                    create_revision: latest.create_revision,
+                    version,
+                    lease: latest.lease,
+                }
+            }
+        };
     }
 
     /// Sets the length of the encoded pair of the latest change, in bytes. The pair contains the version, so it can be
@@ -128,25 +168,37 @@ impl KeyIndex {
         self.current.kv_bytes()
     }
 
-    fn archive_current(&mut self) {
-        if self.current.main != 0 {
-            self.older.get_or_insert_default().push(self.current);
+    fn archive(&mut self, change: Change) {
+        if change.main != 0 {
+            self.older.get_or_insert_default().push(change);
         }
     }
 
-    fn to_latest(&self) -> LatestVersion {
-        LatestVersion {
-            revision: self.current.revision(),
-            create_revision: self.create_revision,
-            version: self.version,
-            lease: self.lease,
+    /// Returns the changes before the latest one, oldest first.
+    fn older(&self) -> &[Change] {
+        match (&self.older, &self.state) {
+            (Some(older), _) => older,
+            (None, State::Deleted(only)) if only.main != 0 => std::slice::from_ref(only),
+            (None, _) => &[],
         }
     }
 
     /// Returns the latest version, or `None` if the key does not exist.
     #[must_use]
     pub fn latest(&self) -> Option<LatestVersion> {
-        (self.version != 0).then(|| self.to_latest())
+        match self.state {
+            State::Live {
+                create_revision,
+                version,
+                lease,
+            } => Some(LatestVersion {
+                revision: self.current.revision(),
+                create_revision,
+                version: version.get(),
+                lease,
+            }),
+            State::Deleted(_) => None,
+        }
     }
 
     /// Returns the revision of the latest change, including tombstones.
@@ -165,9 +217,9 @@ impl KeyIndex {
     #[must_use]
     pub fn revision_before(&self, end: Revision) -> Option<Revision> {
         if self.current.revision() < end {
-            return (self.version != 0).then_some(self.current.revision());
+            return self.latest().map(|latest| latest.revision);
         }
-        let older = self.older.as_ref()?;
+        let older = self.older();
         let after = older.partition_point(|c| c.revision() < end);
         let visible = older.get(after.checked_sub(1)?)?;
         (!visible.is_tombstone()).then_some(visible.revision())
@@ -180,7 +232,7 @@ impl KeyIndex {
 
     /// Returns the retained changes from the main revision `from` on, oldest first.
     pub fn changes_since(&self, from: i64) -> impl DoubleEndedIterator<Item = KeyRevision> + '_ {
-        let older = self.older.as_deref().map_or(&[][..], Vec::as_slice);
+        let older = self.older();
         let older = &older[older.partition_point(|change| change.main < from)..];
         let current = (self.current.main >= from).then_some(&self.current);
 
@@ -191,7 +243,7 @@ impl KeyIndex {
     /// Returns each change except for the version of a live key, oldest first: the lowest revision at which a compaction
     /// removes it, and the length of its encoded pair in bytes.
     pub(super) fn removals(&self) -> impl Iterator<Item = (i64, usize)> + '_ {
-        let older = self.older.as_deref().map_or(&[][..], Vec::as_slice);
+        let older = self.older();
         let changes = older.iter().chain([&self.current]);
         let successors = changes.clone().skip(1).map(Some).chain([None]);
 
@@ -210,33 +262,39 @@ impl KeyIndex {
     /// Returns the number of retained changes.
     #[must_use]
     pub fn change_count(&self) -> usize {
-        self.older.as_ref().map_or(0, |older| older.len()) + 1
+        self.older().len() + 1
     }
 
     /// Returns the revision of the retained change at `position`, counted from the oldest.
     #[must_use]
     pub fn change_revision(&self, position: usize) -> Revision {
-        let older = self.older.as_ref().and_then(|older| older.get(position));
+        let older = self.older().get(position);
         older.unwrap_or(&self.current).revision()
     }
 
     /// Removes the changes that are not needed for reads and watches from `at` on, and appends them to `removed`.
-    /// Returns `true` if no change of the key is left.
+    /// Returns `true` if no change of the key is left. Of a very long history, one call removes only the oldest part.
     ///
     /// Keeps every change from `at` on, including tombstones (a watch from `at` must see them, etcd #18089), and the
     /// latest put below `at` if it is visible at `at`.
     pub fn compact(&mut self, at: i64, removed: &mut Vec<Revision>) -> bool {
-        let unneeded = self.unneeded_older(at);
+        // Each call moves the remaining changes, so the number of calls is bounded too.
+        let count_max = REMOVALS_PER_STEP.max(self.older().len() / 16);
+        let count = self.unneeded_older(at).min(count_max);
+        removed.extend(self.older()[..count].iter().map(Change::revision));
+
         if let Some(older) = &mut self.older {
-            removed.extend(older.drain(..unneeded).map(|c| c.revision()));
+            older.drain(..count);
             if older.is_empty() {
                 self.older = None;
             } else if older.capacity() > 2 * older.len() {
                 older.shrink_to_fit();
             }
+        } else if count > 0 {
+            self.state = State::default();
         }
 
-        let is_removed = self.older.is_none() && self.is_current_unneeded(at);
+        let is_removed = self.older().is_empty() && self.is_current_unneeded(at);
         if is_removed {
             removed.push(self.current.revision());
         }
@@ -254,7 +312,7 @@ impl KeyIndex {
 
     /// Returns how many changes before the latest one are not needed from `at` on.
     fn unneeded_older(&self, at: i64) -> usize {
-        let Some(older) = &self.older else { return 0 };
+        let older = self.older();
         let current_is_visible = self.current.main <= at;
         let above = older.partition_point(|c| c.main < at);
         // The last put below `at` is still needed for reads at `at`, unless a change at `at` itself replaces it.
@@ -268,15 +326,16 @@ impl KeyIndex {
     /// Returns `true` if the latest change is a tombstone that is not needed from `at` on.
     fn is_current_unneeded(&self, at: i64) -> bool {
         let end = at + i64::from(mutants::on(Mutant::CompactedDelete));
-        self.version == 0 && self.current.main < end
+        self.latest().is_none() && self.current.main < end
     }
 }
 
 /// Estimates the memory of an index with this number of keys, total key length and number of changes, in bytes. Keys
-/// count in full, because what their common prefixes save changes with every key that is added or removed.
+/// count in full, because what their common prefixes save changes with every key that is added or removed. `changes` may
+/// omit the last tombstone of each deleted key.
 pub(super) fn index_bytes(keys: usize, key_bytes: usize, changes: usize) -> usize {
-    /// The key map needs up to 72 bytes. But this estimate decides which puts are accepted, and members of all versions
-    /// must agree. It also has to exceed what a tombstone adds, so that deletes cannot double the estimate.
+    /// The key map needs up to 72 bytes. But this estimate decides which puts are accepted, and a member of an earlier
+    /// version must be able to start with them.
     const KEY_BYTES: usize = 104;
     /// A slot in a vector that is about two thirds full.
     const CHANGE_BYTES: usize = size_of::<Change>() * 3 / 2;

@@ -6,6 +6,8 @@
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use kvorum_proto::mvccpb::KeyValue;
+use prost::Message as _;
 
 use super::encoding::{self, KeyValueRef};
 use super::interval::KeyBounds;
@@ -155,7 +157,9 @@ impl MvccStore {
     /// Estimates the memory of the key index, in bytes. Unlike the caches, it cannot be limited.
     #[must_use]
     pub fn index_bytes(&self) -> usize {
-        index_bytes(self.index.len(), self.key_bytes, self.size.count())
+        let deleted_keys = self.index.len() - self.live.keys;
+        let changes = self.size.count().saturating_sub(deleted_keys);
+        index_bytes(self.index.len(), self.key_bytes, changes)
     }
 
     /// Estimates how much a put of a new key adds to [`Self::index_bytes`]. One of an existing key adds less.
@@ -259,6 +263,25 @@ impl MvccStore {
     #[must_use]
     pub fn latest(&self, key: &[u8]) -> Option<LatestVersion> {
         self.index.get(key).and_then(KeyIndex::latest)
+    }
+
+    /// Returns `true` if a put of this value would create the key, or give it a longer value. Reads no record.
+    #[must_use]
+    pub fn would_grow(&self, key: &Bytes, value: &Bytes) -> bool {
+        let entry = self.index.get(key);
+        let Some((entry, latest)) = entry.and_then(|entry| Some((entry, entry.latest()?))) else {
+            return true;
+        };
+
+        let with_value = KeyValue {
+            key: key.clone(),
+            create_revision: latest.create_revision,
+            mod_revision: latest.revision.main,
+            version: latest.version,
+            value: value.clone(),
+            lease: latest.lease,
+        };
+        with_value.encoded_len() > entry.kv_bytes()
     }
 
     /// Returns the revision of `key` that is visible at `at`.

@@ -6,8 +6,9 @@ use bytes::{Bytes, BytesMut};
 use kvorum_proto::etcdserverpb::{self as pb, request_op::Request as Op};
 
 use super::encoding::{self, KeyValueRef, decode_meta, key_of};
+use super::flush::CompactionCursor;
 use super::hash::KvHasher;
-use super::key_index::KeyIndex;
+use super::key_index::{KeyIndex, REMOVALS_PER_STEP};
 use super::recent_records::RecentRecords;
 use super::txn::is_serializable;
 use super::{IndexBuilder, Interval, MvccStore};
@@ -402,4 +403,46 @@ fn index_builder_respects_limit() {
             "{error:?}"
         );
     }
+}
+
+#[test]
+fn deletions_add_nothing_to_the_index() {
+    let mut store = MvccStore::new(Arc::new(EmptyReader), 0);
+    let keys = Vec::from_iter((0..100_u32).map(u32::to_be_bytes));
+    let mut write = store.begin();
+    for key in &keys {
+        store.put(&mut write, key, b"v", 0);
+    }
+    store.commit(&write);
+    let bytes = store.index_bytes();
+
+    let mut write = store.begin();
+    for key in &keys {
+        store.delete(&mut write, key);
+    }
+    store.commit(&write);
+
+    assert_eq!(store.index_bytes(), bytes);
+    assert_eq!(store.history_usage().index_bytes, bytes as u64);
+    assert_eq!(store.revision_at(&keys[0], 2), Some(rev(2)));
+}
+
+#[test]
+fn long_history_of_one_key_is_compacted_in_steps() {
+    let versions = 2 * REMOVALS_PER_STEP + 1;
+    let mut store = MvccStore::new(Arc::new(EmptyReader), 0);
+    for _ in 0..versions {
+        let mut write = store.begin();
+        store.put(&mut write, b"key", b"", 0);
+        store.commit(&write);
+    }
+
+    let mut cursor = CompactionCursor::new(store.current());
+    let mut has_more = true;
+    while has_more {
+        let mut removed = Vec::new();
+        has_more = store.compact_slice(&mut cursor, 1000, &mut removed);
+        assert!(removed.len() <= REMOVALS_PER_STEP);
+    }
+    assert_eq!(store.history(b"key").len(), 1);
 }

@@ -1,7 +1,7 @@
 //! What the live keys and the history take of the quota and of the key index.
 
 use std::iter::Sum;
-use std::ops::{Add, AddAssign, Bound, RangeInclusive, SubAssign};
+use std::ops::{Add, AddAssign, Bound, RangeInclusive, Sub, SubAssign};
 
 use super::key_index::index_bytes;
 use super::logical_size::RECORD_BYTES;
@@ -43,6 +43,23 @@ impl Usage {
     }
 }
 
+impl Add for Usage {
+    type Output = Self;
+
+    fn add(self, other: Self) -> Self {
+        self.zip(other, u64::saturating_add)
+    }
+}
+
+/// Saturates at zero.
+impl Sub for Usage {
+    type Output = Self;
+
+    fn sub(self, other: Self) -> Self {
+        self.zip(other, u64::saturating_sub)
+    }
+}
+
 /// Entries of the index and records, from which a [`Usage`] follows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Tally {
@@ -78,7 +95,13 @@ impl Tally {
 
     /// Returns what this takes beyond `live`, which is a part of it.
     fn usage_beyond(self, live: Self) -> Usage {
-        self.usage().zip(live.usage(), u64::saturating_sub)
+        let deleted_keys = self.keys.saturating_sub(live.keys);
+        let changes = self.records.saturating_sub(deleted_keys);
+        let total = Usage {
+            index_bytes: index_bytes(self.keys, self.key_bytes, changes) as u64,
+            ..self.usage()
+        };
+        total - live.usage()
     }
 }
 
@@ -120,6 +143,23 @@ impl MvccStore {
     #[must_use]
     pub fn live_usage(&self) -> Usage {
         self.live.usage()
+    }
+
+    /// Returns what one page of the live keys in `[from, end)` takes, and the first key of the next page.
+    #[must_use]
+    pub fn live_usage_page(&self, from: &[u8], end: Option<&[u8]>) -> (Usage, Option<Vec<u8>>) {
+        let keys = (
+            Bound::Included(from),
+            end.map_or(Bound::Unbounded, Bound::Excluded),
+        );
+        let mut entries = self.index.range(keys);
+
+        let page = entries.by_ref().take(PAGE_KEYS);
+        let live: Tally = page
+            .filter(|(_, entry)| entry.latest().is_some())
+            .map(|(key, entry)| Tally::of_key(key.len()) + Tally::of_record(entry.kv_bytes()))
+            .sum();
+        (live.usage(), entries.next().map(|(key, _)| key.to_vec()))
     }
 
     /// Returns what earlier versions and deleted keys take, including those that a running compaction has yet to remove.
