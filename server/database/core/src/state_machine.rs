@@ -478,7 +478,7 @@ impl StateMachine {
         let (keys, change) = self.lessor.revoke(id)?;
         store.add_metadata_write(change);
         self.with_write_txn(store, effects, |w| {
-            keys.iter().for_each(|k| w.delete_key(k));
+            w.delete_keys(keys);
             Ok(CommandResult::Done)
         })?;
         Ok(CommandResult::LeaseRevoke(pb::LeaseRevokeResponse {

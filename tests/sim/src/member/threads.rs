@@ -202,6 +202,9 @@ impl Simulation {
             let backpressure =
                 has_no_space || running.store.0.borrow().unflushed_bytes() > 64 << 10;
             running.replica.set_backpressure(backpressure);
+            // Far below the limit for backpressure, so that entries often wait for a flush.
+            let bytes_max = if has_no_space { usize::MAX } else { 4 << 10 };
+            running.replica.set_unflushed_bytes_max(bytes_max);
             let store = running.store.clone();
             let more = running
                 .replica

@@ -7,6 +7,7 @@ use prost::Message;
 
 use super::TTL_MAX_S;
 use super::expiry::ExpiryQueue;
+use super::key_memory::{KeyCount, LeaseKeyMemory};
 use crate::backend::MetadataWrite;
 use crate::error::Error;
 use crate::types::LeaseId;
@@ -24,9 +25,18 @@ struct Lease {
     /// True once the revocation is proposed. The lease can no longer be renewed.
     is_expiring: bool,
     keys: LeaseKeys,
+    /// Total length of the keys.
+    key_bytes: usize,
 }
 
 impl Lease {
+    fn key_count(&self) -> KeyCount {
+        KeyCount {
+            keys: self.keys.len(),
+            key_bytes: self.key_bytes,
+        }
+    }
+
     fn to_metadata_write(&self, id: LeaseId) -> MetadataWrite {
         let lease = leasepb::Lease {
             id: id.0,
@@ -110,6 +120,7 @@ pub struct LeaseTimeToLive {
 pub struct Lessor {
     leases: BTreeMap<LeaseId, Lease>,
     expiry: ExpiryQueue,
+    key_memory: LeaseKeyMemory,
     primary: bool,
     ttl_min_s: i64,
 }
@@ -151,6 +162,19 @@ impl Lessor {
     /// Returns the keys of each lease.
     pub fn all_keys(&self) -> impl Iterator<Item = &LeaseKeys> {
         self.leases.values().map(|lease| &lease.keys)
+    }
+
+    /// Returns the memory for the keys of all leases.
+    #[must_use]
+    pub const fn key_memory(&self) -> &LeaseKeyMemory {
+        &self.key_memory
+    }
+
+    /// Estimates the memory that the revocation of a lease takes, in bytes; 0 if the lease does not exist.
+    #[must_use]
+    pub fn revocation_bytes(&self, id: LeaseId) -> usize {
+        let lease = self.leases.get(&id);
+        lease.map_or(0, |lease| lease.key_count().revocation_bytes())
     }
 
     /// Adds a lease and returns its effective TTL in seconds, with the metadata write to persist.
@@ -195,20 +219,34 @@ impl Lessor {
     pub fn revoke(&mut self, id: LeaseId) -> Result<(LeaseKeys, MetadataWrite), Error> {
         self.set_deadline(id, None);
         let lease = self.leases.remove(&id).ok_or(Error::LeaseNotFound)?;
+        self.key_memory
+            .update(id, lease.key_count(), KeyCount::default());
         Ok((lease.keys, MetadataWrite::LeaseDelete(id)))
     }
 
     /// Attaches a key to a lease. Does nothing if the lease does not exist, as for ID 0.
     pub fn attach(&mut self, id: LeaseId, key: &[u8]) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.keys.insert(key.into());
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
+
+        let before = lease.key_count();
+        if lease.keys.insert(key.into()) {
+            lease.key_bytes += key.len();
+            self.key_memory.update(id, before, lease.key_count());
         }
     }
 
     /// Detaches a key from a lease.
     pub fn detach(&mut self, id: LeaseId, key: &[u8]) {
-        if let Some(lease) = self.leases.get_mut(&id) {
-            lease.keys.remove(key);
+        let Some(lease) = self.leases.get_mut(&id) else {
+            return;
+        };
+
+        let before = lease.key_count();
+        if lease.keys.remove(key) {
+            lease.key_bytes -= key.len();
+            self.key_memory.update(id, before, lease.key_count());
         }
     }
 

@@ -5,12 +5,14 @@
 //! cannot keep an abandoned lease alive. Start reading at [`Lessor`].
 
 mod expiry;
+mod key_memory;
 mod lessor;
 mod report;
 
 #[cfg(test)]
 mod tests;
 
+pub use key_memory::{LeaseKeyMemory, SMALL_REVOCATION_BYTES};
 pub use lessor::{LeaseKeys, LeaseTimeToLive, Lessor, RenewResult};
 pub use report::{LeaseReport, LeaseStatus};
 

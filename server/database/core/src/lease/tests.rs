@@ -1,6 +1,6 @@
 //! Tests of the lessor.
 
-use super::{Lessor, RenewResult};
+use super::{Lessor, RenewResult, SMALL_REVOCATION_BYTES};
 use crate::error::Error;
 use crate::types::LeaseId;
 
@@ -145,4 +145,24 @@ fn report_lists_leases_by_deadline() {
     assert!(!renewed.is_overdue && !by_id.is_truncated);
     l.demote();
     assert_eq!(l.report(None, 0, may_read).total, 0);
+}
+
+#[test]
+fn key_memory_follows_the_largest_lease() {
+    let mut lessor = leader();
+    let key = |byte| vec![byte; SMALL_REVOCATION_BYTES / 5];
+    let other = LeaseId(8);
+    for (id, keys) in [(ID, 0..4), (other, 4..7)] {
+        lessor.grant(id, 10, 0).expect("fresh id");
+        keys.for_each(|byte| lessor.attach(id, &key(byte)));
+    }
+    let largest = |lessor: &Lessor| lessor.key_memory().largest_revocation_bytes();
+    assert_eq!(largest(&lessor), lessor.revocation_bytes(ID));
+
+    lessor.revoke(ID).expect("it exists");
+    assert_eq!(largest(&lessor), lessor.revocation_bytes(other));
+
+    (0..7).for_each(|byte| lessor.detach(other, &key(byte)));
+    assert_eq!(largest(&lessor), SMALL_REVOCATION_BYTES);
+    assert_eq!(lessor.key_memory().attached_bytes(), 0);
 }

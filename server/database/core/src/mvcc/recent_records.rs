@@ -38,6 +38,11 @@ impl RecentRecords {
         }
     }
 
+    /// Allocates the slots for `count` more records.
+    pub fn reserve(&mut self, count: usize) {
+        self.records.reserve(count);
+    }
+
     /// Appends a record. Call in revision order.
     pub fn push(&mut self, record: Record) {
         debug_assert!(

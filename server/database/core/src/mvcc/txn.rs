@@ -18,7 +18,7 @@ use super::store::{Event, MvccStore, OpenRevision};
 use crate::backend::BackendError;
 use crate::command_result::CommandResult;
 use crate::error::Error;
-use crate::lease::Lessor;
+use crate::lease::{LeaseKeys, Lessor};
 use crate::mutants::{self, Mutant};
 use crate::types::LeaseId;
 
@@ -176,12 +176,11 @@ impl<'a> WriteTxn<'a> {
             keys.extend(self.store.live_entries(bounds).map(|(key, _)| key.to_vec()));
         }
 
-        for key in &keys {
-            self.remove(key);
-        }
-        let prev_kvs = self.previous_pairs(keys.len(), r.prev_kv)?;
+        let count = keys.len();
+        self.remove_all(keys.into_iter());
+        let prev_kvs = self.previous_pairs(count, r.prev_kv)?;
 
-        let deleted = i64::try_from(keys.len()).expect("sizes are below 2^63");
+        let deleted = i64::try_from(count).expect("sizes are below 2^63");
         Ok(pb::DeleteRangeResponse {
             header: header(self.visible_revision()),
             deleted,
@@ -189,15 +188,22 @@ impl<'a> WriteTxn<'a> {
         })
     }
 
-    /// Deletes one key, if it exists.
-    pub fn delete_key(&mut self, key: &[u8]) {
-        self.run_ops.deletes += 1;
-        self.remove(key);
+    /// Deletes the keys of a revoked lease.
+    pub fn delete_keys(&mut self, keys: LeaseKeys) {
+        self.run_ops.deletes += keys.len() as u64;
+        self.remove_all(keys.into_iter());
     }
 
-    fn remove(&mut self, key: &[u8]) {
-        if let Some(before) = self.store.delete(&mut self.revision_writes, key) {
-            self.lessor.detach(LeaseId(before.lease), key);
+    /// There may be so many keys that a growing list must not be copied, and that each key is freed as soon as possible.
+    fn remove_all(&mut self, keys: impl ExactSizeIterator<Item = impl AsRef<[u8]>>) {
+        self.revision_writes.events.reserve(keys.len());
+        self.store.recent.reserve(keys.len());
+
+        for key in keys {
+            let key = key.as_ref();
+            if let Some(before) = self.store.delete(&mut self.revision_writes, key) {
+                self.lessor.detach(LeaseId(before.lease), key);
+            }
         }
     }
 

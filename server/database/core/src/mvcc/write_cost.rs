@@ -16,8 +16,11 @@ use super::store::MvccStore;
 use crate::error::Error;
 use crate::types::Revision;
 
-/// Memory for a deleted key until the next flush, besides copies of the key: its event, record and index entry.
-const DELETION_BYTES: usize = 512;
+/// Memory for a deleted key besides copies of the key. Its record and its event take 200 bytes until the next flush. The
+/// rest is for watchers and backups, which read a revision as a whole.
+const DELETION_BYTES: usize = 288;
+/// Number of copies of a deleted key: in its record, in the responses to a few watchers, and in the steps of a backup.
+const COPIES_PER_DELETED_KEY: usize = 8;
 /// Memory for a written value until the next flush, in multiples of its size. Its page in the state store may be twice as
 /// large.
 const COPIES_PER_VALUE: usize = 3;
@@ -54,11 +57,18 @@ pub fn estimate(store: &MvccStore, op: &command::Op) -> Result<WriteCost, ReadEr
 
     let live_keys = usize::try_from(store.key_count()).unwrap_or(usize::MAX);
     let mean_key_bytes = store.key_bytes / store.index.len().max(1);
+    let deleted = cost.deleted.min(live_keys);
     Ok(WriteCost {
         memory_bytes: cost.copied_bytes * COPIES_PER_VALUE
-            + cost.deleted.min(live_keys) * (DELETION_BYTES + 2 * mean_key_bytes),
+            + deletion_bytes(deleted, deleted * mean_key_bytes),
         visits: cost.visits,
     })
+}
+
+/// Estimates the memory that it takes to delete `keys` with a total length of `key_bytes` in one revision, in bytes.
+#[must_use]
+pub const fn deletion_bytes(keys: usize, key_bytes: usize) -> usize {
+    keys * DELETION_BYTES + key_bytes * COPIES_PER_DELETED_KEY
 }
 
 /// Returns `true` if it may take long to estimate a transaction or to evaluate its compares, whatever the store holds now.

@@ -50,7 +50,11 @@ impl Replica {
         // Events reach the watchers only after `advance` returns. A long backlog is therefore applied in several
         // passes, which bounds their delay and the memory for their events.
         let mut entries: VecDeque<Entry> = std::mem::take(&mut self.committed);
-        while out.events.events.len() < EVENTS_PER_TURN {
+        let bytes_max = self.unflushed_bytes_max;
+        let is_full = |store: &mut MvccStore| store.unflushed_bytes() > bytes_max;
+        self.is_apply_paused = !entries.is_empty() && store.with(is_full);
+
+        while out.events.events.len() < EVENTS_PER_TURN && !self.is_apply_paused {
             let Some(entry) = entries.pop_front() else {
                 break;
             };
@@ -69,9 +73,10 @@ impl Replica {
             // Otherwise, replay after a crash could skip a command as a duplicate.
             let index = Index(entry.index);
             let writes = self.state_machine.take_session_writes();
-            store.with(|store| {
+            self.is_apply_paused = store.with(|store| {
                 writes.into_iter().for_each(|c| store.add_metadata_write(c));
                 store.set_applied(index, Term(entry.term));
+                is_full(store)
             });
             self.applied = index;
             self.applied_term = Term(entry.term);
@@ -261,8 +266,15 @@ fn collect_events(applied: &mut ApplyResult, before: i64, term: u64, out: &mut R
     if batch.events.is_empty() {
         batch.first = before + 1;
     }
-
     batch.last = applied.revision;
     batch.term = Term(term);
-    batch.events.append(&mut applied.events);
+
+    // A large deletion has so many events that a second copy of them would matter. So the shorter list is the one that moves.
+    let mut events = std::mem::take(&mut applied.events);
+    if events.len() > EVENTS_PER_TURN && events.len() > batch.events.len() {
+        events.splice(..0, batch.events.drain(..));
+        batch.events = events;
+    } else {
+        batch.events.append(&mut events);
+    }
 }

@@ -48,7 +48,9 @@ impl Replica {
         }
 
         let next_batch = Vec::with_capacity(self.commands.len().min(COMMANDS_CAPACITY_MAX));
-        let commands = std::mem::replace(&mut self.commands, next_batch);
+        let mut commands = std::mem::replace(&mut self.commands, next_batch);
+        let count = self.revocations_that_fit(&commands);
+        self.commands.extend(commands.drain(count..));
 
         // Commands with a proposal ID are retried with the next leader. The clients of all others get an error.
         let non_retryable: Vec<RequestId> = commands

@@ -24,7 +24,7 @@ use super::read_index::ReadWaiter;
 use super::request::ReplicaResponse;
 use crate::auth::{AuthInfo, RequiredPermission};
 use crate::error::Error;
-use crate::lease::{LeaseTimeToLive, RenewResult};
+use crate::lease::{LeaseTimeToLive, RenewResult, SMALL_REVOCATION_BYTES};
 use crate::mutants::{self, Mutant};
 use crate::types::LeaseId;
 
@@ -167,6 +167,23 @@ impl Replica {
             let due = lessor.due_checkpoints(now_ms, CHECKPOINT_STEP_S, CHECKPOINT_MAX);
             self.propose_checkpoints(due);
         }
+    }
+
+    /// Returns how many of these commands may share an entry, at least one.
+    ///
+    /// An entry is flushed as a whole, so the keys of all leases that it revokes are in memory together.
+    pub(super) fn revocations_that_fit(&self, commands: &[Command]) -> usize {
+        let lessor = self.state_machine.lessor();
+        let mut bytes = 0;
+        let fits = |command: &&Command| {
+            bytes += match &command.op {
+                Some(Op::LeaseRevoke(r)) => lessor.revocation_bytes(LeaseId(r.id)),
+                Some(Op::LeaseExpire(r)) => lessor.revocation_bytes(LeaseId(r.id)),
+                _ => 0,
+            };
+            bytes <= SMALL_REVOCATION_BYTES
+        };
+        commands.iter().take_while(fits).count().max(1)
     }
 
     /// Proposes remaining TTLs in seconds; 0 clears the checkpoint.

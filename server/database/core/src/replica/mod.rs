@@ -47,6 +47,7 @@ pub use request::{ReplicaRequest, ReplicaResponse};
 pub use upgrade::UpgradeOptions;
 
 use crate::error::Error;
+use crate::lease::LeaseKeys;
 use crate::mutants::{self, Mutant};
 use crate::raft_log::{Entry, LogBatch, LogRead, LogRetention};
 use crate::raft_node::{
@@ -147,6 +148,10 @@ pub struct Replica {
     last_tick_ms: u64,
     /// True while proposals, and entries from the leader, wait for the state store.
     has_backpressure: bool,
+    /// Memory of unflushed records above which committed entries wait for a flush, in bytes.
+    unflushed_bytes_max: usize,
+    /// True while the entries in `committed` wait for that flush.
+    is_apply_paused: bool,
     /// Wall-clock time minus monotonic time, in milliseconds.
     unix_offset_ms: Option<i64>,
     /// Time before which this member does not elect itself as the sole voter.
@@ -214,6 +219,8 @@ impl Replica {
             upgrade_step_since_ms: None,
             last_tick_ms: 0,
             has_backpressure: false,
+            unflushed_bytes_max: usize::MAX,
+            is_apply_paused: false,
             unix_offset_ms: None,
             sole_election_ms: 0,
             options,
@@ -295,6 +302,14 @@ impl Replica {
     /// Pauses proposals, and the acceptance of entries from the leader, while the state store is too far behind.
     pub fn set_backpressure(&mut self, has_backpressure: bool) {
         self.has_backpressure = has_backpressure;
+    }
+
+    /// Pauses the application of entries while [`unflushed_bytes`](crate::mvcc::MvccStore::unflushed_bytes) exceeds this.
+    ///
+    /// A few bytes of the log can delete any number of keys. Backpressure therefore does not bound the memory for entries
+    /// that are already in the log, as after a restart.
+    pub fn set_unflushed_bytes_max(&mut self, bytes: usize) {
+        self.unflushed_bytes_max = bytes;
     }
 
     /// Reports the wall-clock time at `now_ms`, in milliseconds since the Unix epoch; `None` if it is unknown. A leader
@@ -416,6 +431,11 @@ impl Replica {
             ReplicaRequest::Leases(id, auth_info) => {
                 let response = self.list_leases(&auth_info);
                 out.respond(id, response);
+            }
+            ReplicaRequest::UnusedLeases(id, mut leases) => {
+                let lessor = self.state_machine.lessor();
+                leases.retain(|lease| lessor.keys(*lease).is_some_and(LeaseKeys::is_empty));
+                out.respond(id, ReplicaResponse::Leases(leases));
             }
             ReplicaRequest::LeaseReport(id, leases, auth_info) => {
                 let response = self.report_leases(leases.as_deref(), &auth_info, now_ms);
@@ -550,9 +570,10 @@ impl Replica {
         self.send_requests(now_ms, out);
         self.start_read_round(now_ms);
 
-        // Take more work from Raft only once the apply backlog is empty. This bounds `committed`, and applies all
-        // earlier entries before a snapshot replaces the state.
-        let has_more = self.committed.is_empty() && self.node.ready(&mut self.ready);
+        // Take more work from Raft only once the apply backlog is empty, which bounds `committed`. A flush can take longer
+        // than an election timeout, so heartbeats and votes do not wait for one. Backpressure is the bound then.
+        let may_continue = self.committed.is_empty() || self.is_apply_paused;
+        let has_more = may_continue && self.node.ready(&mut self.ready);
         self.process_ready(now_ms, out);
 
         let applied_term = self.applied_term;
@@ -580,7 +601,7 @@ impl Replica {
         self.send_silence_report(out);
 
         Ok(has_more
-            || !self.committed.is_empty()
+            || !self.committed.is_empty() && !self.is_apply_paused
             || self.can_propose()
             || self.can_start_read_round())
     }
@@ -591,6 +612,8 @@ impl Replica {
         }
 
         if let Some(metadata) = self.ready.install.take() {
+            // The snapshot contains the effects of the entries that wait for a flush.
+            self.committed.clear();
             out.install = Some(metadata);
         }
 

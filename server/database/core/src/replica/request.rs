@@ -19,6 +19,8 @@ pub enum ReplicaRequest {
     LeaseTimeToLive(RequestId, LeaseId, bool, AuthInfo),
     /// Returns all leases known to this member.
     Leases(RequestId, AuthInfo),
+    /// Returns those of these leases that have no keys on this member.
+    UnusedLeases(RequestId, Vec<LeaseId>),
     /// Returns the leases with these IDs, or those that expire first, limited to leases whose keys the caller may read.
     /// Rejected unless this member is the leader.
     LeaseReport(RequestId, Option<Vec<LeaseId>>, AuthInfo),
@@ -50,7 +52,7 @@ pub enum ReplicaResponse {
     Renewed(i64),
     /// Remaining TTL of a lease.
     LeaseTimeToLive(Option<LeaseTimeToLive>),
-    /// All leases.
+    /// IDs of leases.
     Leases(Vec<LeaseId>),
     /// Overview of the leases.
     LeaseReport(LeaseReport),

@@ -151,7 +151,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
 
     Member {
         replica: Replica::new(options, start, state_machine).expect("a valid start"),
-        store: StoreCell(RefCell::new(MvccStore::new(Arc::new(NoRecords), 1 << 30))),
+        store: StoreCell(RefCell::new(MvccStore::new(Arc::new(NoRecords), 0))),
         out: ReplicaOutput::default(),
         responses: BTreeMap::new(),
         elections: Vec::new(),
@@ -504,6 +504,15 @@ impl Cluster {
 
     pub(super) fn heal(&mut self) {
         self.isolated.clear();
+    }
+
+    /// Makes a member apply no more than one further write, as if no flush could free its records; or ends that.
+    pub(super) fn set_waits_for_flush(&mut self, id: u64, waits: bool) {
+        let m = self.members.get_mut(&id).expect("member exists");
+        let bytes = m.store.with(|store| store.unflushed_bytes());
+        let bytes_max = if waits { bytes } else { usize::MAX };
+        m.replica.set_unflushed_bytes_max(bytes_max);
+        self.run_until_idle();
     }
 
     pub(super) fn stall_disk(&mut self, id: u64) {

@@ -1,6 +1,11 @@
-//! Tests that every later leader honors an acknowledged renewal.
+//! Tests that every later leader honors an acknowledged renewal, and that revocations take bounded memory.
+
+use kvorum_proto::etcdserverpb as pb;
+use kvorum_proto::kvorumpb::command::Op;
 
 use super::cluster::Cluster;
+use crate::auth::AuthInfo;
+use crate::lease::SMALL_REVOCATION_BYTES;
 use crate::replica::ReplicaResponse;
 use crate::types::{LeaseId, MemberId};
 
@@ -75,4 +80,33 @@ fn pause_does_not_cancel_proposed_expiry() {
         matches!(response, Some(ReplicaResponse::Renewed(0))),
         "{response:?}"
     );
+}
+
+#[test]
+fn leases_that_expire_together_wait_for_each_others_flush() {
+    const LEASES: i64 = 4;
+
+    let mut cluster = Cluster::new(&[1, 2, 3]);
+    let leader = cluster.elect();
+    for lease in 1..=LEASES {
+        cluster.grant(leader, lease, 3);
+        let key = format!("{lease}{}", "k".repeat(SMALL_REVOCATION_BYTES / 5));
+        let put = pb::PutRequest::new(&*key, "").with_lease(lease);
+        cluster.propose_as(&AuthInfo::internal(), leader, Op::Put(put));
+    }
+    let revision = cluster.revision(leader);
+    let term = cluster.replica(leader).leadership().term;
+
+    (1..=3).for_each(|id| cluster.set_waits_for_flush(id, true));
+    // The leases expire, and two election timeouts pass. After three, a leader that applies nothing would resign.
+    cluster.ticks(57);
+    for id in 1..=3 {
+        assert_eq!(cluster.revision(id), revision + 1);
+        let leadership = cluster.replica(id).node().leadership();
+        assert_eq!((leadership.leader, leadership.term), (leader, term));
+    }
+
+    (1..=3).for_each(|id| cluster.set_waits_for_flush(id, false));
+    assert_eq!(cluster.revision(leader), revision + LEASES);
+    cluster.assert_equal();
 }
