@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_member::{AuthInfo, Error, MemberOptions, MemoryUsage};
+use kvorum_core::mvcc::encoding::key_bytes as key_bytes_of;
+use kvorum_member::{AuthInfo, CompactionPolicy, Error, MemberOptions, MemoryUsage};
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
@@ -22,6 +23,8 @@ const VALUE_BYTES: usize = 50_000;
 type Application = (&'static str, &'static str, &'static str);
 const A: Application = ("a", "a/", "a0");
 const B: Application = ("b", "b/", "b0");
+/// May only read its range.
+const READER: Application = ("reader", "a/", "a0");
 
 struct Site {
     running: Running,
@@ -33,11 +36,16 @@ impl Site {
         let dir = TempDir::new();
         let running = Running::start_with(dir.join("data"), options).await;
 
-        for (name, key, end) in applications.iter().copied() {
+        for application @ (name, key, end) in applications.iter().copied() {
+            let access = if application == READER {
+                Type::Read
+            } else {
+                Type::Readwrite
+            };
             let grant = Op::RoleGrantPermission(kvorumpb::RoleGrant {
                 role: name.into(),
                 permission: Some(Permission {
-                    perm_type: Type::Readwrite.into(),
+                    perm_type: access.into(),
                     key: key.into(),
                     range_end: end.into(),
                 }),
@@ -165,6 +173,107 @@ async fn leak_of_keys_stops_only_its_author_until_it_shrinks() {
 }
 
 #[tokio::test]
+async fn history_never_counts_against_a_share() {
+    let small_index = MemberOptions {
+        index_bytes_max: 1 << 20,
+        ..MemberOptions::default()
+    };
+
+    for (options, key_bytes, value_bytes) in
+        [(small_quota(), 4, VALUE_BYTES), (small_index, 1000, 1)]
+    {
+        let options = MemberOptions {
+            compaction: CompactionPolicy::BySize,
+            ..options
+        };
+        let site = Site::start(options, &[A, B]).await;
+        let handle = &site.running.handle;
+        site.leak_keys(key_bytes, value_bytes).await;
+
+        let keys = handle.range(&caller("a"), range("a/", "a0")).await;
+        let keys = keys.expect("a reads").kvs;
+        let quarter = pb::DeleteRangeRequest {
+            range_end: key_bytes_of(&keys[keys.len() / 4]),
+            ..delete("a/")
+        };
+        let deleted = handle.delete_range(&caller("a"), quarter).await;
+        deleted.expect("a deletes");
+
+        // Together, these leave more history than the store can hold.
+        for round in 0..keys.len() {
+            let key = format!("a/x{round:0key_bytes$}");
+            site.put("b", "b/key", VALUE_BYTES.min(100 * value_bytes))
+                .await
+                .expect("b overwrites");
+            site.put("a", &key, value_bytes).await.expect("a adds");
+            let deleted = handle.delete_range(&caller("a"), delete(&key)).await;
+            deleted.expect("a deletes");
+        }
+    }
+}
+
+/// No compaction removes the tombstones of the latest revision, and without a put there is no later one.
+#[tokio::test]
+async fn full_index_accepts_puts_after_a_single_delete() {
+    let options = MemberOptions {
+        index_bytes_max: 1 << 20,
+        compaction: CompactionPolicy::BySize,
+        ..MemberOptions::default()
+    };
+    let site = Site::start(options, &[A]).await;
+    assert_eq!(site.leak_keys(1000, 1).await, Error::NoSpace);
+
+    let all = pb::DeleteRangeRequest {
+        range_end: "a0".into(),
+        ..delete("a/")
+    };
+    let deleted = site.running.handle.delete_range(&caller("a"), all).await;
+    deleted.expect("a deletes");
+    site.put("a", "a/new", 1).await.expect("there is space");
+}
+
+#[tokio::test]
+async fn lease_takes_only_the_keys_whose_deletion_fits_into_memory() {
+    const POOL_BYTES: usize = 24 << 20;
+    const KEY_BYTES: usize = 10_000;
+
+    let options = MemberOptions {
+        pool_bytes: POOL_BYTES,
+        ..MemberOptions::default()
+    };
+    let site = Site::start(options, &[A, B]).await;
+    let handle = &site.running.handle;
+    let root = AuthInfo::internal();
+    let put = async |number: usize, lease| {
+        let key = format!("{number:0KEY_BYTES$}");
+        let request = pb::PutRequest::new(&*key, "").with_lease(lease);
+        handle.put(&root, request).await.map(drop)
+    };
+
+    // Writes in flight count too.
+    let large = site.grant("a", 600).await.expect("the first");
+    let results = join_all((0..1000).map(|number| put(number, large))).await;
+    let mut accepted = results.iter().filter(|result| result.is_ok()).count();
+    while put(accepted, large).await.is_ok() {
+        accepted += 1;
+    }
+    assert_eq!(put(accepted, large).await, Err(Error::LeaseTooLarge));
+
+    // A deletion needs eight copies of a key.
+    let bytes = accepted * KEY_BYTES * 8;
+    assert!(
+        (POOL_BYTES / 4..POOL_BYTES).contains(&bytes),
+        "{accepted} keys"
+    );
+
+    put(0, large).await.expect("an overwrite adds no key");
+    let other = site.grant("b", 600).await.expect("b gets a lease");
+    put(accepted, other)
+        .await
+        .expect("another lease takes keys");
+}
+
+#[tokio::test]
 async fn owner_of_the_whole_store_has_no_share() {
     let as_etcd = MemberOptions {
         has_shares: false,
@@ -174,6 +283,7 @@ async fn owner_of_the_whole_store_has_no_share() {
 
     for (options, applications) in [
         (small_quota(), &[A][..]),
+        (small_quota(), &[A, READER]),
         (small_quota(), &[all_keys, B]),
         (as_etcd, &[A, B]),
     ] {

@@ -110,6 +110,9 @@ pub enum Error {
     /// The caller's leases have reached its share of the memory.
     #[error("the application has reached its share of the leases")]
     LeaseShareReached,
+    /// With more keys, the revocation of the lease would not fit into the memory limit of a member.
+    #[error("the lease has too many keys")]
+    LeaseTooLarge,
     /// The request timed out.
     #[error("request timed out")]
     Timeout,
@@ -203,7 +206,7 @@ pub enum Error {
 }
 
 /// All errors, in the order of their codes in messages between members. Append new ones at the end.
-const CODES: [Error; 82] = [
+const CODES: [Error; 83] = [
     Error::EmptyKey,
     Error::KeyNotFound,
     Error::ValueProvided,
@@ -286,6 +289,7 @@ const CODES: [Error; 82] = [
     Error::TooManyLeases,
     Error::StorageShareReached,
     Error::LeaseShareReached,
+    Error::LeaseTooLarge,
 ];
 
 impl Error {

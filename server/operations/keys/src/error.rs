@@ -69,9 +69,10 @@ impl From<Error> for StoreError {
             Error::FutureRevision => Self::FutureRevision,
             Error::UserEmpty => Self::Unauthenticated,
             Error::PermissionDenied | Error::UserNotFound => Self::Forbidden,
-            Error::RequestTooLarge | Error::TooManyOps | Error::StorageShareReached => {
-                Self::TooLarge(error.to_string())
-            }
+            Error::RequestTooLarge
+            | Error::TooManyOps
+            | Error::StorageShareReached
+            | Error::LeaseTooLarge => Self::TooLarge(error.to_string()),
             // The second change to a key is based on a version that the first one replaces.
             Error::DuplicateKey => Self::Conflict,
             Error::LeaseNotFound => Self::Invalid(

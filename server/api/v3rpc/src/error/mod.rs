@@ -128,6 +128,7 @@ impl From<Error> for Status {
             Error::TooManyLeases => (ResourceExhausted, "kvorum: too many leases for the member's memory-limit: revoke unused leases, or share one among many keys"),
             Error::StorageShareReached => (ResourceExhausted, "kvorum: this application has reached its share of the storage, and the rest is reserved for other applications: delete some of its keys (`kvorum status` names the limit to raise)"),
             Error::LeaseShareReached => (ResourceExhausted, "kvorum: this application has reached its share of the leases, and the rest is reserved for other applications: revoke unused leases, or share one among many keys"),
+            Error::LeaseTooLarge => (ResourceExhausted, "kvorum: this lease has as many keys as can expire at once within the member's memory-limit: delete some of them, or attach new keys to another lease"),
             Error::Timeout => (Unavailable, "etcdserver: request timed out"),
             Error::LeaderChanged => (Unavailable, "etcdserver: leader changed"),
             Error::NoLeader => (Unavailable, "etcdserver: no leader"),

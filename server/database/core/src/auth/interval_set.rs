@@ -73,6 +73,10 @@ impl IntervalSet {
         Self(merged)
     }
 
+    pub(super) fn intervals(&self) -> &[OwnedInterval] {
+        &self.0
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }

@@ -13,10 +13,10 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Returns `true` if the user may write `key`.
-    #[must_use]
-    pub fn may_write(&self, key: &[u8]) -> bool {
-        self.keys.covers(Interval::Key(key))
+    /// Returns the disjoint ranges that the user may write: the first key of each, and the key after it if it has an end.
+    pub fn ranges(&self) -> impl Iterator<Item = (&[u8], Option<&[u8]>)> {
+        let intervals = self.keys.intervals().iter();
+        intervals.map(|interval| (&*interval.begin, interval.end.as_deref()))
     }
 }
 
@@ -37,15 +37,14 @@ impl AuthStore {
     }
 
     /// Returns `true` if a user must leave space for others. That excludes root, a user who may write all keys, and a user
-    /// beside whom only root has any access.
+    /// beside whom only root may write.
     #[must_use]
     pub fn has_share(&self, user: &str) -> bool {
         let owns_store = |permissions: &UserPermissions| {
             permissions.root || permissions.write.covers(Interval::FromKey(&[0]))
         };
         let is_neighbor = |(name, permissions): (&str, &UserPermissions)| {
-            let has_access = !permissions.read.is_empty() || !permissions.write.is_empty();
-            name != user && !permissions.root && has_access
+            name != user && !permissions.root && !permissions.write.is_empty()
         };
 
         !self.user_permissions(user).is_some_and(owns_store)

@@ -17,7 +17,6 @@ pub mod key_index;
 mod key_map;
 pub mod key_scan;
 pub mod listing_summary;
-pub mod live_diff;
 pub mod logical_size;
 pub mod op_counts;
 pub mod prefix_listing;

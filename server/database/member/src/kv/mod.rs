@@ -1,9 +1,9 @@
 //! Key and lease requests: writes, reads, watches, hashes and compaction.
 //!
-//! Start reading at [`proposals`] for writes and [`reads`] for reads.
+//! Start reading at [`proposals`] for writes and [`reads`] for reads. [`admission`] has the limits that a write must pass.
 
+mod admission;
 pub mod auto_compaction;
-mod expensive;
 mod full_disk;
 pub(crate) mod hash;
 mod health_key;

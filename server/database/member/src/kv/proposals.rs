@@ -5,25 +5,25 @@ use std::time::Instant;
 
 use kvorum_core::auth::{AuthInfo, RequiredPermission, required_permissions};
 use kvorum_core::command_result::CommandResult;
-use kvorum_core::mvcc::{MvccStore, txn, validate};
-use kvorum_core::{Error, LeaseId, alarm};
+use kvorum_core::mvcc::{txn, validate};
+use kvorum_core::{Error, LeaseId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::Command;
 use kvorum_proto::kvorumpb::Requester;
 use kvorum_proto::kvorumpb::command::Op;
 use kvorum_telemetry::ClientOrigin;
-use pb::alarm_request::AlarmAction;
 use prost::Message;
 
-use super::expensive::{CHEAP_WORK, work};
 use crate::auth::request_credentials::Admission;
 use crate::handle::{MaintenanceHandle, MemberHandle};
-use crate::state::memory::pool::{MemoryReservation, REPLY_FREE_BYTES};
+use crate::state::memory::pool::MemoryReservation;
 use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
 use crate::state::turns::FULL_TURN;
 
 /// Memory for each lease while all are listed, in bytes: its ID, its sort key, and its part of the response.
 const LISTED_LEASE_BYTES: usize = 48;
+/// Listing the keys of a lease takes the memory of its revocation divided by this.
+const LISTED_KEYS_DIVISOR: usize = 4;
 
 /// Extracts the response from a command result and completes its header with the cluster ID, member ID and term.
 macro_rules! expect_response {
@@ -61,8 +61,8 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Returns an error if the request is invalid or its lease does not exist, `NoSpace` if the put does not fit into
-    /// the quota, the disk or the memory, `StorageShareReached` if the caller has used up its share of the storage, and
-    /// the errors of `propose`.
+    /// the quota, the disk or the memory, `StorageShareReached` if the caller has used up its share of the storage,
+    /// `LeaseTooLarge` if the lease can take no more keys, and the errors of `propose`.
     pub fn put(
         &self,
         caller: &AuthInfo,
@@ -82,23 +82,16 @@ impl MemberHandle {
         reservation: Option<&mut MemoryReservation>,
     ) -> impl Future<Output = Result<pb::PutResponse, Error>> {
         let validation = validate::put(&request);
-        let is_large = request.key.len() + request.value.len() > CHEAP_WORK;
-        let may_be_expensive = is_large || request.prev_kv || request.ignore_value;
         // An `async fn` would store the request twice in its future.
         let op = Op::Put(request);
         async move {
             validation?;
-            let _pending = self.admit_to_share(caller, &op).await?;
-            self.check_quota(caller, &op).await?;
-            // Boxed to keep these rarely taken paths out of every put's future.
-            let result = match (may_be_expensive, reservation) {
-                (false, _) => self.propose(caller, op).await,
-                (true, Some(reservation)) => Box::pin(self.write(caller, op, reservation)).await,
-                (true, None) => {
-                    Box::pin(self.write(caller, op, &mut self.shared.memory.own.reserve())).await
-                }
+            let mut own = None;
+            let reservation = match reservation {
+                Some(reservation) => reservation,
+                None => own.insert(self.shared.memory.own.reserve()),
             };
-            expect_response!(self, result?, Put)
+            expect_response!(self, self.write(caller, op, reservation).await?, Put)
         }
     }
 
@@ -180,56 +173,27 @@ impl MemberHandle {
             return self.read_txn(caller, &request, reservation).await;
         }
         let op = Op::Txn(request);
-        let _pending = self.admit_to_share(caller, &op).await?;
-        self.check_quota(caller, &op).await?;
         expect_response!(self, self.write(caller, op, reservation).await?, Txn)
     }
 
-    /// Proposes a write that may take more memory than its own size, and completes its response.
-    ///
-    /// Every member needs that memory to apply the write, but cannot reject a committed entry. The proposing member
-    /// therefore reserves it in its own pool, which limits the load that it puts on the others.
+    /// Admits and proposes a write, and completes its response.
     async fn write(
         &self,
         caller: &AuthInfo,
         op: Op,
         reservation: &mut MemoryReservation,
     ) -> Result<CommandResult, Error> {
-        let request_bytes = op.encoded_len();
-        if request_bytes > self.shared.options.max_request_bytes {
-            return Err(Error::RequestTooLarge);
-        }
-
-        let cost = self.estimate_cost(caller, &op, reservation).await;
-        let work = cost.map_or(usize::MAX, |cost| work(request_bytes, cost));
-        if work > CHEAP_WORK {
-            // Permissions are normally checked when the write is applied. An expensive write may fail or wait before
-            // that, so check now: an unauthorized client must neither learn the size of a range nor make others wait.
-            Box::pin(self.authorize_early(caller, &op)).await?;
-        }
-
-        // The other members do not shrink their caches for it, and those take up to half of their unused memory.
-        let bytes = cost?.memory_bytes;
-        if bytes > REPLY_FREE_BYTES
-            && bytes > reservation.ceiling_bytes() / 2
-            && self.members().len() > 1
-        {
-            return Err(Error::TooManyKeys);
-        }
-
-        reservation.grow(bytes).await.map_err(|error| match error {
-            Error::ResponseTooLarge => Error::TooManyKeys,
-            other => other,
-        })?;
-        // The turn comes after the memory. Its holder could otherwise wait for the memory of the requests behind it.
-        let result = if work > CHEAP_WORK {
+        let mut admitted = self.admit(caller, &op, reservation).await?;
+        let result = if let Some(turn) = admitted.turn.take() {
             let propose =
                 |handle: Self, caller: AuthInfo| async move { handle.propose(&caller, op).await };
-            Box::pin(self.in_turn(caller, reservation, work, propose)).await
+            Box::pin(self.in_turn(caller, turn, propose)).await
         } else {
             self.propose(caller, op).await
         };
-        reservation.shrink(bytes);
+
+        reservation.shrink(admitted.memory_bytes);
+        drop(admitted);
 
         match result? {
             CommandResult::Partial(partial) => Box::pin(self.complete(*partial, reservation)).await,
@@ -273,8 +237,9 @@ impl MemberHandle {
         caller: &AuthInfo,
         mut request: pb::LeaseGrantRequest,
     ) -> Result<pb::LeaseGrantResponse, Error> {
-        self.admit_lease(caller, request.ttl)?;
-        self.check_quota(caller, &Op::LeaseGrant(request)).await?;
+        let reservation = &mut self.shared.memory.own.reserve();
+        let op = Op::LeaseGrant(request);
+        let _admitted = self.admit(caller, &op, reservation).await?;
         let has_requested_id = request.id != 0;
 
         // A lease must be long enough to survive an election. (etcd: minLeaseTTL)
@@ -354,8 +319,20 @@ impl MemberHandle {
         };
         // The replica thread copies the keys, of which there may be any number.
         let response = if request.keys && !caller.is_internal() {
-            let account = self.shared.memory.own.reserve();
-            self.in_turn(caller, &account, FULL_TURN / 4, query).await
+            let memory = &self.shared.memory;
+            let revocation = memory
+                .lease_keys
+                .large_revocation_bytes(LeaseId(request.id));
+            let mut reservation = memory.own.reserve();
+            reservation
+                .grow(revocation.unwrap_or(0) / LISTED_KEYS_DIVISOR)
+                .await?;
+
+            let turns = &self.shared.turns;
+            let turn = turns
+                .take(caller, reservation.account(), FULL_TURN / 4)
+                .await;
+            self.in_turn(caller, turn, query).await
         } else {
             query(self.clone(), caller.clone()).await
         };
@@ -398,7 +375,9 @@ impl MemberHandle {
             let list = |id| ReplicaRequest::Leases(id, caller);
             handle.call_replica(list).await
         };
-        let ids = match self.in_turn(caller, &reservation, FULL_TURN, list).await? {
+        let turns = &self.shared.turns;
+        let turn = turns.take(caller, reservation.account(), FULL_TURN).await;
+        let ids = match self.in_turn(caller, turn, list).await? {
             ReplicaResponse::Leases(ids) => ids,
             ReplicaResponse::Rejected(error) => return Err(error),
             _ => mismatched_response(),
@@ -412,80 +391,6 @@ impl MemberHandle {
             header: Some(self.header(0)),
             leases,
         })
-    }
-
-    /// Rejects a write that exceeds the quota and raises the alarm, unless compaction frees enough space. (etcd:
-    /// api/v3rpc/quota.go)
-    async fn check_quota(&self, caller: &AuthInfo, op: &Op) -> Result<(), Error> {
-        let cost = match op {
-            Op::Put(request) => alarm::put_cost(request),
-            Op::Txn(request) => alarm::txn_cost(request),
-            _ => alarm::lease_cost(),
-        };
-        if let Ok(bytes @ 1..) = usize::try_from(cost) {
-            // Unlike the quota, full disks are an outage if no write gets through.
-            let count_attempt = |_: &Error| drop(self.shared.writes.start());
-            self.admit_to_disk(bytes).await.inspect_err(count_attempt)?;
-        }
-
-        let memory = &self.shared.memory;
-        let index_fits = |store: &MvccStore| store.index_bytes() < memory.index_bytes_max();
-        let has_space = {
-            let store = self.shared.store.read();
-            store.size().total().saturating_add(cost) < self.shared.settings.quota_bytes()
-                && index_fits(&store)
-        };
-        if cost == 0 || has_space {
-            return Ok(());
-        }
-
-        // Check permissions first, so that clients without them cannot trigger the quota alarm.
-        self.authorize_early(caller, op).await?;
-
-        // Boxed to keep these rarely taken paths out of every write's future. If the index has reached its memory
-        // limit, the write is rejected without an alarm, as on a full disk: writes resume once keys are deleted and
-        // compacted.
-        if !Box::pin(self.shrink_until(index_fits)).await? {
-            return Err(Error::NoSpace);
-        }
-
-        let size_max = self.shared.settings.quota_bytes() - cost;
-        let request_fits = |store: &MvccStore| store.size().total() < size_max;
-        if size_max > 0 && Box::pin(self.shrink_until(request_fits)).await? {
-            return Ok(());
-        }
-
-        Box::pin(self.raise_nospace()).await?;
-        Err(Error::NoSpace)
-    }
-
-    /// Returns `true` if the alarm is raised for this member; those of other members do not count.
-    pub(crate) fn has_raised_nospace(&self) -> bool {
-        let own = self.shared.identity.member_id.0;
-        let view = self.shared.replicated.view();
-        let mut alarms = view.alarms.iter();
-        alarms.any(|alarm| alarm.member_id == own && alarm.alarm() == pb::AlarmType::Nospace)
-    }
-
-    async fn raise_nospace(&self) -> Result<(), Error> {
-        if self.has_raised_nospace() {
-            return Ok(());
-        }
-
-        tracing::warn!(
-            quota_bytes = self.shared.settings.quota_bytes(),
-            "database quota exceeded; writes are rejected until keys are deleted or the history is compacted"
-        );
-
-        let request = pb::AlarmRequest {
-            action: AlarmAction::Activate as i32,
-            member_id: self.shared.identity.member_id.0,
-            alarm: pb::AlarmType::Nospace as i32,
-        };
-        self.maintenance()
-            .alarm(&AuthInfo::internal(), request)
-            .await
-            .map(drop)
     }
 
     /// Returns `true` unless [`Self::txn`] would reject a transaction for its size in bytes.

@@ -252,6 +252,17 @@ impl ReplicaThread {
             || store.flush_bytes_max() as u64 > flush_bytes_max.load(Ordering::Relaxed)
     }
 
+    /// Returns the memory of unflushed records above which committed entries wait, in bytes.
+    fn apply_limit_bytes(&self) -> usize {
+        // Without space for a flush, the wait would not end, and reads would fail too.
+        if self.shared.disk.is_full() {
+            return usize::MAX;
+        }
+        // Reads wait for these entries, so the limit leaves room for those in flight when backpressure starts.
+        let backpressure_bytes = self.shared.options.unflushed_bytes_max;
+        backpressure_bytes.saturating_add(backpressure_bytes / 2)
+    }
+
     /// Passes the effective quota to the state machine.
     fn update_quota(&mut self) {
         // Writes that were admitted together may overshoot the quota. If the history gives way, the next ones wait for that.
@@ -266,6 +277,8 @@ impl ReplicaThread {
     /// Processes all inputs until no work is left.
     async fn process(&mut self) -> Result<(), ApplyError> {
         self.replica.set_backpressure(self.must_wait_for_flush());
+        self.replica
+            .set_unflushed_bytes_max(self.apply_limit_bytes());
         let shared = self.shared.clone();
         let store = &shared.store;
 
@@ -381,6 +394,9 @@ impl ReplicaThread {
 
             self.update_quota();
         }
+
+        let lessor = self.replica.state_machine().lessor();
+        self.shared.memory.lease_keys.publish(lessor.key_memory());
 
         // Responses come after everything that is published above. A client that has its response, and then asks for the
         // status or the member list, must see its own change.

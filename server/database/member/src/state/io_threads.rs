@@ -19,15 +19,18 @@ pub(crate) type ResponseBuffers = Vec<Vec<(RequestId, ReplicaResponse)>>;
 #[derive(Debug)]
 pub(crate) struct IoThreads {
     run_id: u64,
+    event_bytes_max: usize,
     channels: RwLock<Vec<Arc<ReplicaChannel>>>,
     watch_services: RwLock<Vec<Arc<WatchService>>>,
 }
 
 impl IoThreads {
     /// `run_id` tells the requests of this process from those of an earlier one, whose entries may still be in the log.
-    pub(crate) fn new(run_id: u64) -> Self {
+    /// `event_bytes_max` limits the events that wait for a busy thread.
+    pub(crate) fn new(run_id: u64, event_bytes_max: usize) -> Self {
         Self {
             run_id,
+            event_bytes_max,
             channels: RwLock::default(),
             watch_services: RwLock::default(),
         }
@@ -40,7 +43,11 @@ impl IoThreads {
             return None;
         }
 
-        let channel = Arc::new(ReplicaChannel::new(channels.len(), self.run_id));
+        let channel = Arc::new(ReplicaChannel::new(
+            channels.len(),
+            self.run_id,
+            self.event_bytes_max,
+        ));
         channels.push(channel.clone());
         Some(channel)
     }

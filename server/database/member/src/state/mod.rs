@@ -139,7 +139,7 @@ impl MemberState {
             keys: MemberKeys::default(),
             replica,
             store_thread: BatchQueue::default(),
-            io_threads: IoThreads::new(run_id),
+            io_threads: IoThreads::new(run_id, options.unflushed_bytes_max),
             console_queries: RequestQueue::default(),
             replacement_requests: RequestQueue::default(),
             options,
@@ -172,17 +172,33 @@ impl MemberState {
     /// Returns the use of the quota and of the key index that warnings are about. The retention `auto` promises no amount
     /// of history, so its history is no reason for one.
     pub(crate) fn lasting_usage(&self) -> Usage {
-        let is_auto = self.settings.compaction() == CompactionPolicy::BySize;
+        self.usage(self.settings.compaction() != CompactionPolicy::BySize)
+    }
+
+    /// Returns the use of the quota and of the key index that no automatic compaction can free. Only that is a reason to
+    /// reject a write.
+    pub(crate) fn irreclaimable_usage(&self) -> Usage {
+        self.usage(!self.history_gives_way())
+    }
+
+    /// Returns the irreclaimable part of the key index in bytes, and the number of leases.
+    pub(crate) fn irreclaimable_stored(&self) -> (usize, usize) {
+        let index_bytes = usize::try_from(self.irreclaimable_usage().index_bytes);
+        (index_bytes.unwrap_or(usize::MAX), self.lease_count())
+    }
+
+    /// Returns the use of the quota and of the key index.
+    pub(crate) fn usage(&self, with_history: bool) -> Usage {
         let store = self.store.read();
         let total = Usage {
             data_bytes: store.size().total().unsigned_abs(),
             index_bytes: store.index_bytes() as u64,
         };
 
-        if is_auto {
-            total.zip(store.history_usage(), u64::saturating_sub)
-        } else {
+        if with_history {
             total
+        } else {
+            total - store.history_usage()
         }
     }
 
@@ -199,10 +215,9 @@ impl MemberState {
             &members,
         );
 
-        let can_compact = self.history_gives_way()
-            && (self.store.read().has_removable_history() || self.store.compactions().is_pending());
+        let (index_bytes, _) = self.irreclaimable_stored();
         let checks = self.telemetry.local_checks();
-        self.memory.report_full_index(checks, stored.0, can_compact);
+        self.memory.report_full_index(checks, index_bytes);
     }
 
     pub(crate) fn wall_clock(&self) -> &WallClock {

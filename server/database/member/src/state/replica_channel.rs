@@ -25,9 +25,11 @@ struct InboundBatch {
     events: usize,
 }
 
-/// Maximum number of events queued for a busy thread. Beyond that, the queued events are dropped; the thread detects
-/// the revision gap and reads them from history.
+/// Maximum number of events queued for a busy thread, unless memory is scarce. Beyond that, the queued events are
+/// dropped; the thread detects the revision gap and reads them from history.
 const EVENTS_MAX: usize = 1 << 16;
+/// Memory of a queued event with a small record, in bytes. The thread may hold as many again while it publishes them.
+const EVENT_BYTES: usize = 2 * 256;
 /// Preallocated capacity for requests or responses, to avoid repeated reallocation.
 pub(crate) const INITIAL_CAPACITY: usize = 64;
 
@@ -36,6 +38,7 @@ pub(crate) const INITIAL_CAPACITY: usize = 64;
 pub(crate) struct ReplicaChannel {
     number: u64,
     run_id: u64,
+    events_max: usize,
     sequence: AtomicU64,
     sweeps: AtomicU64,
     outgoing: Mutex<Vec<ReplicaRequest>>,
@@ -79,10 +82,12 @@ pub(crate) fn run_id_of(random: u64) -> u64 {
 }
 
 impl ReplicaChannel {
-    pub(crate) fn new(number: usize, run_id: u64) -> Self {
+    /// Creates a channel whose queued events take about `event_bytes_max` at most.
+    pub(crate) fn new(number: usize, run_id: u64, event_bytes_max: usize) -> Self {
         Self {
             number: number as u64,
             run_id,
+            events_max: EVENTS_MAX.min(event_bytes_max / EVENT_BYTES),
             sequence: AtomicU64::new(0),
             sweeps: AtomicU64::new(0),
             outgoing: Mutex::default(),
@@ -150,7 +155,7 @@ impl ReplicaChannel {
         let mut incoming = self.incoming.lock();
         incoming.responses.append(responses);
         if let Some(batch) = batch {
-            if incoming.events > EVENTS_MAX {
+            if incoming.events > self.events_max {
                 incoming.batches.clear();
                 incoming.events = 0;
             }

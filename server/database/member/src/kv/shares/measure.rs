@@ -1,17 +1,15 @@
 //! Measures the live keys of each user who may write some.
 //!
-//! The index does not know the size of a value, so the first measurement reads all live records. Later ones read only those of
-//! the keys that have changed.
+//! A measurement reads only the key index, a page at a time. It needs no fixed revision, because writes since its start are
+//! counted separately. A compaction therefore cannot disturb it.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use kvorum_core::mvcc::MvccStore;
-use kvorum_core::mvcc::logical_size::RECORD_BYTES;
-use kvorum_core::{Error, Revision};
+use kvorum_core::mvcc::Usage;
 
 use crate::handle::MemberHandle;
 use crate::state::shares::Measurement;
-use crate::state::shares::rule::Footprint;
 
 /// Pause after a measurement, in multiples of its duration, and its bounds. A flood of rejected writes thus keeps no core busy.
 const PAUSE_FACTOR: u32 = 4;
@@ -53,90 +51,48 @@ impl MemberHandle {
             }
 
             let start = Instant::now();
-            if let Err(error) = self.measure_once().await {
-                // A compaction has overtaken it, or the member is stopping.
-                tracing::debug!(%error, "failed to measure the keys of applications");
+            let handle = self.clone();
+            let measuring = tokio::task::spawn_blocking(move || handle.measure_once());
+            if measuring.await.is_err() {
+                return;
             }
+
             let pause = (start.elapsed() * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
             *next_start = Some(Instant::now() + pause);
         }
     }
 
-    async fn measure_once(&self) -> Result<(), Error> {
+    fn measure_once(&self) {
         let shares = &self.shared.shares;
-        let (compacted, revision, included) = {
+        let (revision, included) = {
             let store = self.shared.store.read();
-            (store.compacted(), store.current(), shares.unmeasured())
+            (store.current(), shares.unmeasured())
         };
 
-        let last = shares.measurement();
-        let last = last.filter(|last| last.revision >= compacted && self.has_same_writers(last));
-        let mut sums = last.as_deref().cloned().unwrap_or_else(|| {
-            let writers = self.auth().store().writers().into_iter();
-            Measurement {
-                writers: writers
-                    .map(|writer| (writer, Footprint::default()))
-                    .collect(),
-                ..Measurement::default()
-            }
-        });
-
-        let mut next = Some(Vec::new());
-        while let Some(from) = next {
-            let handle = self.clone();
-            let page = tokio::task::spawn_blocking(move || {
-                let next = handle.measure_page(&mut sums, &from, revision)?;
-                Ok::<_, Error>((sums, next))
-            });
-            (sums, next) = page.await.map_err(|_| Error::Stopped)??;
+        // Many users may have the same role.
+        let writers = self.auth().store().writers();
+        let ranges = writers.iter().flat_map(|writer| writer.ranges());
+        let mut sizes = BTreeMap::from_iter(ranges.map(|range| (range, Usage::default())));
+        for ((from, end), size) in &mut sizes {
+            *size = self.measure_range(from, *end);
         }
 
-        shares.publish(Measurement { revision, ..sums }, &included);
-        Ok(())
+        let writers = writers.iter().map(|writer| {
+            let add = |sum, range| sum + sizes[&range];
+            (writer.clone(), writer.ranges().fold(Usage::default(), add))
+        });
+        let writers = writers.collect();
+        shares.publish(Measurement { revision, writers }, &included);
     }
 
-    /// Adds the changes of one page of keys up to `revision`. Returns the start of the next page.
-    fn measure_page(
-        &self,
-        sums: &mut Measurement,
-        from: &[u8],
-        revision: i64,
-    ) -> Result<Option<Vec<u8>>, Error> {
-        let (page, next) = {
-            let store = self.shared.store.read();
-            let oldest = if sums.revision == 0 {
-                revision
-            } else {
-                sums.revision
-            };
-            if oldest < store.compacted() {
-                return Err(Error::Compacted);
-            }
-            store.live_diff(from, sums.revision, revision)
-        };
-
-        let records = page.iter().flat_map(|diff| [diff.before, diff.after]);
-        let records: Vec<Revision> = records.flatten().collect();
-        let mut sizes = self.store().record_sizes(&records)?.into_iter();
-
-        for diff in &page {
-            let mut footprint = |record: Option<Revision>| match record {
-                None => Ok::<_, Error>(Footprint::default()),
-                Some(_) => Ok(Footprint {
-                    data_bytes: sizes.next().flatten().ok_or(Error::Compacted)? + RECORD_BYTES,
-                    index_bytes: MvccStore::index_cost(&diff.key) as u64,
-                }),
-            };
-            let before = footprint(diff.before)?;
-            let after = footprint(diff.after)?;
-
-            sums.live = sums.live + after - before;
-            for (writer, held) in &mut sums.writers {
-                if writer.may_write(&diff.key) {
-                    *held = *held + after - before;
-                }
-            }
+    fn measure_range(&self, from: &[u8], end: Option<&[u8]>) -> Usage {
+        let mut sum = Usage::default();
+        let mut next = Some(from.to_vec());
+        while let Some(from) = next {
+            let page;
+            (page, next) = self.shared.store.read().live_usage_page(&from, end);
+            sum = sum + page;
         }
-        Ok(next)
+        sum
     }
 }

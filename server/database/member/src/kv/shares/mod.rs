@@ -7,18 +7,17 @@ mod measure;
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use kvorum_core::Error;
+use futures_util::future::try_join_all;
 use kvorum_core::auth::AuthInfo;
+use kvorum_core::mvcc::Usage;
+use kvorum_core::{Error, LeaseId};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
 
 use crate::handle::MemberHandle;
-use crate::state::memory::capacity_check::LeaseHolder;
-use crate::state::shares::rule::{Footprint, Share, for_each_put};
+use crate::state::replica_channel::{ReplicaRequest, ReplicaResponse, mismatched_response};
+use crate::state::shares::rule::{Share, added_max, for_each_put};
 use crate::state::shares::{Estimate, PendingWrite};
-use crate::state::turns::FULL_TURN;
 
 /// Time for which a write waits for a measurement, before the upper bound decides.
 const MEASURE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -53,6 +52,14 @@ pub struct Holdings {
     pub lease_share: ShareUse,
 }
 
+/// A write that fits into its caller's share. It counts against that share until this is dropped.
+#[derive(Debug, Default)]
+pub(super) struct WithinShare<'a> {
+    /// Upper bound of the caller's keys; zero if no share applies.
+    pub(super) held: Usage,
+    _pending: Option<PendingWrite<'a>>,
+}
+
 /// The resources whose share a write would exceed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 struct Exceeded {
@@ -66,30 +73,37 @@ impl MemberHandle {
     }
 
     /// Returns the caller's name if a share applies to it.
-    fn shareholder<'a>(&self, caller: &'a AuthInfo) -> Option<&'a str> {
+    pub(super) fn shareholder<'a>(&self, caller: &'a AuthInfo) -> Option<&'a str> {
         let user = caller.user_name()?;
         (self.is_checked(caller) && self.has_share(user)).then_some(user)
     }
 
-    /// Rejects a write that would make the caller's keys exceed its share. Keep the result until the write has ended.
-    pub(super) async fn admit_to_share<'a>(
+    /// Rejects a write that would make the caller's keys exceed its share.
+    pub(super) async fn check_share<'a>(
         &'a self,
         caller: &'a AuthInfo,
         op: &Op,
-    ) -> Result<Option<PendingWrite<'a>>, Error> {
+    ) -> Result<WithinShare<'a>, Error> {
         let Some(user) = self.shareholder(caller) else {
-            return Ok(None);
+            return Ok(WithinShare::default());
         };
-        let size = Footprint::of(op);
-        if size == Footprint::default() {
-            return Ok(None);
+        let size = added_max(op);
+        if size == Usage::default() {
+            return Ok(WithinShare::default());
         }
 
-        if self.exceeded(user, size) != Exceeded::default() {
+        let shares = &self.shared.shares;
+        let mut estimate = shares.estimate(user);
+        if self.exceeded(estimate, size) != Exceeded::default() {
             // Boxed to keep this rarely taken path out of every write's future.
             Box::pin(self.check_near_limit(caller, user, op, size)).await?;
+            estimate = shares.estimate(user);
         }
-        Ok(Some(self.shared.shares.begin_write(user, size)))
+
+        Ok(WithinShare {
+            held: estimate.held,
+            _pending: Some(shares.begin_write(user, size)),
+        })
     }
 
     async fn check_near_limit(
@@ -97,127 +111,61 @@ impl MemberHandle {
         caller: &AuthInfo,
         user: &str,
         op: &Op,
-        size: Footprint,
+        size: Usage,
     ) -> Result<(), Error> {
         // The result would otherwise reveal the size of another user's value.
         self.authorize_early(caller, op).await?;
 
-        let mut puts = Vec::new();
-        for_each_put(op, &mut |put| puts.push(put));
-        let is_new = |put: &&pb::PutRequest| self.shared.store.read().latest(&put.key).is_none();
-        let adds_key = puts.iter().any(is_new);
-        if !adds_key && !self.enlarges_values(caller, &puts).await? {
+        let (mut adds_key, mut adds_data) = (false, false);
+        for_each_put(op, &mut |put| {
+            let store = self.shared.store.read();
+            adds_key |= store.latest(&put.key).is_none();
+            adds_data |= store.would_grow(&put.key, &put.value);
+        });
+        if !adds_data {
             return Ok(());
         }
 
         // The upper bound ignores deletions, and takes every overwrite for a new key.
         self.measure_keys(MEASURE_TIMEOUT).await;
-        let exceeded = self.exceeded(user, size);
+        let exceeded = self.exceeded(self.shared.shares.estimate(user), size);
         if exceeded.quota || exceeded.index && adds_key {
             return Err(Error::StorageShareReached);
         }
         Ok(())
     }
 
-    /// Returns `true` if one of the puts has a longer value than its key has now.
-    async fn enlarges_values(
-        &self,
-        caller: &AuthInfo,
-        puts: &[&pb::PutRequest],
-    ) -> Result<bool, Error> {
-        let account = self.shared.memory.own.reserve().account();
-        let _turn = self.shared.turns.take(caller, account, FULL_TURN).await;
-
-        for put in puts {
-            let current = self.current_value(&put.key)?;
-            if current.is_none_or(|current| put.value.len() > current.len()) {
-                return Ok(true);
-            }
-            tokio::task::coop::consume_budget().await;
-        }
-        Ok(false)
-    }
-
-    fn current_value(&self, key: &[u8]) -> Result<Option<Bytes>, Error> {
-        let loaded = {
-            let store = self.shared.store.read();
-            let latest = store.latest(key);
-            latest.map(|latest| store.load_latest(latest.revision))
-        };
-
-        let loaded = loaded.transpose();
-        let pair = loaded.map_err(|error| self.storage_failed(error))?;
-        pair.map(|pair| Ok(self.store().decode_pair(pair)?.value))
-            .transpose()
-    }
-
-    fn exceeded(&self, user: &str, size: Footprint) -> Exceeded {
-        let Estimate {
-            live,
-            held,
-            pending,
-        } = self.shared.shares.estimate(user);
-        let [quota, index] = self.key_shares(live, held);
-
-        let added = pending + size;
+    fn exceeded(&self, estimate: Estimate, size: Usage) -> Exceeded {
+        let [quota, index] = self.key_shares(estimate.held);
+        let added = estimate.pending + size;
         Exceeded {
             quota: quota.percent_after(added.data_bytes) >= 100,
             index: index.percent_after(added.index_bytes) >= 100,
         }
     }
 
-    /// Returns a holder's share of the quota and of the index. Without `live`, none of the store is taken for history.
-    fn key_shares(&self, live: Option<Footprint>, held: Footprint) -> [Share; 2] {
-        let total = {
-            let store = self.shared.store.read();
-            Footprint {
-                data_bytes: store.size().total().unsigned_abs(),
-                index_bytes: store.index_bytes() as u64,
-            }
-        };
-        let live = live.unwrap_or(total);
-
+    /// Returns a holder's share of the quota and of the index.
+    fn key_shares(&self, held: Usage) -> [Share; 2] {
+        let used = self.shared.irreclaimable_usage();
         [
             Share {
                 capacity: self.shared.settings.quota_bytes().unsigned_abs(),
-                total: total.data_bytes,
-                live: live.data_bytes,
+                used: used.data_bytes,
                 held: held.data_bytes,
             },
             Share {
                 capacity: self.shared.memory.shared_index_bytes() as u64,
-                total: total.index_bytes,
-                live: live.index_bytes,
+                used: used.index_bytes,
                 held: held.index_bytes,
             },
         ]
     }
 
-    /// Rejects a lease with this TTL in seconds if it does not fit into the memory of all members.
-    pub(super) fn admit_lease(&self, caller: &AuthInfo, ttl_s: i64) -> Result<(), Error> {
-        let total = self.shared.lease_count();
-        let user = caller.to_wire().unwrap_or_default().user;
-        let holder = LeaseHolder {
-            user: &user,
-            leases: if self.shared.options.has_shares {
-                self.shared.shares.lease_count(&user, total)
-            } else {
-                total
-            },
-            has_share: self.shareholder(caller).is_some(),
-        };
-
-        let stored = (self.shared.store.read().index_bytes(), total);
-        let memory = &self.shared.memory;
-        memory.admit_lease(self.local_checks(), stored, ttl_s, holder)
-    }
-
-    /// Returns `true` if the store is so full that the keys of a user may be near their share, or were when last measured.
+    /// Returns `true` if the store is so full that the keys of a user may be near their share.
     #[must_use]
     pub fn needs_key_measurement(&self) -> bool {
-        let is_half_full = |share: &Share| share.total.max(share.live) > share.capacity / 2;
-        let live = self.shared.shares.measurement().map(|last| last.live);
-        let shares = self.key_shares(live, Footprint::default());
+        let is_half_full = |share: &Share| share.used > share.capacity / 2;
+        let shares = self.key_shares(Usage::default());
 
         let has_share = |user: &str| self.has_share(user);
         shares.iter().any(is_half_full) && self.auth().store().restricted_users().any(has_share)
@@ -241,9 +189,8 @@ impl MemberHandle {
             return holdings;
         }
 
-        let live = measurement.map(|last| last.live);
         let request_bytes_max = self.request_bytes_max() as u64;
-        let shares = self.key_shares(live, held.unwrap_or_default());
+        let shares = self.key_shares(held.unwrap_or_default());
         let [quota_share, index_share] = shares.map(|share| {
             let last_write = (share.capacity / LAST_WRITE_DIVISOR).min(request_bytes_max);
             let percent = share.percent_after(0);
@@ -253,7 +200,7 @@ impl MemberHandle {
             }
         });
 
-        let stored = (self.shared.store.read().index_bytes(), total_leases);
+        let stored = self.shared.irreclaimable_stored();
         let percent = self.shared.memory.lease_share_percent(stored, leases);
         Holdings {
             quota_share,
@@ -272,26 +219,32 @@ impl MemberHandle {
     /// # Errors
     /// Returns an error if the cluster is unavailable. Some of the leases may have been revoked.
     pub async fn revoke_unused_leases(&self, user: &str) -> Result<(), Error> {
-        let ids = stream::iter(self.shared.shares.lease_ids(user));
-        let revocations = ids.map(|id| self.revoke_if_unused(id));
-        revocations
-            .buffer_unordered(REVOCATIONS_IN_FLIGHT)
-            .try_collect()
-            .await
+        for ids in self
+            .shared
+            .shares
+            .lease_ids(user)
+            .chunks(REVOCATIONS_IN_FLIGHT)
+        {
+            let unused = self.unused_leases(ids.to_vec()).await?;
+            try_join_all(unused.into_iter().map(|id| self.revoke_if_present(id))).await?;
+        }
+        Ok(())
     }
 
-    async fn revoke_if_unused(&self, id: i64) -> Result<(), Error> {
-        let caller = AuthInfo::internal();
-        let request = pb::LeaseTimeToLiveRequest { id, keys: true };
-        let lease = self.lease_time_to_live(&caller, request).await?;
-        if !lease.keys.is_empty() {
-            return Ok(());
+    /// Returns those of these leases that have no keys. The others may have too many to list them.
+    async fn unused_leases(&self, ids: Vec<LeaseId>) -> Result<Vec<LeaseId>, Error> {
+        self.read_barrier().await?;
+        let request = |id| ReplicaRequest::UnusedLeases(id, ids);
+        match self.call_replica(request).await? {
+            ReplicaResponse::Leases(unused) => Ok(unused),
+            ReplicaResponse::Rejected(error) => Err(error),
+            _ => mismatched_response(),
         }
+    }
 
-        match self
-            .lease_revoke(&caller, pb::LeaseRevokeRequest { id })
-            .await
-        {
+    async fn revoke_if_present(&self, LeaseId(id): LeaseId) -> Result<(), Error> {
+        let request = pb::LeaseRevokeRequest { id };
+        match self.lease_revoke(&AuthInfo::internal(), request).await {
             Ok(_) | Err(Error::LeaseNotFound) => Ok(()),
             Err(error) => Err(error),
         }

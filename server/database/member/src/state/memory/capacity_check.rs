@@ -16,6 +16,7 @@ use kvorum_telemetry::Telemetry;
 use kvorum_telemetry::{ClientOrigin, Condition, LocalChecks};
 use parking_lot::Mutex;
 
+use super::lease_keys::LeaseKeys;
 use super::pool::{MemoryClient, MemoryPool, StandingMemory};
 use super::usage::{MemoryUsage, Priority};
 use crate::options::MemberOptions;
@@ -83,6 +84,7 @@ pub(crate) struct MemberMemory {
     pub(crate) pool: Arc<MemoryPool>,
     /// Account for what the member does on its own behalf.
     pub(crate) own: Arc<MemoryClient>,
+    pub(crate) lease_keys: LeaseKeys,
     peers: Mutex<BTreeMap<u64, MemoryUsage>>,
     /// IDs of the peers that have not reported in the last round.
     silent: Mutex<Vec<u64>>,
@@ -99,6 +101,7 @@ impl MemberMemory {
         Self {
             own: pool.client(),
             pool,
+            lease_keys: LeaseKeys::default(),
             peers: Mutex::default(),
             silent: Mutex::default(),
             index_bytes_max: AtomicUsize::new(options.index_bytes_max),
@@ -125,6 +128,27 @@ impl MemberMemory {
             Some((*id, report.or_else(|| peers.get(id).map(without_clients))?))
         });
         *peers = known.collect();
+    }
+
+    /// Returns the memory of this many leases and of their keys, with the reserve for a revocation, in bytes.
+    fn lease_bytes(&self, leases: usize) -> usize {
+        // When leases expire, the pool is credited with their copies of the keys, but the allocator keeps most of those pages.
+        // Counting the copies twice leaves that much for the deletions.
+        let key_bytes = 2 * self.lease_keys.attached_bytes();
+        leases * LEASE_BYTES + key_bytes + self.lease_keys.reserved_bytes()
+    }
+
+    /// Returns `true` if all members can keep `bytes` more free for a revocation, given the size of the key index in bytes
+    /// and the number of leases.
+    pub(crate) fn admits_revocation(
+        &self,
+        (index_bytes, leases): (usize, usize),
+        bytes: usize,
+    ) -> bool {
+        let reserved_bytes = self.lease_keys.reserved_bytes();
+        let fits = |member: &MemoryUsage| member.admits(reserved_bytes, bytes, Priority::Bulk);
+        let members = self.members(index_bytes + self.lease_bytes(leases));
+        members.iter().all(fits)
     }
 
     /// Returns the usage of every member if it stores `stored_bytes`.
@@ -160,7 +184,7 @@ impl MemberMemory {
         } else {
             Priority::Bulk
         };
-        let lease_bytes = leases * LEASE_BYTES;
+        let lease_bytes = self.lease_bytes(leases);
         let members = self.members(index_bytes + lease_bytes);
         let held_bytes = holder.leases * LEASE_BYTES;
         let fits = |member: &MemoryUsage| member.admits(held_bytes, LEASE_BYTES, priority);
@@ -205,7 +229,7 @@ impl MemberMemory {
         }
 
         // With one more, a user whose next lease is rejected is at 100.
-        let members = self.members(index_bytes + (leases + 1) * LEASE_BYTES);
+        let members = self.members(index_bytes + self.lease_bytes(leases + 1));
         let percent = |member: &MemoryUsage| member.share_percent((own_leases + 1) * LEASE_BYTES);
         members.iter().map(percent).max().unwrap_or_default()
     }
@@ -221,14 +245,9 @@ impl MemberMemory {
             .min(pool.capacity_bytes - pool.headroom_bytes())
     }
 
-    /// Reports a key index that rejects all puts. One that a write can shrink by compacting does not.
-    pub(crate) fn report_full_index(
-        &self,
-        checks: &LocalChecks,
-        index_bytes: usize,
-        can_compact: bool,
-    ) {
-        let is_full = index_bytes >= self.index_bytes_max() && !can_compact;
+    /// Reports a key index that rejects all puts, given the size that no compaction can free.
+    pub(crate) fn report_full_index(&self, checks: &LocalChecks, index_bytes: usize) {
+        let is_full = index_bytes >= self.index_bytes_max();
         let detail = is_full.then(|| {
             format!(
                 "The key index has reached its limit of {}, so all puts are rejected. Delete keys with `kvorum keys \
@@ -249,7 +268,7 @@ impl MemberMemory {
         own_name: &str,
         members: &[pb::Member],
     ) {
-        let lease_bytes = leases * LEASE_BYTES;
+        let lease_bytes = self.lease_bytes(leases);
         let own = MemoryUsage {
             stored_bytes: lasting_bytes + lease_bytes,
             ..self.pool.usage()
@@ -322,7 +341,7 @@ impl MemberMemory {
             let store = store.read();
             (store.index_bytes(), store.live_bytes())
         };
-        let lease_bytes = leases * LEASE_BYTES;
+        let lease_bytes = self.lease_bytes(leases);
         // The cache follows the live data, so that a small store does not fill it with old versions.
         let cache_bytes_max = live_bytes
             .saturating_mul(2)

@@ -4,6 +4,7 @@
 //! responses of unknown size under them, and [`capacity_check`] reports rejections. `server/decisions/memory-pool.md` has the design.
 
 pub(crate) mod capacity_check;
+pub(crate) mod lease_keys;
 mod ledger;
 pub(crate) mod meter;
 pub(crate) mod pool;

@@ -9,55 +9,48 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
-use kvorum_core::ApplyResult;
 use kvorum_core::auth::Writer;
 use kvorum_core::command_result::CommandResult;
+use kvorum_core::mvcc::Usage;
+use kvorum_core::{ApplyResult, LeaseId};
 use kvorum_proto::kvorumpb::Command;
 use kvorum_proto::kvorumpb::command::Op;
 use parking_lot::Mutex;
 
-use rule::Footprint;
-
-/// Exact size of the live keys at one revision.
+/// Size of the live keys of each user who may write some.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Measurement {
+    /// Revision at which it began. It may include later changes.
     pub(crate) revision: i64,
-    pub(crate) live: Footprint,
     /// Sorted by name.
-    pub(crate) writers: Vec<(Writer, Footprint)>,
+    pub(crate) writers: Vec<(Writer, Usage)>,
 }
 
 impl Measurement {
-    pub(crate) fn held_by(&self, user: &str) -> Option<Footprint> {
-        let by_name = |(writer, _): &(Writer, Footprint)| writer.name.as_str().cmp(user);
+    pub(crate) fn held_by(&self, user: &str) -> Option<Usage> {
+        let by_name = |(writer, _): &(Writer, Usage)| writer.name.as_str().cmp(user);
         let position = self.writers.binary_search_by(by_name).ok()?;
         Some(self.writers[position].1)
     }
 }
 
-/// Upper bounds of what has been written since a measurement.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Unmeasured {
-    all: Footprint,
-    by_user: BTreeMap<String, Footprint>,
-}
+/// Upper bound of what each user has written since a measurement began.
+pub(crate) type Unmeasured = BTreeMap<String, Usage>;
 
-/// Upper bounds of the live keys now.
+/// Upper bounds of a user's live keys now.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Estimate {
-    /// All keys; `None` before the first measurement.
-    pub(crate) live: Option<Footprint>,
-    /// The user's keys. Before the first measurement, only those that it has written since this member started.
-    pub(crate) held: Footprint,
-    /// The user's writes that this member has admitted, and that have not ended.
-    pub(crate) pending: Footprint,
+    /// Its keys. Before the first measurement, only those that it has written since this member started.
+    pub(crate) held: Usage,
+    /// Its writes that this member has admitted, and that have not ended.
+    pub(crate) pending: Usage,
 }
 
 #[derive(Debug, Default)]
 struct KeyAccounts {
     measurement: Option<Arc<Measurement>>,
     unmeasured: Unmeasured,
-    pending: BTreeMap<String, Footprint>,
+    pending: BTreeMap<String, Usage>,
 }
 
 /// Who was granted each lease. The log has that, but the state store does not, so a restart forgets it.
@@ -82,10 +75,7 @@ impl Shares {
         let user = command.caller.as_ref().map_or("", |caller| &caller.user);
         match (op, &applied.result) {
             (Op::Put(_) | Op::Txn(_), _) if !applied.events.is_empty() => {
-                let written = Footprint::of(op);
-                let unmeasured = &mut self.keys.lock().unmeasured;
-                unmeasured.all = unmeasured.all + written;
-                add_to(&mut unmeasured.by_user, user, written);
+                add_to(&mut self.keys.lock().unmeasured, user, rule::added_max(op));
             }
             (Op::LeaseGrant(lease), Ok(_)) if !user.is_empty() => {
                 self.leases.lock().add(lease.id, user);
@@ -118,10 +108,9 @@ impl Shares {
         let mut keys = self.keys.lock();
         keys.measurement = Some(Arc::new(measurement));
 
-        keys.unmeasured.all = keys.unmeasured.all - included.all;
-        keys.unmeasured.by_user.retain(|user, written| {
-            *written = *written - get(&included.by_user, user);
-            *written != Footprint::default()
+        keys.unmeasured.retain(|user, written| {
+            *written = *written - get(included, user);
+            *written != Usage::default()
         });
     }
 
@@ -131,14 +120,13 @@ impl Shares {
         let measured = measurement.and_then(|measurement| measurement.held_by(user));
 
         Estimate {
-            live: measurement.map(|measurement| measurement.live + keys.unmeasured.all),
-            held: measured.unwrap_or_default() + get(&keys.unmeasured.by_user, user),
+            held: measured.unwrap_or_default() + get(&keys.unmeasured, user),
             pending: get(&keys.pending, user),
         }
     }
 
     /// Counts a write as pending until the guard is dropped.
-    pub(crate) fn begin_write<'a>(&'a self, user: &'a str, size: Footprint) -> PendingWrite<'a> {
+    pub(crate) fn begin_write<'a>(&'a self, user: &'a str, size: Usage) -> PendingWrite<'a> {
         add_to(&mut self.keys.lock().pending, user, size);
         PendingWrite {
             shares: self,
@@ -157,10 +145,10 @@ impl Shares {
         }
     }
 
-    pub(crate) fn lease_ids(&self, user: &str) -> Vec<i64> {
+    pub(crate) fn lease_ids(&self, user: &str) -> Vec<LeaseId> {
         let leases = self.leases.lock();
         let own = leases.by_id.iter().filter(|(_, owner)| ***owner == *user);
-        own.map(|(id, _)| *id).collect()
+        own.map(|(id, _)| LeaseId(*id)).collect()
     }
 }
 
@@ -169,7 +157,7 @@ impl Shares {
 pub(crate) struct PendingWrite<'a> {
     shares: &'a Shares,
     user: &'a str,
-    size: Footprint,
+    size: Usage,
 }
 
 impl Drop for PendingWrite<'_> {
@@ -196,12 +184,12 @@ impl LeaseOwners {
     }
 }
 
-fn get(sizes: &BTreeMap<String, Footprint>, user: &str) -> Footprint {
+fn get(sizes: &BTreeMap<String, Usage>, user: &str) -> Usage {
     sizes.get(user).copied().unwrap_or_default()
 }
 
 /// Allocates only for a user's first write.
-fn add_to(sizes: &mut BTreeMap<String, Footprint>, user: &str, size: Footprint) {
+fn add_to(sizes: &mut BTreeMap<String, Usage>, user: &str, size: Usage) {
     match sizes.get_mut(user) {
         Some(sum) => *sum = *sum + size,
         None => drop(sizes.insert(user.to_owned(), size)),
