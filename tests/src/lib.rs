@@ -22,6 +22,8 @@
 //! ```
 
 pub mod backup;
+pub mod cgroup;
+pub mod cleanup;
 pub mod cli;
 pub mod cluster;
 pub mod golden;

@@ -105,6 +105,17 @@ impl Files {
         headers: &[&str],
         body: &str,
     ) -> io::Result<Response> {
+        http::request(self.connect_http1(address)?, method_and_path, headers, body)
+    }
+
+    /// Opens a connection for HTTP/1.
+    ///
+    /// # Errors
+    /// Returns an error if nothing listens at the address.
+    pub fn connect_http1(
+        &self,
+        address: SocketAddr,
+    ) -> io::Result<StreamOwned<ClientConnection, TcpStream>> {
         let mut config = ClientConfig::clone(&self.load_config(&PresentedCertificates::default()));
         config.alpn_protocols = vec![b"http/1.1".to_vec()];
         let tls = ClientConnection::new(Arc::new(config), ServerName::from(address.ip()));
@@ -112,8 +123,7 @@ impl Files {
         let socket = TcpStream::connect(address)?;
         socket.set_nodelay(true)?;
         socket.set_read_timeout(Some(WAIT_TIMEOUT))?;
-        let stream = StreamOwned::new(tls.map_err(io::Error::other)?, socket);
-        http::request(stream, method_and_path, headers, body)
+        Ok(StreamOwned::new(tls.map_err(io::Error::other)?, socket))
     }
 
     /// Opens a gRPC connection.

@@ -10,8 +10,9 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_tests::cleanup::Cleanup;
 
-use super::{Trial, cleanup::Cleanup};
+use super::Trial;
 use crate::server::{self, Server};
 
 /// The image is sparse.

@@ -8,11 +8,11 @@ use std::{
 };
 
 use anyhow::{Context as _, Result, ensure};
+use kvorum_tests::cgroup::Cgroup;
 use kvorum_tests::until::within;
 
 use super::{
     Trial,
-    cgroup::Cgroup,
     heavy::{CLIENTS, CONNECTIONS},
     join,
     results::{Goal, Metric},
@@ -45,7 +45,7 @@ const LISTINGS: usize = 20;
 const POLL: Duration = Duration::from_millis(10);
 
 pub(super) fn run(trial: &Trial) -> Result<Vec<f64>> {
-    let cgroup = Cgroup::create(LIMIT_BYTES)?;
+    let cgroup = Cgroup::create("bench", LIMIT_BYTES)?;
     let mut binary = trial.binary.clone();
     binary.cgroup = Some(cgroup.path.clone());
     let mut server = Server::start(binary, trial.dir, 1, false)?;

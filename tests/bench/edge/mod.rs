@@ -4,9 +4,7 @@
 //! This module schedules the scenarios, which are in its submodules. Each one declares
 //! its metrics with their goals, and returns one value per metric.
 
-mod cgroup;
 mod changes;
-mod cleanup;
 mod disk;
 mod everyday;
 mod faults;

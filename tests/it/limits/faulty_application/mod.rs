@@ -1,4 +1,7 @@
-//! A well-behaved application beside one that leaks and floods at random, through any member and across a restart.
+//! A well-behaved application beside one that leaks and floods at random, through any member and across a restart. The store
+//! begins with a full history, and the members have a real memory limit.
+
+mod faults;
 
 use std::io::Write as _;
 use std::net::SocketAddr;
@@ -10,158 +13,29 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::{Rng, seeded_rng};
+use kvorum_tests::cgroup::Cgroup;
 use kvorum_tests::cli::succeeded;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::requests::{delete, get, op, put, range, txn};
 use kvorum_tests::rpc::Rpc;
+use kvorum_tests::skip::{NOT_PERMITTED, skip};
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until_async;
-use serde_json::json;
-use tokio::task::{block_in_place, spawn_blocking};
+use tokio::task::block_in_place;
 use tonic::{Code, Status};
+
+use self::faults::{Fault, Offender};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
 
 const LOCK: &str = "/good/lock";
 const LOCK_TTL_S: i64 = 30;
-/// Time for which a flood lasts. A leak lasts until it is rejected.
-const FLOOD_DURATION: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Fault {
-    LeaksValues,
-    LeaksKeys,
-    LeaksLeases,
-    ExpensiveWrites,
-    ExpensiveReads,
-    LargeDeniedPuts,
-    ListsLeases,
-    AbusesKeyRoutes,
-}
-
-impl Fault {
-    const ALL: [Self; 8] = [
-        Self::LeaksValues,
-        Self::LeaksKeys,
-        Self::LeaksLeases,
-        Self::ExpensiveWrites,
-        Self::ExpensiveReads,
-        Self::LargeDeniedPuts,
-        Self::ListsLeases,
-        Self::AbusesKeyRoutes,
-    ];
-
-    const fn is_leak(self) -> bool {
-        matches!(
-            self,
-            Self::LeaksValues | Self::LeaksKeys | Self::LeaksLeases
-        )
-    }
-
-    /// Returns the number of concurrent requests to each member.
-    const fn concurrency(self) -> u64 {
-        match self {
-            Self::LeaksKeys | Self::AbusesKeyRoutes => 4,
-            _ => 32,
-        }
-    }
-
-    async fn send(
-        self,
-        rpc: &Rpc,
-        files: &Files,
-        address: SocketAddr,
-        id: u64,
-    ) -> Result<(), Status> {
-        match self {
-            Self::LeaksValues => {
-                let value = "v".repeat(100_000);
-                rpc.call(put(&format!("/bad/leak/{id}"), &value)).await?;
-            }
-            Self::LeaksKeys => {
-                let puts = (0..20).map(|n| op(put(&format!("/bad/leak/{id}/{n:0500}"), "")));
-                rpc.call(txn(puts.collect())).await?;
-            }
-            Self::LeaksLeases => {
-                rpc.call(pb::LeaseGrantRequest { ttl: 600, id: 0 }).await?;
-            }
-            Self::ExpensiveWrites => {
-                rpc.call(expensive(op(put("/bad/seed/0", "v")))).await?;
-            }
-            Self::ExpensiveReads => {
-                rpc.call(expensive(op(get("/bad/seed/0")))).await?;
-            }
-            Self::LargeDeniedPuts => {
-                rpc.call(put(LOCK, &"v".repeat(1 << 20))).await?;
-            }
-            Self::ListsLeases => {
-                rpc.call(pb::LeaseLeasesRequest {}).await?;
-            }
-            Self::AbusesKeyRoutes => {
-                let files = files.clone();
-                let sent = spawn_blocking(move || abuse_key_route(&files, address, id));
-                sent.await.expect("no panic")?;
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Returns a transaction whose compares load the values of all seeded keys several times.
-fn expensive(operation: pb::RequestOp) -> pb::TxnRequest {
-    let keys = range("/bad/seed/", "/bad/seed0");
-    let compare = pb::Compare {
-        result: pb::compare::CompareResult::NotEqual.into(),
-        target: pb::compare::CompareTarget::Value.into(),
-        key: keys.key,
-        range_end: keys.range_end,
-        ..Default::default()
-    };
-    pb::TxnRequest {
-        compare: vec![compare; 4],
-        ..txn(vec![operation])
-    }
-}
-
-fn abuse_key_route(files: &Files, address: SocketAddr, id: u64) -> std::io::Result<()> {
-    let folder = json!({"base64": "L2JhZC8="});
-    let plan = |exclusions: usize| {
-        let except = vec![folder.clone(); exclusions];
-        let plan =
-            json!({"key": folder, "is_prefix": true, "source": {"revision": 1}, "except": except});
-        json!({"plan": plan, "expected_revision": 2}).to_string()
-    };
-    let (request, body) = match id % 4 {
-        0 => ("POST /admin/v1/keys/apply", plan(20_000)),
-        1 => ("POST /admin/v1/keys/apply", plan(900)),
-        2 => ("GET /admin/v1/keys?prefix=/bad/&limit=1000", String::new()),
-        _ => ("GET /admin/v1/keys/changes?prefix=/bad/", String::new()),
-    };
-    let headers = ["Content-Type: application/json"];
-    files.request(address, request, &headers, &body).map(drop)
-}
-
-/// Commits a fault through one member. Returns `true` if it was rejected for the application's share.
-async fn misbehave(fault: Fault, files: Files, address: SocketAddr, ids: Arc<AtomicU64>) -> bool {
-    let Ok(rpc) = files.connect(address).await else {
-        return false;
-    };
-    let start = Instant::now();
-
-    let worker = async |_| {
-        while fault.is_leak() || start.elapsed() < FLOOD_DURATION {
-            let id = ids.fetch_add(1, Ordering::Relaxed);
-            match fault.send(&rpc, &files, address, id).await {
-                Err(status) if status.message().contains("its share") => return true,
-                Err(_) if fault.is_leak() => return false,
-                _ => {}
-            }
-        }
-        false
-    };
-    let results = join_all((0..fault.concurrency()).map(worker)).await;
-    results.contains(&true)
-}
+const MEMORY_LIMIT_BYTES: u64 = 128 << 20;
+/// Time after its cleanup within which the offender can write again.
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time within which a leak must reach its limit.
+const LEAK_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// What the test and the well-behaved application know of each other.
 #[derive(Default)]
@@ -303,13 +177,111 @@ async fn restart(cluster: &mut Cluster, index: usize, progress: &Progress) {
     progress.restarts.fetch_add(1, Ordering::SeqCst);
 }
 
+/// Starts three members, each in a cgroup if the host allows that.
+fn start_cluster(dir: &TestDir) -> (Vec<Cgroup>, Cluster) {
+    let limit = format!("--memory-limit={MEMORY_LIMIT_BYTES}");
+    let flags = [&limit, "--quota-backend-bytes=96MiB", FIXED_THREADS];
+
+    let mut cgroups = Vec::new();
+    let members = ["a", "b", "c"].map(|name| {
+        let member = Member::with_ca(dir, name).flags(flags);
+        let Ok(cgroup) = Cgroup::create(name, MEMORY_LIMIT_BYTES) else {
+            skip("memory cgroups", NOT_PERMITTED);
+            return member;
+        };
+
+        let wrapper = cgroup.wrapper();
+        cgroups.push(cgroup);
+        member.under(wrapper)
+    });
+    (cgroups, Cluster::joined(members))
+}
+
+/// Leaves as much history in the quota and in the key index as an old cluster has.
+async fn fill_history(rpc: &Rpc) {
+    let value = "v".repeat(1 << 20);
+    for _ in 0..36 {
+        rpc.call(put("/good/large", &value)).await.expect("fits");
+    }
+
+    for batch in 0..100 {
+        let keys = Vec::from_iter((0..100).map(|n| format!("/good/{batch}/{n:01500}")));
+        let puts = keys.iter().map(|key| op(put(key, "")));
+        rpc.call(txn(puts.collect())).await.expect("fits");
+
+        let all = pb::DeleteRangeRequest {
+            range_end: format!("/good/{batch}0").into(),
+            ..delete(&format!("/good/{batch}/"))
+        };
+        rpc.call(all).await.expect("deletes");
+    }
+}
+
+/// Frees what a leak of keys has taken, and checks that the offender can write again through every member.
+async fn clean_up(fault: Fault, cluster: &Cluster, files: &Files) {
+    let admin = &cluster.members[0];
+    if fault.sessions() == 0 {
+        block_in_place(|| admin.run_ok(&["keys", "delete-prefix", "/bad/leak/"]));
+    }
+
+    // Keys with a lease expire by themselves.
+    let rpc = admin.rpc().await;
+    let leaked = pb::RangeRequest {
+        count_only: true,
+        ..range("/bad/leak/", "/bad/leak0")
+    };
+    until_async(async || match rpc.call(leaked.clone()).await {
+        Ok(response) if response.count == 0 => Ok(()),
+        other => Err(other),
+    })
+    .await;
+
+    let start = Instant::now();
+    for member in &cluster.members {
+        let rpc = files.connect(member.address()).await.expect("it connects");
+        // The member must have applied the cleanup.
+        rpc.call(get("/bad/seed/0")).await.expect("it reads");
+        let key = format!("/bad/after/{fault:?}/{}", member.name());
+        let written = rpc.call(put(&key, &"v".repeat(100_000))).await;
+        written.expect("the offender has recovered");
+    }
+    assert!(start.elapsed() < RECOVERY_TIMEOUT, "{:?}", start.elapsed());
+}
+
+/// Returns the highest memory that a member has had, in MiB. Fails if one was killed, or has exceeded its limit.
+fn check_memory(cluster: &Cluster) -> Option<u64> {
+    let mut processes = cluster.members.iter().map(Member::process);
+    assert!(!processes.any(|process| process.has_exited()));
+    if !has_peak_or_skip() {
+        return None;
+    }
+
+    let peak = |member: &Member| peak_anonymous_bytes(member.process().pid());
+    let peak_bytes = cluster.members.iter().map(peak).max()?;
+    assert!(peak_bytes < MEMORY_LIMIT_BYTES, "{peak_bytes} bytes");
+    Some(peak_bytes >> 20)
+}
+
+fn shuffled_faults(random: &mut Rng) -> [Fault; Fault::ALL.len()] {
+    let mut faults = Fault::ALL;
+    random.shuffle(&mut faults);
+
+    // Only the removal of the application frees its leases, so they would leave little memory for the other leaks.
+    let leases = faults.iter().position(|fault| *fault == Fault::LeaksLeases);
+    let last_leak = faults.iter().rposition(|fault| fault.is_leak());
+    faults.swap(
+        leases.expect("it is listed"),
+        last_leak.expect("so are others"),
+    );
+    faults
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 #[ignore = "slow tier: long"]
 async fn faulty_application_does_not_stop_another() {
     let mut random = seeded_rng();
     let dir = TestDir::new("faulty-application");
-    let flags = ["--memory-limit=64MiB", "--quota-backend-bytes=48MiB"];
-    let mut cluster = Cluster::with_ca(&dir, 3, &flags);
+    let (_cgroups, mut cluster) = start_cluster(&dir);
     let addresses = Vec::from_iter(cluster.members.iter().map(Member::address));
     let [good, bad] = ["good", "bad"].map(|name| {
         let prefix = format!("--prefix=/{name}/");
@@ -317,6 +289,7 @@ async fn faulty_application_does_not_stop_another() {
     });
 
     let rpc = good.connect(addresses[0]).await.expect("it is accepted");
+    fill_history(&rpc).await;
     let lease = pb::LeaseGrantRequest {
         ttl: LOCK_TTL_S,
         id: 0,
@@ -344,27 +317,41 @@ async fn faulty_application_does_not_stop_another() {
     };
     let working = tokio::spawn(application.run(random.fork()));
 
-    let mut faults = Fault::ALL;
-    random.shuffle(&mut faults);
+    let faults = shuffled_faults(&mut random);
     let restart_during = random.usize(..faults.len());
     let ids = Arc::new(AtomicU64::new(0));
+    let offenders = Vec::from_iter(addresses.iter().map(|address| Offender {
+        files: bad.clone(),
+        address: *address,
+        ids: Arc::clone(&ids),
+    }));
 
     for (step, fault) in faults.into_iter().enumerate() {
-        let through = |address: &SocketAddr| {
-            tokio::spawn(misbehave(fault, bad.clone(), *address, Arc::clone(&ids)))
+        let start = Instant::now();
+        // Several sessions would share the memory, so none of them would become as large as a lease can.
+        let active = if fault == Fault::LeaksKeysOnOneLease {
+            &offenders[step % offenders.len()..][..1]
+        } else {
+            &offenders[..]
         };
-        let attackers = Vec::from_iter(addresses.iter().map(through));
+        let spawn = |offender: &Offender| tokio::spawn(offender.clone().misbehave(fault));
+        let attackers = Vec::from_iter(active.iter().map(spawn));
         if step == restart_during {
             restart(&mut cluster, random.usize(..addresses.len()), &progress).await;
         }
-        join_all(attackers).await;
 
-        if fault.is_leak() {
-            // A member that has restarted may admit more than the others.
-            for address in &addresses {
-                let leak = async || misbehave(fault, bad.clone(), *address, Arc::clone(&ids)).await;
-                until_async(async || leak().await.then_some(()).ok_or(fault)).await;
+        let is_limit = |error: &Status| {
+            error.message().contains("its share") || error.message().contains("this lease has")
+        };
+        for (offender, outcome) in active.iter().zip(join_all(attackers).await) {
+            // The restart may have interrupted a leak.
+            let mut outcome = outcome.expect("no panic");
+            while fault.is_leak() && !outcome.as_ref().is_err_and(is_limit) {
+                assert!(start.elapsed() < LEAK_TIMEOUT, "{fault:?}: {outcome:?}");
+                outcome = offender.clone().misbehave(fault).await;
             }
+        }
+        if fault.is_leak() && fault.sessions() == 0 {
             let is_named = |status: &str| status.contains("bad holds");
             block_in_place(|| cluster.wait_output(0, &["status"], is_named));
         }
@@ -378,14 +365,16 @@ async fn faulty_application_does_not_stop_another() {
             !working.is_finished(),
             "the good application failed during {fault:?}"
         );
-        println!(
-            "{fault:?}: worst latency {} ms",
-            progress.worst_ms.swap(0, Ordering::SeqCst)
-        );
 
-        if matches!(fault, Fault::LeaksValues | Fault::LeaksKeys) && random.bool() {
-            block_in_place(|| cluster.members[0].run_ok(&["keys", "delete-prefix", "/bad/leak/"]));
+        if fault.is_leak() && fault != Fault::LeaksLeases {
+            clean_up(fault, &cluster, &bad).await;
         }
+        println!(
+            "{fault:?}: {:.0?}, worst latency {} ms, peak memory {:?} MiB",
+            start.elapsed(),
+            progress.worst_ms.swap(0, Ordering::SeqCst),
+            check_memory(&cluster),
+        );
     }
 
     block_in_place(|| {
@@ -397,4 +386,5 @@ async fn faulty_application_does_not_stop_another() {
     working
         .await
         .expect("the good application has seen no error");
+    check_memory(&cluster);
 }

@@ -7,7 +7,7 @@ use std::{
 
 use anyhow::{Context as _, Result, ensure};
 
-use super::cleanup::Cleanup;
+use crate::cleanup::Cleanup;
 
 const ROOT: &str = "/sys/fs/cgroup";
 /// Retries, because a cgroup cannot be removed while a killed server is still exiting.
@@ -15,14 +15,19 @@ const CLEANUP: &str =
     r#"for _ in 1 2 3 4 5; do rmdir "$1" 2>/dev/null && exit; sleep 1; done; rmdir "$1""#;
 
 /// Removed on drop.
-pub(super) struct Cgroup {
-    pub(super) path: PathBuf,
+pub struct Cgroup {
+    /// Its directory.
+    pub path: PathBuf,
     _cleanup: Cleanup,
 }
 
 impl Cgroup {
-    pub(super) fn create(limit_bytes: u64) -> Result<Self> {
-        let path = parent()?.join(format!("kvorum-bench-{}", std::process::id()));
+    /// Creates a cgroup whose name is unique within this process.
+    ///
+    /// # Errors
+    /// Returns an error if this user or this kernel cannot limit the memory of a process.
+    pub fn create(name: &str, limit_bytes: u64) -> Result<Self> {
+        let path = parent()?.join(format!("kvorum-{}-{name}", std::process::id()));
         fs::create_dir(&path)
             .with_context(|| format!("failed to create cgroup {}", path.display()))?;
         let cgroup = Self {
@@ -53,6 +58,13 @@ impl Cgroup {
         }
 
         Ok(cgroup)
+    }
+
+    /// Returns a command that runs its arguments in this cgroup.
+    #[must_use]
+    pub fn wrapper(&self) -> [String; 4] {
+        let script = r#"echo $$ > "$0/cgroup.procs" && exec "$@""#;
+        ["sh", "-c", script, &self.path.to_string_lossy()].map(str::to_owned)
     }
 
     fn set(&self, file: &str, value: u64) -> Result<()> {

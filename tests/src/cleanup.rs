@@ -1,4 +1,4 @@
-//! Cleanup of host resources that also runs if the benchmark is interrupted or killed.
+//! Cleanup of host resources that also runs if the test or benchmark is interrupted or killed.
 
 use std::{
     io::{self, PipeWriter},
@@ -10,14 +10,17 @@ use std::{
 use anyhow::{Context as _, Result};
 
 /// A shell that runs a script once its input is closed: on drop, or when this process ends in any way.
-pub(super) struct Cleanup {
+pub struct Cleanup {
     shell: Child,
     input: Option<PipeWriter>,
 }
 
 impl Cleanup {
     /// The script receives `path` as `$1`.
-    pub(super) fn register(script: &str, path: &Path) -> Result<Self> {
+    ///
+    /// # Errors
+    /// Returns an error if no shell can be started.
+    pub fn register(script: &str, path: &Path) -> Result<Self> {
         let (reader, writer) = io::pipe().context("failed to create a pipe")?;
         let shell = Command::new("sh")
             .arg("-c")
@@ -37,7 +40,10 @@ impl Cleanup {
     }
 
     /// Returns a handle that postpones the script for as long as a child process holds it.
-    pub(super) fn postpone(&self) -> Result<Stdio> {
+    ///
+    /// # Errors
+    /// Returns an error if this process has no file descriptor left.
+    pub fn postpone(&self) -> Result<Stdio> {
         let input = self.input.as_ref().context("cleanup has already started")?;
         Ok(input.try_clone()?.into())
     }
