@@ -24,7 +24,7 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 27] = [
     "backup/lost-majority.md",
     "commands.md",
     "console-tour.md",
@@ -41,6 +41,7 @@ const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
     "health-checks.md",
     "index.md",
     "laptop.md",
+    "limits.md",
     "members.md",
     "metrics.md",
     "performance.md",

@@ -3,7 +3,8 @@
 
 use kvorum_core::Error;
 
-use super::Status;
+use super::{Code, Status};
+use crate::limits::limit_error::ClientLimitError;
 
 const ETCD: &str = "\
 InvalidArgument key is not provided
@@ -95,5 +96,30 @@ fn errors_match_etcd_or_use_own_prefix() {
             is_known || origin == "kvorum" || UNDEFINED.contains(&&*message),
             "{line}"
         );
+    }
+}
+
+#[test]
+fn manual_lists_each_limit() {
+    let page = include_str!("../../../../../assets/manual/limits.md");
+    let quotes = Vec::from_iter(page.split('`').skip(1).step_by(2));
+
+    let of_member = (0..u32::from(u8::MAX)).map(|code| Status::from(Error::from_code(code)));
+    let of_client = [
+        ClientLimitError::QueuedCalls(1),
+        ClientLimitError::OpenStreams(1),
+        ClientLimitError::QueuedBytes(1),
+        ClientLimitError::UnreadBytes(1),
+        ClientLimitError::Memory,
+        ClientLimitError::Snapshots,
+    ];
+    // The limits of the CA concern administrators.
+    let of_ca = Status::from(Error::Ca(kvorum_core::ca::CaError::TooMany));
+
+    let limits =
+        of_member.filter(|status| status.code == Code::ResourceExhausted && *status != of_ca);
+    for status in limits.chain(of_client.map(Status::from)) {
+        let is_quoted = |quote: &&str| quote.contains(' ') && status.message.contains(quote);
+        assert!(quotes.iter().any(is_quoted), "{}", status.message);
     }
 }
