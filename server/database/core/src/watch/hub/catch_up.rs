@@ -52,7 +52,8 @@ impl WatchHub {
                 continue;
             } else if let Some(page) = look_up(&watcher.selector, next, self.revision, history)? {
                 loaded_records += page.records.len();
-                encoded += self.replay(watcher_key, &page.records, page.complete_to, history)?;
+                encoded +=
+                    self.replay(watcher_key, &[], &page.records, page.complete_to, history)?;
             } else {
                 watcher.needs_scan = true;
                 scanning.push((next, watcher_key));
@@ -87,15 +88,16 @@ impl WatchHub {
         );
         by_key.sort_unstable_by_key(|(key, _)| *key);
 
-        for (next, watcher_key) in watchers
+        let reached = watchers
             .iter()
-            .take_while(|(next, _)| *next <= page.complete_to)
-        {
+            .take_while(|(next, _)| *next <= page.complete_to);
+        for (position, (next, watcher_key)) in reached.enumerate() {
             let Some(watcher) = self.watchers.get(watcher_key) else {
                 continue;
             };
             let records = select(&watcher.selector, *next, &by_key);
-            encoded += self.replay(*watcher_key, records, page.complete_to, history)?;
+            let others = &watchers[position + 1..];
+            encoded += self.replay(*watcher_key, others, records, page.complete_to, history)?;
 
             // Checked last, so that the watcher that is furthest behind advances in every call.
             if encoded >= ENCODED_BYTES_MAX {
@@ -141,9 +143,13 @@ impl WatchHub {
     }
 
     /// Queues a watcher's events up to the main revision `complete_to`, and advances it. Returns their size in bytes.
+    ///
+    /// One revision can be very large. If the events reach [`ENCODED_BYTES_MAX`], those of the `others` that need the same
+    /// ones therefore share this copy. None of them may be further behind than this watcher.
     fn replay<'r>(
         &mut self,
         watcher_key: WatcherKey,
+        others: &[(i64, WatcherKey)],
         records: impl IntoIterator<Item = &'r Record>,
         mut complete_to: i64,
         history: &dyn HistoryReader,
@@ -185,10 +191,30 @@ impl WatchHub {
             let fragments = encoded_events.split(watcher.fragment.then_some(size));
             encoded = fragments.iter().map(|fragment| fragment.bytes.len()).sum();
             self.send(watcher_key, &fragments, Some(history.current()));
+
+            for (next, other) in others.iter().filter(|_| encoded >= ENCODED_BYTES_MAX) {
+                if *next <= fragments[0].first && self.has_same_responses(watcher_key, *other) {
+                    self.send(*other, &fragments, Some(history.current()));
+                    self.advance(*other, complete_to + 1);
+                }
+            }
         }
 
         self.advance(watcher_key, complete_to + 1);
         Ok(encoded)
+    }
+
+    /// Returns `true` if two watchers select the same events, and split them in the same way.
+    fn has_same_responses(&self, first: WatcherKey, second: WatcherKey) -> bool {
+        let format = |key| {
+            let watcher = self.watchers.get(&key)?;
+            let fragment_bytes = self.streams.get(&watcher.stream)?.fragment_bytes;
+            Some((
+                &watcher.selector,
+                watcher.fragment.then_some(fragment_bytes),
+            ))
+        };
+        format(first).is_some() && format(first) == format(second)
     }
 
     /// Removes a watcher, and sends the reason to its client.

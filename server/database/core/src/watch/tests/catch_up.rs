@@ -348,3 +348,40 @@ fn record_that_the_state_store_has_lost_is_an_error() {
     fixture.resume("a");
     assert!(fixture.hub.sync_watchers(&fixture.store).is_err());
 }
+
+#[test]
+fn watchers_share_one_copy_of_a_large_revision() {
+    let mut fixture = Fixture::new();
+    let mut write = fixture.store.begin();
+    for number in 0..100 {
+        let key = format!("a/{number}");
+        fixture
+            .store
+            .put(&mut write, key.as_bytes(), &[0; 20_000], 0);
+    }
+    fixture.store.commit(&write);
+
+    let streams = [("a/", 1), ("a/", 2), ("a", 2)].map(|(prefix, start_revision)| {
+        fixture.stream = fixture.hub.open_stream(1 << 20);
+        fixture.request(RequestUnion::CreateRequest(pb::WatchCreateRequest {
+            key: prefix.into(),
+            range_end: "b".into(),
+            start_revision,
+            ..Default::default()
+        }));
+        fixture.stream
+    });
+    fixture.catch_up();
+
+    let [first, second, other_range] = streams.map(|stream| {
+        let frames = std::iter::from_fn(|| fixture.hub.take_response(stream));
+        let mut frames = Vec::from_iter(frames.filter(|frame| frame.events > 0));
+        assert_eq!(
+            Vec::from_iter(frames.iter().map(|frame| frame.events)),
+            [100]
+        );
+        frames.remove(0).body
+    });
+    assert_eq!(first.as_ptr(), second.as_ptr());
+    assert_eq!(first, other_range);
+}
