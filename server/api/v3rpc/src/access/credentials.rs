@@ -1,10 +1,12 @@
 //! Credentials of a call: a token, or else the certificate of the connection.
 
 use std::future::pending;
+use std::sync::Arc;
 
 use http::{HeaderMap, HeaderValue};
 use kvorum_core::Error;
 use kvorum_member::{AuthInfo, CallerIdentity, Credential, MemberHandle};
+use kvorum_telemetry::clients::instances::{ClientConnection, UnidentifiedReason};
 
 use crate::access::client_identity::ClientIdentity;
 use crate::options::ServerOptions;
@@ -20,7 +22,8 @@ const GATEWAY_HEADER: &str = "grpcgateway-accept";
 /// Credentials of a call. Streams and blocking calls keep them, to check the user again with each step.
 #[derive(Clone, Default)]
 pub(crate) struct Credentials {
-    token: Option<HeaderValue>,
+    /// The token, and the connection for which its rejection is recorded.
+    token: Option<(HeaderValue, Arc<ClientConnection>)>,
     /// What the connection proves.
     connection: Credential,
     has_cluster_ca: bool,
@@ -31,21 +34,32 @@ impl Credentials {
     pub(crate) fn read(
         options: &ServerOptions,
         identity: &ClientIdentity,
+        client: &Arc<ClientConnection>,
         headers: &HeaderMap,
     ) -> Self {
         let is_forwarded = headers.contains_key(GATEWAY_HEADER);
+        let token = TOKEN_KEYS.iter().find_map(|key| headers.get(*key));
         Self {
-            token: TOKEN_KEYS.iter().find_map(|key| headers.get(*key)).cloned(),
+            token: token.map(|token| (token.clone(), Arc::clone(client))),
             connection: identity.credential(is_forwarded, options.certificate_users),
             has_cluster_ca: options.client_authenticator.is_some(),
         }
     }
 
     /// Identifies the caller. A token takes precedence over the certificate, even if it is invalid. While
-    /// authentication is disabled, tokens are ignored.
+    /// authentication is disabled, tokens are ignored. An invalid token is recorded as an attempt of the client.
     pub(crate) async fn identify(&self, handle: &MemberHandle) -> Result<CallerIdentity, Error> {
+        let result = self.verify(handle).await;
+        if let (Err(Error::InvalidAuthToken), Some((_, client))) = (&result, &self.token) {
+            client.reject_unidentified(UnidentifiedReason::InvalidToken);
+        }
+        result
+    }
+
+    /// Like [`Self::identify`], for a check that no request has caused. It records nothing.
+    async fn verify(&self, handle: &MemberHandle) -> Result<CallerIdentity, Error> {
         let auth = handle.auth();
-        let Some(token) = self.token.as_ref().filter(|_| auth.is_enabled()) else {
+        let Some((token, _)) = self.token.as_ref().filter(|_| auth.is_enabled()) else {
             return auth.identify(&self.connection);
         };
 
@@ -73,7 +87,7 @@ impl Credentials {
         // An error means that the member has stopped.
         while changes.changed().await.is_ok() {
             // Other errors, such as an expired token, do not end a call.
-            if let Err(error @ Error::Ca(_)) = self.auth_info(handle).await {
+            if let Err(error @ Error::Ca(_)) = self.verify(handle).await {
                 return error;
             }
         }

@@ -88,7 +88,7 @@ pub(crate) async fn start(
     open: Option<OpenCall>,
 ) -> Result<ResponseEvents, Status> {
     let mut record = CallRecord::new(&route.metrics);
-    let credentials = Credentials::read(&cx.options, &info.identity, &headers);
+    let credentials = Credentials::read(&cx.options, &info.identity, &info.client, &headers);
     let checked = async {
         let guard = info.limiter.open_stream()?;
         cx.cert_connections.check(&info.identity)?;

@@ -139,7 +139,7 @@ async fn identify(
 
     // Authentication may be enabled while a blocking call waits.
     if authenticates || rpc.is_blocking() {
-        let credentials = Credentials::read(&cx.options, identity, call_head.headers);
+        let credentials = Credentials::read(&cx.options, identity, client, call_head.headers);
         if authenticates {
             caller.identity = credentials.identify(&cx.handle).await?;
         }

@@ -72,7 +72,7 @@ async fn admit(
         return Err(Status::new(Code::PermissionDenied, text));
     }
 
-    let credentials = Credentials::read(&cx.options, &info.identity, &head.headers);
+    let credentials = Credentials::read(&cx.options, &info.identity, &info.client, &head.headers);
     let caller = credentials.identify(&cx.handle).await?;
     if let Some(administrator) = caller.administrator {
         head.extensions.insert(administrator);

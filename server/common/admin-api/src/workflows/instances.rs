@@ -307,6 +307,8 @@ pub enum UnidentifiedReason {
     NoCredentials,
     /// Its login failed, and its address is not known for that user.
     PasswordRejected,
+    /// It sent an expired or invalid token repeatedly, and has not logged in again.
+    InvalidToken,
     /// The TLS handshake failed for another reason.
     #[serde(other)]
     HandshakeFailed,
@@ -352,6 +354,10 @@ impl UnidentifiedReason {
             Self::PasswordRejected => (
                 "Its user name or password was rejected",
                 "Check both in its configuration.",
+            ),
+            Self::InvalidToken => (
+                "Its token has expired or is invalid",
+                "It must log in again. If it does not do that by itself, restart it.",
             ),
             Self::HandshakeFailed => ("The TLS handshake failed", SEE_LOG),
         }

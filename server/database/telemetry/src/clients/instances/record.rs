@@ -42,6 +42,8 @@ pub(super) struct Record {
     pub(super) watchers: u64,
     /// Last time at which it was accepted, sent a request or disconnected; `None` if it was only ever rejected.
     pub(super) connected_ms: Option<i64>,
+    /// Time of its last login with a password.
+    pub(super) logged_in_ms: Option<i64>,
     pub(super) requests: RequestRate,
     connection: Attempts,
     read: Attempts,
@@ -106,6 +108,11 @@ impl Record {
 
     pub(super) fn add(&mut self, outcome: Outcome, now_ms: i64) {
         match outcome {
+            // A handshake is recorded by `connect`, so this is a login.
+            Outcome::Succeeded(AttemptKind::Connection) => {
+                self.logged_in_ms = Some(now_ms);
+                self.connection.succeed(now_ms);
+            }
             Outcome::Succeeded(kind) => self.attempts_mut(kind).succeed(now_ms),
             Outcome::Rejected(kind, cause) => self.attempts_mut(kind).reject(cause, now_ms),
             Outcome::Neutral(Some(cause)) => self.note(cause, 1, now_ms),

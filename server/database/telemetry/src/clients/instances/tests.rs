@@ -216,6 +216,26 @@ fn abandoned_handshakes_are_listed_unless_a_served_program_has_exited() {
 }
 
 #[test]
+fn invalid_tokens_are_listed_if_they_repeat_without_a_new_login() {
+    let (mut first, mut second) = (Table::default(), Table::default());
+    let login = Outcome::Succeeded(AttemptKind::Connection);
+    add(&mut first, id("stale", 1), login.clone(), 0);
+    first.add_unidentified(address(3), UnidentifiedReason::InvalidToken, 0);
+
+    for now_ms in [10_000, 20_000, 30_000] {
+        for host in [1, 2] {
+            first.add_unidentified(address(host), UnidentifiedReason::InvalidToken, now_ms);
+        }
+        visit(&mut first, id("neighbor", 1), now_ms);
+        add(&mut second, id("renewing", 2), login.clone(), now_ms + 100);
+    }
+
+    let listed = merge_unidentified(&[first.report(40_000), second.report(40_000)], 0);
+    let addresses = Vec::from_iter(listed.into_iter().map(|client| client.address));
+    assert_eq!(addresses, [address(1).to_string()]);
+}
+
+#[test]
 fn connection_counts_for_the_credentials_of_its_requests() {
     let instances = Instances::default();
     let rows = || {

@@ -73,9 +73,19 @@ pub fn merge_unidentified(reports: &[InstanceReport], now_unix_ms: i64) -> Vec<U
     }
 
     merged.retain(|(address, reason), client| {
+        let harmless_since: fn(&Record) -> Option<i64> = match reason {
+            // A short-lived program dials all members, and exits as soon as one has served it.
+            UnidentifiedReason::HandshakeAbandoned => {
+                |record| record.connected_ms.filter(|_| record.connections == 0)
+            }
+            // Most clients log in again only when they are told that their token has expired.
+            UnidentifiedReason::InvalidToken => |record| record.logged_in_ms,
+            _ => return true,
+        };
+
         let age_ms = now_unix_ms - client.last_unix_ms;
-        *reason != UnidentifiedReason::HandshakeAbandoned
-            || (client.count >= REJECTIONS_MIN as u64 && !has_exited(reports, *address, age_ms))
+        client.count >= REJECTIONS_MIN as u64
+            && !has_happened(reports, *address, age_ms, harmless_since)
     });
 
     let mut clients: Vec<_> = merged.into_values().collect();
@@ -83,18 +93,19 @@ pub fn merge_unidentified(reports: &[InstanceReport], now_unix_ms: i64) -> Vec<U
     clients
 }
 
-/// Returns `true` if an accepted instance at this address has disconnected about `age_ms` ago, or later. A short-lived
-/// program dials all members, and exits as soon as one has served it, so its other handshakes are no failures.
-fn has_exited(reports: &[InstanceReport], address: IpAddr, age_ms: i64) -> bool {
+/// Returns `true` if the `time` of an instance at this address is about `age_ms` ago, or later.
+fn has_happened(
+    reports: &[InstanceReport],
+    address: IpAddr,
+    age_ms: i64,
+    time: fn(&Record) -> Option<i64>,
+) -> bool {
     const TOLERANCE_MS: i64 = 5000;
 
     reports.iter().any(|report| {
         let since_ms = report.now_ms - age_ms - TOLERANCE_MS;
-        report.rows.iter().any(|(id, record)| {
-            id.address == address
-                && record.connections == 0
-                && record.connected_ms >= Some(since_ms)
-        })
+        let mut rows = report.rows.iter();
+        rows.any(|(id, record)| id.address == address && time(record) >= Some(since_ms))
     })
 }
 
