@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use kvorum_admin_api::applications::{
     ApplicationCredentials, CreateApplicationRequest, ReissueCredentialsRequest,
 };
@@ -11,8 +11,8 @@ use kvorum_daemon::error_chain::error_chain;
 use kvorum_pki::{safe_path, shell_quote};
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
 
-use super::AddArgs;
 use super::password_files::{OutputDir, password_file};
+use super::{AddArgs, find};
 use crate::block_on;
 use crate::client::AdminClient;
 use crate::credentials::Holder as _;
@@ -100,6 +100,10 @@ fn save(credentials: &ApplicationCredentials, output: &OutputDir) -> Result<Stri
 fn check_existing(args: &AddArgs, client: &AdminClient, dir: &Path) -> Result<()> {
     let name = &args.issue.name;
     args.access.check_keys(client, name)?;
+    ensure!(
+        find(client, name)?.is_some_and(|application| application.has_password),
+        "the application is missing or has no password"
+    );
 
     // Members verify passwords only while authentication is on.
     let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;
