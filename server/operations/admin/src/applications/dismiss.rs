@@ -1,13 +1,15 @@
-//! Dismisses or restores the warning about a failing instance.
+//! Dismisses or restores the warning about a failing instance, and deletes a dismissal once the instance works.
 
 use std::net::IpAddr;
+use std::time::Duration;
 
 use kvorum_admin_api::ErrorCode;
-use kvorum_admin_api::instances::{DismissInstanceRequest, Instance};
-use kvorum_admin_api::settings::SettingChanges;
+use kvorum_admin_api::instances::{AttemptKind, DismissInstanceRequest, Instance};
 use kvorum_core::ca::CaState;
+use kvorum_member::AuthInfo;
+use kvorum_member::settings::ChangeAuthor;
 use kvorum_pki::Serial;
-use kvorum_settings::DISMISSED_ADVICE;
+use tokio::time::sleep;
 
 use super::dismissals::Dismissal;
 use super::instances;
@@ -18,6 +20,10 @@ use crate::settings;
 
 /// Number of dismissals that are kept. The oldest gives way, so that the setting stays within its size.
 const DISMISSALS_MAX: usize = 100;
+/// Interval between searches for dismissals whose instance works again.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Further pause after a search that has queried all members in vain.
+const RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// Dismisses or restores the warning about the failing instances that the request selects.
 pub async fn dismiss(
@@ -28,39 +34,88 @@ pub async fn dismiss(
     let member = &admin.member;
     let selected = select(&admin, &request).await?;
 
-    let entries = member.settings().view().list(DISMISSED_ADVICE);
     let mut dismissals = Dismissal::all(member);
     let users = member.auth().store();
     dismissals.retain(|dismissal| users.user(&dismissal.user).is_some());
 
-    for (instance, series) in selected {
+    for (instance, kind, series) in selected {
         let new = Dismissal {
             address: request.address.as_ref().map(|_| instance.address.clone()),
             user: instance.user,
             series,
+            kind,
             unix_ms: member.time().now.unix_ms(),
         };
         dismissals.retain(|old| {
-            let is_replaced = !request.is_dismissed || old.address == new.address;
+            let is_replaced =
+                !request.is_dismissed || (old.address == new.address && old.hides(kind));
             !(is_replaced && old.covers(&new.user, &instance.address, new.series.as_deref()))
         });
         dismissals.extend(request.is_dismissed.then_some(new));
     }
     dismissals.drain(..dismissals.len().saturating_sub(DISMISSALS_MAX));
 
-    let checks = entries.into_iter();
-    let checks = checks.filter(|entry| Dismissal::parse(entry).is_none());
-    let entries = checks.chain(dismissals.iter().map(ToString::to_string));
-    let value = serde_json::Value::from_iter(entries).to_string();
-    let changes = SettingChanges::default().set(DISMISSED_ADVICE, value);
+    let changes = Dismissal::replace_all(member, &dismissals);
     settings::update(&admin, &actor, changes).await
 }
 
-/// Returns the failing instances that match the request, each with the series of its certificate. There is at least one.
+/// Deletes each dismissal whose instance this member has seen work again. Never completes.
+///
+/// A member forgets successes when it restarts, so a dismissal that stayed would then hide the next failure.
+pub(crate) async fn expire_dismissals(admin: &Admin) {
+    let member = &admin.member;
+    loop {
+        sleep(INTERVAL).await;
+        if Dismissal::all(member).is_empty() {
+            continue;
+        }
+
+        // A dismissal can stay for years, so the others are queried only after a success on this member.
+        let own = [member.telemetry().instances().report()];
+        if instances::spent_dismissals(member, &own).is_empty() {
+            continue;
+        }
+
+        let deleted = delete_spent(admin).await;
+        if let Err(error) = &deleted {
+            tracing::debug!(%error, "failed to delete a dismissal, retrying");
+        }
+        if !matches!(deleted, Ok(true)) {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
+
+/// Deletes the dismissals whose failure has ended on all members. Returns `false` if there are none.
+async fn delete_spent(admin: &Admin) -> Result<bool, AdminError> {
+    let member = &admin.member;
+    let (reports, _) = instances::query_reports(admin).await;
+    let spent = instances::spent_dismissals(member, &reports);
+    if spent.is_empty() {
+        return Ok(false);
+    }
+
+    // The whole setting is replaced, so this member must have its latest value.
+    member.read_barrier().await?;
+    let mut dismissals = Dismissal::all(member);
+    dismissals.retain(|dismissal| !spent.contains(dismissal));
+
+    let author = ChangeAuthor {
+        auth_info: AuthInfo::internal(),
+        name: "kvorum".to_owned(),
+        source: member.identity().name.clone(),
+    };
+    let changes = Dismissal::replace_all(member, &dismissals);
+    member.settings().update(&author, &changes).await?;
+    Ok(true)
+}
+
+/// Returns the failing instances that match the request, each with what is rejected and the series of its certificate.
+/// There is at least one.
 async fn select(
     admin: &Admin,
     request: &DismissInstanceRequest,
-) -> Result<Vec<(Instance, Option<String>)>, AdminError> {
+) -> Result<Vec<(Instance, AttemptKind, Option<String>)>, AdminError> {
     if request.address.is_none() && request.certificate.is_none() {
         return Err(AdminError::unprocessable(
             "specify the address of the instance, its certificate, or both",
@@ -76,11 +131,11 @@ async fn select(
     for instance in instances::collect(admin).await.instances {
         let series = series_of(instance.certificate.as_deref()).transpose()?;
         if instance.user == request.name
-            && instance.failure.is_some()
+            && let Some(failure) = instance.failure
             && address.as_ref().is_none_or(|one| *one == instance.address)
             && (wanted.is_none() || wanted == series)
         {
-            selected.push((instance, series));
+            selected.push((instance, failure.kind, series));
         }
     }
 

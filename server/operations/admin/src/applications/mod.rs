@@ -16,5 +16,6 @@ mod snippets;
 
 pub use declared::{check_declared, reconcile_declared};
 pub use dismiss::dismiss;
+pub(crate) use dismiss::expire_dismissals;
 pub use list::list;
 pub use operations::{create, delete, grant, reissue, setup_progress, update_access};

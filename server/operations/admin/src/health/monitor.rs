@@ -60,6 +60,7 @@ pub async fn monitor(admin: Admin) {
     tokio::join!(
         applications::measure(&admin.member),
         applications::watch_rejections(&admin, has_rejections, rejected_sender),
+        crate::applications::expire_dismissals(&admin),
         crate::availability::exchange(&admin, outage_versions),
         admin.member.withdraw_while_full(),
         declared_hosts::explain_absences(&admin.member, absences_sender),

@@ -20,7 +20,7 @@ use parking_lot::Mutex;
 pub use record::Outcome;
 pub use table::{InstanceId, InstanceReport};
 use table::{Row, Table};
-pub use verdict::{Dismissals, merge, merge_unidentified};
+pub use verdict::{Dismissals, has_recovered, merge, merge_unidentified};
 
 use super::denials::DenialLog;
 

@@ -35,7 +35,7 @@ fn visit(table: &mut Table, id: InstanceId, now_ms: i64) {
 }
 
 fn list(table: &mut Table, now_ms: i64) -> Vec<Instance> {
-    merge(&[table.report(now_ms)], &|_| None, now_ms)
+    merge(&[table.report(now_ms)], &|_, _| None, now_ms)
 }
 
 /// Compares the verdict from three members' samples with the rule, applied to the complete history.
@@ -78,7 +78,7 @@ fn verdict_follows_the_rule_however_attempts_are_spread() {
             let reports = members
                 .each_mut()
                 .map(|(table, uptime_ms)| table.report(*uptime_ms + now_ms));
-            let is_failing = merge(&reports, &|_| None, now_ms)[0].failure.is_some();
+            let is_failing = merge(&reports, &|_, _| None, now_ms)[0].failure.is_some();
             verdicts[usize::from(is_failing)] += 1;
 
             // Sampling may delay the verdict by its spacing, but never causes one.
@@ -135,7 +135,7 @@ fn dismissal_ends_once_the_instance_has_worked() {
         }
 
         let now_ms = (start_s + 90) * 1000;
-        let instance = merge(&[table.report(now_ms)], &|_| Some(80_000), now_ms).remove(0);
+        let instance = merge(&[table.report(now_ms)], &|_, _| Some(80_000), now_ms).remove(0);
         assert_eq!(instance.state, InstanceState::Failing);
         instance.needs_attention()
     };
@@ -144,6 +144,30 @@ fn dismissal_ends_once_the_instance_has_worked() {
     assert!(!needs_attention(0, Outcome::Succeeded(write)));
     assert!(!needs_attention(1000, Outcome::Succeeded(read)));
     assert!(needs_attention(2000, Outcome::Succeeded(write)));
+}
+
+#[test]
+fn dismissed_failure_has_ended_once_it_worked_and_no_other_host_is_rejected() {
+    let (read, write) = (AttemptKind::Read, AttemptKind::Write);
+    let mut members = [Table::default(), Table::default()];
+    let mut has_ended = |member: usize, id, outcome, now_ms| {
+        add(&mut members[member], id, outcome, now_ms);
+        let reports = members.each_mut().map(|table| table.report(now_ms));
+        has_recovered(&reports, |id| id.user == "till", write, 100, now_ms)
+    };
+
+    assert!(!has_ended(0, id("till", 1), Outcome::Succeeded(write), 10));
+    assert!(!has_ended(
+        0,
+        id("other", 1),
+        Outcome::Succeeded(write),
+        110
+    ));
+    assert!(!has_ended(0, id("till", 1), Outcome::Succeeded(read), 120));
+    assert!(!has_ended(0, id("till", 1), rejected(write), 130));
+    assert!(!has_ended(0, id("till", 2), Outcome::Succeeded(write), 140));
+    assert!(has_ended(1, id("till", 1), Outcome::Succeeded(write), 150));
+    assert!(has_ended(1, id("till", 1), rejected(write), 160));
 }
 
 #[test]
@@ -239,7 +263,7 @@ fn invalid_tokens_are_listed_if_they_repeat_without_a_new_login() {
 fn connection_counts_for_the_credentials_of_its_requests() {
     let instances = Instances::default();
     let rows = || {
-        let all = merge(&[instances.report()], &|_| None, 0).into_iter();
+        let all = merge(&[instances.report()], &|_, _| None, 0).into_iter();
         Vec::from_iter(all.map(|one| (one.user, one.connections, one.watchers)))
     };
     let row = |user: &str, connections, watchers| (user.to_owned(), connections, watchers);

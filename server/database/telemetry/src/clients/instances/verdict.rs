@@ -28,8 +28,8 @@ pub(super) const FAILING_AFTER_MS: i64 = 60_000;
 const CONNECTED_FOR_MS: i64 = 60_000;
 const ERROR_RETENTION_MS: i64 = 24 * 3_600_000;
 
-/// Returns when the warning about an instance was dismissed, in Unix milliseconds.
-pub type Dismissals<'a> = &'a dyn Fn(&InstanceId) -> Option<i64>;
+/// Returns when the warning about a kind of failure of an instance was dismissed, in Unix milliseconds.
+pub type Dismissals<'a> = &'a dyn Fn(&InstanceId, AttemptKind) -> Option<i64>;
 
 /// Returns all instances, sorted by ID. Their `certificate` is the key ID. The reports must be from about `now_unix_ms`.
 #[must_use]
@@ -38,7 +38,42 @@ pub fn merge(
     dismissals: Dismissals<'_>,
     now_unix_ms: i64,
 ) -> Vec<Instance> {
-    let mut by_id: BTreeMap<&InstanceId, Vec<MemberView<'_>>> = BTreeMap::new();
+    let judge = |(id, views): (_, Vec<_>)| judge(id, &views, dismissals, now_unix_ms);
+    let by_id = views_by_id(reports, now_unix_ms);
+    by_id.into_iter().map(judge).collect()
+}
+
+/// Returns `true` if a dismissed failure has ended: an instance that the dismissal `covers` has succeeded in this kind since
+/// `dismissed_unix_ms`, and none of the others is still rejected.
+#[must_use]
+pub fn has_recovered(
+    reports: &[InstanceReport],
+    covers: impl Fn(&InstanceId) -> bool,
+    kind: AttemptKind,
+    dismissed_unix_ms: i64,
+    now_unix_ms: i64,
+) -> bool {
+    let mut by_id = views_by_id(reports, now_unix_ms);
+    by_id.retain(|id, _| covers(id));
+
+    let has_worked = |views: &[MemberView<'_>]| last_success(views, kind) > Some(dismissed_unix_ms);
+    let is_rejected = |views: &[MemberView<'_>]| {
+        let rejected_ms = latest(views, |view| {
+            view.record.attempts(kind).rejected_ms.last().copied()
+        });
+        rejected_ms > last_success(views, kind)
+    };
+
+    let mut all = by_id.values();
+    all.clone().any(|views| has_worked(views))
+        && all.all(|views| has_worked(views) || !is_rejected(views))
+}
+
+fn views_by_id(
+    reports: &[InstanceReport],
+    now_unix_ms: i64,
+) -> BTreeMap<&InstanceId, Vec<MemberView<'_>>> {
+    let mut by_id: BTreeMap<_, Vec<_>> = BTreeMap::new();
     for report in reports {
         for (id, record) in &report.rows {
             by_id.entry(id).or_default().push(MemberView {
@@ -48,9 +83,7 @@ pub fn merge(
             });
         }
     }
-
-    let judge = |(id, views): (_, Vec<_>)| judge(id, &views, dismissals(id), now_unix_ms);
-    by_id.into_iter().map(judge).collect()
+    by_id
 }
 
 /// Returns the clients that failed before they were identified, latest first.
@@ -129,7 +162,7 @@ struct Rejections {
 fn judge(
     id: &InstanceId,
     views: &[MemberView<'_>],
-    dismissed_ms: Option<i64>,
+    dismissals: Dismissals<'_>,
     now_ms: i64,
 ) -> Instance {
     let rejected = Vec::from_iter(
@@ -139,7 +172,7 @@ fn judge(
     );
 
     // A dismissal covers one failure. If the instance has worked since, this is another.
-    let is_dismissed = |series: &Rejections| dismissed_ms > series.succeeded_ms;
+    let is_dismissed = |series: &Rejections| dismissals(id, series.kind) > series.succeeded_ms;
     let failure = rejected
         .iter()
         .filter(|series| series.last_ms - series.first_ms >= FAILING_AFTER_MS)
