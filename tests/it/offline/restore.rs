@@ -412,3 +412,27 @@ async fn failed_restore_leaves_the_member_in_place() {
     );
     Member::plain(&dir).in_dir(&data).start();
 }
+
+#[tokio::test]
+async fn interrupted_move_back_is_not_taken_for_an_abandoned_restore() {
+    let dir = TestDir::new("restore-moved-back");
+    let file = saved(&dir).await;
+    let data = dir.path().join("restored");
+    let restore = restore_args(&file, &data);
+    run_ok(&restore);
+
+    // The identity is the last file that is moved back.
+    let kept = data.canonicalize().expect("exists").join("replaced/kept-1");
+    fs::create_dir_all(&kept).expect("creates");
+    fs::rename(data.join("member.json"), kept.join("member.json")).expect("moves");
+    fs::write(data.join("restoring"), path(&kept)).expect("writes");
+
+    for flags in [&[][..], &["--replace-files"]] {
+        let printed = run_failing(&[&restore[..], flags].concat());
+        assert!(printed.contains("kvorum recover reinstate"), "{printed}");
+        assert!(data.join("state.redb").exists());
+    }
+
+    run_ok(&["recover", "reinstate", path(&kept)]);
+    Member::plain(&dir).in_dir(&data).start();
+}

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
-use kvorum_backup::check_empty;
+use kvorum_backup::{check_empty, check_not_reinstating};
 use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
 use kvorum_storage::DataDir;
@@ -18,6 +18,7 @@ pub(crate) fn move_member(data_dir: &Path) -> Result<Option<PathBuf>> {
     if check_empty(data_dir).is_ok() {
         return Ok(None);
     }
+    check_not_reinstating(data_dir)?;
     check_is_data_dir(data_dir)?;
 
     let kept = owner::as_owner(data_dir, || {

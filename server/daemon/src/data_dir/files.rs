@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Result, bail};
+use kvorum_backup::check_not_reinstating;
 use kvorum_storage::data_dir::{IDENTITY, Marker};
 
 /// Rejects a directory with an interrupted restore, which would otherwise start as an empty member.
@@ -16,6 +17,10 @@ pub(crate) fn check_restored(data_dir: &Path) -> Result<()> {
 
 /// Describes a directory with an interrupted restore, and what to do.
 pub(crate) fn interrupted_restore(data_dir: &Path) -> String {
+    if let Err(error) = check_not_reinstating(data_dir) {
+        return error.to_string();
+    }
+
     format!(
         "a restore or import into {} was interrupted; run it again or delete the directory",
         data_dir.display()

@@ -44,8 +44,8 @@ pub use offline::{
 };
 pub use restore::{
     InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoreStep, RestoredMember,
-    SiteOptions, SnapshotCopy, check_empty, parse_initial_cluster, restore, restore_snapshot_file,
-    verify_snapshot_file,
+    SiteOptions, SnapshotCopy, check_empty, check_not_reinstating, parse_initial_cluster, restore,
+    restore_snapshot_file, verify_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

@@ -18,6 +18,6 @@ pub use initial_cluster::{InitialCluster, parse_initial_cluster};
 pub use options::{RestoreOptions, SiteOptions};
 pub use point_in_time::{PreparedRestore, RestoreError, RestoreStep};
 pub(crate) use snapshot::import_database;
-pub use snapshot::{RestoredMember, check_empty, restore};
+pub use snapshot::{RestoredMember, check_empty, check_not_reinstating, restore};
 pub use snapshot_copy::SnapshotCopy;
 pub use snapshot_file::{restore_snapshot_file, verify_snapshot_file};

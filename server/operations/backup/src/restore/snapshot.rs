@@ -24,6 +24,7 @@ use kvorum_etcd_files::bbolt::{
 use kvorum_host::durable;
 use kvorum_member::SiteState;
 use kvorum_member::internals::known_member;
+use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::AlarmRequest;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::leasepb::Lease;
@@ -132,6 +133,8 @@ pub(super) fn remove_if_empty(dir: &Path) {
 /// # Errors
 /// Fails if the directory contains a member, is not writable, or is locked by another restore.
 pub(super) fn begin_restore(dir: &Path) -> Result<File, OfflineError> {
+    check_not_reinstating(dir)?;
+
     let failed = |error| rejected(format!("{}: {error}", dir.display()));
     let created = DirBuilder::new().recursive(true).mode(0o700).create(dir);
     created.map_err(failed)?;
@@ -164,6 +167,29 @@ pub(super) fn abandon_restore(dir: &Path) {
     }
 }
 
+/// Checks that a directory does not hold a part of a member whose move back from `replaced` was interrupted.
+///
+/// Such a move sets the same marker as a restore, but with its source as the text. Its files are the only copy.
+///
+/// # Errors
+/// Fails with the command that completes the move, or if the marker cannot be read.
+pub fn check_not_reinstating(dir: &Path) -> Result<(), OfflineError> {
+    if dir.join(IDENTITY).exists() {
+        return Ok(());
+    }
+
+    let text = Marker::Restoring.read(dir);
+    let text = text.map_err(|e| rejected(format!("failed to read {}: {e}", dir.display())))?;
+    match text.filter(|source| !source.is_empty()) {
+        None => Ok(()),
+        Some(source) => Err(rejected(format!(
+            "moving a member's files back into {} was interrupted; to complete it, run: kvorum recover reinstate {}",
+            dir.display(),
+            shell_quote(&source)
+        ))),
+    }
+}
+
 /// Checks that a directory is missing, empty, or holds an interrupted restore. Returns whether it exists.
 pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
     let entries = match fs::read_dir(dir) {
@@ -171,6 +197,7 @@ pub fn check_empty(dir: &Path) -> Result<bool, OfflineError> {
         Err(e) => return Err(rejected(format!("failed to list {}: {e}", dir.display()))),
         Ok(entries) => entries,
     };
+    check_not_reinstating(dir)?;
     if Marker::Restoring.is_set(dir) && !dir.join(IDENTITY).exists() {
         return Ok(true);
     }
