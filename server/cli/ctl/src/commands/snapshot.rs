@@ -18,7 +18,7 @@ use crate::session::{Client, credentials};
 /// reader would get nothing.
 ///
 /// # Errors
-/// Fails for `-`, and if `path` exists and is not a regular file.
+/// Fails for `-`, and if `path` exists and is not a regular file, or is among the files of a member.
 pub fn check_output_file(path: &Path) -> Result<(), Failure> {
     if path == Path::new("-") {
         return Err(Failure::bad_args(
@@ -33,7 +33,27 @@ pub fn check_output_file(path: &Path) -> Result<(), Failure> {
             path.display()
         )));
     }
+
+    if is_member_file(path) {
+        return Err(Failure::bad_args(format!(
+            "{} exists in the data directory of a member, and is not overwritten; specify another file",
+            path.display()
+        )));
+    }
     Ok(())
+}
+
+/// Returns `true` if a file exists in a member's data directory, or in its folder `log` or `pki`.
+fn is_member_file(path: &Path) -> bool {
+    let Ok(file) = path.canonicalize() else {
+        return false;
+    };
+
+    let is_data_dir = |dir: &Path| dir.join("member.json").exists();
+    file.parent().is_some_and(|dir| {
+        let is_member_folder = dir.ends_with("log") || dir.ends_with("pki");
+        is_data_dir(dir) || (is_member_folder && dir.parent().is_some_and(is_data_dir))
+    })
 }
 
 /// Saves a snapshot of the member at `endpoint` and returns the version that it reports. No file is left on failure.
@@ -113,4 +133,31 @@ async fn receive(
     }
     durable::sync_output(&out, part).map_err(|e| io_failure("sync", part, &e))?;
     Ok(version)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use kvorum_test_support::TempDir;
+
+    use super::*;
+
+    #[test]
+    fn output_never_replaces_a_file_of_a_member() {
+        let temp = TempDir::new();
+        let dir = temp.join("data");
+        let files = ["state.redb", "log/segment", "pki/key"].map(|name| dir.join(name));
+        for file in &files {
+            fs::create_dir_all(file.parent().expect("has a parent")).expect("creates");
+            fs::write(file, "").expect("writes");
+            assert!(check_output_file(file).is_ok(), "there is no member yet");
+        }
+
+        fs::write(dir.join("member.json"), "").expect("writes");
+        for file in &files {
+            assert!(check_output_file(file).is_err(), "{}", file.display());
+        }
+        assert!(check_output_file(&dir.join("new.db")).is_ok());
+    }
 }
