@@ -34,9 +34,9 @@ fn deleted_state_file_is_reported_while_a_snapshot_can_save_the_data() {
     member.run_ok(&["put", "k", "saved"]);
     until(|| succeeded(&member.run_cli(&["status"])));
 
-    // Only the link count shows that this is not the file that the member writes to.
+    // Only the inode shows that this is not the file that the member writes to.
     let state = member.data_dir.join("state.redb");
-    fs::remove_file(&state).expect("exists");
+    fs::rename(&state, dir.path().join("moved.redb")).expect("exists");
     fs::write(&state, "another file").expect("writes");
     until(|| {
         let status = text(&member.run_cli(&["status"]));

@@ -29,7 +29,7 @@ pub fn intact_files(member: &MemberHandle) -> BTreeSet<&'static str> {
     let is_intact = |name: &&str| match fs::read_dir(data_dir.join(name)) {
         Ok(mut entries) => entries.next().is_some(),
         Err(error) if error.kind() == ErrorKind::NotFound => false,
-        Err(_) => *name != STATE || !member.shared.store.file().is_unlinked(),
+        Err(_) => *name != STATE || !member.shared.store.file().is_replaced(),
     };
     [IDENTITY, LOG, PKI, STATE]
         .into_iter()

@@ -8,7 +8,7 @@ mod real;
 
 use std::fmt::Debug;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use mem::{FlippedBit, MemDisk};
@@ -135,8 +135,8 @@ pub trait DiskFile: Send + Sync + Debug {
         Ok(self.len()? == 0)
     }
 
-    /// Returns `true` if the file is known to have no name any more, so that closing it deletes its content.
-    fn is_unlinked(&self) -> bool {
+    /// Returns `true` if the file is known to be another one than the file that is now at `path`.
+    fn differs_from(&self, _path: &Path) -> bool {
         false
     }
 

@@ -142,8 +142,11 @@ impl DiskFile for RealFile {
         Ok(self.0.metadata()?.len())
     }
 
-    fn is_unlinked(&self) -> bool {
-        self.0.metadata().is_ok_and(|found| found.nlink() == 0)
+    fn differs_from(&self, path: &Path) -> bool {
+        let (Ok(open), Ok(named)) = (self.0.metadata(), fs::metadata(path)) else {
+            return false;
+        };
+        (open.dev(), open.ino()) != (named.dev(), named.ino())
     }
 
     fn sync(&self) -> io::Result<()> {

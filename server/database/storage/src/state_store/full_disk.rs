@@ -7,6 +7,7 @@
 
 use std::collections::VecDeque;
 use std::io;
+use std::path::Path;
 use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 
 use crate::disk::DiskFile;
@@ -64,8 +65,8 @@ impl DeferringFile {
 }
 
 impl DiskFile for DeferringFile {
-    fn is_unlinked(&self) -> bool {
-        self.file.is_unlinked()
+    fn differs_from(&self, path: &Path) -> bool {
+        self.file.differs_from(path)
     }
 
     fn read_at(&self, offset: u64, buf: &mut [u8]) -> io::Result<()> {

@@ -299,11 +299,11 @@ impl StateStore {
         len.map_err(|e| StorageError::io(&self.path, "read the length of", e))
     }
 
-    /// Returns `true` if the open file has been deleted or replaced. That also holds for a moment while the store installs
+    /// Returns `true` if another file has taken the open one's name. That also holds for a moment while the store installs
     /// a snapshot or a defragmented copy. Blocks on the disk.
     #[must_use]
-    pub fn is_unlinked(&self) -> bool {
-        self.opened().file.is_unlinked()
+    pub fn is_replaced(&self) -> bool {
+        self.opened().file.differs_from(&self.path)
     }
 
     /// Creates the error for a corrupt record of this store.
