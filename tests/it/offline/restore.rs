@@ -402,6 +402,14 @@ async fn failed_restore_leaves_the_member_in_place() {
         assert!(!data.join("replaced").exists(), "{printed}");
     }
 
+    fs::write(data.join("notes.txt"), "").expect("writes");
+    for flag in ["--dry-run", "--replace-files"] {
+        let printed = restore(&file, &[flag]);
+        assert!(printed.contains("Move it out"), "{printed}");
+        assert!(!data.join("replaced").exists(), "{printed}");
+    }
+    fs::remove_file(data.join("notes.txt")).expect("exists");
+
     // This one fails only after the import.
     let bump = format!("--bump-revision={}", i64::MAX);
     let printed = restore(&file, &["--replace-files", &bump]);

@@ -111,6 +111,8 @@ impl RestoreArgs {
 
         // A restore into an empty directory leaves nothing behind if it fails, so it need not read its source twice.
         if self.dry_run || self.replace_files {
+            set_aside::check_empty_after_move(&current.data_dir)?;
+
             let _progress = Progress::of("verifying the source");
             match &prepared {
                 Some(prepared) => prepared.verify()?,

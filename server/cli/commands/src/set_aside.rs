@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail};
 use kvorum_backup::{check_empty, check_not_reinstating};
 use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
@@ -53,6 +53,23 @@ pub(crate) fn move_back(data_dir: &Path, kept: &Path) {
     }
 }
 
+/// Checks that a restore can use a directory once [`move_member`] has run, which leaves foreign entries in place.
+pub(crate) fn check_empty_after_move(dir: &Path) -> Result<()> {
+    if check_empty(dir).is_ok() {
+        return Ok(());
+    }
+    check_not_reinstating(dir)?;
+    check_is_data_dir(dir)?;
+
+    match foreign_entry(dir)? {
+        None => Ok(()),
+        Some(name) => bail!(
+            "{} contains {name:?}, which is not a file of the member\nMove it out of the directory, and retry.",
+            dir.display()
+        ),
+    }
+}
+
 /// Rejects a directory that has foreign files and no identity. A mistyped path, such as /var, would otherwise lose its
 /// folder `log` or `pki`, because a member has folders with these names.
 fn check_is_data_dir(dir: &Path) -> Result<()> {
@@ -60,16 +77,26 @@ fn check_is_data_dir(dir: &Path) -> Result<()> {
         return Ok(());
     }
 
+    match foreign_entry(dir)? {
+        None => Ok(()),
+        Some(name) => bail!(
+            "nothing was moved: {} has no member, and contains {name:?}\nSpecify the member's directory with --data-dir, \
+             or move that entry out.",
+            dir.display()
+        ),
+    }
+}
+
+/// Returns the name of an entry that belongs neither to a member nor to its host.
+fn foreign_entry(dir: &Path) -> Result<Option<String>> {
     let entries = fs::read_dir(dir).with_context(|| format!("failed to list {}", dir.display()))?;
     for entry in entries {
         let name = entry?.file_name().to_string_lossy().into_owned();
-        ensure!(
-            is_own_entry(&name) || is_host_entry(&name),
-            "nothing was moved: {} has no member, and contains {name:?}\nSpecify the member's directory with --data-dir.",
-            dir.display()
-        );
+        if !is_own_entry(&name) && !is_host_entry(&name) {
+            return Ok(Some(name));
+        }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Adds the settings that the data directory has saved, such as the name and the address, so that they outlast its member.
