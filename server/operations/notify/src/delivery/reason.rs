@@ -16,6 +16,17 @@ const REASON_CHARS_MAX: usize = 120;
 /// Length from which a part of a credential is also hidden within a longer word.
 const FRAGMENT_CHARS_MIN: usize = 4;
 const HIDDEN: &str = "***";
+/// Path segments that all URLs of a service such as Slack or Discord share, and that its reasons use too.
+const PUBLIC_SEGMENTS: [&str; 8] = [
+    "api",
+    "hooks",
+    "services",
+    "slack",
+    "triggers",
+    "webhook",
+    "webhooks",
+    "workflows",
+];
 
 /// The words of a request that may be credentials, in lowercase.
 pub(super) struct Credentials(Vec<String>);
@@ -26,7 +37,9 @@ impl Credentials {
         let token = request.headers().get(AUTHORIZATION);
         let token = token.and_then(|value| value.to_str().ok());
 
-        let parts = target.into_iter().chain(token);
+        let segments = target.into_iter().flat_map(|target| target.split('/'));
+        let private = segments.filter(|segment| !PUBLIC_SEGMENTS.contains(segment));
+        let parts = private.chain(token);
         let words = parts.flat_map(|part| part.split(|c: char| !c.is_ascii_alphanumeric()));
         Self(
             words
@@ -75,4 +88,21 @@ pub(super) async fn read(
 
     let text = String::from_utf8_lossy(&data[..data.len().min(BODY_BYTES_MAX)]);
     Some(credentials.filter(&text)).filter(|reason| !reason.is_empty() && !reason.starts_with('<'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keeps_words_that_every_url_of_a_service_has() {
+        for (url, reason) in [
+            ("/services/T01/B01/s3cret", "no_service"),
+            ("/api/webhooks/123/s3cret/slack", "Unknown Webhook"),
+        ] {
+            let request = Request::post(url).body(String::new()).expect("is valid");
+            let filtered = Credentials::of(&request).filter(&format!("{reason} s3cret"));
+            assert_eq!(filtered, format!("{reason} ***"));
+        }
+    }
 }
