@@ -59,8 +59,9 @@ pub(super) fn check(member: &str, missing: &[&str], is_only_voter: bool) -> Heal
     }
 
     let detail = format!(
-        "{observed} Do not stop it yet, because no other voter has the data. Save a snapshot with `kvorum snapshot save \
-         FILE` or on the Backups page. Then stop the member, and restore that snapshot with `kvorum restore`; \
+        "{observed} Do not stop it yet, because no other voter has the data. Stop the applications that write, and \
+         save a snapshot on the Backups page or with `kvorum snapshot save FILE`. If the member's sockets are gone too, \
+         that command needs --endpoints and an administrator's certificate. Then stop the member, and restore that snapshot with `kvorum restore`; \
          --pki-dir or --recovery-key keeps the cluster CA."
     );
     let check = HealthCheck::new(CheckName::DataLoss, Critical, TITLE, detail);
