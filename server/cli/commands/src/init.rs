@@ -150,6 +150,11 @@ fn init(flags: Flags) -> Result<String> {
     .ok();
     let urls = AdvertisedUrls::unbound(&settings);
     let addresses = match &settings.advertise {
+        // The configuration file accepts only addresses that the host has.
+        Some(address) if bind::forwarded_address(&settings).is_some() => format!(
+            "It advertises {} on ports 2379 and 2380.",
+            address.hosts.join(", ")
+        ),
         Some(address) => format!(
             "It advertises {} on ports 2379 and 2380. To change this, set advertise in \
              /etc/kvorum/kvorum.toml and run `systemctl restart kvorum`.",
