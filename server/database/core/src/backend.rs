@@ -43,6 +43,18 @@ pub const fn stored_bytes_max(kv_bytes: usize) -> usize {
     }
 }
 
+/// Estimates the memory that it takes to delete `keys` with a total length of `key_bytes` in one revision, in bytes.
+#[must_use]
+pub const fn deletion_bytes(keys: usize, key_bytes: usize) -> usize {
+    /// Memory for a deleted key besides copies of the key. Its record and its event take 200 bytes until the next flush. The
+    /// rest is for watchers and backups, which read a revision as a whole.
+    const DELETION_BYTES: usize = 288;
+    /// Number of copies of a deleted key: in its record, in the responses to a few watchers, and in the steps of a backup.
+    const COPIES_PER_DELETED_KEY: usize = 8;
+
+    keys * DELETION_BYTES + key_bytes * COPIES_PER_DELETED_KEY
+}
+
 /// Kind of a [`BackendError`]. Decides what a member does next: data that is corrupt here may be intact on its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum BackendErrorKind {

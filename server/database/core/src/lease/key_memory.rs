@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use crate::mvcc::write_cost::deletion_bytes;
+use crate::backend::deletion_bytes;
 use crate::types::LeaseId;
 
 /// Memory for revocations that fits into the smallest member's reserve for unflushed records, in bytes.

@@ -13,14 +13,10 @@ use pb::request_op::Request as Op;
 use super::interval::Interval;
 use super::range::ReadError;
 use super::store::MvccStore;
+use crate::backend::deletion_bytes;
 use crate::error::Error;
 use crate::types::Revision;
 
-/// Memory for a deleted key besides copies of the key. Its record and its event take 200 bytes until the next flush. The
-/// rest is for watchers and backups, which read a revision as a whole.
-const DELETION_BYTES: usize = 288;
-/// Number of copies of a deleted key: in its record, in the responses to a few watchers, and in the steps of a backup.
-const COPIES_PER_DELETED_KEY: usize = 8;
 /// Memory for a written value until the next flush, in multiples of its size. Its page in the state store may be twice as
 /// large.
 const COPIES_PER_VALUE: usize = 3;
@@ -63,12 +59,6 @@ pub fn estimate(store: &MvccStore, op: &command::Op) -> Result<WriteCost, ReadEr
             + deletion_bytes(deleted, deleted * mean_key_bytes),
         visits: cost.visits,
     })
-}
-
-/// Estimates the memory that it takes to delete `keys` with a total length of `key_bytes` in one revision, in bytes.
-#[must_use]
-pub const fn deletion_bytes(keys: usize, key_bytes: usize) -> usize {
-    keys * DELETION_BYTES + key_bytes * COPIES_PER_DELETED_KEY
 }
 
 /// Returns `true` if it may take long to estimate a transaction or to evaluate its compares, whatever the store holds now.

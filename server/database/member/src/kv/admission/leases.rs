@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kvorum_core::auth::AuthInfo;
-use kvorum_core::mvcc::write_cost::deletion_bytes;
+use kvorum_core::backend::deletion_bytes;
 use kvorum_core::{Error, LeaseId};
 use kvorum_proto::kvorumpb::command::Op;
 
