@@ -117,6 +117,36 @@ async fn explicit_retention_gives_way_to_writes_with_a_warning() {
 }
 
 #[tokio::test]
+async fn explicit_retention_does_not_give_way_to_a_rejected_write() {
+    let dir = TestDir::new("retention-kept");
+    let member = Member::plain(&dir).flags([QUOTA, ONE_DAY]).started();
+    let rpc = member.rpc().await;
+    let first = rpc.call(put("k", &"x".repeat(100_000))).await;
+    let revision = first.expect("fits").header.expect("header").revision;
+    rpc.call(put("k", "new")).await.expect("fits");
+
+    // These keys alone leave too little of the quota to disarm an alarm.
+    let value = "x".repeat(950_000);
+    rpc.call(put("a", &value)).await.expect("fits");
+    rpc.call(put("b", &value)).await.expect("fits");
+
+    // The first write cannot fit, and raises the alarm. The second would fit without the history.
+    for bytes in [300_000, 150_000] {
+        let rejected = rpc.call(put("c", &"x".repeat(bytes))).await;
+        let status = rejected.expect_err("is rejected");
+        assert_eq!(status.code(), Code::ResourceExhausted);
+    }
+
+    // The member checks every second whether it can disarm the alarm.
+    tokio::time::sleep(Duration::from_secs(3)).await;
+    let old = pb::RangeRequest {
+        revision,
+        ..get("k")
+    };
+    rpc.call(old).await.expect("the history remains");
+}
+
+#[tokio::test]
 async fn explicit_retention_never_gives_way_in_place_of_etcd() {
     let dir = TestDir::new("retention-strict");
     let binary = dir.path().join("bin/etcd");

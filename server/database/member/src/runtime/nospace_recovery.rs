@@ -38,7 +38,12 @@ impl MaintenanceHandle<'_> {
             let quota = self.handle.shared.settings.quota_bytes();
             let fits = |store: &MvccStore| can_disarm(store.size().total(), quota);
             let alarmed = self.alarms_to_disarm();
-            let has_space = !alarmed.is_empty() && self.handle.shrink_until(fits).await == Ok(true);
+
+            // The history is given up only if that clears the alarm.
+            let irreclaimable_bytes = self.handle.shared.irreclaimable_usage().data_bytes;
+            let has_space = !alarmed.is_empty()
+                && can_disarm(irreclaimable_bytes.cast_signed(), quota)
+                && self.handle.shrink_until(fits).await == Ok(true);
             checks = if has_space { checks + 1 } else { 0 };
             if checks < CHECKS {
                 continue;

@@ -87,6 +87,11 @@ impl MemberHandle {
             return Err(Error::NoSpace);
         }
 
+        // The alarm rejects the write when it is applied, so a compaction would lose the history for nothing.
+        if self.space_status().has_alarm {
+            return Ok(());
+        }
+
         // An explicit retention gives way only at the limit itself.
         let margin = match self.shared.settings.compaction() {
             CompactionPolicy::BySize => margin.zip(spare, |margin, spare| margin.min(spare / 2)),
