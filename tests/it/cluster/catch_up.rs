@@ -8,6 +8,7 @@ use kvorum_test_support::{scaled, seeded_rng};
 use kvorum_tests::cluster::{Cluster, server_kind};
 use kvorum_tests::member::ServerKind;
 use kvorum_tests::proxy::LinkFaults;
+use kvorum_tests::requests::incompressible;
 use kvorum_tests::rpc::Rpc;
 
 use super::load::{Load, LoadOptions};
@@ -37,7 +38,7 @@ async fn lagging_member_catches_up_under_load() {
     );
     // Far more than the 4 MiB that the leader keeps in memory.
     let rpc = cluster.rpc(leader).await;
-    let value = "x".repeat(64 * 1024);
+    let value = incompressible(1, 64 * 1024);
     for number in 0..mib * 16 {
         let key = format!("bulk/{:03}", number % 64);
         rpc.call(put(&key, &value)).await.expect("put");
@@ -108,7 +109,7 @@ async fn distant_member_needs_one_snapshot() {
     let _guard = lock_cluster().await;
     let mut cluster = Cluster::start("distant", 1);
     let rpc = cluster.rpc(0).await;
-    let value = "x".repeat(VALUE_BYTES);
+    let value = incompressible(1, VALUE_BYTES);
     for number in 0..(200 << 20) / VALUE_BYTES {
         rpc.call(put(&format!("bulk/{number}"), &value))
             .await
@@ -251,7 +252,7 @@ async fn slow_link_carries_the_backlog_about_once() {
     let lagging = (leader + 1) % 3;
     cluster.kill(lagging);
 
-    let value = "x".repeat(BACKLOG_BYTES / 24);
+    let value = incompressible(1, BACKLOG_BYTES / 24);
     let rpc = cluster.rpc(leader).await;
     for _ in 0..24 {
         rpc.call(put("bulk", &value)).await.expect("put");

@@ -12,6 +12,7 @@ use std::{
 
 use kvorum_test_support::scaled;
 use kvorum_tests::cluster::Cluster;
+use kvorum_tests::requests::incompressible;
 use kvorum_tests::until::within_async;
 use tokio::{task::JoinHandle, time::sleep};
 
@@ -49,7 +50,7 @@ async fn churn_at_quota_needs_no_maintenance() {
     for writer in 0..WRITERS {
         let written = Arc::clone(&written);
         let rpc = cluster.rpc(writer as usize % 3).await;
-        let value: Arc<str> = "x".repeat(VALUE_BYTES).into();
+        let value: Arc<str> = incompressible(1, VALUE_BYTES).into();
         writers.push(tokio::spawn(async move {
             let mut times = Vec::new();
             for number in 0.. {

@@ -11,7 +11,7 @@ use kvorum_tests::cluster::{Cluster, call};
 use kvorum_tests::member::{Member, ServerKind};
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::reference;
-use kvorum_tests::requests::get;
+use kvorum_tests::requests::{get, incompressible};
 use kvorum_tests::skip::can_unshare_or_skip;
 use kvorum_tests::until::{until, until_async};
 use rustix::process::Signal;
@@ -175,7 +175,7 @@ impl Site {
 
     /// Kills all members during a write that only the leader has, and takes its last blocks from the leader's log.
     async fn tear_write(&mut self, leader: usize) {
-        let value = "torn".repeat(3 * BLOCK / 4);
+        let value = incompressible(2, 3 * BLOCK);
         for index in (0..3).filter(|index| *index != leader) {
             self.cluster.members[index].process().signal(Signal::STOP);
         }
@@ -205,7 +205,7 @@ impl Site {
         let filler = self.disk.join("filler");
         fill(&filler);
         for number in 0..8 {
-            let large = PutRequest::new(format!("large/{number}"), "x".repeat(1 << 20));
+            let large = PutRequest::new(format!("large/{number}"), incompressible(1, 1 << 20));
             let _may_fail = call(url, large, CALL_TIMEOUT).await;
         }
         fs::remove_file(filler).expect("exists");

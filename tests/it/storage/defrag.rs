@@ -9,6 +9,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
+use kvorum_tests::requests::incompressible;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{until, within_async};
 
@@ -35,7 +36,7 @@ fn key(write: u64) -> String {
 }
 
 fn value(write: u64) -> String {
-    format!("{write:08}").repeat(VALUE_BYTES / 8)
+    incompressible(write, VALUE_BYTES)
 }
 
 /// Asserts that every key has the whole value that [`fill_and_compact`] wrote last.

@@ -10,6 +10,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::requests::incompressible;
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::skip::{NOT_PERMITTED, can_unshare_or_skip, skip};
 use kvorum_tests::until::{until, until_async};
@@ -81,7 +82,7 @@ fn compact(revision: i64) -> pb::CompactionRequest {
 }
 
 fn value() -> String {
-    "v".repeat(VALUE_BYTES)
+    incompressible(1, VALUE_BYTES)
 }
 
 /// Writes until a put is rejected. Returns the next key number and the error.
@@ -314,7 +315,7 @@ async fn defragments_to_free_full_disk() {
 }
 
 fn large_put(key: &str) -> pb::PutRequest {
-    put(key, &"v".repeat(25 * VALUE_BYTES))
+    put(key, &incompressible(1, 25 * VALUE_BYTES))
 }
 
 /// Writes large values until one is rejected, deletes all, and waits until puts work again. Returns the number of
@@ -491,7 +492,9 @@ async fn one_full_disk_passes_writes_on_then_withdraws_and_returns() {
     until_async(async || cluster.call(full, put("passed", "on")).await).await;
 
     until_async(async || {
-        let _ = cluster.call(leader, put("k", &"v".repeat(500_000))).await;
+        let _ = cluster
+            .call(leader, put("k", &incompressible(1, 500_000)))
+            .await;
         let has_withdrawn = cluster.members[full].log().contains("too full to apply");
         has_withdrawn.then_some(()).ok_or("it still applies")
     })
@@ -514,7 +517,7 @@ async fn disks_that_fill_together_can_be_emptied_through_any_member() {
     let Some((cluster, _)) = start_cluster("three-full-disks") else {
         return;
     };
-    let value = "v".repeat(500_000);
+    let value = incompressible(1, 500_000);
     let (mut number, mut rejections) = (0, 0);
     while rejections < 9 {
         number += 1;

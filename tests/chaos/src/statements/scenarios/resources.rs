@@ -4,6 +4,7 @@ use std::fs;
 use std::process::Command;
 
 use kvorum_tests::process::Process;
+use kvorum_tests::requests::incompressible;
 use rustix::process::Signal;
 use serde_json::Value;
 
@@ -17,7 +18,8 @@ use crate::statements::site::{Site, Step};
 
 /// Writes values of this size to one key of the application.
 pub(super) fn put_large_values(site: &mut Site, count: usize, bytes: usize) -> Step {
-    fs::write(site.hosts.dir.join("value"), "x".repeat(bytes)).expect("failed to write a file");
+    fs::write(site.hosts.dir.join("value"), incompressible(1, bytes))
+        .expect("failed to write a file");
     (0..count).try_for_each(|_| site.run(1, "kvorum put /shop/large < value"))
 }
 
