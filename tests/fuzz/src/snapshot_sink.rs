@@ -8,10 +8,13 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record};
+use kvorum_core::feature_level::META_FEATURE_LEVEL;
 use kvorum_core::{Index, LeaseId, Revision, Term};
+use kvorum_proto::kvorumpb::FeatureLevelUpdate;
 use kvorum_storage::{
     MemDisk, SnapshotChunkError, SnapshotReader, SnapshotWriter, StateStore, StateStoreOptions,
 };
+use prost::Message as _;
 
 use crate::disk_image::overwrite;
 use crate::input::{Input, put_piece};
@@ -36,15 +39,30 @@ fn store() -> (MemDisk, Arc<StateStore>) {
     (disk, Arc::new(store))
 }
 
-/// Returns an empty snapshot, one with a few rows in every table, and one with two chunks of records.
+/// Returns an empty snapshot, one with a few rows in every table, one with two chunks of records, and one whose
+/// records are compressed and split.
 fn valid_snapshots() -> &'static [Chunks] {
     static SNAPSHOTS: OnceLock<Vec<Chunks>> = OnceLock::new();
-    SNAPSHOTS.get_or_init(|| vec![chunks(0, 0), chunks(4, 50), chunks(300, 1000)])
+    SNAPSHOTS.get_or_init(|| {
+        vec![
+            chunks(0, 0, 2),
+            chunks(4, 50, 2),
+            chunks(300, 1000, 2),
+            chunks(3, 1_100_000, 3),
+        ]
+    })
 }
 
-fn chunks(records: i64, len: usize) -> Chunks {
+fn chunks(records: i64, len: usize, level: u32) -> Chunks {
     let (_, store) = store();
-    let mut writes = vec![MetadataWrite::MetaPut("conf_state".into(), Bytes::new())];
+    let level = FeatureLevelUpdate {
+        level,
+        ..Default::default()
+    };
+    let mut writes = vec![
+        MetadataWrite::MetaPut("conf_state".into(), Bytes::new()),
+        MetadataWrite::MetaPut(META_FEATURE_LEVEL.into(), level.encode_to_vec().into()),
+    ];
     writes.extend((0..records.min(3)).map(|id| MetadataWrite::LeasePut(LeaseId(id), Bytes::new())));
     let metadata = FlushMetadata {
         applied: Index(9),

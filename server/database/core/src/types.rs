@@ -73,7 +73,7 @@ impl FeatureLevel {
     pub const BASE: Self = Self(1);
     /// Level of the releases 0.2 to 0.4.
     pub const V0_2: Self = Self(2);
-    /// Level of release 0.5, at which the history has a budget.
+    /// Level of release 0.5, at which the history has a budget, and data on disk is compressed.
     pub const V0_5: Self = Self(3);
     /// Exists only in test builds, and enables `TestCommand`. It stays one above the highest released level.
     pub const TEST: Self = Self(4);

@@ -11,6 +11,7 @@
 
 mod aligned_buffer;
 mod byte_array;
+mod compression;
 pub mod data_dir;
 pub mod disk;
 pub mod error;
@@ -34,7 +35,7 @@ pub use state_store::snapshot::{
     SnapshotChunkError, SnapshotHeader, SnapshotReader, SnapshotWriter, StagedDatabase,
 };
 pub use state_store::{
-    DefragStep, Defragmenter, FlushStats, FullDiskWait, LostRecords, RecordRef, StateStore,
-    StateStoreOptions, StateView, catch_panic, panic_as_corruption, salvage,
+    DefragStep, Defragmenter, FlushStats, FullDiskWait, LostRecords, RecordFormat, RecordRef,
+    StateStore, StateStoreOptions, StateView, catch_panic, panic_as_corruption, salvage,
 };
 pub use verify::{ScrubStats, ScrubStep, Scrubber, VerifyReport, verify, verify_disks};

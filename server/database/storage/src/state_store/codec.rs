@@ -2,26 +2,67 @@
 //!
 //! | table | key | value |
 //! |---|---|---|
-//! | records | `main` (sign bit flipped), `sub`: sorts like revisions | CRC, 1 for a tombstone or 0, length of the stamp (u8), stamp, `KeyValue` |
+//! | records | `main` (sign bit flipped), `sub`: sorts like revisions | CRC, flags (u8), length of the stamp (u8), stamp, `KeyValue` |
 //! | leases, meta | ID, name | CRC, bytes |
 //! | header | name | CRC, little-endian u64 |
 //!
 //! The checksums include the key, so that a value under a wrong key is detected.
+//!
+//! The flags are [`TOMBSTONE`], and in [`RecordFormat::Packed`] also [`COMPRESSED`] and [`SPLIT`]. Each row describes
+//! itself, so a file can have rows of both formats.
 
+use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
 use kvorum_core::backend::Record;
-use kvorum_core::types::Revision;
+use kvorum_core::types::{FeatureLevel, Revision};
 use redb::{Key, TypeName, Value};
 
+use super::tails;
 use crate::byte_array::{array4, array8};
+use crate::compression;
 
 pub(super) const KEY_LEN: usize = 12;
-/// Length of the checksum, the tombstone flag and the length of the stamp.
+/// Length of the checksum, the flags and the length of the stamp.
 pub(super) const RECORD_HEAD_LEN: usize = CRC_LEN + 2;
 const CRC_LEN: usize = 4;
 const SIGN: u64 = 1 << 63;
+
+/// The record is a delete.
+const TOMBSTONE: u8 = 1;
+/// The `KeyValue` is compressed.
+const COMPRESSED: u8 = 2;
+/// The end of the row is in the table of [`tails`]. The checksum covers both parts.
+const SPLIT: u8 = 4;
+
+/// Smallest `KeyValue` that is compressed, in bytes. Shorter ones repeat too little to pay for the time.
+const COMPRESSED_BYTES_MIN: usize = 512;
+/// Largest `KeyValue` that is compressed, in bytes, and therefore the largest allocation that a row can request.
+const COMPRESSED_BYTES_MAX: usize = 4 << 20;
+/// Every read pays for compression, so it must save at least the size divided by this value.
+const SAVED_SHARE: usize = 8;
+
+/// How new records are written. The values are the format versions in the file's header.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum RecordFormat {
+    /// As they are. Release 0.4.0 reads only this format.
+    #[default]
+    Plain = 2,
+    /// Compressed, and split at a page boundary, where that saves space. Requires feature level 3.
+    Packed = 3,
+}
+
+impl RecordFormat {
+    /// Returns the format for a state at this feature level.
+    pub(super) fn at(level: FeatureLevel) -> Self {
+        if level >= FeatureLevel::V0_5 {
+            Self::Packed
+        } else {
+            Self::Plain
+        }
+    }
+}
 
 /// Key type of the record table.
 #[derive(Debug)]
@@ -70,7 +111,7 @@ impl Key for RevisionKey {
     }
 }
 
-/// Record as it is stored, without a copy.
+/// Record that borrows its bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct RecordRef<'a> {
     /// Revision of the change.
@@ -96,27 +137,90 @@ impl RecordRef<'_> {
     }
 }
 
-pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record) {
+/// Row of the record table whose checksum matches.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct RecordRow<'a> {
+    pub(super) tombstone: bool,
+    pub(super) stamp: &'a [u8],
+    /// Length of the encoded `KeyValue` before any compression.
+    pub(super) kv_len: usize,
+    stored_kv: &'a [u8],
+    is_compressed: bool,
+}
+
+impl<'a> RecordRow<'a> {
+    /// Verifies a whole row. Returns `None` if the checksum does not match, or the row is malformed.
+    pub(super) fn verify(revision: Revision, row: &'a [u8]) -> Option<Self> {
+        let ([flags, stamp_len], rest) = decode_row(&encode(revision), row)?.split_first_chunk()?;
+        let (stamp, stored_kv) = rest.split_at_checked(usize::from(*stamp_len))?;
+        if flags & !(TOMBSTONE | COMPRESSED | SPLIT) != 0 {
+            return None;
+        }
+
+        let is_compressed = flags & COMPRESSED != 0;
+        let kv_len = if is_compressed {
+            compression::original_len(stored_kv, COMPRESSED_BYTES_MAX)?
+        } else {
+            stored_kv.len()
+        };
+        Some(Self {
+            tombstone: flags & TOMBSTONE != 0,
+            stamp,
+            kv_len,
+            stored_kv,
+            is_compressed,
+        })
+    }
+
+    /// Returns the encoded `KeyValue`; `None` if it cannot be decompressed.
+    pub(super) fn kv(self) -> Option<Cow<'a, [u8]>> {
+        if self.is_compressed {
+            compression::decompress(self.stored_kv, COMPRESSED_BYTES_MAX).map(Cow::Owned)
+        } else {
+            Some(Cow::Borrowed(self.stored_kv))
+        }
+    }
+}
+
+/// Returns `true` if a row, or its first part, says that it is split. The flag is not verified yet.
+pub(super) fn is_split(row: &[u8]) -> bool {
+    row.get(CRC_LEN).is_some_and(|flags| flags & SPLIT != 0)
+}
+
+/// Replaces the content of `out` with the whole row of a record.
+pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record, format: RecordFormat) {
+    let is_packed = format == RecordFormat::Packed;
     out.clear();
     out.extend_from_slice(&[0; CRC_LEN]);
-    out.push(u8::from(record.tombstone));
+    out.push(if record.tombstone { TOMBSTONE } else { 0 });
     out.push(u8::try_from(record.stamp.len()).expect("the length of a stamp is limited"));
     out.extend_from_slice(&record.stamp);
-    out.extend_from_slice(&record.kv);
+
+    if is_packed && append_compressed(out, &record.kv) {
+        out[CRC_LEN] |= COMPRESSED;
+    } else {
+        out.extend_from_slice(&record.kv);
+    }
+
+    if is_packed && tails::saves_space(out.len()) {
+        out[CRC_LEN] |= SPLIT;
+    }
     set_crc(out, &encode(record.revision));
 }
 
-/// Verifies and decodes a record. Returns `None` if the checksum does not match.
-pub(super) fn decode_record(revision: Revision, value: &[u8]) -> Option<RecordRef<'_>> {
-    let ([tombstone, stamp_len], rest) =
-        decode_row(&encode(revision), value)?.split_first_chunk()?;
-    let (stamp, kv) = rest.split_at_checked(usize::from(*stamp_len))?;
-    Some(RecordRef {
-        revision,
-        tombstone: *tombstone != 0,
-        kv,
-        stamp,
-    })
+/// Appends the compressed form of `kv` if that is worthwhile. Returns `true` if it has.
+fn append_compressed(out: &mut Vec<u8>, kv: &[u8]) -> bool {
+    if !(COMPRESSED_BYTES_MIN..=COMPRESSED_BYTES_MAX).contains(&kv.len()) {
+        return false;
+    }
+
+    let start = out.len();
+    compression::compress(kv, out);
+    let is_worthwhile = out.len() - start <= kv.len() - kv.len() / SAVED_SHARE;
+    if !is_worthwhile {
+        out.truncate(start);
+    }
+    is_worthwhile
 }
 
 pub(super) fn encode_row(out: &mut Vec<u8>, key: &[u8], bytes: &[u8]) {

@@ -9,7 +9,7 @@ use super::backend::{DiskBackend, convert_error, convert_open_error};
 use super::full_disk::DeferringFile;
 use super::panic_context::GuardedDatabase;
 use super::{
-    FILE, FORMAT, HEADER, HEADER_FORMAT, LEASES, META, NEW_FILE, RECORDS, StateStore,
+    FILE, HEADER, HEADER_FORMAT, LEASES, META, NEW_FILE, RECORDS, RecordFormat, StateStore,
     StateStoreOptions, codec,
 };
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -95,7 +95,7 @@ impl StateStore {
 
 /// Creates the tables of an empty store and sets its format version.
 pub(super) fn create_tables(txn: &WriteTransaction) -> Result<(), redb::Error> {
-    let format = codec::encode_header_field(HEADER_FORMAT, u64::from(FORMAT));
+    let format = codec::encode_header_field(HEADER_FORMAT, RecordFormat::Plain as u64);
     txn.open_table(HEADER)?
         .insert(HEADER_FORMAT, format.as_slice())?;
     txn.open_table(RECORDS)?;

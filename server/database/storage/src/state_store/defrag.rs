@@ -16,7 +16,9 @@ use redb::{Key, ReadableTable, ReadableTableMetadata as _, TableDefinition};
 use super::backend::{convert_error, convert_storage_error};
 use super::database_file::OpenDatabase;
 use super::panic_context::RedbCallGuard;
+use super::record_decoder::RecordDecoder;
 use super::snapshot::staging::{StagedDatabase, StagingDatabase};
+use super::tails::{self, TailWriter};
 use super::{HEADER, LEASES, META, RECORDS, StateStore, codec};
 use crate::error::StorageError;
 
@@ -110,9 +112,13 @@ impl Defragmenter {
             .open_table(RECORDS)
             .map_err(|e| convert_error(&path, "open", e.into()))?;
         for revision in removed.iter().filter(|r| Some(**r) <= self.copied) {
-            table
+            let head = table
                 .remove(revision)
                 .map_err(|e| convert_storage_error(&path, "remove", e))?;
+            if let Some(head) = head {
+                tails::remove(txn, *revision, head.value())
+                    .map_err(|e| convert_error(&path, "remove", e))?;
+            }
         }
 
         Ok(())
@@ -130,12 +136,14 @@ impl Defragmenter {
             .range((start, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
         let path = self.staging.path();
-        let mut to = self
-            .staging
-            .txn()?
+        let copy = self.staging.txn()?;
+        let mut to = copy
             .open_table(RECORDS)
             .map_err(|e| convert_error(&path, "open", e.into()))?;
 
+        let mut decoder = RecordDecoder::new(&store, &txn);
+        let mut tails = TailWriter::new(copy);
+        let write_error = |e| convert_error(&path, "write", e);
         let mut cursor = to
             .upper_bound_mut(Bound::<Revision>::Unbounded)
             .map_err(|e| convert_storage_error(&path, "read", e))?;
@@ -143,14 +151,14 @@ impl Defragmenter {
         for item in range {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             let revision = key.value();
-            let value = value.value();
-            store.decode_record(revision, value)?;
-            cursor.insert_before(revision, value).map_err(|e| match e {
+            let row = decoder.row(revision, value.value())?;
+            let head = tails.split(revision, &row).map_err(write_error)?;
+            cursor.insert_before(revision, head).map_err(|e| match e {
                 redb::CursorError::Storage(e) => convert_storage_error(&path, "write", e),
                 _ => StorageError::corrupt_file(&store.path, "records are out of order"),
             })?;
             self.copied = Some(revision);
-            written += codec::KEY_LEN + value.len();
+            written += codec::KEY_LEN + row.len();
             if written >= bytes {
                 break;
             }
@@ -159,6 +167,7 @@ impl Defragmenter {
         cursor
             .close()
             .map_err(|e| convert_storage_error(&path, "write", e))?;
+        tails.flush().map_err(write_error)?;
         drop(to);
 
         // Sync after each step, so that appends to the log never wait for a large flush.

@@ -12,6 +12,7 @@ use redb::ReadableTable;
 
 use super::codec::RevisionKey;
 use super::panic_context::RedbCallGuard;
+use super::record_decoder::RecordDecoder;
 use super::{RECORDS, StateStore};
 use crate::error::StorageError;
 
@@ -40,6 +41,7 @@ impl StateStore {
         let table = txn
             .open_table(RECORDS)
             .map_err(|e| self.redb_error("open", e.into()))?;
+        let mut decoder = RecordDecoder::new(self, &txn);
         let mut following = revisions.iter().skip(1);
         let mut run = None;
 
@@ -62,7 +64,7 @@ impl StateStore {
                 let (key, value) = row.map_err(|e| self.storage_error("read", e))?;
                 if key.value() == revision {
                     run = continues.then_some(rows);
-                    return self.copy_record(revision, value.value()).map(Some);
+                    return decoder.record(revision, value.value()).map(Some);
                 }
             }
 
@@ -70,7 +72,7 @@ impl StateStore {
                 .get(revision)
                 .map_err(|e| self.storage_error("read", e))?;
             match value {
-                Some(value) => self.copy_record(revision, value.value()).map(Some),
+                Some(value) => decoder.record(revision, value.value()).map(Some),
                 None => self.check_absence(&table, revision).map(|()| None),
             }
         };
@@ -101,11 +103,12 @@ impl StateStore {
         let range = table
             .range(from..=to)
             .map_err(|e| self.storage_error("read", e))?;
+        let mut decoder = RecordDecoder::new(self, &txn);
         let mut records: Vec<Record> = Vec::new();
         let mut size = ScanSize::default();
         for item in range.take(limit) {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
-            let record = self.copy_record(key.value(), value.value())?;
+            let record = decoder.record(key.value(), value.value())?;
             let last = records.last().map(|last| last.revision);
             if last >= Some(record.revision) || record.revision < from || record.revision > to {
                 return Err(self.out_of_order());

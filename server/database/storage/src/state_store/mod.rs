@@ -7,8 +7,8 @@
 //! Only cursor appends, inserts, removals and range reads are used. Commits are two-phase and include the allocator
 //! state, so that opening after a crash does not scan the file.
 //!
-//! This file has the flush path. `lookup` and `view` read records, `codec` defines the row format, and `snapshot` and
-//! `defrag` replace the whole file through `snapshot::staging`.
+//! This file has the flush path. `lookup` and `view` read records, `codec` defines the row format, `tails` splits large
+//! rows, and `snapshot` and `defrag` replace the whole file through `snapshot::staging`.
 
 mod backend;
 mod catch_panic;
@@ -19,9 +19,11 @@ mod full_disk;
 mod lookup;
 mod panic_context;
 mod read_guard;
+mod record_decoder;
 mod salvage;
 pub mod snapshot;
 mod store_metadata;
+mod tails;
 mod view;
 
 #[cfg(test)]
@@ -47,23 +49,21 @@ use redb::{
 use crate::disk::{Disk, DiskFile as _};
 use crate::error::StorageError;
 use backend::convert_storage_error;
-use codec::RevisionKey;
+use codec::{RecordRow, RevisionKey};
 use database_file::{OpenDatabase, create, remove_incoming};
 use panic_context::RedbCallGuard;
 use read_guard::ReadTxnGuard;
+use tails::TailWriter;
 
 #[cfg(test)]
 use crate::file_names::is_incoming;
 pub use catch_panic::catch_panic;
-pub use codec::RecordRef;
+pub use codec::{RecordFormat, RecordRef};
 pub use defrag::{DefragStep, Defragmenter};
 pub use full_disk::FullDiskWait;
 pub use panic_context::panic_as_corruption;
 pub use salvage::{LostRecords, salvage};
 pub use view::StateView;
-
-/// Format version that this build writes, and the highest that it can read.
-const FORMAT: u32 = 2;
 
 pub(crate) const FILE: &str = crate::file_names::STATE;
 /// Name of a new file until it is complete.
@@ -104,6 +104,8 @@ pub struct FlushStats {
     pub records: u64,
     /// Bytes of keys and values appended, without the overhead of the tree.
     pub bytes: u64,
+    /// Format of the file after the flush.
+    pub format: RecordFormat,
     /// Time spent updating the tree.
     pub changing: Duration,
     /// Time spent committing.
@@ -207,8 +209,9 @@ impl StateStore {
         let _guard = RedbCallGuard::enter();
         let start = Instant::now();
         let txn = self.begin_write(Durability::Immediate)?;
-        let mut stats = self.append_records(&txn, records)?;
         self.write_metadata(&txn, &metadata.writes)?;
+        let format = self.update_format(&txn)?;
+        let mut stats = self.append_records(&txn, records, format)?;
         self.update_applied(&txn, metadata)?;
         if is_base {
             self.set_base(&txn, metadata)?;
@@ -245,19 +248,19 @@ impl StateStore {
                 .open_table(RECORDS)
                 .map_err(|e| self.redb_error("open", e.into()))?;
             for revision in revisions {
-                let old = table
+                let removed = table
                     .remove(revision)
-                    .map_err(|e| self.storage_error("remove", e))?
-                    // A corrupt record is removed like any other, but its length is unknown.
-                    .map(|old| {
-                        codec::decode_record(*revision, old.value())
-                            .map_or(0, |record| record.kv.len())
-                    });
-                if old.is_none() {
+                    .map_err(|e| self.storage_error("remove", e))?;
+                let Some(old) = removed else {
+                    drop(removed);
                     self.check_absence(&table, *revision)?;
-                }
+                    continue;
+                };
 
-                lengths.extend(old);
+                let row = tails::remove(&txn, *revision, old.value())
+                    .map_err(|e| self.redb_error("remove", e))?;
+                // A corrupt record is removed like any other, but its length is unknown.
+                lengths.push(RecordRow::verify(*revision, &row).map_or(0, |row| row.kv_len));
             }
         }
         txn.commit()
@@ -277,7 +280,7 @@ impl StateStore {
             .map_err(|e| self.redb_error("commit", e.into()))
     }
 
-    /// Passes all records to `f` in revision order, without copying: revision, tombstone flag, encoded `KeyValue`.
+    /// Passes all records to `f` in revision order: revision, tombstone flag, encoded `KeyValue`.
     ///
     /// # Errors
     /// Returns an error if the disk fails, a checksum does not match or records are missing. Corruption inside redb's
@@ -412,8 +415,12 @@ impl StateStore {
         &self,
         txn: &WriteTransaction,
         records: impl Iterator<Item = Record>,
+        format: RecordFormat,
     ) -> Result<FlushStats, StorageError> {
-        let mut stats = FlushStats::default();
+        let mut stats = FlushStats {
+            format,
+            ..FlushStats::default()
+        };
         let mut table = txn
             .open_table(RECORDS)
             .map_err(|e| self.redb_error("open", e.into()))?;
@@ -421,11 +428,16 @@ impl StateStore {
         let mut cursor = table
             .upper_bound_mut(end)
             .map_err(|e| self.storage_error("read", e))?;
-        let mut value = Vec::new();
+        let mut tails = TailWriter::new(txn);
+
+        let mut row = Vec::new();
         for record in records {
-            codec::encode_record(&mut value, &record);
+            codec::encode_record(&mut row, &record, format);
+            let head = tails
+                .split(record.revision, &row)
+                .map_err(|e| self.redb_error("write", e))?;
             cursor
-                .insert_before(record.revision, value.as_slice())
+                .insert_before(record.revision, head)
                 .map_err(|e| match e {
                     redb::CursorError::Storage(e) => self.storage_error("write", e),
                     _ => StorageError::OutOfOrder(format!(
@@ -434,10 +446,11 @@ impl StateStore {
                     )),
                 })?;
             stats.records += 1;
-            stats.bytes += (codec::KEY_LEN + value.len()) as u64;
+            stats.bytes += (codec::KEY_LEN + row.len()) as u64;
         }
 
         cursor.close().map_err(|e| self.storage_error("write", e))?;
+        tails.flush().map_err(|e| self.redb_error("write", e))?;
         Ok(stats)
     }
 
@@ -480,23 +493,6 @@ impl StateStore {
         }
 
         Ok(())
-    }
-
-    fn decode_record<'a>(
-        &self,
-        revision: Revision,
-        value: &'a [u8],
-    ) -> Result<RecordRef<'a>, StorageError> {
-        codec::decode_record(revision, value).ok_or_else(|| {
-            self.bad_checksum(&format!(
-                "the record of revision {}.{}",
-                revision.main, revision.sub
-            ))
-        })
-    }
-
-    fn copy_record(&self, revision: Revision, value: &[u8]) -> Result<Record, StorageError> {
-        Ok(self.decode_record(revision, value)?.to_record())
     }
 
     fn decode_row(

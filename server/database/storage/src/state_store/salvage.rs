@@ -9,6 +9,7 @@ use kvorum_core::backend::{FlushMetadata, MetadataWrite, Record};
 use kvorum_core::types::{Index, LeaseId, Revision, Term};
 use redb::{ReadableTable as _, ReadableTableMetadata as _};
 
+use super::record_decoder::RecordDecoder;
 use super::{
     FILE, HEADER, HEADER_APPLIED, HEADER_TERM, LEASES, META, RECORDS, StateStore,
     StateStoreOptions, catch_panic, codec,
@@ -201,7 +202,7 @@ impl StateStore {
         table.len().map_err(|e| self.storage_error("read", e))
     }
 
-    /// Passes one page of rows to `f`, with `None` for a wrong checksum. Returns `true` if more may follow.
+    /// Passes one page of rows to `f`, with `None` for a corrupt one. Returns `true` if more may follow.
     fn read_rows(
         &self,
         from: Bound<Revision>,
@@ -213,13 +214,19 @@ impl StateStore {
             .map_err(|e| self.redb_error("open", e.into()))?;
         let range = table.range((from, Bound::Unbounded));
 
+        let mut decoder = RecordDecoder::new(self, &txn);
         let mut bytes = 0;
         for item in range.map_err(|e| self.storage_error("read", e))? {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
-            let revision = key.value();
-            f(codec::decode_record(revision, value.value()).map(codec::RecordRef::to_record));
+            let record = match decoder.record(key.value(), value.value()) {
+                Err(error) if error.is_corruption() => None,
+                decoded => Some(decoded?),
+            };
 
-            bytes += value.value().len();
+            // A compressed record takes more memory than its row.
+            let kv_len = record.as_ref().map_or(0, |record| record.kv.len());
+            bytes += value.value().len().max(kv_len);
+            f(record);
             if bytes >= PAGE_BYTES {
                 return Ok(true);
             }

@@ -4,13 +4,14 @@
 //! The base field exists until `clear_base`; only during this time may the log end before the applied index.
 
 use kvorum_core::backend::{FlushMetadata, Record};
+use kvorum_core::feature_level::{FeatureLevelState, META_FEATURE_LEVEL};
 use kvorum_core::types::{Index, Term};
 use redb::{Durability, ReadTransaction, ReadableTable, TableHandle as _, WriteTransaction};
 
 use super::panic_context::RedbCallGuard;
 use super::{
-    FORMAT, FlushStats, HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT,
-    HEADER_TERM, StateStore, codec,
+    FlushStats, HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT, HEADER_TERM,
+    META, RecordFormat, StateStore, codec,
 };
 use crate::error::StorageError;
 
@@ -136,6 +137,38 @@ impl StateStore {
             .ok_or_else(|| self.bad_checksum(&format!("header field {name:?}")))
     }
 
+    /// Returns the format for the feature level in this transaction, and records it in the header.
+    ///
+    /// The level, the header and the first packed record thus become durable together. A release that cannot read such
+    /// records rejects the file by its header, before it reads or repairs anything.
+    pub(super) fn update_format(
+        &self,
+        txn: &WriteTransaction,
+    ) -> Result<RecordFormat, StorageError> {
+        let open_error = |e: redb::TableError| self.redb_error("open", e.into());
+        let mut header = txn.open_table(HEADER).map_err(open_error)?;
+        if self.header_field(&header, HEADER_FORMAT)? == Some(RecordFormat::Packed as u64) {
+            return Ok(RecordFormat::Packed);
+        }
+
+        let meta = txn.open_table(META).map_err(open_error)?;
+        let row = meta.get(META_FEATURE_LEVEL);
+        let Some(row) = row.map_err(|e| self.storage_error("read", e))? else {
+            return Ok(RecordFormat::Plain);
+        };
+        let name = || format!("meta {META_FEATURE_LEVEL:?}");
+        let row = self.decode_row(META_FEATURE_LEVEL.as_bytes(), row.value(), name)?;
+
+        let format = RecordFormat::at(FeatureLevelState::decode(&row).level);
+        if format == RecordFormat::Packed {
+            let field = codec::encode_header_field(HEADER_FORMAT, format as u64);
+            header
+                .insert(HEADER_FORMAT, field.as_slice())
+                .map_err(|e| self.storage_error("write", e))?;
+        }
+        Ok(format)
+    }
+
     pub(super) fn check_format(&self, txn: &ReadTransaction) -> Result<(), StorageError> {
         let mut tables = txn
             .list_tables()
@@ -155,6 +188,10 @@ impl StateStore {
         let format = self
             .header_field(&table, HEADER_FORMAT)?
             .and_then(|f| u32::try_from(f).ok());
-        StorageError::check_format(&self.path, format.ok_or_else(foreign)?, FORMAT)
+        let format = format.ok_or_else(foreign)?;
+        if format == RecordFormat::Plain as u32 {
+            return Ok(());
+        }
+        StorageError::check_format(&self.path, format, RecordFormat::Packed as u32)
     }
 }

@@ -9,6 +9,7 @@ use redb::ReadableTable as _;
 
 use super::panic_context::RedbCallGuard;
 use super::read_guard::ReadTxnGuard;
+use super::record_decoder::RecordDecoder;
 use super::{RECORDS, StateStore};
 use crate::error::StorageError;
 
@@ -72,7 +73,7 @@ impl StateView<'_> {
         Ok(last.map(|(key, _)| key.value()))
     }
 
-    /// Passes all records to `f` in revision order, without copying.
+    /// Passes all records to `f` in revision order.
     ///
     /// # Errors
     /// Returns the error of `f`, or an error if the disk fails, a checksum does not match or records are missing.
@@ -101,21 +102,20 @@ impl StateView<'_> {
         let range = table
             .range(..)
             .map_err(|e| store.storage_error("read", e))?;
+        let mut decoder = RecordDecoder::new(store, &self.txn);
         let mut seen = 0;
         let mut last = None;
 
         for item in range {
             let (key, value) = item.map_err(|e| store.storage_error("read", e))?;
             let revision = key.value();
-            let value = value.value();
-            let record = store.decode_record(revision, value)?;
             if last >= Some(revision) {
                 return Err(store.out_of_order().into());
             }
 
             last = Some(revision);
             seen += 1;
-            f(record)?;
+            decoder.lend(revision, value.value(), &mut f)??;
         }
 
         store.check_count("records", seen, &table).map_err(E::from)
@@ -151,13 +151,14 @@ impl StateStore {
         let range = table
             .range((from, Bound::Unbounded))
             .map_err(|e| self.storage_error("read", e))?;
+        let mut decoder = RecordDecoder::new(self, &txn);
         let mut seen = CheckedRecords::default();
         let mut last = after;
 
         for item in range {
             let (key, value) = item.map_err(|e| self.storage_error("read", e))?;
             let revision = key.value();
-            let kv = self.decode_record(revision, value.value())?.kv;
+            let kv_len = decoder.lend(revision, value.value(), |record| record.kv.len())?;
 
             // A lookup must find each record that the scan returns.
             let found = table
@@ -169,7 +170,7 @@ impl StateStore {
 
             last = Some(revision);
             seen.records += 1;
-            seen.bytes += kv.len() as u64;
+            seen.bytes += kv_len as u64;
             if seen.bytes >= bytes {
                 seen.last = last;
                 break;

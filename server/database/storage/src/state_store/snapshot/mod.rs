@@ -1,7 +1,7 @@
 //! Snapshots between members: the leader sends its complete state to a member whose log is too far behind.
 //!
 //! The state is sent in numbered chunks, each with a checksum; the last chunk contains a digest of all others and the
-//! number of rows. Rows are sent as stored, with their checksums, so that disk corruption on one side is detected on
+//! number of rows. Rows are sent whole and otherwise as stored, with their checksums, so that disk corruption on one side is detected on
 //! the other. `SnapshotReader` produces the chunks from a view of the store while flushes continue, and can resume at
 //! an earlier chunk. `SnapshotWriter` writes them to a separate file, which takes effect only with
 //! `StateStore::install`.

@@ -1,5 +1,6 @@
 //! Sending side: produces chunks from a view of the store.
 
+use std::borrow::Cow;
 use std::ops::Bound;
 use std::sync::Arc;
 
@@ -13,6 +14,7 @@ use super::{CHUNK_BYTES, DIGEST_LEN, Digest, META_CONF_STATE};
 use crate::error::StorageError;
 use crate::state_store::panic_context::RedbCallGuard;
 use crate::state_store::read_guard::ReadTxnGuard;
+use crate::state_store::tails::TailReader;
 use crate::state_store::{LEASES, META, RECORDS, StateStore, codec};
 
 /// Position at which the next chunk starts.
@@ -194,13 +196,17 @@ impl SnapshotReader {
         let range = table
             .range((from, Bound::Unbounded))
             .map_err(|e| store.storage_error("read", e))?;
+        let mut tails = TailReader::new(&self.txn);
+
         for row in range {
             let (key, value) = row.map_err(|e| store.storage_error("read", e))?;
             let encoded_key = K::encode(&key.value());
-            if codec::decode_row(&encoded_key, value.value()).is_none() {
+            let row = K::whole_row(&mut tails, &key.value(), value.value())
+                .map_err(|e| store.redb_error("read", e))?;
+            if codec::decode_row(&encoded_key, &row).is_none() {
                 return Err(store.bad_checksum(&K::describe_row(&key.value())));
             }
-            out.row(&encoded_key, value.value());
+            out.row(&encoded_key, &row);
             if out.len() >= CHUNK_BYTES {
                 return Ok(Some(to_owned(key.value())));
             }
@@ -214,6 +220,15 @@ impl SnapshotReader {
 pub(super) trait TableKey: Value {
     fn encode(key: &Self::SelfType<'_>) -> Vec<u8>;
     fn describe_row(key: &Self::SelfType<'_>) -> String;
+
+    /// Returns the whole row for a value of the table. Only records are ever split.
+    fn whole_row<'r>(
+        _: &mut TailReader<'_>,
+        _: &Self::SelfType<'_>,
+        value: &'r [u8],
+    ) -> Result<Cow<'r, [u8]>, redb::Error> {
+        Ok(value.into())
+    }
 }
 
 impl TableKey for codec::RevisionKey {
@@ -223,6 +238,14 @@ impl TableKey for codec::RevisionKey {
 
     fn describe_row(key: &Revision) -> String {
         format!("the record of revision {}.{}", key.main, key.sub)
+    }
+
+    fn whole_row<'r>(
+        tails: &mut TailReader<'_>,
+        key: &Revision,
+        value: &'r [u8],
+    ) -> Result<Cow<'r, [u8]>, redb::Error> {
+        tails.join(*key, value)
     }
 }
 

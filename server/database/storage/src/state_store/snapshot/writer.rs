@@ -18,9 +18,10 @@ use crate::disk::Disk;
 use crate::error::StorageError;
 use crate::state_store::backend::{convert_error, convert_storage_error};
 use crate::state_store::panic_context::RedbCallGuard;
+use crate::state_store::tails::TailWriter;
 use crate::state_store::{
-    HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_TERM, LEASES, META, RECORDS,
-    codec,
+    HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT, HEADER_TERM, LEASES,
+    META, RECORDS, RecordFormat, codec,
 };
 
 /// Bytes of rows per transaction of the staged file.
@@ -199,6 +200,8 @@ impl SnapshotWriter {
         let mut cursor = table
             .upper_bound_mut(std::ops::Bound::<Revision>::Unbounded)
             .map_err(|e| convert_storage_error(&path, "read", e))?;
+        let mut tails = TailWriter::new(txn);
+        let write_error = |e| convert_error(&path, "write", e);
         let mut count = 0;
 
         for row in RowIter(body) {
@@ -208,12 +211,14 @@ impl SnapshotWriter {
             }
 
             let revision = codec::RevisionKey::from_bytes(key);
-            if codec::decode_record(revision, value).is_none() {
-                return Err(inconsistent("row checksum mismatch, or truncated record"));
+            let verified = codec::RecordRow::verify(revision, value);
+            if verified.and_then(codec::RecordRow::kv).is_none() {
+                return Err(inconsistent("row checksum mismatch, or malformed record"));
             }
 
             self.summary.revision = self.summary.revision.max(revision.main);
-            cursor.insert_before(revision, value).map_err(|e| match e {
+            let head = tails.split(revision, value).map_err(write_error)?;
+            cursor.insert_before(revision, head).map_err(|e| match e {
                 redb::CursorError::Storage(e) => convert_storage_error(&path, "write", e).into(),
                 _ => inconsistent("records are out of order"),
             })?;
@@ -223,6 +228,7 @@ impl SnapshotWriter {
         cursor
             .close()
             .map_err(|e| convert_storage_error(&path, "write", e))?;
+        tails.flush().map_err(write_error)?;
         drop(table);
         self.counts.records += count;
         Ok(())
@@ -291,7 +297,7 @@ impl SnapshotWriter {
         Ok(())
     }
 
-    /// Sets the applied index, and the base to which the receiver's log must be reset.
+    /// Sets the format, the applied index, and the base to which the receiver's log must be reset.
     fn write_header_table(&mut self, header: &SnapshotHeader) -> Result<(), SnapshotChunkError> {
         let path = self.staging.path();
         let txn = self.staging.txn()?;
@@ -300,8 +306,10 @@ impl SnapshotWriter {
             .map_err(|e| convert_error(&path, "open", e.into()))?;
         let index = header.index.0;
         let term = header.term.0;
+        let format = RecordFormat::at(self.summary.feature_level);
 
         let values = [
+            (HEADER_FORMAT, format as u64),
             (HEADER_APPLIED, index),
             (HEADER_TERM, term),
             (HEADER_BASE, index),

@@ -4,6 +4,7 @@ mod defrag;
 mod full_disk;
 mod installed_state;
 mod lookup;
+mod packed;
 mod salvage;
 
 use std::cell::Cell;
@@ -15,13 +16,14 @@ use bytes::Bytes;
 use kvorum_core::backend::{
     FlushMetadata, MetadataWrite, Record, RecordReader, RecoveredState, stored_bytes_max,
 };
+use kvorum_core::feature_level::META_FEATURE_LEVEL;
 use kvorum_core::types::{Index, LeaseId, Revision, Term};
 use kvorum_test_support::{Rng, TempDir, scaled, seeded_rng, seeds};
 use redb::{Builder, TableDefinition};
 
 use super::backend::DiskBackend;
 use super::codec::encode_header_field;
-use super::{FILE, FORMAT, HEADER, HEADER_FORMAT, NEW_FILE, StateStore, StateStoreOptions};
+use super::{FILE, HEADER, HEADER_FORMAT, NEW_FILE, RecordFormat, StateStore, StateStoreOptions};
 use crate::disk::{Disk, MemDisk, OpenMode, RealDisk};
 use crate::error::StorageError;
 
@@ -283,13 +285,18 @@ fn step(store: &StateStore, rng: &mut Rng, next: &mut Model) -> Result<(), Stora
         .max(next.applied as i64);
     let count = rng.u64(..40) as i64;
     let records: Vec<Record> = (1..=count)
-        .map(|i| record(last + i, 0, rng.u64(..600) as usize))
+        .map(|i| packed::random_record(rng, last + i))
         .collect();
     next.applied = (last + count) as u64;
 
     let value = Bytes::from(next.applied.to_string());
-    let writes = vec![MetadataWrite::MetaPut("applied".into(), value.clone())];
+    let mut writes = vec![MetadataWrite::MetaPut("applied".into(), value.clone())];
     next.meta.insert("applied".into(), value);
+    if rng.u64(..8) == 0 {
+        writes.push(packed::level_write(3));
+        next.meta
+            .insert(META_FEATURE_LEVEL.into(), packed::level_row(3));
+    }
     next.records
         .extend(records.iter().map(|r| (r.revision, r.clone())));
     store.flush(
@@ -338,6 +345,10 @@ fn history(seed: u64) -> usize {
                 .map(|m| (m.applied, m.records.len()))
                 .collect::<Vec<_>>()
         );
+
+        // Release 0.4.0 opens a file exactly as long as it has no packed record.
+        let has_level = model.meta.contains_key(META_FEATURE_LEVEL);
+        assert_eq!(packed::has_packed_header(&store), has_level, "seed {seed}");
 
         seen += model.records.len();
         disk.cut_power_at(rng.u64(..80));
@@ -553,7 +564,7 @@ fn rejects_newer_format() {
     let disk = MemDisk::new();
     drop(open(&disk).expect("open"));
     edit(&disk, |txn| {
-        let format = encode_header_field(HEADER_FORMAT, u64::from(FORMAT) + 3);
+        let format = encode_header_field(HEADER_FORMAT, RecordFormat::Packed as u64 + 2);
         txn.open_table(HEADER)
             .expect("table")
             .insert(HEADER_FORMAT, format.as_slice())
@@ -562,7 +573,7 @@ fn rejects_newer_format() {
 
     let error = open(&disk).map(|_| ()).expect_err("newer").to_string();
     assert!(
-        error.contains("has format 5, and this version of kvorum reads only format 2"),
+        error.contains("has format 5, and this version of kvorum reads only format 3"),
         "{error}"
     );
 }
