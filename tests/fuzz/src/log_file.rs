@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
-use kvorum_storage::{MemDisk, RaftLog, RaftLogOptions};
+use kvorum_storage::{MemDisk, RaftLog, RaftLogOptions, RecordFormat};
 
 use crate::disk_image::{Files, corrupt, disk_with_files, overwrite};
 use crate::input::{Input, put_piece};
@@ -176,6 +176,7 @@ fn logs() -> &'static [LogImage] {
             written(3, 100, false),
             written(30, 3000, false),
             written(30, 3000, true),
+            written(12, 9000, false),
         ]
     })
 }
@@ -205,6 +206,11 @@ fn written(count: u64, len: usize, release: bool) -> LogImage {
             }),
         };
         log.append(&[batch]).expect("in-memory I/O");
+
+        // Entries of more than one block are compressed from here on.
+        if index == 2 {
+            log.follow_format(RecordFormat::Packed);
+        }
     }
 
     if release {

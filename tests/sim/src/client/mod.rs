@@ -14,6 +14,7 @@ use kvorum_core::mvcc::range::{read_range, to_range_response};
 use kvorum_core::mvcc::{MvccStore, RangeScan, txn};
 use kvorum_core::replica::{ReplicaRequest, ReplicaResponse};
 use kvorum_core::{Error, LeaseId, RequestId};
+use kvorum_oracle::generate::SeededRandom;
 use kvorum_oracle::history::{Reply, Request};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::{Command, MemberChange, TestCommand, command::Op};
@@ -370,7 +371,16 @@ impl Simulation {
     }
 
     fn value(&self) -> Bytes {
-        format!("v{}", self.calls.records.len()).into()
+        let number = self.calls.records.len();
+        let mut value = format!("v{number}").into_bytes();
+
+        // From feature level 3, such a value is compressed, in the log too, and then split.
+        if self.config.params.profile == Profile::Upgrades && number.is_multiple_of(16) {
+            let mut noise = SeededRandom::new(number as u64);
+            value.extend((0..4200).map(|_| b'0' + noise.below(75) as u8));
+            value.resize(9000, b'.');
+        }
+        value.into()
     }
 
     /// Returns the write that clients use to verify progress after the faults end.

@@ -617,7 +617,8 @@ fn flush(running: &mut Running) -> Result<(), StorageError> {
     };
 
     let records = records_of(running, &plan);
-    running.state.flush(records.into_iter(), &plan.metadata)?;
+    let stats = running.state.flush(records.into_iter(), &plan.metadata)?;
+    running.log.follow_format(stats.format);
     while running.store.0.borrow_mut().finish_flush(plan.to) {}
     running.flushed = plan.metadata.applied;
 

@@ -43,6 +43,7 @@ fn process(shared: &MemberState, inputs: &mut Vec<LogInput>) -> Result<bool, Sto
                 shared.log.reset(index, term, hard_state)?;
                 shared.store_thread.push(StoreInput::LogReset(index));
             }
+            LogInput::FollowFormat(format) => shared.log.follow_format(format),
             LogInput::ClearLoss => shared.log.clear_loss()?,
             LogInput::Stop => {
                 // The marker tells the next start that damage before it is corruption, and not an interrupted write.

@@ -402,6 +402,7 @@ impl StoreThread {
         // Only now that the state store is durable may the log drop the entries that it contains.
         self.releasable = self.flushed;
         self.release_log(&space);
+        self.shared.log.push(LogInput::FollowFormat(stats.format));
         self.shared
             .send_to_replica(ReplicaInput::Flushed(self.flushed));
         Ok(true)

@@ -6,7 +6,7 @@ use kvorum_core::raft_log::{Entry, HardState, LogBatch, LogRead, LogRetention};
 use kvorum_core::replica::{ReplicaRequest, SnapshotRequest};
 use kvorum_core::{Index, StateMachine, Term};
 use kvorum_peer::PeerEvent;
-use kvorum_storage::{StagedDatabase, StoredMember};
+use kvorum_storage::{RecordFormat, StagedDatabase, StoredMember};
 
 /// Input of the replica thread.
 #[derive(Debug)]
@@ -38,6 +38,8 @@ pub(crate) enum LogInput {
     Reset(Index, Term, HardState),
     /// The loss with which the log was opened is settled.
     ClearLoss,
+    /// The state store has this format durably.
+    FollowFormat(RecordFormat),
     Stop,
 }
 

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kvorum_core::raft_log::{HardState, LogBatch, LogRead, LogRetention};
 use kvorum_core::{Index, Term};
 use kvorum_host::MonotonicClock;
-use kvorum_storage::{LogReader, RaftLog, StorageError};
+use kvorum_storage::{LogReader, RaftLog, RecordFormat, StorageError};
 use kvorum_telemetry::metrics::MemberMetrics;
 use parking_lot::Mutex;
 
@@ -146,6 +146,11 @@ impl SharedLog {
     ) -> Result<(), StorageError> {
         self.writer.lock().log.reset(index.0, term.0, hard_state)?;
         Ok(())
+    }
+
+    /// See [`RaftLog::follow_format`].
+    pub(crate) fn follow_format(&self, format: RecordFormat) {
+        self.writer.lock().log.follow_format(format);
     }
 
     /// Records that the loss with which the log was opened is settled.

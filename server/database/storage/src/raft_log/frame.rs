@@ -15,13 +15,17 @@
 //!
 //! The file ID in the checksums invalidates the old content of a recycled file. The salt prevents a client from
 //! storing a value that looks like a frame. The body is a list of records, each with a kind byte and its fields.
+//!
+//! A body can instead be the byte [`COMPRESSED`], followed by such a list in compressed form. Its length and checksum in
+//! the header are those of the stored bytes.
 
 use bytes::{Buf, Bytes};
 use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
 
 use super::segment::{SegmentId, round_up_to_block};
-use crate::aligned_buffer::AlignedBuffer;
+use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::byte_array::{array4, array8};
+use crate::compression;
 
 const MAGIC: &[u8; 4] = b"KVFR";
 pub(crate) const HEADER_LEN: usize = 48;
@@ -31,6 +35,11 @@ const RESET: u8 = 2;
 const NORMAL: u8 = 3;
 const CONF_CHANGE: u8 = 4;
 const CONF_CHANGE_V2: u8 = 5;
+const COMPRESSED: u8 = 6;
+
+/// Largest body that is compressed, in bytes. Larger ones come from heavy load or from large values, where the time would
+/// delay other writes. A frame takes at least one block, so this also bounds how much data a segment can hold.
+const COMPRESSED_BYTES_MAX: usize = 8 * BLOCK;
 
 const HARD_STATE_LEN: usize = 1 + 3 * 8;
 const RESET_LEN: usize = 1 + 2 * 8;
@@ -41,6 +50,8 @@ const ENTRY_HEADER_LEN: usize = 1 + 2 * 8 + 4;
 pub(crate) enum FrameError {
     #[error("truncated record")]
     TruncatedRecord,
+    #[error("the frame cannot be decompressed")]
+    InvalidCompression,
     #[error("unknown record kind {0}")]
     UnknownRecordKind(u8),
     #[error("entry {index} has a length of {len} bytes, but only {remaining} remain")]
@@ -203,6 +214,21 @@ impl<'a> FrameWriter<'a> {
         self.entries += 1;
     }
 
+    /// Compresses the body if the frame then takes fewer blocks.
+    pub(crate) fn compress(&mut self) {
+        let body = &self.buffer.as_slice()[HEADER_LEN..];
+        if self.buffer.len() <= BLOCK || body.len() > COMPRESSED_BYTES_MAX {
+            return;
+        }
+
+        let mut compressed = vec![COMPRESSED];
+        compression::compress(body, &mut compressed);
+        if round_up_to_block(HEADER_LEN + compressed.len()) < round_up_to_block(self.buffer.len()) {
+            self.buffer.resize(HEADER_LEN);
+            self.buffer.push(&compressed);
+        }
+    }
+
     /// Writes the header and pads to whole blocks. Returns the checksum of the header, which the next frame contains.
     pub(crate) fn seal(
         self,
@@ -245,7 +271,17 @@ pub(crate) fn batch_len(batch: &LogBatch) -> usize {
 /// Maximum size of a frame without its log batches in bytes: the header, and the hard state that opens a segment.
 pub(crate) const OVERHEAD: usize = HEADER_LEN + HARD_STATE_LEN;
 
-/// Decodes and consumes the next record of a body whose checksum was verified.
+/// Returns the list of records in a body whose checksum was verified.
+pub(crate) fn records_of(body: Bytes) -> Result<Bytes, FrameError> {
+    let Some((&COMPRESSED, compressed)) = body.split_first() else {
+        return Ok(body);
+    };
+
+    let records = compression::decompress(compressed, COMPRESSED_BYTES_MAX);
+    Ok(records.ok_or(FrameError::InvalidCompression)?.into())
+}
+
+/// Decodes and consumes the next record of a list from [`records_of`].
 pub(crate) fn next_record(body: &mut Bytes) -> Result<LogRecord, FrameError> {
     let truncated = |_| FrameError::TruncatedRecord;
     let kind = body.try_get_u8().map_err(truncated)?;

@@ -49,6 +49,7 @@ pub(crate) use scrubber::SegmentScrubber;
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 use crate::disk::{Disk, DiskFile, SyncMethod};
 use crate::error::StorageError;
+use crate::state_store::RecordFormat;
 
 use frame::{FrameWriter, LastEntry, OVERHEAD, batch_len};
 use recovery::BEFORE_FIRST_FRAME;
@@ -142,6 +143,8 @@ pub struct RaftLog {
     sequence: u64,
     previous_crc: u32,
     marker: SyncMarkerFile,
+    /// See [`follow_format`](Self::follow_format).
+    compresses: bool,
     /// Set by a failed write or sync. All further writes are rejected.
     poisoned: bool,
 }
@@ -371,8 +374,17 @@ impl RaftLog {
             tail: replay.tail,
             sequence,
             previous_crc,
+            compresses: false,
             poisoned: false,
         })
+    }
+
+    /// Compresses later frames if the state store has this format durably, as a completed flush reports it.
+    ///
+    /// A release without compression would take such a frame for corruption. It opens the state store before the log, so
+    /// the store's format keeps it away. The feature level alone does not, because a crash can undo its increase there.
+    pub fn follow_format(&mut self, format: RecordFormat) {
+        self.compresses = format == RecordFormat::Packed;
     }
 
     /// Writes all log batches in order and returns when they are durable. Takes one write and one sync, unless they
@@ -596,6 +608,10 @@ impl RaftLog {
         }
 
         batches.iter().for_each(|batch| frame.batch(batch));
+        if self.compresses {
+            frame.compress();
+        }
+
         let sequence = self.sequence + 1;
         let crc = frame.seal(self.active.id, sequence, self.previous_crc, self.tail);
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use kvorum_core::raft_log::{Entry, LogRead};
 
 use super::RaftLog;
-use super::frame::{LogRecord, next_record};
+use super::frame::{LogRecord, next_record, records_of};
 use super::recovery::SegmentReader;
 use crate::aligned_buffer::BLOCK;
 use crate::disk::Disk;
@@ -68,7 +68,8 @@ impl LogReader {
                 let body = segment.body(frame_at, &header)?;
                 let corrupt =
                     |reason: String| StorageError::corrupt(&segment.path, frame_at, reason);
-                let mut body = body.ok_or_else(|| corrupt("frame checksum mismatch".to_owned()))?;
+                let body = body.ok_or_else(|| corrupt("frame checksum mismatch".to_owned()))?;
+                let mut body = records_of(body).map_err(|e| corrupt(e.to_string()))?;
                 while !body.is_empty() {
                     let record = next_record(&mut body).map_err(|e| corrupt(e.to_string()))?;
                     // Index and term identify an entry, even if its index was written more than once.

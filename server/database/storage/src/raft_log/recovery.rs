@@ -19,7 +19,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use kvorum_core::raft_log::{Entry, HardState};
 
-use super::frame::{FrameError, FrameHeader, HEADER_LEN, LastEntry, LogRecord, next_record};
+use super::frame::{
+    FrameError, FrameHeader, HEADER_LEN, LastEntry, LogRecord, next_record, records_of,
+};
 use super::segment::{FileName, SegmentId, name};
 use crate::aligned_buffer::BLOCK;
 use crate::disk::{Disk, DiskFile, OpenMode};
@@ -432,7 +434,8 @@ impl LogReplay {
         Ok(())
     }
 
-    pub(super) fn replay_frame(&mut self, mut body: Bytes) -> Result<(), FrameError> {
+    pub(super) fn replay_frame(&mut self, body: Bytes) -> Result<(), FrameError> {
+        let mut body = records_of(body)?;
         while !body.is_empty() {
             match next_record(&mut body)? {
                 LogRecord::HardState(state) => self.hard_state = state,

@@ -10,6 +10,7 @@ use super::{entry, options, state};
 use crate::disk::MemDisk;
 use crate::error::StorageError;
 use crate::raft_log::{RaftLog, RaftLogOptions, RecoveredLog};
+use crate::state_store::RecordFormat;
 
 /// Acknowledged entries that were not overwritten, and the hard state.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -80,7 +81,14 @@ fn random_batches(rng: &mut Rng, model: &Model) -> Vec<LogBatch> {
 }
 
 fn reopen(disk: &MemDisk, seed: u64) -> Result<(RaftLog, RecoveredLog), StorageError> {
-    RaftLog::open(Arc::new(disk.clone()), RaftLogOptions { seed, ..options() })
+    let (mut log, recovered) =
+        RaftLog::open(Arc::new(disk.clone()), RaftLogOptions { seed, ..options() })?;
+
+    // Each start has another seed, so most logs have frames of both formats.
+    if seed.is_multiple_of(2) {
+        log.follow_format(RecordFormat::Packed);
+    }
+    Ok((log, recovered))
 }
 
 /// Runs random operations until the power is cut. Returns the model including the interrupted append, which may or may

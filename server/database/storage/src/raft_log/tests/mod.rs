@@ -9,12 +9,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch};
+use kvorum_core::raft_log::{Entry, EntryKind, HardState, LogBatch, LogRead};
 use kvorum_test_support::seeds;
 
 use super::{BLOCK, RaftLog, RaftLogOptions, RecoveredLog};
 use crate::disk::{Disk, MemDisk};
 use crate::error::StorageError;
+use crate::state_store::RecordFormat;
 
 const SEGMENT: u64 = 8 * BLOCK as u64;
 
@@ -431,4 +432,42 @@ fn reader_skips_overwritten_entries() {
         read(&log, (released + 1, 20, 1), usize::MAX),
         entries(15..=20, 1, 3000)
     );
+}
+
+#[test]
+fn frame_is_compressed_only_if_that_saves_a_block() {
+    let disk = MemDisk::new();
+    let (mut log, _) = open(&disk).expect("open");
+    let mut rng = kvorum_test_support::seeded_rng();
+    let mut written = Vec::new();
+
+    // Format, random bytes, repeated bytes, and the blocks of the frame.
+    for (format, random, repeated, blocks) in [
+        (RecordFormat::Plain, 0, 9000, 3),
+        (RecordFormat::Packed, 0, 9000, 1),
+        (RecordFormat::Packed, 5000, 9000, 2),
+        (RecordFormat::Packed, 9000, 0, 3),
+        (RecordFormat::Packed, 0, 40_000, 10),
+        (RecordFormat::Packed, 0, 100, 1),
+    ] {
+        let mut data = vec![7; random + repeated];
+        rng.fill(&mut data[..random]);
+        let entry = Entry {
+            data: data.into(),
+            ..entry(log.last_index() + 1, 1, 0)
+        };
+
+        log.follow_format(format);
+        let stats = log.append(&[batch(vec![entry.clone()])]).expect("append");
+        assert_eq!(stats.bytes, blocks * BLOCK as u64, "{random} + {repeated}");
+        written.push(entry);
+    }
+
+    assert_eq!(open(&disk.killed()).expect("reopen").1.entries, written);
+    let all = LogRead {
+        first: 1,
+        last: 6,
+        term: 1,
+    };
+    assert_eq!(log.reader(all).read(usize::MAX).expect("read"), written);
 }
