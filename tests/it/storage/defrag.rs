@@ -166,3 +166,27 @@ async fn defrag_survives_kills() {
     assert!(mib(&file) < TOTAL_MIB / 2);
     assert_intact(&member.rpc().await, TOTAL_MIB).await;
 }
+
+/// The remaining keys have 60 MiB, but take only 30 MiB of the file. By their original size, a copy would gain too little.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier"]
+async fn state_file_of_compressed_values_shrinks() {
+    let dir = TestDir::new("compressed-file");
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
+    let half_compressible = incompressible(1, VALUE_BYTES / 2) + &"x".repeat(VALUE_BYTES / 2);
+    for number in 0..240 {
+        let request = put(&format!("{}/{number}", number % 4), &half_compressible);
+        rpc.call(request).await.expect("put");
+    }
+
+    let three_quarters = pb::DeleteRangeRequest {
+        key: "1/".into(),
+        range_end: "4/".into(),
+        ..Default::default()
+    };
+    rpc.call(three_quarters).await.expect("delete");
+    fill_and_compact(&rpc, 0).await;
+
+    member.wait_log(|log| log.contains("defragmented the state file"));
+}

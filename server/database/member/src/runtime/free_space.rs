@@ -196,9 +196,10 @@ pub(crate) fn segment_bytes(data_dir: &Path, bytes_max: u64) -> u64 {
     bytes_max.min(1 << share.ilog2())
 }
 
-/// Returns the size of the live data, and the estimated size of a file that contains only that data.
+/// Returns the size of the live data after compression, and the estimated size of a file that contains only that data.
 pub(crate) fn needed_bytes(shared: &MemberState) -> (u64, u64) {
     let in_use = u64::try_from(shared.store.read().size().in_use()).unwrap_or(0);
+    let in_use = in_use.saturating_sub(shared.store.file().saved_bytes());
     (in_use, in_use + in_use / 4 + (8 << 20))
 }
 

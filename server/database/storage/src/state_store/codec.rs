@@ -172,6 +172,11 @@ impl<'a> RecordRow<'a> {
         })
     }
 
+    /// Returns the bytes that compression has saved.
+    pub(super) const fn saved_bytes(self) -> u64 {
+        self.kv_len.saturating_sub(self.stored_kv.len()) as u64
+    }
+
     /// Returns the encoded `KeyValue`; `None` if it cannot be decompressed.
     pub(super) fn kv(self) -> Option<Cow<'a, [u8]>> {
         if self.is_compressed {

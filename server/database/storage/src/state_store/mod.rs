@@ -78,6 +78,8 @@ const HEADER: TableDefinition<&str, &[u8]> = TableDefinition::new("header");
 const HEADER_FORMAT: &str = "format";
 const HEADER_APPLIED: &str = "applied";
 const HEADER_TERM: &str = "term";
+/// Bytes that compression has saved in all records. Missing until it has saved any.
+const HEADER_SAVED: &str = "saved";
 /// Index of a state that was installed from a snapshot, until the log was reset to it.
 const HEADER_BASE: &str = "base";
 const HEADER_BASE_TERM: &str = "base_term";
@@ -104,6 +106,8 @@ pub struct FlushStats {
     pub records: u64,
     /// Bytes of keys and values appended, without the overhead of the tree.
     pub bytes: u64,
+    /// Bytes of those records that compression has saved.
+    pub saved_bytes: u64,
     /// Format of the file after the flush.
     pub format: RecordFormat,
     /// Time spent updating the tree.
@@ -125,6 +129,8 @@ pub struct StateStore {
     removed: Mutex<Option<Vec<Revision>>>,
     /// Number of times the database file was replaced.
     replacements: AtomicU64,
+    /// Copy of [`HEADER_SAVED`].
+    saved_bytes: AtomicU64,
     /// Set by a failed rename, after which it is unknown which file the next start would open. Blocks all writes.
     poisoned: AtomicBool,
 }
@@ -168,6 +174,7 @@ impl StateStore {
             readers: Arc::default(),
             removed: Mutex::default(),
             replacements: AtomicU64::new(0),
+            saved_bytes: AtomicU64::new(0),
             poisoned: AtomicBool::new(false),
         };
         let txn = store.begin_read()?;
@@ -212,6 +219,8 @@ impl StateStore {
         self.write_metadata(&txn, &metadata.writes)?;
         let format = self.update_format(&txn)?;
         let mut stats = self.append_records(&txn, records, format)?;
+        let saved_bytes = self.saved_bytes() + stats.saved_bytes;
+        self.write_saved_bytes(&txn, saved_bytes)?;
         self.update_applied(&txn, metadata)?;
         if is_base {
             self.set_base(&txn, metadata)?;
@@ -224,6 +233,8 @@ impl StateStore {
         txn.commit()
             .map_err(|e| self.redb_error("commit", e.into()))?;
         drop(reader);
+        self.saved_bytes.store(saved_bytes, Ordering::Relaxed);
+
         stats.changing = changed - start;
         stats.committing = changed.elapsed();
         Ok(stats)
@@ -243,6 +254,7 @@ impl StateStore {
         let _guard = RedbCallGuard::enter();
         let txn = self.begin_write(Durability::None)?;
         let mut lengths = Vec::with_capacity(revisions.len());
+        let mut saved_bytes = self.saved_bytes();
         {
             let mut table = txn
                 .open_table(RECORDS)
@@ -260,11 +272,16 @@ impl StateStore {
                 let row = tails::remove(&txn, *revision, old.value())
                     .map_err(|e| self.redb_error("remove", e))?;
                 // A corrupt record is removed like any other, but its length is unknown.
-                lengths.push(RecordRow::verify(*revision, &row).map_or(0, |row| row.kv_len));
+                let row = RecordRow::verify(*revision, &row);
+                lengths.push(row.map_or(0, |row| row.kv_len));
+                saved_bytes = saved_bytes.saturating_sub(row.map_or(0, RecordRow::saved_bytes));
             }
         }
+
+        self.write_saved_bytes(&txn, saved_bytes)?;
         txn.commit()
             .map_err(|e| self.redb_error("commit", e.into()))?;
+        self.saved_bytes.store(saved_bytes, Ordering::Relaxed);
         self.track_removed(revisions);
         Ok(lengths)
     }
@@ -309,6 +326,12 @@ impl StateStore {
         self.opened().file.differs_from(&self.path)
     }
 
+    /// Returns the bytes by which compression has shortened the records that the store has now.
+    #[must_use]
+    pub fn saved_bytes(&self) -> u64 {
+        self.saved_bytes.load(Ordering::Relaxed)
+    }
+
     /// Creates the error for a corrupt record of this store.
     #[must_use]
     pub fn corrupt_record(&self, revision: Revision, reason: &str) -> StorageError {
@@ -322,6 +345,7 @@ impl StateStore {
     fn read_state(&self) -> Result<RecoveredState, StorageError> {
         let txn = self.begin_read()?;
         self.check_format(&txn)?;
+        self.load_saved_bytes(&txn)?;
         self.read_tables(&txn)
     }
 
@@ -445,6 +469,8 @@ impl StateStore {
                         record.revision.main, record.revision.sub
                     )),
                 })?;
+            let plain_len = codec::RECORD_HEAD_LEN + record.stamp.len() + record.kv.len();
+            stats.saved_bytes += (plain_len - row.len()) as u64;
             stats.records += 1;
             stats.bytes += (codec::KEY_LEN + row.len()) as u64;
         }

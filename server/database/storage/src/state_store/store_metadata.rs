@@ -3,6 +3,8 @@
 //! A state that was installed from a snapshot, or created for a new cluster, is durable before the log is reset to it.
 //! The base field exists until `clear_base`; only during this time may the log end before the applied index.
 
+use std::sync::atomic::Ordering;
+
 use kvorum_core::backend::{FlushMetadata, Record};
 use kvorum_core::feature_level::{FeatureLevelState, META_FEATURE_LEVEL};
 use kvorum_core::types::{Index, Term};
@@ -10,8 +12,8 @@ use redb::{Durability, ReadTransaction, ReadableTable, TableHandle as _, WriteTr
 
 use super::panic_context::RedbCallGuard;
 use super::{
-    FlushStats, HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT, HEADER_TERM,
-    META, RecordFormat, StateStore, codec,
+    FlushStats, HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT, HEADER_SAVED,
+    HEADER_TERM, META, RecordFormat, StateStore, codec,
 };
 use crate::error::StorageError;
 
@@ -135,6 +137,35 @@ impl StateStore {
         number
             .map(Some)
             .ok_or_else(|| self.bad_checksum(&format!("header field {name:?}")))
+    }
+
+    pub(super) fn load_saved_bytes(&self, txn: &ReadTransaction) -> Result<(), StorageError> {
+        let header = txn
+            .open_table(HEADER)
+            .map_err(|e| self.redb_error("open", e.into()))?;
+        let bytes = self.header_field(&header, HEADER_SAVED)?.unwrap_or(0);
+        self.saved_bytes.store(bytes, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Records a new value of [`saved_bytes`](Self::saved_bytes) in the header.
+    pub(super) fn write_saved_bytes(
+        &self,
+        txn: &WriteTransaction,
+        bytes: u64,
+    ) -> Result<(), StorageError> {
+        if bytes == self.saved_bytes() {
+            return Ok(());
+        }
+
+        let mut header = txn
+            .open_table(HEADER)
+            .map_err(|e| self.redb_error("open", e.into()))?;
+        let field = codec::encode_header_field(HEADER_SAVED, bytes);
+        header
+            .insert(HEADER_SAVED, field.as_slice())
+            .map_err(|e| self.storage_error("write", e))?;
+        Ok(())
     }
 
     /// Returns the format for the feature level in this transaction, and records it in the header.

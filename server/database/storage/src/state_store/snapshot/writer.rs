@@ -20,8 +20,8 @@ use crate::state_store::backend::{convert_error, convert_storage_error};
 use crate::state_store::panic_context::RedbCallGuard;
 use crate::state_store::tails::TailWriter;
 use crate::state_store::{
-    HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT, HEADER_TERM, LEASES,
-    META, RECORDS, RecordFormat, codec,
+    HEADER, HEADER_APPLIED, HEADER_BASE, HEADER_BASE_TERM, HEADER_FORMAT, HEADER_SAVED,
+    HEADER_TERM, LEASES, META, RECORDS, RecordFormat, codec,
 };
 
 /// Bytes of rows per transaction of the staged file.
@@ -36,6 +36,8 @@ pub struct SnapshotWriter {
     kind: ChunkKind,
     counts: RowCounts,
     summary: StateSummary,
+    /// Bytes that compression has saved in the received records.
+    saved_bytes: u64,
     digest: Digest,
     /// Error after which all chunks are rejected.
     failed: Option<SnapshotChunkError>,
@@ -55,6 +57,7 @@ impl SnapshotWriter {
             kind: ChunkKind::Header,
             counts: RowCounts::default(),
             summary: StateSummary::default(),
+            saved_bytes: 0,
             digest: [0; DIGEST_LEN],
             failed: None,
         })
@@ -212,10 +215,11 @@ impl SnapshotWriter {
 
             let revision = codec::RevisionKey::from_bytes(key);
             let verified = codec::RecordRow::verify(revision, value);
-            if verified.and_then(codec::RecordRow::kv).is_none() {
+            let Some(row) = verified.filter(|row| row.kv().is_some()) else {
                 return Err(inconsistent("row checksum mismatch, or malformed record"));
-            }
+            };
 
+            self.saved_bytes += row.saved_bytes();
             self.summary.revision = self.summary.revision.max(revision.main);
             let head = tails.split(revision, value).map_err(write_error)?;
             cursor.insert_before(revision, head).map_err(|e| match e {
@@ -315,7 +319,8 @@ impl SnapshotWriter {
             (HEADER_BASE, index),
             (HEADER_BASE_TERM, term),
         ];
-        for (name, value) in values {
+        let saved = (self.saved_bytes > 0).then_some((HEADER_SAVED, self.saved_bytes));
+        for (name, value) in values.into_iter().chain(saved) {
             table
                 .insert(name, codec::encode_header_field(name, value).as_slice())
                 .map_err(|e| convert_storage_error(&path, "write", e))?;

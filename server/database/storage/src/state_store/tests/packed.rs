@@ -106,6 +106,9 @@ fn packed_records_take_less_space() {
         let records = (2..1002).map(|main| mixed_record(&mut rng, main, random, repeated));
         store.flush(records, &at_level(3, 5)).expect("flush");
 
+        let saved = store.saved_bytes() as usize / 1000;
+        assert!((repeated * 9 / 10..=repeated).contains(&saved), "{saved}");
+
         let txn = store.begin_write(redb::Durability::None).expect("write");
         let used = txn.stats().expect("read").allocated_pages() as usize * 4096;
         let percent = 100 * used / (1000 * (random + repeated));
@@ -167,8 +170,11 @@ fn every_path_returns_the_records_of_both_formats() {
         for copy in [&*store, &receiver, &open(&salvaged).expect("open").0] {
             assert!(has_packed_header(copy));
             assert_eq!(all(copy), records);
+            assert!(copy.saved_bytes() > 0);
+
             copy.remove(&revisions(&records)).expect("remove");
             assert_eq!(tail_count(copy), 0, "a tail has outlived its record");
+            assert_eq!(copy.saved_bytes(), 0);
         }
     }
 }
