@@ -145,6 +145,8 @@ fn salvage_state(options: &ForceNewClusterOptions) -> Result<LostRecords, Offlin
         return Ok(LostRecords::default());
     }
     let dir = DataDir::open(path)?;
+    dir.check_feature_level(kvorum_peer::supported_levels())?;
+
     let disk = dir.state_disk();
     let scanned = catch_panic(&path.join(STATE), move || {
         StateStore::open(disk, StateStoreOptions::default())?

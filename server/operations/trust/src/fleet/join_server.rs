@@ -4,7 +4,7 @@ use kvorum_core::ca::CaError;
 use kvorum_core::formation::{FleetHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberHandle;
-use kvorum_peer::IncomingFormation;
+use kvorum_peer::{IncomingFormation, supported_levels};
 use kvorum_pki::{csr, shell_quote};
 use kvorum_proto::kvorumpb::ca_op::Op;
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
@@ -86,7 +86,8 @@ pub(super) fn own_state(handle: &MemberHandle) -> MemberHost {
             && handle.leader() != 0
             && handle.cluster().awaited_founders().is_none(),
         has_removed_sender: false,
-        feature_level: handle.feature_level().level.0,
+        // A new cluster has no level for a moment, which the host must not take for one that is too low.
+        feature_level: handle.feature_level().level.max(supported_levels().min).0,
     }
 }
 
