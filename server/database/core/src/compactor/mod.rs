@@ -22,7 +22,7 @@ use std::time::Duration;
 use kvorum_types::Timestamp;
 
 use crate::cluster_time::ClusterTime;
-use crate::mvcc::usage::HistoryScan;
+use crate::mvcc::history_usage::HistoryScan;
 use crate::mvcc::{MvccStore, Usage};
 use age::AgeTracker;
 

@@ -9,6 +9,7 @@ pub mod compare;
 pub mod encoding;
 pub mod flush;
 pub mod hash;
+pub(crate) mod history_usage;
 pub mod index_builder;
 pub mod interval;
 mod key_changes;
