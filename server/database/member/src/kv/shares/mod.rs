@@ -119,17 +119,21 @@ impl MemberHandle {
         let (mut adds_key, mut adds_data) = (false, false);
         for_each_put(op, &mut |put| {
             let store = self.shared.store.read();
-            adds_key |= store.latest(&put.key).is_none();
+            // A lease keeps a copy of each key, which takes memory from the index as a new key does.
+            let gains_lease = |lease| lease == 0 && put.lease != 0;
+            adds_key |= store
+                .latest(&put.key)
+                .is_none_or(|latest| gains_lease(latest.lease));
             adds_data |= store.would_grow(&put.key, &put.value);
         });
-        if !adds_data {
+        if !adds_data && !adds_key {
             return Ok(());
         }
 
         // The upper bound ignores deletions, and takes every overwrite for a new key.
         self.measure_keys(MEASURE_TIMEOUT).await;
         let exceeded = self.exceeded(self.shared.shares.estimate(user), size);
-        if exceeded.quota || exceeded.index && adds_key {
+        if exceeded.quota && adds_data || exceeded.index && adds_key {
             return Err(Error::StorageShareReached);
         }
         Ok(())
