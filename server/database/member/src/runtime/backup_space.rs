@@ -71,9 +71,9 @@ impl MemberHandle {
         let dir = &shared.options.data_dir;
         let disk_bytes = DataDir::file_system_bytes(dir).unwrap_or(u64::MAX);
 
-        // The history counts with a fixed size, in the file and in a snapshot. Its actual size changes by the minute, and
+        // The budget of `auto` counts with a fixed size, in the file and in a snapshot. Its actual size changes by the minute, and
         // would make backups pause for a moment, and leave a gap.
-        let store_bytes = shared.irreclaimable_usage().data_bytes;
+        let store_bytes = shared.lasting_usage().data_bytes;
         let quota_bytes = shared.settings.quota_bytes().unsigned_abs();
         let history_bytes = HISTORY_BUDGET.data_bytes.min(quota_bytes);
         let needed = STORE_FACTOR * store_bytes + 2 * history_bytes;
