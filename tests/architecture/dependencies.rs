@@ -436,7 +436,15 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-bench",
-        workspace: &["kvorum-proto", "kvorum-test-support", "kvorum-tests"],
+        // The edge scenario writes the files of an old member, because their history would take days to accumulate.
+        workspace: &[
+            "kvorum-core",
+            "kvorum-etcd-files",
+            "kvorum-proto",
+            "kvorum-storage",
+            "kvorum-test-support",
+            "kvorum-tests",
+        ],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],
