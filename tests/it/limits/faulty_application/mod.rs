@@ -277,7 +277,7 @@ fn shuffled_faults(random: &mut Rng) -> [Fault; Fault::ALL.len()] {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
-#[ignore = "slow tier: long"]
+#[ignore = "slow tier"]
 async fn faulty_application_does_not_stop_another() {
     let mut random = seeded_rng();
     let dir = TestDir::new("faulty-application");
