@@ -662,13 +662,16 @@ impl Replica {
     /// Responds to reads whose index is applied. A sole voter can serve all pending reads, as it acknowledges writes
     /// only after applying them.
     fn serve_reads(&mut self, now_ms: u64, out: &mut ReplicaOutput) {
-        let mut readable = self.reads.take_readable(self.applied);
-        let is_sole_voter = self.confirmed_term.is_some() && self.node.is_sole_voter();
-        if is_sole_voter || mutants::on(Mutant::LocalRead) {
-            readable.extend(self.reads.take_all());
+        // A sole voter needs no confirmation. Its reads still wait for all committed entries, because a learner may have
+        // applied those first, and acknowledged them to its clients.
+        if self.confirmed_term.is_some() && self.node.is_sole_voter() {
+            self.reads.confirm_all(self.node.committed());
+        }
+        if mutants::on(Mutant::LocalRead) {
+            self.reads.confirm_all(self.applied);
         }
 
-        for waiter in readable {
+        for waiter in self.reads.take_readable(self.applied) {
             match waiter {
                 ReadWaiter::Startup => self.has_caught_up = true,
                 ReadWaiter::ForkCheck(peer) => self.finish_fork_check(peer),

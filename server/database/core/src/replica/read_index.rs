@@ -143,11 +143,13 @@ impl ReadIndexQueue {
         ready
     }
 
-    /// Takes all reads, for a member that needs no confirmation.
-    pub(super) fn take_all(&mut self) -> Vec<ReadWaiter> {
+    /// Confirms all reads without a round, for a member that needs none. They can be served once `index` is applied.
+    pub(super) fn confirm_all(&mut self, index: Index) {
         let rounds = self.rounds.drain(..).flat_map(|r| r.reads);
-        let all = rounds.chain(self.waiting.drain(..));
-        all.map(|r| r.waiter).collect()
+        let reads: Vec<PendingRead> = rounds.chain(self.waiting.drain(..)).collect();
+        if !reads.is_empty() {
+            self.confirmed.push_back((index, reads));
+        }
     }
 
     /// Abandons all rounds, and removes the client reads received at or before `before_ms`.
