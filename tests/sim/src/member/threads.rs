@@ -193,6 +193,10 @@ impl Simulation {
     pub(crate) fn turn(&mut self, id: u64) -> Checked {
         let now_us = self.now_us();
         let has_no_space = self.members.get(&id).is_some_and(|m| m.has_no_space);
+
+        // A member requests the flush for which entries wait. Here flushes follow a timer, so that wait counts as a fault.
+        let pauses = self.config.params.seed % 2 == 1 && !self.healing && !has_no_space;
+
         for _ in 0..TURNS_MAX {
             let Some((running, now_ms)) = self.running(id, now_us) else {
                 return Ok(());
@@ -203,7 +207,7 @@ impl Simulation {
                 has_no_space || running.store.0.borrow().unflushed_bytes() > 64 << 10;
             running.replica.set_backpressure(backpressure);
             // Far below the limit for backpressure, so that entries often wait for a flush.
-            let bytes_max = if has_no_space { usize::MAX } else { 4 << 10 };
+            let bytes_max = if pauses { 4 << 10 } else { usize::MAX };
             running.replica.set_unflushed_bytes_max(bytes_max);
             let store = running.store.clone();
             let more = running
