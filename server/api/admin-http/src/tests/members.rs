@@ -48,8 +48,8 @@ async fn changes_members_or_explains_obstacle() {
         .await;
     let learner = format!("{:x}", learner.expect("the URL is unused").member.id);
     for (path, id, code, word) in [
-        (REMOVE, &*c, ErrorCode::Conflict, "restart b"),
-        (REMOVE, &*a, ErrorCode::Conflict, "restart b"),
+        (REMOVE, &*c, ErrorCode::Conflict, "bring b back online"),
+        (REMOVE, &*a, ErrorCode::Conflict, "bring b back online"),
         (REMOVE, "9", ErrorCode::NotFound, "no longer in the cluster"),
         (REMOVE, "x", ErrorCode::InvalidArgument, "not valid"),
         (LEADER, &*b, ErrorCode::Conflict, "is unreachable"),
