@@ -148,6 +148,9 @@ pub(super) fn stuck_join(site: &mut Site) -> Step {
         return Err(format!("{} has joined despite its small disk", name(host)));
     }
 
+    // A host without data need not report its full disk, but it may, until its next attempt to receive the snapshot.
+    site.begin(Condition::DiskFull(host));
+    site.end(Condition::DiskFull(host));
     site.end(Condition::NotVoting(host));
     files::free_disk(&disk);
     site.wait_votes(host)
