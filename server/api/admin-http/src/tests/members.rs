@@ -52,7 +52,7 @@ async fn changes_members_or_explains_obstacle() {
         (REMOVE, &*a, ErrorCode::Conflict, "bring b back online"),
         (REMOVE, "9", ErrorCode::NotFound, "no longer in the cluster"),
         (REMOVE, "x", ErrorCode::InvalidArgument, "not valid"),
-        (LEADER, &*b, ErrorCode::Conflict, "is unreachable"),
+        (LEADER, &*b, ErrorCode::Conflict, "is not online"),
         (LEADER, &*learner, ErrorCode::Conflict, "has not started"),
         (PROMOTE, &*learner, ErrorCode::Conflict, "has not started"),
     ] {
