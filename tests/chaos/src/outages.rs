@@ -26,6 +26,8 @@ const UNRECORDED_MS: u64 = 5000;
 const PLAUSIBLE_MS: u64 = 3000;
 /// Duration of an election from which the manual allows the outage of a frozen majority to go unrecorded.
 const SLOW_ELECTION_MS: u64 = 2000;
+/// Time between two interruptions below which the manual allows them to be recorded as one.
+const UNNOTICED_RECOVERY_MS: u64 = 2000;
 
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
 /// The first notices a recovery quickly, and the second gets responses from an overloaded host.
@@ -182,6 +184,14 @@ fn judge(acknowledged: &[u64], outages: &[Value], freezes: &Freezes) -> Result<u
         }
     }
 
+    let interruptions = Vec::from_iter(gaps(PLAUSIBLE_MS));
+    let is_in_brief_recovery = |at: u64| {
+        interruptions.windows(2).any(|pair| {
+            let (resumed, stopped) = (pair[0].1, pair[1].0);
+            (resumed..=stopped).contains(&at) && stopped < resumed + UNNOTICED_RECOVERY_MS
+        })
+    };
+
     let observed = outages.iter().filter(|outage| {
         acknowledged
             .first()
@@ -191,7 +201,9 @@ fn judge(acknowledged: &[u64], outages: &[Value], freezes: &Freezes) -> Result<u
         let (start, end) = period(outage);
         let is_inside = |at: &&u64| start + TOLERANCE_MS < **at && **at + TOLERANCE_MS < end;
         let mut inside = acknowledged.iter().filter(is_inside);
-        if let Some(at) = inside.find(|at| !freezes.may_include(**at)) {
+        if let Some(at) =
+            inside.find(|at| !freezes.may_include(**at) && !is_in_brief_recovery(**at))
+        {
             return wrong(format!(
                 "a write succeeded at {at}, in the outage from {start}"
             ));
@@ -234,6 +246,21 @@ mod tests {
         verdict(&[(10, 20)]).expect_err("missed");
         verdict(&[(10, 50)]).expect_err("merged");
         verdict(&[(10, 20), (40, 50), (60, 65)]).expect_err("invented");
+    }
+
+    #[test]
+    fn interruptions_may_be_merged_only_across_a_brief_recovery() {
+        let verdict = |stopped| {
+            let outage = json!({"start_unix_ms": 1000, "duration_ms": 19_000});
+            judge(
+                &[0, 1000, 10_000, stopped, 20_000],
+                &[outage],
+                &Freezes::default(),
+            )
+        };
+
+        assert_eq!(verdict(11_600), Ok(1));
+        verdict(12_000).expect_err("the cluster has worked for two seconds");
     }
 
     #[test]
