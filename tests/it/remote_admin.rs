@@ -249,6 +249,10 @@ fn manage_access(session: &mut Session) {
     session.ok("cert unrevoke --user till");
 
     assert!(session.ok("app list").contains("/till/"));
+    session.rejected(
+        "app dismiss till --address 10.77.0.4",
+        "no such instance is failing",
+    );
     session.ok("app update till --prefix /till/ --prefix /jobs/");
     session.ok("app remove till");
 
