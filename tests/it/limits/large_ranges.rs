@@ -123,7 +123,8 @@ async fn small_requests(rpc: Rpc, stop: Arc<AtomicBool>) -> Vec<Duration> {
 async fn concurrent_full_ranges_use_bounded_memory() {
     let keys = scaled(50_000) as usize;
     let clients = 40;
-    let mib = scaled(256);
+    // The code of a development build takes more than 100 MiB of this address space.
+    let mib = scaled(264);
     let dir = TestDir::new("lists");
     let server = start(&dir, mib);
     let rpc = server.rpc().await;
