@@ -19,7 +19,6 @@ use kvorum_core::backend::Record;
 use kvorum_core::types::{FeatureLevel, Revision};
 use redb::{Key, TypeName, Value};
 
-use super::tails;
 use crate::byte_array::{array4, array8};
 use crate::compression;
 
@@ -33,7 +32,7 @@ const SIGN: u64 = 1 << 63;
 const TOMBSTONE: u8 = 1;
 /// The `KeyValue` is compressed.
 const COMPRESSED: u8 = 2;
-/// The end of the row is in the table of [`tails`]. The checksum covers both parts.
+/// The end of the row is in the table of `tails`. The checksum covers both parts.
 const SPLIT: u8 = 4;
 
 /// Smallest `KeyValue` that is compressed, in bytes. Shorter ones repeat too little to pay for the time.
@@ -42,6 +41,10 @@ const COMPRESSED_BYTES_MIN: usize = 512;
 const COMPRESSED_BYTES_MAX: usize = 4 << 20;
 /// Every read pays for compression, so it must save at least the size divided by this value.
 const SAVED_SHARE: usize = 8;
+
+const PAGE_BYTES_MIN: usize = 4096;
+/// What redb adds to the only row of a page: a header, the offset of the row's end, and the key.
+const PAGE_OVERHEAD: usize = 4 + 4 + KEY_LEN;
 
 /// How new records are written. The values are the format versions in the file's header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -187,6 +190,23 @@ impl<'a> RecordRow<'a> {
     }
 }
 
+/// Returns the largest page that a row of this length fills, or the smallest page for a row that fills none.
+fn filled_page(row_len: usize) -> usize {
+    PAGE_BYTES_MIN.max(1 << (row_len + PAGE_OVERHEAD).ilog2())
+}
+
+/// Returns the length of the part of a split row that stays in the record table.
+pub(super) fn head_len(row_len: usize) -> usize {
+    row_len.min(filled_page(row_len) - PAGE_OVERHEAD)
+}
+
+/// Returns `true` if a row of this length takes less space as head and tail. A longer tail would get a page of the
+/// head's size, and both together would take as much as the whole row.
+fn split_saves_space(row_len: usize) -> bool {
+    let tail_len = row_len - head_len(row_len);
+    tail_len > 0 && tail_len + PAGE_OVERHEAD <= filled_page(row_len) / 2
+}
+
 /// Returns `true` if a row, or its first part, says that it is split. The flag is not verified yet.
 pub(super) fn is_split(row: &[u8]) -> bool {
     row.get(CRC_LEN).is_some_and(|flags| flags & SPLIT != 0)
@@ -207,7 +227,7 @@ pub(super) fn encode_record(out: &mut Vec<u8>, record: &Record, format: RecordFo
         out.extend_from_slice(&record.kv);
     }
 
-    if is_packed && tails::saves_space(out.len()) {
+    if is_packed && split_saves_space(out.len()) {
         out[CRC_LEN] |= SPLIT;
     }
     set_crc(out, &encode(record.revision));

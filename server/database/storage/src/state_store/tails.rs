@@ -18,27 +18,8 @@ use super::codec::{self, RevisionKey};
 /// Exists only once a row has been split.
 const TAILS: TableDefinition<RevisionKey, &[u8]> = TableDefinition::new("tails");
 
-const PAGE_BYTES_MIN: usize = 4096;
-/// What redb adds to the only row of a page: a header, the offset of the row's end, and the key.
-const PAGE_OVERHEAD: usize = 4 + 4 + codec::KEY_LEN;
 /// Bytes of tails that a writer collects before it appends them.
 const PENDING_BYTES_MAX: usize = 256 << 10;
-
-/// Returns the largest page that a row of this length fills, or the smallest page for a row that fills none.
-fn filled_page(row_len: usize) -> usize {
-    PAGE_BYTES_MIN.max(1 << (row_len + PAGE_OVERHEAD).ilog2())
-}
-
-fn head_len(row_len: usize) -> usize {
-    row_len.min(filled_page(row_len) - PAGE_OVERHEAD)
-}
-
-/// Returns `true` if a row of this length takes less space as head and tail. A longer tail would get a page of the
-/// head's size, and both together would take as much as the whole row.
-pub(super) fn saves_space(row_len: usize) -> bool {
-    let tail_len = row_len - head_len(row_len);
-    tail_len > 0 && tail_len + PAGE_OVERHEAD <= filled_page(row_len) / 2
-}
 
 /// Joins heads with their tails.
 pub(super) struct TailReader<'a> {
@@ -108,7 +89,7 @@ impl<'a> TailWriter<'a> {
             self.flush()?;
         }
 
-        let (head, tail) = row.split_at(head_len(row.len()));
+        let (head, tail) = row.split_at(codec::head_len(row.len()));
         self.pending_bytes += tail.len();
         self.pending.push((revision, tail.to_vec()));
         Ok(head)
