@@ -24,7 +24,7 @@ use super::full_disk::NO_SPACE;
 use crate::support::compare::{delete, get, put};
 
 const MIB: usize = 1 << 20;
-/// Just above a power of two, so that the state file takes nearly twice the size of the data.
+/// Just above a power of two, so that a value takes almost twice its size if it is not split.
 const VALUE_BYTES: usize = 540 << 10;
 const WRITERS: usize = 4;
 
@@ -366,7 +366,7 @@ async fn member_without_space_for_a_snapshot_is_not_online() {
     };
     site.start();
     site.cluster.kill(0);
-    assert!(site.has_space_for(1, 0..60, 32).await);
+    assert!(site.has_space_for(1, 0..105, 56).await);
 
     // Only the leader keeps its log for an absent member. The follower must therefore lead, so that it sends a snapshot.
     let former_leader = site.cluster.wait_for_stable_leader().await;
