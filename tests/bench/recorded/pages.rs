@@ -48,7 +48,7 @@ const README: &[(&str, &str, Key)] = &[
     ("Server CPU time per write, µs", DEFAULT_SETUP, (Everyday, "Default setup, 256 clients: server CPU time per put, µs")),
     ("Write latency (p99), ms", DEFAULT_SETUP, (Everyday, "Default setup, 256 clients: put latency (p99), ms")),
     ("Failover after the leader's process crashes, s", "3 members, no TLS, longest of 5 crashes", (Everyday, FAILOVER.1)),
-    ("Written to disk per day, GB", "1 member, no TLS, 7 writes per second", FLASH),
+    ("Written to disk per day, GB", "1 member, no TLS, 7 writes per second, full history, backups", FLASH),
     ("Memory, MiB", "1 member, no TLS, one million keys", (Footprint, "RSS after load, MiB")),
     ("Written to disk per write, bytes", "1 member, no TLS, 1 client at full speed", (OneMember, "put 1: written, B")),
 ];
@@ -66,14 +66,14 @@ const THROUGHPUT: Selection = &[
 #[rustfmt::skip]
 const MEMORY: Selection = &[
     ("Empty, after startup (resident)", (Footprint, "RSS when empty, MiB")),
-    ("7 puts per second (anonymous)", (Edge, "Edge load: anonymous memory at the end, MiB")),
+    ("7 puts per second, full history (anonymous)", (Edge, "Edge load: anonymous memory at the end, MiB")),
     ("256 writers on 100,000 keys (resident)", (OneMember, "put 256: RSS, MiB")),
     ("One million keys, after loading (resident)", (Footprint, "RSS after load, MiB")),
 ];
 
 #[rustfmt::skip]
 const DISK: Selection = &[
-    ("7 puts per second, with compaction", (Edge, "Edge load: data directory, MiB")),
+    ("7 puts per second, full history", (Edge, "Edge load: data directory, MiB")),
     ("One million keys with 256-byte values", (Footprint, "disk after load, MiB")),
 ];
 
