@@ -49,6 +49,8 @@ pub(crate) enum Kind {
     ThreeMembers,
     Footprint,
     Edge,
+    /// The edge load alone, which takes five minutes.
+    EdgeLoad,
     Everyday,
     /// The scenarios for the CPU time per request, which run only by name.
     Cost,
@@ -60,7 +62,7 @@ pub(crate) enum Kind {
 impl Kind {
     /// Returns `true` if a name means the same measurement in both kinds. A scenario can be a part of any suite.
     fn shares_values(self, other: Self) -> bool {
-        let suites = [Self::Edge, Self::Everyday, Self::Cost];
+        let suites = [Self::Edge, Self::EdgeLoad, Self::Everyday, Self::Cost];
         self == other || suites.contains(&self) && suites.contains(&other)
     }
 
@@ -73,6 +75,7 @@ impl Kind {
                 Self::Cost
             }
             _ if args.scenarios == [Scenario::LargeValues, Scenario::Resume] => Self::Bulk,
+            _ if args.scenarios == [Scenario::Load] => Self::EdgeLoad,
             _ if args.everyday => Self::Everyday,
             _ if args.edge => Self::Edge,
             (1, false) if args.footprint => Self::Footprint,

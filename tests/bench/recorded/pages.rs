@@ -157,6 +157,7 @@ fn block(name: &str, runs: &Runs) -> Result<String> {
         "cost" => all_values(Kind::Cost),
         "bulk" => all_values(Kind::Bulk),
         "edge" => all_values(Edge),
+        "edge-load" => all_values(Kind::EdgeLoad),
         "everyday" if runs.0.contains_key(&Everyday) => all_values(Everyday),
         "scale" if runs.0.contains_key(&Scale) => {
             let values = runs.run(Scale)?.values.iter();
