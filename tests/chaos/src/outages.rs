@@ -26,6 +26,8 @@ const UNRECORDED_MS: u64 = 5000;
 const PLAUSIBLE_MS: u64 = 3000;
 /// Duration of an election from which the manual allows the outage of a frozen majority to go unrecorded.
 const SLOW_ELECTION_MS: u64 = 2000;
+/// Time after such a freeze in which a leader that has kept its term has not recorded the outage yet.
+const RECORDING_MS: u64 = 3000;
 /// Time between two interruptions below which the manual allows them to be recorded as one.
 const UNNOTICED_RECOVERY_MS: u64 = 2000;
 
@@ -50,6 +52,8 @@ pub(crate) struct Freezes {
     current: BTreeMap<HostId, (u64, Vec<HostId>)>,
     /// Moments at which a frozen majority began to run again.
     majority_ends: Vec<u64>,
+    /// Moments at which a member has stopped.
+    stops: Vec<u64>,
     /// Start and end of each freeze whose member was the only one that kept running.
     of_survivors: Vec<(u64, u64)>,
 }
@@ -75,16 +79,26 @@ impl Freezes {
 
     /// Records that the process on `host` has ended.
     pub(crate) fn record_stop(&mut self, host: HostId) {
+        self.stops.push(unix_ms());
         self.current.remove(&host);
         for (_, others) in self.current.values_mut() {
             others.retain(|other| *other != host);
         }
     }
 
-    /// Returns `true` if a time without writes had a frozen majority, and ended with a slow election.
+    /// Returns `true` if a time without writes had a frozen majority, and a slow election or the stop of a member followed.
     fn may_hide(&self, from: u64, to: u64) -> bool {
-        let mut ends = self.majority_ends.iter();
-        ends.any(|end| from < *end && end + SLOW_ELECTION_MS <= to)
+        let is_before_stop = |end: u64| {
+            let mut stops = self.stops.iter();
+            stops.any(|stop| (end..end + RECORDING_MS).contains(stop))
+        };
+
+        // A write can be acknowledged a moment before the end of the freeze is noted.
+        let mut ends = self
+            .majority_ends
+            .iter()
+            .filter(|end| (from + 1..to + TOLERANCE_MS).contains(end));
+        ends.any(|end| end + SLOW_ELECTION_MS <= to || is_before_stop(*end))
     }
 
     /// Returns `true` if an outage may include this moment although the cluster worked.
@@ -264,18 +278,20 @@ mod tests {
     }
 
     #[test]
-    fn frozen_majority_excuses_a_missed_outage_only_with_a_slow_election() {
-        let verdict = |end_ms| {
+    fn frozen_majority_excuses_a_missed_outage_only_with_a_slow_election_or_a_stop() {
+        let verdict = |end_ms, stop_ms| {
             let freezes = Freezes {
                 majority_ends: vec![end_ms],
+                stops: vec![stop_ms],
                 ..Freezes::default()
             };
             judge_periods(&[(10, 20)], &freezes)
         };
 
-        assert_eq!(verdict(47_000), Ok(1));
-        verdict(49_000).expect_err("the election was fast");
-        verdict(17_000).expect_err("that was another outage");
+        assert_eq!(verdict(47_000, 0), Ok(1));
+        assert_eq!(verdict(49_000, 51_000), Ok(1));
+        verdict(49_000, 52_000).expect_err("the election was fast, and the stop late");
+        verdict(17_000, 18_000).expect_err("that was another outage");
     }
 
     #[test]
