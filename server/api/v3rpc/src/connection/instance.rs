@@ -95,7 +95,7 @@ fn is_invalid_request(status: &Status) -> bool {
         status.code,
         Code::InvalidArgument | Code::NotFound | Code::OutOfRange | Code::ResourceExhausted
     );
-    // A client that is told that its token is outdated logs in again, and repeats the request.
+    // A client whose token is rejected as outdated logs in again, and repeats the request.
     let mut neutral = NEUTRAL_ERRORS.into_iter().chain([Error::AuthOldRevision]);
     is_client_code && !neutral.any(|error| *status == error.into())
 }

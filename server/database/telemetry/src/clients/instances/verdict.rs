@@ -111,7 +111,7 @@ pub fn merge_unidentified(reports: &[InstanceReport], now_unix_ms: i64) -> Vec<U
             UnidentifiedReason::HandshakeAbandoned => {
                 |record| record.connected_ms.filter(|_| record.connections == 0)
             }
-            // Most clients log in again only when they are told that their token has expired.
+            // Most clients log in again only when their token is rejected as expired.
             UnidentifiedReason::InvalidToken => |record| record.logged_in_ms,
             _ => return true,
         };
