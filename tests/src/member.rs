@@ -441,22 +441,32 @@ impl Member {
     }
 
     /// Issues a certificate into `dir` with `kvorum app add`, or with `kvorum admin add` if `flags` has `--admin`. Without
-    /// a flag for its access, the user gets no role.
+    /// a flag for its access, the users and roles stay as they are.
     pub fn issue(&self, dir: &Path, user: &str, flags: &[&str]) -> Files {
         let has_flag = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
-        let command: &[&str] = if has_flag("--admin") {
-            &["admin", "add"]
-        } else if has_flag("--prefix") || has_flag("--all-keys") {
-            &["app", "add"]
-        } else {
-            &["app", "add", "--certificate-only"]
-        };
+        let command = if has_flag("--admin") { "admin" } else { "app" };
+
+        // `kvorum app add` requires either access flags or an existing user.
+        let needs_user = !has_flag("--admin") && !has_flag("--prefix") && !has_flag("--all-keys");
+        let add_user = || self.run_cli(&["user", "add", user, "--no-password"]);
+        let is_temporary_user = needs_user && add_user().status.success();
 
         let out_dir = format!("--out-dir={}", dir.display());
-        let mut args = [command, &[user, &out_dir], flags].concat();
+        let mut args = [&[command, "add", user, &out_dir], flags].concat();
         args.retain(|arg| *arg != "--admin");
         self.run_ok(&args);
+
+        if is_temporary_user {
+            self.run_ok(&["ctl", "user", "delete", user]);
+        }
         Files::in_dir(dir, user)
+    }
+
+    /// Turns on authentication, with a user root that has no password.
+    pub fn enable_auth(&self) {
+        self.run_ok(&["user", "add", "root", "--no-password"]);
+        self.run_ok(&["user", "grant-role", "root", "root"]);
+        self.run_ok(&["auth", "enable"]);
     }
 
     /// Returns the administrator certificate that the member keeps for its host.

@@ -103,7 +103,7 @@ fn rejects_invalid_token_name_and_ttl() {
     let dir = TestDir::new("steering-names");
     let member = Member::with_ca(&dir, "a").started();
     for args in [
-        &["app", "add", "--certificate-only", "--remote", "a\nb"][..],
+        &["admin", "add", "--remote", "a\nb"][..],
         &["admin", "add", "--remote", "a\u{1b}[2Jb"],
         &["token", "create", "--name", "mem\nber"],
     ] {

@@ -34,12 +34,27 @@ async fn renewal_under_load_fails_no_request() {
     let cluster = Cluster::with_ca(&dir, 3, &flags);
 
     let out = dir.path().join("client");
-    let files = cluster.members[0].issue(&out, "app", &["--all-keys", "--ttl", &lifetime]);
+    let command = cluster.members[0].run_ok(&["app", "add", "app", "--all-keys", "--remote"]);
+    let mut words = command.split_whitespace();
+    let token = words
+        .find(|word| word.starts_with("kv1."))
+        .expect("a token");
+    let out_text = out.to_string_lossy().into_owned();
+    cluster.members[0].run_ok(&[
+        "app",
+        "add",
+        "app",
+        "--token",
+        token,
+        "--out-dir",
+        &out_text,
+    ]);
+
+    let files = Files::in_dir(&out, "app");
     let addresses: Vec<_> = cluster.members.iter().map(Member::address).collect();
     let before = term(&files, &cluster).await;
     let load = Load::start(&addresses, &files, 2);
     let mut renewals = 0u64;
-    let out_text = out.to_string_lossy().into_owned();
 
     // Renew after two thirds of the lifetime, as members do.
     let pause = Duration::from_secs(lifetime_s * 2 / 3);

@@ -543,12 +543,12 @@ fn lockout_removes_a_running_leader_and_reaches_a_member_that_was_offline() {
         let issued = returned.run_cli(&[
             "app",
             "add",
-            "--certificate-only",
-            "app",
+            "--all-keys",
+            "fresh",
             "--out-dir",
             &out_dir.display().to_string(),
         ]);
-        succeeded(&issued).map(|_| Files::in_dir(&out_dir, "app"))
+        succeeded(&issued).map(|_| Files::in_dir(&out_dir, "fresh"))
     });
     for member in &cluster.members[1..] {
         until(|| {

@@ -22,7 +22,7 @@ fn renews_expired_certificates_unless_revoked() {
 
     site.issue("owned", &["--managed", "--owner=65534"]);
     site.issue("revoked", &[]);
-    site.issue("guest", &["--no-renewal"]);
+    site.issue("guest", &["--ttl=90d"]);
     site.member(1).run_ok(&["cert", "revoke", "--user=revoked"]);
 
     // Only the client port is reachable.

@@ -12,6 +12,7 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::is_root_or_skip;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
+use serde_json::json;
 
 use crate::support::single_spaced;
 
@@ -81,20 +82,57 @@ fn certificate_is_limited_to_prefix_until_removal() {
 }
 
 #[test]
+fn certificate_of_existing_user_has_its_roles() {
+    let dir = TestDir::new("app-own-roles");
+    let member = Member::with_ca(&dir, "a").started();
+    for command in [
+        "user add report --no-password",
+        "role add readers",
+        "role grant-permission readers read --prefix=true /shared/",
+        "user grant-role report readers",
+        "put /shared/a hello",
+    ] {
+        member.run_ok(&Vec::from_iter(command.split(' ')));
+    }
+
+    assert_prints(&app(&member, dir.path(), "add report"), &["Wrote"]);
+    let files = Files::in_dir(dir.path(), "report");
+    assert_prints(&member.etcdctl(&files, &["get", "/shared/a"]), &["hello"]);
+    let denied = member.etcdctl(&files, &["put", "/shared/a", "x"]);
+    assert_prints(&denied, &["permission denied"]);
+}
+
+#[test]
+fn lifetime_ends_access_for_every_holder() {
+    let dir = TestDir::new("app-ttl");
+    let member = Member::with_ca(&dir, "a").started();
+    member.issue(dir.path(), "audit", &["--all-keys", "--ttl=30d"]);
+    member.issue(dir.path(), "visitor", &["--admin", "--ttl=30d"]);
+
+    let request = json!({"name": "console", "keys": "all", "ttl_s": 3600});
+    let created = member.admin("POST /admin/v1/applications", Some(&request));
+    for file in created.body["files"].as_array().expect("it was created") {
+        let [name, content] = ["name", "content"].map(|field| file[field].as_str().expect("text"));
+        fs::write(dir.path().join(name), content).expect("the directory is writable");
+    }
+
+    // The console's files include the endpoints, so each holder can reach the member.
+    for name in ["audit", "visitor", "console"] {
+        let renewed = app(&member, dir.path(), &format!("renew {name}"));
+        assert_prints(&renewed, &["without the right"]);
+    }
+}
+
+#[test]
 fn password_is_limited_to_prefix_until_removal() {
     let dir = TestDir::new("app-password");
     let member = Member::with_ca(&dir, "a")
         .flag("--client-cert-auth=false")
         .started();
     member.wait_for_ca();
+    member.enable_auth();
     let files = dir.path().join("shop");
-    let add = || {
-        app(
-            &member,
-            &files,
-            "add shop --prefix /it's/ --password --enable-auth",
-        )
-    };
+    let add = || app(&member, &files, "add shop --prefix /it's/ --password");
 
     let output = run_example(&add(), "etcdctl endpoint health; etcdctl put /other x");
     assert_prints(
@@ -200,22 +238,14 @@ fn rejected_request_changes_nothing() {
         ("legacy --prefix /", "its holder would gain access"),
         ("new --prefix=", "invalid prefix"),
         ("new --prefix / --ttl 4000d", "out of range"),
-        ("ada", "needs access to keys"),
+        ("new", "needs access to keys"),
+        ("new --prefix / --ttl 1d --managed", "cannot be used with"),
     ] {
         let output = app(&member, &files, &format!("add {args}"));
         assert!(!output.status.success(), "{args}");
         assert_prints(&output, &[error]);
         assert!(!files.exists(), "{args}");
     }
-    let output = member.run_cli(&[
-        "app",
-        "add",
-        "new",
-        "--all-keys",
-        "--remote",
-        "--token-ttl=48h",
-    ]);
-    assert_prints(&output, &["out of range"]);
     assert_eq!(state(), before);
 }
 
@@ -238,14 +268,6 @@ fn certificates_and_tokens_create_the_application_once() {
         &["kv1."],
     );
     assert_prints(&issue("node3", "apiserver"), &["Wrote certificate"]);
-    assert_prints(
-        &issue("late", "late --certificate-only"),
-        &["Wrote certificate"],
-    );
-    assert_prints(
-        &run("app add late --prefix /late/ --no-credentials"),
-        &["has the access"],
-    );
 
     for (output, error) in [
         (issue("node3", "web --all-keys"), "already exists"),
@@ -258,7 +280,6 @@ fn certificates_and_tokens_create_the_application_once() {
     let list = single_spaced(&member.run_ok(&["app", "list"]));
     for row in [
         "apiserver readwrite all keys certificate",
-        "late readwrite /late/ certificate",
         "web read /web/ no certificate",
     ] {
         assert!(list.contains(row), "{list}");
@@ -301,16 +322,12 @@ fn health_check_reports_unenforced_prefix() {
 
     for member in [&enforcing, &open] {
         member.wait_for_ca();
-        member.run_ok(&["app", "add", "shop", "--prefix=/shop/", "--no-credentials"]);
+        member.run_ok(&["app", "add", "shop", "--prefix=/shop/", "--remote"]);
     }
     wait_for(&open, Some("\"warning\""));
     wait_for(&enforcing, None);
 
-    let files = dir.path().join("till");
-    assert_prints(
-        &app(&open, &files, "add till --all-keys --enable-auth"),
-        &["Wrote"],
-    );
+    open.enable_auth();
     wait_for(&open, None);
 }
 
@@ -335,16 +352,15 @@ fn second_run_succeeds_only_if_nothing_differs() {
         text(&output)
     };
 
-    let cases: [(&str, &[&str]); 5] = [
+    let cases: [(&str, &[&str]); 4] = [
         (
             "app add shop --prefix /shop/",
-            &["x", " --read-only", " --ttl 1d", " --enable-auth"],
+            &["x", " --read-only", " --ttl 1d"],
         ),
-        ("app add late --no-credentials --prefix /late/", &["x"]),
-        ("admin add web --ttl 2d", &[" --managed", " --owner 4242"]),
+        ("admin add web --ttl 2d", &["2h", " --owner 4242"]),
         (
             "app add api --managed --out-dir api --all-keys",
-            &[" --read-only", " --ttl 1d"],
+            &[" --read-only"],
         ),
         (
             "notify add chat --slack http://127.0.0.1:1/a",
@@ -359,6 +375,7 @@ fn second_run_succeeds_only_if_nothing_differs() {
         assert!(run(command, 0).contains("nothing changed"), "{command}");
     }
 
+    run("user add web --no-password", 0);
     assert!(run("app add web", 7).contains("differs in its type"));
     run("cert revoke --user web", 0);
     assert!(run("admin add web", 7).contains("is revoked"));

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 
 use kvorum_tests::cli::{Host, text};
 use kvorum_tests::cluster::Cluster;
@@ -11,7 +12,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::network::{Network, address};
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::skip::program_or_skip;
-use kvorum_tests::until::until;
+use kvorum_tests::until::{until, within};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
@@ -19,10 +20,14 @@ use crate::client_libraries::{build_go, java_class_path, node_modules, python_wi
 
 /// Creates an application, and writes its files and examples to `dir`.
 fn create_application(member: &Member, dir: &Path, has_password: bool) {
-    let request = json!({"name": "app", "keys": {"prefix": "/app/"}, "password": has_password, "enable_auth": has_password});
+    let request = json!({"name": "app", "keys": {"prefix": "/app/"}, "password": has_password});
     let created = member
         .admin("POST /admin/v1/applications", Some(&request))
         .body;
+    if has_password {
+        member.enable_auth();
+    }
+
     let list = |name: &str| {
         created[name]
             .as_array()
@@ -212,24 +217,25 @@ fn examples_keep_their_access_until_it_is_ended() {
         return;
     };
     let cluster_dir = TestDir::new("examples-tls");
-    let mut cluster = Cluster::on_hosts(&cluster_dir, &network, 3, &["--member-cert-ttl=30s"]);
+    let mut cluster = Cluster::on_hosts(
+        &cluster_dir,
+        &network,
+        3,
+        &["--member-cert-ttl=30s", "--client-cert-ttl=30s"],
+    );
     let dir = prepare(&cluster, false);
     let commands = build_examples(dir.path(), &network.host(CLIENT));
-    let renewed = hand_over(
-        &cluster.members[0],
-        &dir,
-        "managed",
-        &["--managed", "--ttl=6s"],
-    );
+    let renewed = hand_over(&cluster.members[0], &dir, "managed", &["--managed"]);
     let examples = Examples::start(commands);
 
     let mut certificates = BTreeSet::new();
-    until(|| {
+    let renewals = within(Duration::from_mins(3), Duration::from_secs(1), || {
         certificates.insert(fs::read(&renewed).expect("exists"));
         (certificates.len() > 3)
             .then_some(())
             .ok_or("too few renewals")
     });
+    renewals.expect("the member renews the certificate");
     examples.wait_for_streak(2, "after three renewals");
 
     cluster.members[0].run_ok(&["ca", "rotate"]);
@@ -246,7 +252,7 @@ fn examples_keep_their_access_until_it_is_ended() {
     drop(examples);
 
     let commands = build_examples(dir.path(), &network.host(CLIENT));
-    hand_over(first, &dir, "guest", &["--no-renewal", "--ttl=45s"]);
+    hand_over(first, &dir, "guest", &["--ttl=45s"]);
     let examples = Examples::start(commands);
     for warning in [
         format!("app at {} (2", address(CLIENT)),

@@ -46,7 +46,7 @@ fn certificate_password_and_tunnel_each_reach_only_their_own_keys() {
     until(|| etcdctl(&certificate, &["put", "/till/a", "1"]));
     etcdctl(&certificate, &["get", "/rules/a"]).expect_err("also without authentication");
 
-    // The command says that all keys are open, until it is repeated with what it advises.
+    // The command says that all keys are open, until its advice is followed.
     let rules = dir.path().join("rules");
     let out_dir = format!("--out-dir={}", rules.display());
     let add = [
@@ -59,10 +59,13 @@ fn certificate_password_and_tunnel_each_reach_only_their_own_keys() {
     ];
     let added = text(&first.run_cli(&add));
     assert!(added.contains("can read and write all keys"), "{added}");
-    let added = text(&first.run_cli(&[&add[..], &["--enable-auth"]].concat()));
+    let advised = added.split('`').find(|part| part.ends_with("auth enable"));
+    for command in advised.expect("it names the commands").split(" && ") {
+        first.run_ok(&Vec::from_iter(command.split(' ').skip(1)));
+    }
     assert_eq!(
-        added,
-        "application rules exists as requested; authentication is now on\n"
+        text(&first.run_cli(&add)),
+        "application rules exists as requested; nothing changed\n"
     );
 
     let secret = fs::read_to_string(rules.join("rules.password")).expect("it was written");
@@ -109,7 +112,7 @@ fn commands_say_what_a_password_needs_and_discard_none() {
     let out_dir = format!("--out-dir={}", dir.path().join("rules").display());
     let add = ["app", "add", "rules", "--prefix=/rules/", &out_dir];
     let added = text(&member.run_cli(&[&add[..], &["--password"]].concat()));
-    for part in ["--enable-auth", "client-cert-auth = false", "first"] {
+    for part in ["kvorum auth enable", "client-cert-auth = false", "first"] {
         assert!(added.contains(part), "{part}: {added}");
     }
     let error = succeeded(&member.run_cli(&add)).expect_err("it has a password");

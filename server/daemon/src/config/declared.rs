@@ -80,8 +80,6 @@ pub(super) fn applications(
                     name,
                     keys,
                     read_only: table.read_only,
-                    include_existing_credentials: true,
-                    enable_auth: false,
                 },
                 certificate_dir: table.certificate_dir,
                 group: table.group.map(key_group),

@@ -19,7 +19,7 @@ use crate::components::result_view;
 
 /// Certificate lifetimes in days. The first is the default.
 const LIFETIMES: [(&str, &str); 4] = [
-    ("", "10 years"),
+    ("", "10 years, renewable"),
     ("1095", "3 years"),
     ("365", "1 year"),
     ("90", "90 days"),
@@ -27,7 +27,7 @@ const LIFETIMES: [(&str, &str); 4] = [
 
 fn lifetime_field() -> FormField {
     FormField::select("days", "Certificate lifetime", &LIFETIMES)
-        .hint("Access ends after this time, unless the certificate is renewed. You can revoke it at any time.")
+        .hint("A shorter certificate cannot be renewed, so its access ends. You can revoke it at any time.")
 }
 
 fn ttl_s(values: &FormValues) -> Option<i64> {
@@ -171,13 +171,7 @@ fn credential_fields(state: &ApplicationsResponse) -> Vec<FormField> {
     let for_password = |field: FormField| field.shown_if("type", &["password"]);
     let requirements = state.password_requirements.iter();
     fields.extend(requirements.map(|text| for_password(FormField::note(text))));
-
-    let enable_auth = FormField::checkbox("auth", "Turn on authentication", false);
-    match &state.auth_warning {
-        Some(warning) => fields.extend([FormField::note(warning), enable_auth]),
-        None if state.is_auth_enabled => {}
-        None => fields.push(for_password(enable_auth)),
-    }
+    fields.extend(state.auth_warning.iter().map(|text| FormField::note(text)));
     fields
 }
 
@@ -188,7 +182,6 @@ fn request(values: &FormValues) -> CreateApplicationRequest {
         read_only: values.get("access") == "read",
         password: values.get("type") == "password",
         ttl_s: ttl_s(values),
-        enable_auth: values.is_checked("auth"),
     }
 }
 
@@ -196,7 +189,7 @@ fn create_command(values: &FormValues) -> String {
     let request = request(values);
     let keys = scope_flags(&request.keys);
     format!(
-        "kvorum app add {} {keys}{}{}{}{}",
+        "kvorum app add {} {keys}{}{}{}",
         word(&request.name, "NAME"),
         if request.read_only {
             " --read-only"
@@ -205,11 +198,6 @@ fn create_command(values: &FormValues) -> String {
         },
         if request.password { " --password" } else { "" },
         ttl_flag(values),
-        if request.enable_auth {
-            " --enable-auth"
-        } else {
-            ""
-        },
     )
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{
     GrantAccessRequest, KeyScope, Prefixes, UpdateAccessRequest, describe_keys,
@@ -26,17 +26,6 @@ pub(super) struct AccessArgs {
     /// Deny writes
     #[arg(long, requires = "keys")]
     pub(super) read_only: bool,
-    /// Issue a certificate without granting access to keys. Use this if you manage the user's roles yourself, or for a
-    /// client that only reads metrics
-    #[arg(long, conflicts_with = "keys")]
-    pub(super) certificate_only: bool,
-    /// Grant the access without issuing credentials. It also applies to existing certificates with this name
-    #[arg(long, requires = "keys")]
-    #[arg(conflicts_with_all = ["out_dir", "managed", "remote", "ttl", "no_renewal", "owner"])]
-    pub(super) no_credentials: bool,
-    /// Also turn on authentication, which an application with a password needs
-    #[arg(long, requires = "keys")]
-    pub(super) enable_auth: bool,
 }
 
 impl AccessArgs {
@@ -124,14 +113,17 @@ impl UpdateArgs {
     }
 }
 
-/// A certificate has the roles of its user. The console creates the user `root` at the first sign-in.
-fn warn_if_administrator(client: &AdminClient, name: &str) -> Result<()> {
+/// Fails unless the user exists. A certificate without access flags has the roles of its user.
+fn require_user(client: &AdminClient, name: &str) -> Result<()> {
     let UsersResponse { users, .. } = client.get(endpoints::ListUsers)?;
-    let mut roles = users
-        .iter()
-        .filter(|user| user.name == name)
-        .flat_map(|user| &user.roles);
-    if name == ROOT_USER || roles.any(|role| role == ROOT_ROLE) {
+    let user = users.iter().find(|user| user.name == name).with_context(|| {
+        format!(
+            "a new application needs access to keys\nAdd --prefix /{name}/, another prefix, or --all-keys. To manage its \
+             roles yourself, first run `kvorum user add {name} --no-password`"
+        )
+    })?;
+
+    if name == ROOT_USER || user.roles.iter().any(|role| role == ROOT_ROLE) {
         eprintln!("warning: through the root role, this certificate has an administrator's rights");
     }
     Ok(())
@@ -143,20 +135,13 @@ impl Holder for AccessArgs {
 
     fn grant(&self, client: &AdminClient, name: &str) -> Result<()> {
         let Some(keys) = self.keys() else {
-            ensure!(
-                self.certificate_only || find(client, name)?.is_some(),
-                "a new application needs access to keys\nAdd --prefix /{name}/, another prefix, or --all-keys. For a user \
-                 whose roles you manage yourself, use --certificate-only"
-            );
-            return warn_if_administrator(client, name);
+            return require_user(client, name);
         };
 
         let request = GrantAccessRequest {
             name: name.to_owned(),
             keys,
             read_only: self.read_only,
-            include_existing_credentials: self.no_credentials,
-            enable_auth: self.enable_auth,
         };
         let Empty {} = client.call(endpoints::GrantApplicationAccess, &request)?;
         warn_if_unenforced(&client.get(endpoints::ListApplications)?);
@@ -164,19 +149,10 @@ impl Holder for AccessArgs {
     }
 
     fn check(&self, client: &AdminClient, name: &str) -> Result<()> {
-        self.check_keys(client, name)?;
-
-        if self.enable_auth {
-            let UsersResponse { auth_enabled, .. } = client.get(endpoints::ListUsers)?;
-            ensure!(
-                auth_enabled,
-                "authentication is off (`kvorum auth enable` turns it on)"
-            );
-        }
-        Ok(())
+        self.check_keys(client, name)
     }
 
     fn suits_kubernetes(&self) -> bool {
-        self.prefix.is_empty() && !self.read_only && !self.certificate_only
+        self.all_keys && !self.read_only
     }
 }

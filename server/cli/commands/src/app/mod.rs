@@ -18,26 +18,23 @@ use kvorum_admin_api::applications::{Application, ApplicationsResponse, DeleteAp
 use kvorum_admin_api::{Empty, endpoints};
 
 use crate::client::{AdminClient, EndpointArgs};
-use crate::credentials::{Holder as _, IssueArgs, RENEW_HELP, RenewArgs};
+use crate::credentials::{IssueArgs, RENEW_HELP, RenewArgs};
 use crate::output::confirm::YesFlag;
 use crate::output::escape::escape_for_terminal;
 use crate::output::report::JsonFlag;
 
 const ADD_HELP: &str = "\
-Creates the user NAME and the role app:NAME, and issues a certificate. For more certificates of the
-same application, repeat the command with another --out-dir, or with --remote.
+With --prefix or --all-keys, creates the user NAME and the role app:NAME. Without them, issues one
+more certificate for an existing application, or for a user whose roles you manage yourself.
 
+As files to copy, valid for ten years:
+  kvorum app add shop --prefix /shop/
 For this host, renewed by the member:
   kvorum app add shop --prefix /shop/ --managed --owner shop --out-dir /etc/kvorum/clients/shop
 For another host, renewed there by a timer:
   kvorum app add shop --prefix /shop/ --remote
-As files to copy, valid for ten years:
-  kvorum app add shop --prefix /shop/
-For a program that supports only passwords:
-  kvorum app add shop --prefix /shop/ --password --enable-auth
-
-A password needs authentication, which locks out all clients without a user and a role. With the
-cluster CA, it also needs client-cert-auth = false. Applications with certificates keep working.";
+For a program that supports only passwords; the command says what else it needs:
+  kvorum app add shop --prefix /shop/ --password";
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum AppCommand {
@@ -79,8 +76,7 @@ pub(crate) struct AddArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// Generate a password instead of a certificate
-    #[arg(long, conflicts_with_all = ["certificate_only", "no_credentials", "token"])]
-    #[arg(conflicts_with_all = ["managed", "remote", "ttl", "no_renewal", "owner"])]
+    #[arg(long, conflicts_with_all = ["managed", "remote", "token", "ttl", "owner"])]
     password: bool,
     #[command(flatten)]
     issue: IssueArgs,
@@ -128,28 +124,19 @@ fn list(name: Option<&str>, json: JsonFlag, cluster: &EndpointArgs) -> Result<St
 }
 
 fn add(args: AddArgs) -> Result<String> {
-    if args.issue.token.is_some() || args.access.certificate_only {
+    if args.issue.token.is_some() {
         return args.issue.run(&args.access);
     }
 
     let client = args.issue.cluster.client()?;
     let name = &args.issue.name;
-    if args.access.no_credentials {
-        let change = match args.access.check(&client, name) {
-            Ok(()) => "; nothing changed",
-            Err(_) => "",
-        };
-        args.access.grant(&client, name)?;
-        return Ok(format!("application {name} has the access{change}\n"));
-    }
-
     if args.password {
         return password::add(&args, &client);
     }
 
     let response = client.get(endpoints::ListApplications)?;
     ensure!(
-        response.uses_certificates,
+        response.uses_certificates || args.access.keys().is_none(),
         "the client port does not use the cluster CA, so it accepts none of its certificates\nAdd --password"
     );
     let file = password_files::password_file(&args.issue.out_dir(), name);

@@ -15,7 +15,6 @@ use super::password_files::{OutputDir, password_file};
 use super::{AddArgs, find};
 use crate::block_on;
 use crate::client::AdminClient;
-use crate::credentials::Holder as _;
 use crate::output::escape::escape_for_terminal;
 
 pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
@@ -30,7 +29,7 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
                 error_chain(&difference)
             )
         })?;
-        return confirm_existing(args, client);
+        return confirm_existing(name, client);
     }
 
     let keys = args.access.keys().context(
@@ -43,7 +42,6 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
         read_only: args.access.read_only,
         password: true,
         ttl_s: None,
-        enable_auth: args.access.enable_auth,
     };
     save(
         &client.call(endpoints::CreateApplication, &request)?,
@@ -51,22 +49,13 @@ pub(super) fn add(args: &AddArgs, client: &AdminClient) -> Result<String> {
     )
 }
 
-/// Completes a repeated command: turns on authentication if it newly asks for that, and says what is still missing.
-fn confirm_existing(args: &AddArgs, client: &AdminClient) -> Result<String> {
-    let name = &args.issue.name;
-    let mut response = client.get(endpoints::ListApplications)?;
-
-    let mut change = "nothing changed";
-    if args.access.enable_auth && !response.is_auth_enabled {
-        args.access.grant(client, name)?;
-        response = client.get(endpoints::ListApplications)?;
-        change = "authentication is now on";
-    }
-
+/// Completes a repeated command, and says what is still missing.
+fn confirm_existing(name: &str, client: &AdminClient) -> Result<String> {
+    let response = client.get(endpoints::ListApplications)?;
     warn(response.auth_warning.iter());
     warn(response.password_requirements.iter());
     Ok(format!(
-        "application {name} exists as requested; {change}\n"
+        "application {name} exists as requested; nothing changed\n"
     ))
 }
 

@@ -18,7 +18,6 @@ pub(super) fn enroll<H: Holder>(
     out_dir: &Path,
     user: &str,
     endpoints: &[String],
-    no_timer: bool,
     holder: &H,
 ) -> Result<String> {
     let _cleanup = output_files::CreatedDirs::before(out_dir);
@@ -35,7 +34,7 @@ pub(super) fn enroll<H: Holder>(
         key
     };
 
-    let (bundle, granted) = kvorum_trust::enroll(token, key, user, no_timer, JOIN_TIMEOUT)?;
+    let (bundle, granted) = kvorum_trust::enroll(token, key, user, JOIN_TIMEOUT)?;
     ensure!(
         user == granted.name,
         "the member issued a certificate for {:?} instead of {user:?}",
@@ -54,11 +53,7 @@ pub(super) fn enroll<H: Holder>(
     output.write_endpoints(&addresses)?;
     let profile = write_profile::<H>(&output, &addresses)?;
 
-    let renewal = if no_timer {
-        String::new()
-    } else {
-        renew::enable_timer(&output.dir, H::COMMAND)
-    };
+    let renewal = renew::enable_timer(&output.dir, H::COMMAND);
     Ok(
         usage_hint::usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes())
             + &profile

@@ -38,8 +38,8 @@ pub(super) fn check<H: Holder>(
         ("its type", is_admin == (H::ROLE == JoinTokenRole::Admin)),
         ("--managed", args.managed == found.is_managed),
         (
-            "--no-renewal",
-            args.forbids_renewal::<H>() == found.no_renewal,
+            "whether it can be renewed, which --ttl forbids",
+            args.ttl.is_some() == found.no_renewal,
         ),
         (
             "--ttl",

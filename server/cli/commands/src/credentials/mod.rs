@@ -12,7 +12,7 @@ mod usage_hint;
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, anyhow};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use clap::Args;
 use kvorum_admin_api::applications::CERTIFICATE_TTL_MAX_S;
 use kvorum_admin_api::members::Membership;
@@ -44,14 +44,15 @@ with `add`. Clients need no restart: the members accept earlier certificates of 
 
 /// Where the manual keeps the files of applications, in one directory each.
 const CLIENTS_DIR: &str = "/etc/kvorum/clients";
-const TOKEN_TTL_MAX_S: i64 = 24 * 3600;
 
 /// Parses a lifetime. The member checks its range too, but only after the access has been granted.
-fn lifetime_up_to(max_s: i64, max: &'static str) -> impl Fn(&str) -> Result<i64, String> + Clone {
-    move |text| match time::parse_lifetime(text) {
-        Ok(ttl_s) if ttl_s > max_s => Err(format!("out of range: use up to {max}")),
-        parsed => parsed.map_err(|error| error.to_string()),
-    }
+fn parse_ttl(text: &str) -> Result<i64> {
+    let ttl_s = time::parse_lifetime(text)?;
+    ensure!(
+        ttl_s <= CERTIFICATE_TTL_MAX_S,
+        "out of range: use up to 3650d"
+    );
+    Ok(ttl_s)
 }
 
 /// What the holder of a certificate may do.
@@ -67,7 +68,7 @@ pub(crate) trait Holder {
     /// Fails with the first difference between the requested access and the one that the holder has.
     fn check(&self, client: &AdminClient, name: &str) -> Result<()>;
 
-    /// Returns `false` if the access is known to be too narrow for kube-apiserver.
+    /// Returns `true` if the requested access is what kube-apiserver needs.
     fn suits_kubernetes(&self) -> bool;
 }
 
@@ -79,30 +80,19 @@ pub(crate) struct IssueArgs {
     #[arg(long, value_name = "DIR")]
     out_dir: Option<PathBuf>,
     /// Have the member on this host renew the certificate
-    #[arg(long, conflicts_with = "no_renewal")]
+    #[arg(long)]
     managed: bool,
     /// Print a single-use command to run on another host. It generates the key there, and sets up automatic renewal
-    #[arg(long, conflicts_with_all = ["out_dir", "ttl", "managed", "no_renewal", "owner"])]
+    #[arg(long, conflicts_with_all = ["out_dir", "managed", "owner"])]
     remote: bool,
-    /// Time within which the command from --remote must be run, up to 24h [default: 30m, or 10m for an administrator]
-    #[arg(long, value_name = "DURATION", requires = "remote", value_parser = lifetime_up_to(TOKEN_TTL_MAX_S, "24h"))]
-    token_ttl: Option<i64>,
     /// Authorize this command with a token from --remote, so that it needs no administrator's rights; - reads the token
     /// from standard input
-    #[arg(long, conflicts_with_all = ["remote", "ttl", "managed", "no_renewal", "owner"])]
+    #[arg(long, conflicts_with_all = ["remote", "managed", "owner"])]
     pub(crate) token: Option<String>,
-    /// Do not enable a renewal timer, and make an application's certificate valid for ten years. Use this if you copy
-    /// the files to a place where nothing renews them
-    #[arg(long, requires = "token")]
-    no_timer: bool,
-    /// Certificate lifetime. An administrator's certificate with this option cannot be renewed. With --managed, it only
-    /// sets how often the certificate is renewed [default: 3650d for an application; the setting client-cert-ttl for an
-    /// administrator, or with --managed or --no-renewal]
-    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = lifetime_up_to(CERTIFICATE_TTL_MAX_S, "3650d"))]
+    /// End the access after this time, such as 8h or 30d. The certificate cannot be renewed
+    #[arg(long, value_name = "DURATION", allow_hyphen_values = true, value_parser = parse_ttl)]
+    #[arg(conflicts_with_all = ["managed", "remote", "token"])]
     ttl: Option<i64>,
-    /// Forbid renewal, so that access ends when the certificate expires
-    #[arg(long)]
-    no_renewal: bool,
     /// Owner of the files, by name or ID [default: the current user; under sudo, the user who ran sudo, if that user
     /// owns --out-dir]
     #[arg(long, value_name = "USER[:GROUP]")]
@@ -114,11 +104,6 @@ pub(crate) struct IssueArgs {
 impl IssueArgs {
     pub(crate) fn out_dir(&self) -> PathBuf {
         self.out_dir.clone().unwrap_or_else(|| (&self.name).into())
-    }
-
-    /// Returns `true` if the lifetime is the end of the access. For an administrator, `--ttl` implies that.
-    fn forbids_renewal<H: Holder>(&self) -> bool {
-        self.no_renewal || (H::ROLE == JoinTokenRole::Admin && self.ttl.is_some() && !self.managed)
     }
 
     pub(crate) fn run<H: Holder>(self, holder: &H) -> Result<String> {
@@ -138,7 +123,7 @@ impl IssueArgs {
         let request = CreateJoinTokenRequest {
             role: H::ROLE,
             name: self.name.clone(),
-            ttl_s: self.token_ttl.unwrap_or_default(),
+            ttl_s: 0,
             member_id: None,
         };
         join_token::create(&client, &request, JsonFlag { is_set: false })
@@ -155,7 +140,7 @@ impl IssueArgs {
         let dir = self.out_dir();
         match existing::enrolled(&token, &dir, &self.name) {
             Some(output) => existing::confirm_enrolled(&self.cluster, &output),
-            None => enroll::enroll(&token, &dir, &self.name, &endpoints, self.no_timer, holder),
+            None => enroll::enroll(&token, &dir, &self.name, &endpoints, holder),
         }
     }
 
@@ -184,7 +169,7 @@ impl IssueArgs {
             ));
         }
 
-        let no_renewal = self.forbids_renewal::<H>();
+        let no_renewal = self.ttl.is_some();
         let mut request = IssueCertificateRequest {
             no_renewal,
             ttl_s: self.ttl.unwrap_or_default(),
@@ -211,11 +196,10 @@ impl IssueArgs {
             String::new()
         } else {
             output.write_endpoints(&addresses)?;
-            let is_long_lived = H::ROLE == JoinTokenRole::Client && self.ttl.is_none();
-            if is_long_lived {
-                String::new()
-            } else {
+            if H::ROLE == JoinTokenRole::Admin {
                 renew::timer_hint(&output.dir, H::COMMAND)
+            } else {
+                String::new()
             }
         };
 

@@ -118,7 +118,7 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     if addresses.is_empty() {
         bail!(
             "no member addresses are saved, as for a certificate with --managed, which the member renews, or with \
-             --no-renewal or an administrator's --ttl, which cannot be renewed. For any other, specify --endpoints"
+             --ttl, which cannot be renewed. For any other, specify --endpoints"
         );
     }
 

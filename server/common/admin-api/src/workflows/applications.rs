@@ -20,9 +20,6 @@ pub struct ApplicationsResponse {
     pub uses_certificates: bool,
     /// Warning that prefixes are not enforced, and whom authentication would lock out. `None` if they are enforced.
     pub auth_warning: Option<String>,
-    /// True if authentication is on.
-    #[serde(default)]
-    pub is_auth_enabled: bool,
     /// What must still change before an application with a password can connect, in the order in which that is safe.
     #[serde(default)]
     pub password_requirements: Vec<String>,
@@ -296,12 +293,6 @@ pub struct GrantAccessRequest {
     /// True to deny writes.
     #[serde(default)]
     pub read_only: bool,
-    /// True to give the access to the certificates and tokens that this name already has. Otherwise they are an error.
-    #[serde(default)]
-    pub include_existing_credentials: bool,
-    /// True to also turn on authentication.
-    #[serde(default)]
-    pub enable_auth: bool,
 }
 
 /// Request body of `CreateApplication`.
@@ -319,11 +310,8 @@ pub struct CreateApplicationRequest {
     /// True for a password instead of a certificate.
     #[serde(default)]
     pub password: bool,
-    /// Certificate lifetime in seconds, up to the default of ten years.
+    /// Time after which the access ends, in seconds, up to ten years. `None` for a renewable certificate of ten years.
     pub ttl_s: Option<i64>,
-    /// True to also turn on authentication.
-    #[serde(default)]
-    pub enable_auth: bool,
 }
 
 /// Request body of `ReissueCredentials`.
@@ -333,7 +321,7 @@ pub struct CreateApplicationRequest {
 pub struct ReissueCredentialsRequest {
     /// Name of the application.
     pub name: String,
-    /// Certificate lifetime in seconds, up to the default of ten years.
+    /// Time after which the access ends, in seconds, up to ten years. `None` for a renewable certificate of ten years.
     pub ttl_s: Option<i64>,
 }
 

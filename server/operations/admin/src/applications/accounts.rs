@@ -14,7 +14,7 @@ use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::kvorumpb::{
-    AuthEnable, ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
+    ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
 
@@ -311,8 +311,8 @@ impl Accounts<'_> {
         }
 
         let text = format!(
-            "a certificate or token for {name} exists, and its holder would gain access: revoke it, choose another \
-             name, or grant it the access with `kvorum app add --no-credentials`"
+            "a certificate or token for {name} exists, and its holder would gain access: revoke it, or choose another \
+             name. To give the holder access, add the user {name} and grant it a role"
         );
         Err(AdminError::new(ErrorCode::Conflict, text))
     }
@@ -414,24 +414,5 @@ impl Accounts<'_> {
         }
 
         self.change(Op::RoleDelete(role_name(name))).await
-    }
-
-    /// Turns on authentication. Adds the root user if it is missing, because etcd's rules require it.
-    pub(super) async fn enable_auth(&self) -> Result<(), AdminError> {
-        if self.member.auth().store().user(ROOT_USER).is_none() {
-            let root = UserAdd {
-                name: ROOT_USER.to_owned(),
-                no_password: true,
-                ..UserAdd::default()
-            };
-            let membership = UserRole {
-                user: ROOT_USER.to_owned(),
-                role: ROOT_ROLE.to_owned(),
-            };
-            self.change(Op::UserAdd(root)).await?;
-            self.change(Op::UserGrantRole(membership)).await?;
-        }
-
-        self.change(Op::Enable(AuthEnable {})).await
     }
 }

@@ -33,6 +33,8 @@ fn file(name: impl Into<String>, content: String, is_private: bool) -> Credentia
 }
 
 /// Generates a key and has the cluster CA certify it. The application's other keys stay valid.
+///
+/// The access ends after `ttl_s` seconds. With 0, the certificate has the default lifetime and can be renewed.
 pub(super) async fn issue_certificate(
     member: &MemberHandle,
     name: &str,
@@ -45,6 +47,7 @@ pub(super) async fn issue_certificate(
         kind: CertificateKind::Client.into(),
         csr_der: csr::create(&key).map_err(internal)?.into(),
         ttl_s,
+        no_renewal: ttl_s > 0,
         ..CertificateIssueRequest::default()
     };
 
@@ -54,6 +57,12 @@ pub(super) async fn issue_certificate(
         .issue_certificate(by, KeyOrigin::ThisHost, &request)
         .await
         .map_err(AdminError::from)?;
+
+    let renewal = if request.no_renewal {
+        "It cannot be renewed."
+    } else {
+        "`kvorum app renew` in the directory of the files extends that, and the application needs no restart."
+    };
     Ok(Issued {
         files: vec![
             file(format!("{name}.key"), key.to_pem().to_string(), true),
@@ -64,8 +73,7 @@ pub(super) async fn issue_certificate(
             ),
         ],
         renewal: format!(
-            "The certificate is valid until {}, also through rotations of the root CA. `kvorum app renew` in the directory of \
-             the files extends that, and the application needs no restart.",
+            "The certificate is valid until {}, also through rotations of the root CA. {renewal}",
             Timestamp::from_unix_s(issued.not_after_unix_s)
         ),
     })

@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use kvorum_core::MemberId;
+use kvorum_core::auth::{AuthStore, ROOT_USER};
 use kvorum_core::membership::PeerUrl;
 use kvorum_member::MemberHandle;
 
@@ -24,6 +25,31 @@ fn is_remote(url: &str) -> bool {
         Ok(ip) => !ip.is_loopback() && !ip.is_unspecified(),
         Err(_) => url.host != "localhost",
     })
+}
+
+/// Says how to turn on authentication, which etcd's rules allow only once the user root has the root role.
+fn auth_advice(users: &AuthStore) -> String {
+    let commands = [
+        (
+            users.user(ROOT_USER).is_none(),
+            "kvorum user add root --no-password",
+        ),
+        (
+            !users.is_root(ROOT_USER),
+            "kvorum user grant-role root root",
+        ),
+        (true, "kvorum auth enable"),
+    ];
+    let needed: Vec<_> = commands
+        .into_iter()
+        .filter_map(|(is_needed, command)| is_needed.then_some(command))
+        .collect();
+
+    format!(
+        "A password is accepted only while authentication is on, and it is off. Turning it on locks out clients without a \
+         user and a role. Use Users and roles in the console, or run `{}`.",
+        needed.join(" && ")
+    )
 }
 
 impl Endpoints {
@@ -69,16 +95,15 @@ impl Endpoints {
 
     /// Returns what must change before a client with only a password can connect. Authentication comes first, because the
     /// other order would open all keys in between.
-    pub(super) fn password_requirements(&self, is_auth_enabled: bool) -> Vec<String> {
-        const AUTH: &str = "A password is accepted only while authentication is on, and it is off. Turn it on with the \
-            option `--enable-auth` of `kvorum app add`, or in the console under Users and roles.";
+    pub(super) fn password_requirements(&self, users: &AuthStore) -> Vec<String> {
         const SETTING: &str = "This member rejects clients without a certificate. To admit one with a password, set \
             `client-cert-auth = false` in kvorum.toml on every member, and restart them one at a time. Applications with \
             certificates keep working.";
         const ORDER: &str = " Turn on authentication first: while it is off, that setting lets anonymous clients read and \
             write all keys.";
 
-        let mut requirements = Vec::from_iter((!is_auth_enabled).then(|| AUTH.to_owned()));
+        let is_auth_enabled = users.is_enabled();
+        let mut requirements = Vec::from_iter((!is_auth_enabled).then(|| auth_advice(users)));
         if self.accept_certificates() && self.tls.requires_certificate {
             let order = if is_auth_enabled { "" } else { ORDER };
             requirements.push(format!("{SETTING}{order}"));

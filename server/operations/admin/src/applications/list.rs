@@ -43,13 +43,11 @@ pub async fn list(admin: Admin) -> ApplicationsResponse {
 
     let quota = member.status().quota;
     let endpoints = Endpoints::of(member, admin.process.host.client_tls);
-    let is_auth_enabled = member.auth().is_enabled();
     ApplicationsResponse {
         applications,
         uses_certificates: endpoints.accept_certificates(),
         auth_warning: accounts::auth_warning(&admin),
-        is_auth_enabled,
-        password_requirements: endpoints.password_requirements(is_auth_enabled),
+        password_requirements: endpoints.password_requirements(&member.auth().store()),
         other_instances: instances,
         unidentified,
         quota_bytes: (quota != i64::MAX).then_some(quota.unsigned_abs()),

@@ -59,18 +59,7 @@ pub async fn create(
         let created = create_application(&admin, &actor, &request).await;
         let attempt = creation_record(&request.name, &request.keys, request.read_only);
         actor.record(&admin.member, attempt, &created).await;
-        let mut credentials = created?;
-
-        // The credentials are returned even if this fails, because they cannot be retrieved later.
-        if request.enable_auth {
-            let enabled = enable_auth(&admin, &actor).await;
-            let failure = enabled
-                .err()
-                .map(|error| format!("Failed to turn on authentication: {error}."));
-            credentials.warnings.extend(failure);
-        }
-
-        Ok(with_warnings(&admin, credentials))
+        Ok(with_warnings(&admin, created?))
     })
     .await
 }
@@ -88,28 +77,9 @@ pub async fn grant(
             let attempt = creation_record(&request.name, &request.keys, request.read_only);
             actor.record(&admin.member, attempt, &is_new).await;
         }
-        is_new?;
-
-        if request.enable_auth {
-            enable_auth(&admin, &actor).await?;
-        }
-        Ok(())
+        is_new.map(drop)
     })
     .await
-}
-
-async fn enable_auth(admin: &Admin, actor: &Actor) -> Result<(), AdminError> {
-    if admin.member.auth().is_enabled() {
-        return Ok(());
-    }
-
-    let enabled = accounts(admin, actor).enable_auth().await;
-    let attempt = AuditRecord {
-        operation: AuditOperation::AuthenticationEnabled,
-        detail: String::new(),
-    };
-    actor.record(&admin.member, attempt, &enabled).await;
-    enabled
 }
 
 fn creation_record(name: &str, keys: &KeyScope, is_read_only: bool) -> AuditRecord {
@@ -206,7 +176,7 @@ fn with_warnings(admin: &Admin, mut credentials: ApplicationCredentials) -> Appl
     let hash = users.password_hash(&credentials.name);
     if hash.is_ok_and(|hash| !hash.is_empty()) {
         let endpoints = Endpoints::of(&admin.member, admin.process.host.client_tls);
-        let requirements = endpoints.password_requirements(users.is_enabled());
+        let requirements = endpoints.password_requirements(&users);
         credentials.warnings.extend(requirements);
     }
     credentials
@@ -264,9 +234,7 @@ async fn grant_access(
     }
 
     accounts.check_no_user(name)?;
-    if !request.include_existing_credentials {
-        accounts.check_no_credentials(name)?;
-    }
+    accounts.check_no_credentials(name)?;
 
     accounts
         .create(name, permissions, None, async { Ok(true) })

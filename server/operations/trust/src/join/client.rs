@@ -261,14 +261,12 @@ fn joining_key(files: &PkiDir) -> Result<KeyPair, MemberCertError> {
     Ok(key)
 }
 
-/// Gets a client certificate for a token. If `user` is not empty, the token must be for this user. `has_no_timer` says
-/// that nothing will renew it. A retry after a lost response
-/// must use the same key. Also returns the cluster's response, which names the user. Blocks.
+/// Gets a client certificate for a token. If `user` is not empty, the token must be for this user. A retry
+/// after a lost response must use the same key. Also returns the cluster's response, which names the user. Blocks.
 pub fn enroll(
     token: &JoinToken,
     key: KeyPair,
     user: &str,
-    has_no_timer: bool,
     retry_timeout: Duration,
 ) -> Result<(KeyPairChain, JoinAccepted), JoinError> {
     let options = JoinOptions {
@@ -278,10 +276,7 @@ pub fn enroll(
         retry_timeout,
         on_retry: |_| {},
     };
-    let request = JoinRequest {
-        has_no_timer,
-        ..request_for(TokenRole::Client)
-    };
+    let request = request_for(TokenRole::Client);
     let (_, accepted) = request_certificate(token, &key, &options, request)?;
     let bundle = received(key, &accepted.chain_der).map_err(invalid_response)?;
     Ok((bundle, accepted))

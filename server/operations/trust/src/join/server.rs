@@ -525,17 +525,12 @@ async fn sign(
         _ => None,
     };
     if let Some(kind) = kind {
-        let renewal = if request.has_no_timer {
-            KeyRenewal::Holder
-        } else {
-            KeyRenewal::Timer
-        };
         let origin = KeyOrigin::Address(incoming.from.address.ip());
         let key = ClientKey {
             kind: kind.into(),
             user: token.name.clone(),
             issued_by: Some(IssuedBy::Token(token.id.clone())),
-            renewal: renewal.into(),
+            renewal: KeyRenewal::Timer.into(),
             ..handle.ca().key_from(origin)
         };
 
