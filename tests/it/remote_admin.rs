@@ -186,14 +186,7 @@ fn every_command_works_from_another_host() {
             .eventually("status")
             .contains("running, this member")
     );
-    for line in [
-        "top -n 1",
-        "top -n 1 --clients",
-        "logs",
-        "recover plan",
-        "upgrade finalize",
-        "ca crl",
-    ] {
+    for line in ["logs", "recover plan", "upgrade finalize", "ca crl"] {
         session.ok(line);
     }
     assert!(session.eventually("upgrade").contains("Nothing to upgrade"));

@@ -108,9 +108,6 @@ fn commands_adapt_to_a_terminal() {
         "cert list",
         "config list",
         "events",
-        "top -n 1",
-        "top -n 1 --clients",
-        "top --help",
         "restore --help",
     ] {
         let (_, text) = start(&line.split(' ').collect::<Vec<_>>()).finish();
@@ -132,11 +129,6 @@ fn commands_adapt_to_a_terminal() {
     assert!(colored.contains(GREEN), "{colored}");
     assert!(plain.contains("PASS") && !plain.contains('\x1b'), "{plain}");
     assert!(!member.run_cli(&["status"]).stdout.contains(&0x1b));
-
-    // The keyboard is read only after the first screen.
-    let top = start(&["top"]).respond(("Press q to quit", 2), "q");
-    let (has_quit, text) = top.finish();
-    assert!(has_quit, "{text}");
 
     let remove = |keys| {
         let session = start(&["member", "remove", other]);

@@ -98,7 +98,7 @@ fn large_deletions_are_events_that_can_be_undone() {
         assert_eq!(deletion["prefix"]["text"], prefix);
 
         // The earlier name of `rollback` still works.
-        member.run_ok(&["keys", "restore", prefix, "--prefix", "--yes"]);
+        member.run_ok(&["keys", "rollback", prefix, "--prefix", "--yes"]);
     }
     assert_eq!(member.run_ok(&["keys", "export"]), before);
     assert_eq!(get(&member, "keys/deletions"), json!([]));

@@ -1,10 +1,8 @@
-//! Top clients and prefixes, in the console and in `kvorum top --clients`.
-
-use std::process::Command;
+//! Top clients and prefixes in the console.
 
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, kvorum_bin};
+use kvorum_tests::process::TestDir;
 use kvorum_tests::rpc::Rpc;
 use serde_json::json;
 
@@ -51,14 +49,6 @@ async fn lists_client_with_large_ranges_first() {
         assert_eq!(entry["prefix"]["text"], prefix, "{report}");
         assert_eq!(entry["method"], method, "{report}");
     }
-
-    let mut top = Command::new(kvorum_bin());
-    top.args(["top", "--clients", "-n1", "--data-dir"])
-        .arg(&server.data_dir);
-    let output = top.output().expect("kvorum starts");
-    let text = String::from_utf8_lossy(&output.stdout);
-    let first_row = text.lines().nth(1).unwrap_or_default();
-    assert!(first_row.starts_with("127.0.0.3"), "{output:?}");
 }
 
 #[test]

@@ -39,7 +39,6 @@ mod setting_flags;
 mod snapshot;
 mod status;
 mod token;
-mod top;
 mod upgrade;
 
 use std::io::{self, IsTerminal as _, Write as _};
@@ -128,8 +127,6 @@ pub(crate) enum Command {
     Token(token::TokenCommand),
     /// Show cluster health, fault tolerance and member status
     Status(status::StatusArgs),
-    /// Show live request rates, latency and resource usage per member
-    Top(top::TopArgs),
     /// Diagnose problems with this host and its member
     Doctor(doctor::DoctorArgs),
     /// Show the recent log lines of all members
@@ -186,7 +183,6 @@ impl Command {
             Self::Demo(args) => report(args.run()),
             Self::Token(command) => report(command.run()),
             Self::Status(args) => exit_code(args.run()),
-            Self::Top(args) => exit_code(args.run()),
             Self::Doctor(args) => exit_code(args.run()),
             Self::Logs(args) => exit_code(args.run()),
             Self::Member(command) => command.run(),

@@ -365,7 +365,7 @@ fn describe_backups(backups: &BackupReport) -> String {
     format!("Backups in {target}: {verified}{archived}{pending}\n{problem}")
 }
 
-pub(crate) const fn role(member: &MemberStatus) -> &'static str {
+const fn role(member: &MemberStatus) -> &'static str {
     match member.role {
         MemberRole::Leader if member.is_arbiter => "arbiter (leader)",
         MemberRole::Follower if member.is_arbiter => "arbiter",

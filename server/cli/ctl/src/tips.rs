@@ -25,7 +25,7 @@ const TIPS: &[(&str, &str, &str)] = &[
     ("cert", "renew", "run `kvorum app renew` or `kvorum admin renew`; members renew their own certificates"),
     ("upgrade", "*", "install the new package on every host, and then run `kvorum upgrade` without a version"),
     ("restore", "* --prefix --prune", "to restore a cluster, use --from SOURCE; to roll back keys, run `kvorum keys rollback`"),
-    ("status top logs events", "--config", "to select a member, use --data-dir DIR"),
+    ("status logs events", "--config", "to select a member, use --data-dir DIR"),
     ("get del watch", "-r --recursive", "for all keys in a folder, use --prefix"),
     ("del", "--dry-run -y --yes", "this deletes without a confirmation; `kvorum get` with the same arguments shows the keys"),
     ("put", "--ttl", "run `kvorum lease grant SECONDS`, and pass its ID with --lease"),

@@ -8,7 +8,6 @@ const EXAMPLES: &[&str] = &[
     "kvorum demo",
     "kvorum status",
     "kvorum status --json",
-    "kvorum top --clients",
     "kvorum events --since 7d --failed",
     "kvorum logs --level warn --follow",
     "sudo kvorum doctor",

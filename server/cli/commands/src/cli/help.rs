@@ -19,10 +19,7 @@ const WIDE_COLUMNS: u16 = 120;
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Get started", &["init", "join", "demo", "serve"]),
     ("Use", &["put", "get", "del", "watch", "keys", "app", "ctl"]),
-    (
-        "Monitor",
-        &["status", "top", "events", "logs", "doctor", "notify"],
-    ),
+    ("Monitor", &["status", "events", "logs", "doctor", "notify"]),
     (
         "Manage",
         &[

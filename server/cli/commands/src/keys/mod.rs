@@ -38,7 +38,6 @@ pub(crate) enum KeysCommand {
     /// Print the revision that the store had at a time, for use with `get --rev`
     RevisionAt(revision_at::RevisionAtArgs),
     /// Roll back a key or a prefix, from the history or the backups
-    #[command(alias = "restore")]
     Rollback(rollback::RollbackArgs),
 }
 

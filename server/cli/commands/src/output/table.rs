@@ -19,25 +19,6 @@ pub(crate) fn columns<const N: usize>(rows: &[[String; N]]) -> String {
     }
 }
 
-/// Returns `true` if [`columns`] prints each row on one line.
-pub(crate) fn fits<const N: usize>(rows: &[[String; N]]) -> bool {
-    terminal::width().is_none_or(|width| is_within(&align(rows), width))
-}
-
-/// Returns the columns with these indexes, for a table that has a narrow form.
-pub(crate) fn select<const N: usize, const M: usize>(
-    rows: &[[String; N]],
-    indexes: [usize; M],
-) -> Vec<[String; M]> {
-    let select = |row: &[String; N]| indexes.map(|index| row[index].clone());
-    rows.iter().map(select).collect()
-}
-
-fn is_within(text: &str, width: u16) -> bool {
-    text.lines()
-        .all(|line| measure_text_width(line) <= width.into())
-}
-
 fn align<const N: usize>(rows: &[[String; N]]) -> String {
     let widths: [usize; N] = std::array::from_fn(|column| {
         let widths = rows.iter().map(|row| row[column].chars().count());
@@ -121,7 +102,8 @@ mod tests {
 
         for width in 36..140 {
             let text = fit(&rows, width);
-            assert!(is_within(&text, width), "{width}:\n{text}");
+            let fits = |line| measure_text_width(line) <= width.into();
+            assert!(text.lines().all(fits), "{width}:\n{text}");
 
             let words: Vec<_> = text.split_whitespace().collect();
             for word in rows.iter().flatten().flat_map(|cell| cell.split(' ')) {
