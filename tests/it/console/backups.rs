@@ -162,7 +162,7 @@ fn restores_deleted_prefix_after_compaction() {
     );
     assert!(
         browser
-            .get("/admin/v1/audit")
+            .get("/admin/v1/audit/export")
             .text
             .contains("keys restored from backup")
     );

@@ -160,7 +160,7 @@ fn admin_certificate_logs_in_until_revoked() {
     assert_eq!(revocations[0]["revoked_by"], "root", "{revocations}");
 
     let events = plain
-        .send("GET", "/admin/v1/audit", "localhost", &cookie, "")
+        .send("GET", "/admin/v1/events", "localhost", &cookie, "")
         .expect("the server responds")
         .body
         .to_string();

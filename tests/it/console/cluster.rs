@@ -207,8 +207,8 @@ fn follower_transfers_leadership_and_removes_member() {
         let count = left["members"].as_array().map(Vec::len);
         (count == Some(2)).then_some(()).ok_or(left)
     });
-    let log = browser.get("/admin/v1/audit").body;
-    assert_eq!(log["events"][0]["operation"], "member removed", "{log}");
+    let log = browser.audit_log();
+    assert!(log[0].contains("member removed"), "{log:?}");
 }
 
 #[test]

@@ -38,14 +38,9 @@ fn reads_the_status_of_a_member() {
 
     // The generator cannot express the endpoints that transfer files.
     let is_file = |line: &str| {
-        [
-            "/keys/export ",
-            "/keys/import ",
-            "/snapshot/verify ",
-            "/support-bundle ",
-        ]
-        .iter()
-        .any(|path| line.contains(path))
+        ["/keys/export ", "/keys/import ", "/support-bundle "]
+            .iter()
+            .any(|path| line.contains(path))
     };
     let mut warnings = printed.lines().filter(|line| line.starts_with("WARNING"));
     assert!(warnings.all(is_file), "{printed}");

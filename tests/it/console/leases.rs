@@ -116,20 +116,8 @@ async fn revoking_lease_passes_lock_to_waiter() {
 
     let granted = browser.post("/admin/v1/leases/grant", &json!({"ttl_s": TTL_S}));
     assert_eq!(granted.status, 200, "{}", granted.body);
-    let renewed = browser.post("/admin/v1/leases/renew", &granted.body);
-    assert_eq!(renewed.status, 200, "{}", renewed.body);
 
-    let id = granted.body["id"].as_str().expect("a member ID");
-    let lease = browser.get(&format!("/admin/v1/leases?id={id}")).body;
-    let client = &lease["leases"][0]["renewal"]["client"];
-    assert_eq!(client["user"], "root", "{lease}");
-
-    let audit = browser.get("/admin/v1/audit").body;
-    let recorded = audit["events"].as_array().expect("events");
-    let mut revoked = recorded
-        .iter()
-        .filter(|event| event["operation"] == "lease revoked");
-    assert!(
-        revoked.any(|event| event["detail"] == "000000000000001a, with the keys \"deploy/1a\"")
-    );
+    let audit = browser.audit_log().join("\n");
+    let revoked = r#""lease revoked","000000000000001a, with the keys ""deploy/1a""","ok""#;
+    assert!(audit.contains(revoked), "{audit}");
 }

@@ -1,4 +1,4 @@
-//! Maintenance in the console: recovering from a full store, and downloading and verifying a snapshot.
+//! Maintenance in the console: recovering from a full store, and downloading a snapshot.
 
 use std::fs;
 
@@ -7,12 +7,11 @@ use kvorum_tests::reference;
 use kvorum_tests::until::until_async;
 use serde_json::{Value, json};
 
-use super::{Browser, PASSWORD, Response, member_with_login, setup_code};
+use super::{Browser, PASSWORD, member_with_login, setup_code};
 use crate::snapshot::run_tool;
 use crate::support::compare::{op, put, txn};
 
 const COMPACTIONS: &str = "/admin/v1/compactions";
-const CHECK: &str = "/admin/v1/snapshot/verify";
 
 fn sign_up(browser: &mut Browser, code: String) {
     let setup = json!({"code": code, "password": PASSWORD});
@@ -65,19 +64,15 @@ async fn compaction_recovers_full_store() {
     let written = rpc.call(put("k", &value)).await;
     written.expect("space is available again");
 
-    let audit = browser.get("/admin/v1/audit").body;
-    let recorded = audit["events"].as_array().expect("events").iter();
     // A periodic task records the alarm itself, at any point in this sequence.
-    let recorded: Vec<&Value> = recorded
-        .map(|event| &event["operation"])
-        .filter(|name| *name != "alarm raised")
-        .take(2)
-        .collect();
-    assert_eq!(recorded, ["alarm cleared", "history compacted"]);
+    let mut audit = browser.audit_log();
+    audit.retain(|line| !line.contains("alarm raised"));
+    assert!(audit[0].contains("alarm cleared"), "{audit:?}");
+    assert!(audit[1].contains("history compacted"), "{audit:?}");
 }
 
 #[tokio::test]
-async fn snapshot_check_detects_bit_flip() {
+async fn downloaded_snapshot_is_intact() {
     let dir = TestDir::new("console-snapshot");
     let server = member_with_login(&dir).started();
     let mut browser = Browser::new(&server);
@@ -100,31 +95,14 @@ async fn snapshot_check_detects_bit_flip() {
     assert!(head.contains(&length), "{head}");
     assert!(head.contains("-revision-31-"), "{head}");
 
-    let check = |browser: &Browser, file: &[u8]| {
-        let response = browser.exchange("POST", CHECK, file);
-        Response::read(&String::from_utf8(response).expect("JSON"))
-    };
-    let intact = check(&browser, file);
-    assert_eq!(intact.status, 200, "{}", intact.body);
-
-    let summary = [&intact.body["revision"], &intact.body["keys"]];
-    assert_eq!(summary, [&json!(31), &json!(3000)]);
-    let mut corrupted = file.to_vec();
-    corrupted[file.len() / 2] ^= 1;
-
-    let rejected = check(&browser, &corrupted);
-    assert_eq!(rejected.status, 422, "{}", rejected.body);
-    let message = rejected.body["message"].as_str().expect("a message");
-    assert!(message.contains("expected sha256"), "{message}");
-
+    let path = dir.path().join("downloaded.db");
+    fs::write(&path, file).expect("the test directory is writable");
     let Some(tool) = reference::etcdutl() else {
         return;
     };
-
-    let path = dir.path().join("downloaded.db");
-    fs::write(&path, file).expect("the test directory is writable");
-    let path = path.to_str().expect("UTF-8");
-    let status = run_tool(&tool, &["snapshot", "status", path]);
-    let hash = intact.body["hash"].as_str().expect("a hash");
-    assert!(status.starts_with(hash), "{status}");
+    let status = run_tool(
+        &tool,
+        &["snapshot", "status", path.to_str().expect("UTF-8")],
+    );
+    assert!(status.contains(", 31, 3000, "), "{status}");
 }

@@ -93,6 +93,13 @@ impl Browser {
     fn get(&mut self, path: &str) -> Response {
         self.send("GET", path, "")
     }
+
+    /// Returns the lines of the audit log's export, newest event first.
+    fn audit_log(&mut self) -> Vec<String> {
+        let csv = self.get("/admin/v1/audit/export").text;
+        let events = csv.lines().skip_while(|line| !line.starts_with("number,"));
+        events.skip(1).map(str::to_owned).collect()
+    }
 }
 
 fn member_with_login(dir: &TestDir) -> Member {
@@ -190,14 +197,8 @@ fn setup_login_crash_and_reset() {
         401
     );
 
-    let audit = after.get("/admin/v1/audit").body;
-    let events: Vec<_> = audit["events"].as_array().expect("events").iter().collect();
-    assert!(
-        events
-            .iter()
-            .any(|event| event["operation"] == "all sessions ended"),
-        "{audit}"
-    );
+    let audit = after.audit_log().join("\n");
+    assert!(audit.contains("all sessions ended"), "{audit}");
 }
 
 /// Uses etcd's API to add a user with read-write access to `app/`.
@@ -245,7 +246,7 @@ fn enforces_roles_while_auth_is_disabled() {
     assert_eq!(bob.get("/admin/v1/keys?prefix=app/").status, 200);
     assert_eq!(bob.get("/admin/v1/keys").status, 403);
     assert_eq!(bob.get("/admin/v1/overview").status, 200);
-    assert_eq!(bob.get("/admin/v1/audit").status, 403);
+    assert_eq!(bob.get("/admin/v1/audit/export").status, 403);
     assert_eq!(root.post("/admin/v1/key", &other).status, 200);
 
     // A login link resets the user's password and ends their sessions.

@@ -122,10 +122,7 @@ async fn lists_slow_watcher_first_and_cancels_it() {
     writer.call(put("app/more", "1")).await.expect("written");
     assert_eq!(next(&mut reader).await.events.len(), 1);
 
-    let audit = browser.get("/admin/v1/audit").body;
-    let recorded = audit["events"].as_array().expect("events");
-    let mut canceled = recorded
-        .iter()
-        .filter(|event| event["operation"] == "watch canceled");
-    assert!(canceled.any(|event| event["result"] == "ok"), "{audit}");
+    let audit = browser.audit_log();
+    let is_canceled = |line: &String| line.contains("watch canceled") && line.ends_with(r#""ok""#);
+    assert!(audit.iter().any(is_canceled), "{audit:?}");
 }

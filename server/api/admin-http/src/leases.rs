@@ -1,4 +1,4 @@
-//! Routes that list leases, locks and elections, and that grant, renew and revoke leases. Every attempted change is
+//! Routes that list leases, locks and elections, and that grant and revoke leases. Every attempted change is
 //! recorded in the audit log.
 
 use std::fmt::Write as _;
@@ -181,44 +181,6 @@ pub(crate) async fn grant(
     Ok(LeaseRef { id })
 }
 
-pub(crate) async fn keep_alive(
-    Call {
-        console,
-        caller,
-        peer,
-        ..
-    }: Call,
-    request: LeaseRef,
-) -> Result<(), ApiError> {
-    let LeaseId(id) = request.id;
-    let client = ClientOrigin {
-        address: Some(peer.address),
-        port: 0,
-        user: caller.user().unwrap_or_default().to_owned(),
-        user_agent: "console".to_owned(),
-    };
-
-    let member = console.member.clone();
-    let auth_info = console.store.current(caller.auth_info());
-    let renewed = async move {
-        let request = pb::LeaseKeepAliveRequest { id };
-        match member
-            .lease_keep_alive(&auth_info, &Arc::new(client), request)
-            .await?
-            .ttl
-        {
-            0 => Err(Error::LeaseNotFound),
-            _ => Ok(((), String::new())),
-        }
-    };
-    let attempt = AuditRecord {
-        operation: AuditOperation::LeaseRenewed,
-        detail: request.id.to_string(),
-    };
-    change(console, caller, peer, attempt, renewed).await?;
-    Ok(())
-}
-
 pub(crate) async fn revoke(
     Call {
         console,
@@ -263,8 +225,7 @@ async fn change<T: Send + Sync + 'static>(
             request_type: RequestType::Lease,
             method: match attempt.operation {
                 AuditOperation::LeaseGranted => "LeaseGrant",
-                AuditOperation::LeaseRevoked => "LeaseRevoke",
-                _ => "LeaseKeepAlive",
+                _ => "LeaseRevoke",
             },
             key: None,
             bytes: 0,

@@ -1,4 +1,4 @@
-//! Routes for the effective settings, backup status and recent log lines of all members, and the support bundle.
+//! Routes for the effective settings and recent log lines of all members, and the support bundle.
 
 use std::collections::BTreeMap;
 
@@ -6,7 +6,7 @@ use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::LogQuery;
-use kvorum_admin_api::{BackupReport, Empty, LogPage, LogRequest, MemberReport, SettingReport};
+use kvorum_admin_api::{Empty, LogPage, LogRequest, MemberReport, SettingReport};
 use kvorum_core::MemberId;
 
 use crate::call::Call;
@@ -21,18 +21,6 @@ pub(crate) async fn settings(
         .admin
         .queries
         .query_all::<Vec<SettingReport>>(MemberQuery::Settings)
-        .await)
-}
-
-/// Returns each member's backup status.
-pub(crate) async fn backups(
-    Call { console, .. }: Call,
-    _: Empty,
-) -> Result<Vec<MemberReport<Vec<BackupReport>>>, ApiError> {
-    Ok(console
-        .admin
-        .queries
-        .query_all::<Vec<BackupReport>>(MemberQuery::Backups)
         .await)
 }
 

@@ -153,7 +153,7 @@ impl StatusArgs {
         let _progress = Progress::of("verifying the snapshot");
         let status = snapshot_status(&self.file)?;
         // Always set: the CLI does not limit the number of keys it counts.
-        let keys = status.total_keys.unwrap_or_default();
+        let keys = status.total_keys;
         let hash = format!("{:x}", status.hash);
 
         let report = json!({ "hash": hash, "revision": status.revision, "keys": keys, "bytes": status.total_size, "version": status.version });

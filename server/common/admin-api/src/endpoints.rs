@@ -32,18 +32,17 @@ use crate::recovery::RecoveryPlan;
 use crate::settings::{ClusterConfig, UpdateConfigRequest};
 use crate::upgrade::{FinalizedUpgrade, RestartMemberRequest, UpgradePlan};
 use crate::{
-    AccessResponse, Alarm, AuditPage, BackupReport, BrowserCertificate, BulkChange,
-    BulkChangeRequest, CaResponse, CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest,
-    CompactRequest, CompactionPlan, CreateJoinTokenRequest, CreateJoinTokenResponse,
-    CreateSetupLinkRequest, DeleteKeyRequest, DiskReport, Empty, GrantLeaseRequest,
-    HistoryResponse, IssueCertificateRequest, IssuedCertificate, KeyChangeResponse, KeyDetail,
-    KeyHistory, KeyListing, KeyOutline, KeySearchPage, LeaderChange, LeaseRef, LeaseReport,
-    LockReport, LogPage, LoginRequest, MemberProcess, MemberReport, Overview, OverviewEvent,
-    PrefixDeletion, PutKeyRequest, RevisionTime, RevocationList, RevocationTarget,
-    RevokeJoinTokenRequest, RevokeRequest, RotateCaRequest, SessionState, SettingReport, SetupLink,
-    SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest, SlowRequest, SnapshotSummary,
-    StatusReport, StopBulkChangeRequest, StorageUsage, TrafficReport, UserChange, UsersResponse,
-    WatchReport,
+    AccessResponse, Alarm, BrowserCertificate, BulkChange, BulkChangeRequest, CaResponse,
+    CancelWatchRequest, ChangeMemberRequest, ChangePasswordRequest, CompactRequest, CompactionPlan,
+    CreateJoinTokenRequest, CreateJoinTokenResponse, CreateSetupLinkRequest, DeleteKeyRequest,
+    DiskReport, Empty, GrantLeaseRequest, HistoryResponse, IssueCertificateRequest,
+    IssuedCertificate, KeyChangeResponse, KeyDetail, KeyHistory, KeyListing, KeyOutline,
+    KeySearchPage, LeaderChange, LeaseRef, LeaseReport, LockReport, LogPage, LoginRequest,
+    MemberProcess, MemberReport, Overview, OverviewEvent, PrefixDeletion, PutKeyRequest,
+    RevisionTime, RevocationList, RevocationTarget, RevokeJoinTokenRequest, RevokeRequest,
+    RotateCaRequest, SessionState, SettingReport, SetupLink, SetupLinkCheckRequest,
+    SetupLinkCheckResponse, SetupRequest, SlowRequest, StatusReport, StopBulkChangeRequest,
+    StorageUsage, TrafficReport, UserChange, UsersResponse, WatchReport,
 };
 
 /// The member may have to wait for a remote backup target.
@@ -92,8 +91,6 @@ endpoints! {
     ChangePassword: Post "/password" (ChangePasswordRequest) -> SessionState;
 
     // Audit log
-    /// One page of the audit log, newest event first
-    ListAuditEvents: Get "/audit" (AuditQuery) -> AuditPage, compressed;
     /// All matching events of the audit log, as CSV
     ExportAuditEvents: Get "/audit/export" (AuditQuery) -> Download, media_type("text/csv"), compressed;
 
@@ -198,8 +195,6 @@ endpoints! {
     GetSetupProgress: Get "/setup/progress" (Empty) -> SetupProgress;
 
     // Backups
-    /// Backup status of each member
-    ListBackupReports: Get "/backups" (Empty) -> Vec<MemberReport<Vec<BackupReport>>>, timeout_s(BACKUP_TIMEOUT_S);
     /// Backup settings, restorable ranges and snapshots
     GetBackupOverview: Get "/backups/overview" (Empty) -> BackupOverview, timeout_s(BACKUP_TIMEOUT_S);
     /// Tests a backup target on the members
@@ -240,8 +235,6 @@ endpoints! {
     ClearAlarm: Post "/alarms/clear" (Alarm) -> Empty;
     /// Snapshot of the store in etcd's file format
     DownloadSnapshot: Get "/snapshot" (Empty) -> Download;
-    /// Verifies a snapshot file
-    VerifySnapshot: Upload "/snapshot/verify" (Empty) -> SnapshotSummary;
 
     // Keys
     /// One page of folders and keys
@@ -290,8 +283,6 @@ endpoints! {
     ListLeases: Get "/leases" (LeasesQuery) -> LeaseReport;
     /// Grants a lease
     GrantLease: Post "/leases/grant" (GrantLeaseRequest) -> LeaseRef;
-    /// Renews a lease once
-    RenewLease: Post "/leases/renew" (LeaseRef) -> Empty;
     /// Revokes a lease and deletes its keys
     RevokeLease: Post "/leases/revoke" (LeaseRef) -> Empty;
     /// Locks and elections with their queues

@@ -83,10 +83,10 @@ pub use leases::{
 };
 pub use log::{LogLevel, LogLine, LogPage, LogRequest};
 pub use login::{
-    AuditEvent, AuditPage, ChangePasswordRequest, CreateSetupLinkRequest, Empty, LoginRequest,
-    SessionState, SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
+    AuditEvent, ChangePasswordRequest, CreateSetupLinkRequest, Empty, LoginRequest, SessionState,
+    SetupLink, SetupLinkCheckRequest, SetupLinkCheckResponse, SetupRequest,
 };
-pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention, SnapshotSummary};
+pub use maintenance::{Alarm, CompactRequest, CompactionPlan, HistoryRetention};
 pub use member_report::{MemberReport, MemberResponse};
 pub use members::{ChangeMemberRequest, MemberAction, MemberProcess};
 pub use overview::{

@@ -121,16 +121,6 @@ pub struct ChangePasswordRequest {
 #[serde(deny_unknown_fields)]
 pub struct Empty {}
 
-/// Response of `ListAuditEvents`: one page of the audit log, newest event first.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct AuditPage {
-    /// Events.
-    pub events: Vec<AuditEvent>,
-    /// Value of `before` for the next page; `None` on the last page.
-    pub next: Option<u64>,
-}
-
 /// Event of the audit log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -41,20 +41,6 @@ pub struct CompactRequest {
     pub clear_alarm: bool,
 }
 
-/// Summary of an intact snapshot file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct SnapshotSummary {
-    /// Latest revision.
-    pub revision: i64,
-    /// Number of existing keys; `None` if there are too many to count.
-    pub keys: Option<u64>,
-    /// Size of the database pages, in bytes.
-    pub bytes: u64,
-    /// Hash of the contents, as `etcdutl snapshot status` shows it.
-    pub hash: String,
-}
-
 /// Active alarm.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -9,32 +9,13 @@ use crate::history::events::EventKind;
 use crate::log::LogLevel;
 use crate::{ByteString, base64};
 
-/// Result that an event must have.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[serde(rename_all = "snake_case")]
-pub enum ResultFilter {
-    /// The operation succeeded.
-    Ok,
-    /// The operation failed.
-    Failed,
-}
-
-/// Parameters of [`ListAuditEvents`](crate::endpoints::ListAuditEvents) and [`ExportAuditEvents`](crate::endpoints::ExportAuditEvents).
+/// Parameters of [`ExportAuditEvents`](crate::endpoints::ExportAuditEvents).
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(deny_unknown_fields)]
 pub struct AuditQuery {
-    /// `next` from the previous page.
-    pub before: Option<i64>,
     /// Words that must all occur in the user, source, event, details or result. Case is ignored.
     pub text: Option<String>,
-    /// Selects only successful or only failed events.
-    #[cfg_attr(feature = "openapi", param(inline))]
-    pub result: Option<ResultFilter>,
-    /// Selects only the events of this many past seconds.
-    #[cfg_attr(feature = "openapi", param(maximum = 4_294_967_295_u32))]
-    pub max_age_s: Option<u32>,
 }
 
 /// Parameters of [`GetBackupView`](crate::endpoints::GetBackupView).

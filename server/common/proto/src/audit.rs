@@ -127,7 +127,6 @@ operations! {
     ValueRevealed "value revealed",
     MaskedValuesExported "masked values exported",
     LeaseGranted "lease granted",
-    LeaseRenewed "lease renewed",
     LeaseRevoked "lease revoked",
     WatchCanceled "watch canceled",
 }

@@ -73,8 +73,6 @@ pub use runtime::free_space::SpaceStatus;
 pub use settings::SettingsHandle;
 pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
 pub use snapshot::site_state::{SITE_RECORD, SiteState, StateRows};
-pub use snapshot::status::SnapshotStatus;
-pub use snapshot::upload_check::{SnapshotUpload, SnapshotUploadError};
 pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;
 pub use state::auth::shared_store::AuthListener;

@@ -26,7 +26,8 @@ mod restore;
 mod service;
 mod site;
 
-pub use kvorum_member::{SnapshotStatus, StoreHash};
+pub use kvorum_member::StoreHash;
+pub use offline::SnapshotStatus;
 
 pub use backup_target::{AllowedPaths, BackupTarget, S3Config, TargetConfig, TargetError};
 pub use browse::{BackedUpVersion, BackupView, ViewEntry, ViewError, ViewPlan, ViewSource};

@@ -104,7 +104,6 @@ fn Timeline() -> impl IntoView {
     let export = move || {
         endpoints::ExportAuditEvents.url(&AuditQuery {
             text: Some(text.get()),
-            ..AuditQuery::default()
         })
     };
     view! {

@@ -1,19 +1,15 @@
-//! Routes that download a snapshot and verify an uploaded snapshot file.
+//! Route that downloads a snapshot.
 
 use std::sync::Arc;
 
 use axum::body::Body;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use futures_util::TryStreamExt as _;
 use futures_util::stream::{self, StreamExt};
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin_api::{Empty, ErrorCode, MemberIdentity, SnapshotSummary, format};
+use kvorum_admin_api::{Empty, ErrorCode, MemberIdentity, format};
 use kvorum_keys::StoreError;
-use kvorum_keys::plan::Upload;
-use kvorum_member::{
-    ConnectionInfo, SnapshotChunk, SnapshotError, SnapshotStream, SnapshotUploadError,
-};
+use kvorum_member::{SnapshotChunk, SnapshotError, SnapshotStream};
 use kvorum_proto::AuditOperation;
 use kvorum_types::Timestamp;
 
@@ -113,74 +109,6 @@ fn file_name(identity: &MemberIdentity, revision: i64, now: Timestamp) -> String
     let mut time = now.to_string();
     time.retain(|c| c.is_ascii_alphanumeric());
     format!("{cluster}-revision-{revision}-{time}.db")
-}
-
-/// Verifies the snapshot file in the request body.
-pub(crate) async fn check(
-    Call {
-        console,
-        caller,
-        peer,
-        body,
-        ..
-    }: Call,
-    _: Empty,
-) -> Result<SnapshotSummary, ApiError> {
-    let mut upload = Upload::new(body.into_data_stream().map_err(std::io::Error::other), None);
-    let summary = receive(&console, &caller, &peer, &mut upload).await;
-    upload.discard_rest().await;
-    summary
-}
-
-async fn receive(
-    console: &ConsoleState,
-    caller: &ConsoleCaller,
-    peer: &ConnectionInfo,
-    upload: &mut Upload,
-) -> Result<SnapshotSummary, ApiError> {
-    let auth_info = console.store.current(caller.auth_info());
-    let mut file = console.member.maintenance().receive_snapshot(&auth_info)?;
-    while let Some(chunk) = upload.next().await? {
-        if !console.gate.should_continue(caller, peer) {
-            return Err(ApiError::new(
-                ErrorCode::SignInRequired,
-                "the session has ended",
-            ));
-        }
-        file = blocking(move || file.write(&chunk).map(|()| file)).await?;
-    }
-
-    let status = blocking(move || file.check()).await?;
-    Ok(SnapshotSummary {
-        revision: status.revision,
-        keys: status.total_keys.map(|keys| keys as u64),
-        bytes: status.total_size,
-        hash: format!("{:x}", status.hash),
-    })
-}
-
-/// Runs disk I/O on the blocking pool.
-async fn blocking<T: Send + 'static>(
-    work: impl FnOnce() -> Result<T, SnapshotUploadError> + Send + 'static,
-) -> Result<T, ApiError> {
-    let result = tokio::task::spawn_blocking(work)
-        .await
-        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
-    Ok(result?)
-}
-
-impl From<SnapshotUploadError> for ApiError {
-    fn from(error: SnapshotUploadError) -> Self {
-        let code = match &error {
-            SnapshotUploadError::Rejected(_) => ErrorCode::Unavailable,
-            SnapshotUploadError::TooLarge(_) => ErrorCode::TooLarge,
-            SnapshotUploadError::Unusable(error) if error.is_corruption() => {
-                ErrorCode::Unprocessable
-            }
-            SnapshotUploadError::Unusable(_) => ErrorCode::Unavailable,
-        };
-        Self::new(code, error.to_string())
-    }
 }
 
 #[cfg(test)]

@@ -58,7 +58,6 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(ChangePassword, Session, sessions::change_password),
 
     // Audit log
-    with_query(ListAuditEvents, Root, audit_log::list),
     with_query(ExportAuditEvents, Root, audit_log::export),
 
     // Cluster CA
@@ -115,7 +114,6 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_query(GetSetupProgress, Root, users::setup_progress),
 
     // Backups
-    with_query(ListBackupReports, Root, process_reports::backups),
     with_query(GetBackupOverview, Root, backups::handlers::overview),
     with_body(TestBackupTarget, Root, backups::handlers::test).accepting(|_| backups::handlers::TEST_BYTES_MAX),
     with_body(GenerateRecoveryKey, Root, backups::handlers::recovery_key),
@@ -138,7 +136,6 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(Compact, Root, maintenance::handlers::compact),
     with_body(ClearAlarm, Root, maintenance::handlers::clear_alarm),
     with_query(DownloadSnapshot, Root, snapshots::download),
-    with_query(VerifySnapshot, Root, snapshots::check),
 
     // Keys
     with_query(ListKeys, SignedIn, reads::keys),
@@ -165,7 +162,6 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     // Leases and watches
     with_query(ListLeases, SignedIn, leases::list),
     with_body(GrantLease, User, leases::grant),
-    with_body(RenewLease, User, leases::keep_alive),
     with_body(RevokeLease, User, leases::revoke),
     with_query(ListLocks, SignedIn, leases::locks),
     with_query(ListWatches, SignedIn, watches::list),

@@ -6,8 +6,8 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use kvorum_admin_api::{
-    AuditPage, BulkChange, BulkChangeKind, BulkChangeState, ByteString, ErrorCode, KeyDetail,
-    KeyOutline, PrefixDeletion, base64,
+    BulkChange, BulkChangeKind, BulkChangeState, ByteString, ErrorCode, KeyDetail, KeyOutline,
+    PrefixDeletion, base64,
 };
 use serde_json::json;
 use tokio::sync::mpsc;
@@ -174,9 +174,8 @@ async fn undo_restores_only_deleted_keys() {
     assert_eq!((differing, after.lines().count()), (3, 1500));
     assert!(changed > seen);
 
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let recorded: Vec<(&str, &str)> = log
-        .events
         .iter()
         .take(4)
         .map(|event| (&*event.operation, &*event.detail))
@@ -188,8 +187,7 @@ async fn undo_restores_only_deleted_keys() {
     assert_eq!(recorded[1].0, "prefix restored");
 
     assert!(
-        log.events
-            .iter()
+        log.iter()
             .any(|event| event.detail == "ended: 1,499 deleted, 2 skipped; \"many/\"")
     );
 }
@@ -253,19 +251,19 @@ async fn import_overwrites_no_key_modified_since_comparison() {
     let path = format!("/admin/v1/keys/import?{query}");
     let written: BulkChange = browser.post_file(&path, file.clone().into()).await.json();
     assert_eq!(counts(&written), [1, 1, 0, 5, 0]);
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let recorded = "ended: 1 created, 1 replaced; first keys: \"app/b\", \"motd\"";
-    assert_eq!(log.events[0].detail, recorded);
+    assert_eq!(log[0].detail, recorded);
 
     let last: BulkChange = import(&browser, None, &file).await.json();
     assert_eq!(counts(&last), [1, 1, 0, 5, 0]);
     import(&browser, Some(last.revision), "").await;
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    assert_eq!(log.events[0].detail, "ended: no changes");
+    let log = console.audit_log();
+    assert_eq!(log[0].detail, "ended: no changes");
 
     import(&browser, Some(last.revision), "key,value").await;
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    assert_eq!(log.events[0].detail, "ended: no confirmed changes");
+    let log = console.audit_log();
+    assert_eq!(log[0].detail, "ended: no confirmed changes");
 
     let early = import(&browser, Some(i64::MAX), &file).await;
     assert_error(&early, ErrorCode::FutureRevision, "revision");
@@ -301,9 +299,8 @@ async fn import_ends_on_stop_or_logout() {
                 // A stale request for the previous operation stops nothing.
                 for (number, requests) in [(change.number - 1, 0), (change.number, 1)] {
                     browser.post(STOP, json!({"number": number})).await;
-                    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+                    let log = console.audit_log();
                     let stops = log
-                        .events
                         .iter()
                         .filter(|event| event.detail.starts_with("stop requested"));
                     assert_eq!(stops.count(), requests);

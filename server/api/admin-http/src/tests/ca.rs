@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::http::StatusCode;
 use kvorum_admin_api::{
-    AuditPage, CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
+    CaResponse, ClusterCaStatus, CreateJoinTokenResponse, ErrorCode, JoinTokenRole,
     RevocationTarget,
 };
 use kvorum_member::{AuthInfo, MemberOptions, planned_identity};
@@ -155,7 +155,7 @@ async fn applies_and_audits_ca_changes() {
     })
     .await;
 
-    let audit: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let audit = console.audit_log();
     for (operation, is_ok) in [
         ("join token created", true),
         ("join token revoked", true),
@@ -165,10 +165,9 @@ async fn applies_and_audits_ca_changes() {
         ("root CA rotation forced", true),
     ] {
         let event = audit
-            .events
             .iter()
             .find(|event| event.operation == operation)
-            .unwrap_or_else(|| panic!("{operation}: {:?}", audit.events));
+            .unwrap_or_else(|| panic!("{operation}: {:?}", audit));
         assert_eq!(
             (&*event.actor, event.result == "ok"),
             ("ada", is_ok),

@@ -1,9 +1,7 @@
 //! Puts and deletes of single keys.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{
-    AuditPage, ByteString, ErrorCode, KeyChangeResponse, KeyDetail, LeaseId, base64,
-};
+use kvorum_admin_api::{ByteString, ErrorCode, KeyChangeResponse, KeyDetail, LeaseId, base64};
 use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole};
@@ -52,9 +50,8 @@ async fn change_requires_current_revision() {
         (seen, vec![])
     );
 
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let changes = log
-        .events
         .iter()
         .filter(|event| event.operation.starts_with("key "));
     let recorded: Vec<(&str, bool)> = changes

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{AuditPage, ErrorCode, LeaseId, LeaseRef, LeaseReport, LockReport};
+use kvorum_admin_api::{ErrorCode, LeaseId, LeaseRef, LeaseReport, LockReport};
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::LeaseKeepAliveRequest;
 use kvorum_telemetry::ClientOrigin;
@@ -14,7 +14,6 @@ use super::login::assert_error;
 use super::{console, send};
 
 const GRANT: &str = "/admin/v1/leases/grant";
-const RENEW: &str = "/admin/v1/leases/renew";
 const REVOKE: &str = "/admin/v1/leases/revoke";
 
 #[tokio::test]
@@ -107,7 +106,7 @@ async fn audits_lease_changes() {
     }
 
     let mut browser = console.browser();
-    for path in [GRANT, RENEW, REVOKE] {
+    for path in [GRANT, REVOKE] {
         let anonymous = browser.post(path, json!({"id": "1a", "ttl_s": 60})).await;
         assert_error(&anonymous, ErrorCode::SignInRequired, "sign in");
     }
@@ -120,10 +119,8 @@ async fn audits_lease_changes() {
         .id;
     assert_ne!(granted, LeaseId(0));
 
-    for path in [RENEW, REVOKE] {
-        let response = browser.post(path, json!({"id": "1a"})).await;
-        assert_eq!(response.status, StatusCode::OK, "{path}");
-    }
+    let response = browser.post(REVOKE, json!({"id": "1a"})).await;
+    assert_eq!(response.status, StatusCode::OK);
 
     let mut bob = console.browser();
     bob.sign_in("bob", PASSWORD).await;
@@ -152,14 +149,13 @@ async fn audits_lease_changes() {
             ErrorCode::InvalidArgument,
             "not valid",
         ),
-        (RENEW, json!({"id": "9"}), ErrorCode::NotFound, "not found"),
+        (REVOKE, json!({"id": "9"}), ErrorCode::NotFound, "not found"),
     ] {
         assert_error(&browser.post(path, request).await, code, word);
     }
 
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let attempts: Vec<_> = log
-        .events
         .iter()
         .filter(|event| event.operation.starts_with("lease"))
         .map(|event| (&*event.operation, &*event.detail, event.result == "ok"))
@@ -167,7 +163,7 @@ async fn audits_lease_changes() {
     assert_eq!(
         attempts,
         [
-            ("lease renewed", "0000000000000009", false),
+            ("lease revoked", "0000000000000009", false),
             ("lease granted", "for 9 s", false),
             ("lease revoked", "0000000000000007", false),
             (
@@ -175,7 +171,6 @@ async fn audits_lease_changes() {
                 "000000000000001a, with the keys \"deploy/1a\"",
                 true
             ),
-            ("lease renewed", "000000000000001a", true),
             ("lease granted", &*format!("for 60 s, {granted}"), true),
         ]
     );
@@ -189,7 +184,7 @@ async fn lease_changes_require_login() {
         ("origin", "http://localhost:2382"),
         ("x-kvorum", "1"),
     ];
-    for path in [GRANT, RENEW, REVOKE] {
+    for path in [GRANT, REVOKE] {
         let response = send(&console, "POST", path, &headers).await;
         assert_error(&response, ErrorCode::Forbidden, "login");
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::{Request, StatusCode};
 use http_body_util::BodyExt;
-use kvorum_admin_api::{AuditPage, ErrorBody, ErrorCode, SessionState};
+use kvorum_admin::audit::api_event;
+use kvorum_admin_api::{AuditEvent, ErrorBody, ErrorCode, SessionState};
 use kvorum_member::{AdminIdentity, ConnectionInfo};
 use kvorum_proto::kvorumpb::auth_op;
 use serde_json::{Value, json};
@@ -33,6 +34,12 @@ impl TestConsole {
         let mut browser = self.browser();
         browser.sign_in("ada", PASSWORD).await;
         browser
+    }
+
+    /// Returns the audit log, newest event first.
+    pub(super) fn audit_log(&self) -> Vec<AuditEvent> {
+        let store = self.member.handle.console();
+        store.events(u64::MAX).map(api_event).collect()
     }
 
     pub(super) fn browser(&self) -> Browser<'_> {
@@ -179,7 +186,10 @@ async fn first_run_creates_root_and_signs_in() {
     );
     assert_eq!(browser.signed_in_as().await.as_deref(), Some("root"));
     assert!(browser.may_read().await);
-    assert_eq!(browser.get("/admin/v1/audit").await.status, StatusCode::OK);
+    assert_eq!(
+        browser.get("/admin/v1/audit/export").await.status,
+        StatusCode::OK
+    );
 }
 
 #[tokio::test]
@@ -319,7 +329,7 @@ async fn role_and_user_removal_apply_immediately() {
     let console = TestConsole::with_ada().await;
     let mut browser = console.browser();
     browser.sign_in("ada", PASSWORD).await;
-    let audit = async |browser: &Browser<'_>| browser.get("/admin/v1/audit").await.status;
+    let audit = async |browser: &Browser<'_>| browser.get("/admin/v1/audit/export").await.status;
     assert_eq!(audit(&browser).await, StatusCode::OK);
 
     console
@@ -351,12 +361,10 @@ async fn audit_log_contains_no_secrets() {
         .await;
     browser.sign_in("ada", PASSWORD).await;
 
-    let response = browser.get("/admin/v1/audit").await;
-    let audit: AuditPage = response.json();
-    let line = |event: &kvorum_admin_api::AuditEvent| {
-        format!("{} {} {}", event.actor, event.operation, event.result)
-    };
-    let lines: Vec<String> = audit.events.iter().map(line).collect();
+    let response = browser.get("/admin/v1/audit/export").await;
+    let audit = console.audit_log();
+    let line = |event: &AuditEvent| format!("{} {} {}", event.actor, event.operation, event.result);
+    let lines: Vec<String> = audit.iter().map(line).collect();
     assert_eq!(lines[0], "ada user signed in ok");
     assert!(
         lines[1].starts_with('?') && lines[1].ends_with(" sign-in failed rejected"),
@@ -364,7 +372,7 @@ async fn audit_log_contains_no_secrets() {
         lines[1]
     );
     assert_eq!(lines[2], "ada sign-in failed rejected");
-    assert_eq!(audit.events[0].source, "192.0.2.9");
+    assert_eq!(audit[0].source, "192.0.2.9");
 
     let id = browser.cookie.clone().expect("signed in");
     let id = id.split_once('=').expect("a pair").1.to_owned();
@@ -372,32 +380,6 @@ async fn audit_log_contains_no_secrets() {
     for secret in ["canary", PASSWORD, &id] {
         assert!(!everything.contains(secret), "{secret} was leaked");
     }
-}
-
-#[tokio::test]
-async fn paginates_audit_log() {
-    let console = TestConsole::with_ada().await;
-    let mut browser = console.browser();
-    browser.sign_in("ada", PASSWORD).await;
-    for n in 0..250u64 {
-        let event = kvorum_proto::kvorumpb::AuditEvent {
-            operation: format!("event {n}"),
-            ..Default::default()
-        };
-        assert_eq!(console.member.handle.audit(event).await, Ok(()));
-    }
-
-    let mut path = "/admin/v1/audit".to_owned();
-    let mut seen = Vec::new();
-    loop {
-        let audit: AuditPage = browser.get(&path).await.json();
-        seen.extend(audit.events.iter().map(|event| event.number));
-        let Some(next) = audit.next else { break };
-        path = format!("/admin/v1/audit?before={next}");
-    }
-
-    assert_eq!(seen.len(), 251);
-    assert!(seen.is_sorted_by_key(|number| std::cmp::Reverse(*number)));
 }
 
 #[tokio::test]
@@ -416,19 +398,10 @@ async fn filter_and_export_cover_whole_audit_log() {
         assert_eq!(console.member.handle.audit(event).await, Ok(()));
     }
 
-    for (filter, expected) in [
-        ("text=CREATED+token", 1),
-        ("result=failed", 1),
-        ("text=token&result=ok", 0),
-    ] {
-        let page: AuditPage = browser
-            .get(&format!("/admin/v1/audit?{filter}"))
-            .await
-            .json();
-        assert_eq!((page.events.len(), page.next), (expected, None), "{filter}");
-    }
-    let invalid = browser.get("/admin/v1/audit?result=maybe").await;
-    assert_eq!(invalid.status, StatusCode::BAD_REQUEST);
+    let filtered = browser
+        .get("/admin/v1/audit/export?text=CREATED+token")
+        .await;
+    assert_eq!(String::from_utf8_lossy(&filtered.body).lines().count(), 2);
 
     let export = browser.get("/admin/v1/audit/export").await;
     let csv = String::from_utf8_lossy(&export.body);

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{AuditPage, CompactionPlan, ErrorCode, HistoryRetention, SnapshotSummary};
+use kvorum_admin_api::{CompactionPlan, ErrorCode, HistoryRetention};
 use kvorum_member::{AuthInfo, Error, MemberOptions};
 use kvorum_proto::etcdserverpb::PutRequest;
 use serde_json::json;
@@ -72,9 +72,8 @@ async fn compaction_clears_nospace_alarm() {
 
     let again = browser.post(COMPACTIONS, request).await;
     assert_error(&again, ErrorCode::Conflict, "compacted up to this revision");
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let recorded: Vec<_> = log
-        .events
         .iter()
         .map(|event| (&*event.operation, event.result == "ok"))
         .take(4)
@@ -91,39 +90,23 @@ async fn compaction_clears_nospace_alarm() {
 }
 
 #[tokio::test]
-async fn downloads_snapshot_and_detects_corruption() {
+async fn downloads_snapshot() {
     let console = console_with_quota(0).await;
     let member = &console.member;
-    let mut browser = console.sign_up_ada().await;
+    let browser = console.sign_up_ada().await;
     for key in ["a", "b", "a"] {
         put(member, key).await.expect("within the quota");
     }
 
-    let mut file = browser.get("/admin/v1/snapshot").await;
+    let file = browser.get("/admin/v1/snapshot").await;
     assert_eq!(file.status, StatusCode::OK);
     assert_eq!(file.header("content-length"), file.body.len().to_string());
 
     let name = file.header("content-disposition").to_owned();
     assert!(name.contains("\"shop-revision-4-"), "{name}");
 
-    let checked = browser
-        .post_file("/admin/v1/snapshot/verify", file.body.clone())
-        .await;
-    let summary: SnapshotSummary = checked.json();
-    assert_eq!((summary.revision, summary.keys), (4, Some(2)));
-
-    let middle = file.body.len() / 2;
-    file.body[middle] ^= 1;
-    let truncated = file.body[..middle].to_vec();
-    for corrupt in [file.body, truncated, Vec::new()] {
-        let response = browser
-            .post_file("/admin/v1/snapshot/verify", corrupt)
-            .await;
-        assert_error(&response, ErrorCode::Unprocessable, "take another snapshot");
-    }
-
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let latest = &log.events[0];
+    let log = console.audit_log();
+    let latest = &log[0];
     assert_eq!(
         (&*latest.operation, &*latest.detail),
         ("snapshot downloaded", "at revision 4")

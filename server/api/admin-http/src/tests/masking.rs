@@ -2,9 +2,7 @@
 
 use axum::http::StatusCode;
 use kvorum_admin_api::plan::KeyPlan;
-use kvorum_admin_api::{
-    AuditPage, BulkChange, ByteString, ErrorCode, KeyDetail, KeySearchPage, base64,
-};
+use kvorum_admin_api::{BulkChange, ByteString, ErrorCode, KeyDetail, KeySearchPage, base64};
 use serde_json::json;
 
 use super::bulk_changes::finished;
@@ -36,10 +34,9 @@ fn discloses(body: &[u8]) -> bool {
 }
 
 /// Returns the operations and details of the audited disclosures, oldest first.
-async fn disclosures(browser: &Browser<'_>) -> Vec<String> {
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+fn disclosures(console: &TestConsole) -> Vec<String> {
+    let log = console.audit_log();
     let events = log
-        .events
         .iter()
         .rev()
         .filter(|event| event.operation.contains("value"));
@@ -75,7 +72,7 @@ async fn masked_values_are_disclosed_only_with_an_audit_event() {
         let response = browser.get(&format!("/admin/v1/{unmasked}")).await;
         assert_eq!(response.status, StatusCode::OK);
     }
-    assert_eq!(disclosures(&browser).await, [""; 0]);
+    assert_eq!(disclosures(&console), [""; 0]);
 
     for path in [
         format!("key?key={SECRET}&reveal=true"),
@@ -86,7 +83,7 @@ async fn masked_values_are_disclosed_only_with_an_audit_event() {
         assert!(discloses(&response.body), "{path}");
     }
     assert_eq!(
-        disclosures(&browser).await,
+        disclosures(&console),
         [
             r#"ada value revealed: "/registry/secrets/shop/db" at revision 10"#,
             r#"ada value revealed: "vault/1" at revision 11"#,
@@ -138,13 +135,13 @@ async fn copying_a_masked_value_counts_as_revealing_it() {
         assert_eq!((plan.unchanged, plan.overwrite), (0, 1));
         assert!(!discloses(&response.body));
     }
-    assert_eq!(disclosures(&browser).await, [""; 0]);
+    assert_eq!(disclosures(&console), [""; 0]);
 
     let request = json!({"plan": copy(&secret, &guess), "expected_revision": 12});
     browser.post("/admin/v1/keys/apply", request).await;
     assert_eq!(finished(&browser).await.replaced, 1);
     let recorded = r#"ada value revealed: "/registry/secrets/shop/db", copied to "guess""#;
-    assert_eq!(disclosures(&browser).await, [recorded]);
+    assert_eq!(disclosures(&console), [recorded]);
 }
 
 #[tokio::test]

@@ -1,9 +1,7 @@
 //! Membership changes and leadership transfer.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{
-    AuditPage, ErrorCode, LeaderChange, LeaderChangeCause, MemberProcess, MemberReport,
-};
+use kvorum_admin_api::{ErrorCode, LeaderChange, LeaderChangeCause, MemberProcess, MemberReport};
 use kvorum_member::AuthInfo;
 use serde_json::json;
 
@@ -65,9 +63,8 @@ async fn changes_members_or_explains_obstacle() {
         assert_eq!(response.status, StatusCode::OK, "{path}");
     }
 
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let changes: Vec<_> = log
-        .events
         .iter()
         .filter(|event| {
             event.operation.starts_with("member ") || event.operation == "leadership transferred"

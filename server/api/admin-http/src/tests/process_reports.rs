@@ -20,7 +20,7 @@ async fn administrators_read_settings_and_logs() {
     let mut limited = console.browser();
     limited.sign_in("bob", PASSWORD).await;
 
-    for path in [SETTINGS, LOG, "/admin/v1/backups"] {
+    for path in [SETTINGS, LOG] {
         let anonymous = browser.get(path).await;
         assert_error(&anonymous, ErrorCode::SignInRequired, "sign in");
         let user = limited.get(path).await;

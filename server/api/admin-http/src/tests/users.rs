@@ -1,9 +1,7 @@
 //! User and role management.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{
-    AccessDecision, AccessResponse, AuditPage, ByteString, ErrorCode, UsersResponse,
-};
+use kvorum_admin_api::{AccessDecision, AccessResponse, ByteString, ErrorCode, UsersResponse};
 use serde_json::{Value, json};
 
 use super::harness::{PASSWORD, TestConsole};
@@ -82,8 +80,8 @@ async fn applies_and_audits_changes_without_passwords() {
         json!([{"keys": app(), "access": "read_write"}])
     );
 
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
-    let latest: Vec<_> = log.events.iter().take(count).collect();
+    let log = console.audit_log();
+    let latest: Vec<_> = log.iter().take(count).collect();
     assert!(
         latest.iter().all(|event| event.result == "ok"),
         "{latest:?}"

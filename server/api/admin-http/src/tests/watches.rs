@@ -1,7 +1,7 @@
 //! Listing and canceling watches.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::{AuditPage, ErrorCode, MemberReport, SessionState, WatchReport};
+use kvorum_admin_api::{ErrorCode, MemberReport, SessionState, WatchReport};
 use kvorum_member::AuthInfo;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest};
@@ -118,9 +118,8 @@ async fn lists_and_cancels_watches() {
         assert_error(&browser.post(CANCEL, request).await, code, word);
     }
 
-    let log: AuditPage = browser.get("/admin/v1/audit").await.json();
+    let log = console.audit_log();
     let attempts = log
-        .events
         .iter()
         .filter(|event| event.operation == "watch canceled");
     let results: Vec<_> = attempts

@@ -71,7 +71,7 @@ impl Field {
 /// Formats the status of a snapshot, with a final newline.
 pub(crate) fn show(status: &SnapshotStatus, format: OutputFormat) -> String {
     // Always set: the CLI does not limit the number of keys it counts.
-    let total_keys = status.total_keys.unwrap_or_default();
+    let total_keys = status.total_keys;
     let fields = [
         Field::new("hash", status.hash).shown(format!("{:x}", status.hash)),
         Field::new("revision", status.revision),
@@ -137,7 +137,7 @@ mod tests {
         let status = SnapshotStatus {
             hash: 0xfe01_cf57,
             revision: 10,
-            total_keys: Some(7),
+            total_keys: 7,
             total_size: 2_100_000,
             version: "3.6.0".into(),
         };

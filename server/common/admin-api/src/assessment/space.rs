@@ -81,19 +81,6 @@ pub fn alarm_clear_blocker(members: &[MemberReport<DiskReport>]) -> Option<Strin
     ))
 }
 
-/// Explains why a snapshot file is too large to upload for verification; `None` if it fits. Sizes are in bytes.
-#[must_use]
-pub fn upload_blocker(file_bytes: u64, disk_free_bytes: u64) -> Option<String> {
-    let bytes_max = disk_free_bytes / 2;
-    (file_bytes > bytes_max).then(|| {
-        format!(
-            "the file is larger than {}, half of this member's free disk space: verify it elsewhere with `kvorum \
-             snapshot status FILE`",
-            format::bytes(bytes_max)
-        )
-    })
-}
-
 /// Returns the names and disk reports of the members that responded.
 fn disks(members: &[MemberReport<DiskReport>]) -> impl Iterator<Item = (&str, &DiskReport)> {
     let members = members.iter();

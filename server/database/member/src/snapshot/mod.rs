@@ -6,5 +6,3 @@ pub(crate) mod download;
 pub(crate) mod etcd_tables;
 mod latest;
 pub(crate) mod site_state;
-pub(crate) mod status;
-pub(crate) mod upload_check;

@@ -80,7 +80,6 @@ pub(super) const fn attempt(operation: Op) -> &'static str {
         Op::ValueRevealed => "reveal value",
         Op::MaskedValuesExported => "export masked values",
         Op::LeaseGranted => "grant lease",
-        Op::LeaseRenewed => "renew lease",
         Op::LeaseRevoked => "revoke lease",
         Op::WatchCanceled => "cancel watch",
     }

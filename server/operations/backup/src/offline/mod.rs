@@ -11,6 +11,7 @@ mod recover;
 mod replay;
 mod snapshot_hash;
 mod status;
+mod summary;
 
 pub use kvorum_storage::temp_file::new_path as temp_file;
 pub use kvorum_storage::verify::{VerifyReport, verify};
@@ -25,8 +26,9 @@ pub use recover::{ForceNewClusterOptions, ForcedCluster, force_new_cluster, remo
 pub(crate) use replay::Replay;
 pub(crate) use snapshot_hash::canonical_record;
 pub use snapshot_hash::{file_hash, snapshot_hash};
-pub use status::{PLACEHOLDER, check_snapshot, is_database_copy, is_placeholder, snapshot_status};
+pub use status::{PLACEHOLDER, check_snapshot, is_database_copy, is_placeholder};
 pub(crate) use status::{open, reject_database_copy};
+pub use summary::{SnapshotStatus, snapshot_status};
 
 use kvorum_storage::{DataDirError, StorageError};
 

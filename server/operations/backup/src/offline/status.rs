@@ -5,8 +5,6 @@ use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 use kvorum_etcd_files::bbolt::{BoltFile, ChecksumPolicy};
-use kvorum_member::SnapshotStatus;
-use kvorum_member::internals::read_status;
 use kvorum_storage::StorageError;
 
 use super::{OfflineError, rejected};
@@ -88,13 +86,6 @@ pub(crate) fn reject_database_copy(path: &Path) -> Result<(), OfflineError> {
     }
 
     Ok(())
-}
-
-/// Reads an entire snapshot and verifies its SHA-256, if present.
-pub fn snapshot_status(path: &Path) -> Result<SnapshotStatus, OfflineError> {
-    let name = path.display().to_string();
-    let status = read_status(open(path)?, &name, ChecksumPolicy::Optional, usize::MAX);
-    Ok(status?)
 }
 
 /// Checks that a snapshot received as a stream is complete.

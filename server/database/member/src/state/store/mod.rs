@@ -41,7 +41,6 @@ pub(crate) struct SharedStore {
     /// Time at which a snapshot last replaced the state.
     replaced_at: Mutex<Option<Instant>>,
     downloads: Arc<Semaphore>,
-    uploads: Arc<Semaphore>,
 }
 
 impl SharedStore {
@@ -56,7 +55,6 @@ impl SharedStore {
             flushed: watch::Sender::new(restored.applied.0),
             replaced_at: Mutex::default(),
             downloads: Arc::new(Semaphore::new(SNAPSHOTS_MAX)),
-            uploads: Arc::new(Semaphore::new(1)),
         }
     }
 
@@ -135,11 +133,6 @@ impl SharedStore {
     /// Returns a permit to write a snapshot for a client, unless too many are in progress.
     pub(crate) fn try_begin_download(&self) -> Option<OwnedSemaphorePermit> {
         self.downloads.clone().try_acquire_owned().ok()
-    }
-
-    /// Returns the permit to receive a snapshot file for verification, unless it is taken.
-    pub(crate) fn try_begin_upload(&self) -> Option<OwnedSemaphorePermit> {
-        self.uploads.clone().try_acquire_owned().ok()
     }
 }
 

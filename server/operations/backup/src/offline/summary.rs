@@ -2,9 +2,11 @@
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
+use std::path::Path;
 
-use kvorum_etcd_files::bbolt::{ChecksumPolicy, ReadAt, SnapshotItem, read_snapshot};
-use kvorum_storage::StorageError;
+use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, read_snapshot};
+
+use super::{OfflineError, open};
 
 /// Summary of a snapshot file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -13,28 +15,21 @@ pub struct SnapshotStatus {
     pub hash: u32,
     /// Latest revision.
     pub revision: i64,
-    /// Number of live keys; `None` if there are too many to count.
-    pub total_keys: Option<usize>,
+    /// Number of live keys.
+    pub total_keys: usize,
     /// Size of the database pages in bytes.
     pub total_size: u64,
     /// Storage version; empty before etcd 3.6.
     pub version: String,
 }
 
-/// Reads an entire snapshot. `name` is used only in error messages. Counting stops beyond `max_keys`, as it keeps a
-/// hash of each key in memory.
+/// Reads an entire snapshot and verifies its SHA-256, if present. Keeps a hash of each key in memory.
 ///
 /// # Errors
-/// Returns an error if the file cannot be read, is corrupt or not in etcd's format, or lacks a checksum that `checksum`
-/// requires.
-pub fn read_status(
-    source: impl ReadAt,
-    name: &str,
-    checksum: ChecksumPolicy,
-    max_keys: usize,
-) -> Result<SnapshotStatus, StorageError> {
+/// Returns an error if the file cannot be read, is corrupt, or is not in etcd's format.
+pub fn snapshot_status(path: &Path) -> Result<SnapshotStatus, OfflineError> {
     let hasher = BuildHasherDefault::<DefaultHasher>::default();
-    let mut keys = Some(HashSet::new());
+    let mut keys = HashSet::new();
     let mut latest = 0;
     let count = |item| {
         let (key, exists) = match &item {
@@ -55,25 +50,20 @@ pub fn read_status(
             SnapshotItem::Lease(_) | SnapshotItem::User(_) | SnapshotItem::Role(_) => return Ok(()),
         };
 
-        if let Some(known) = &mut keys {
-            if exists {
-                known.insert(hasher.hash_one(key))
-            } else {
-                known.remove(&hasher.hash_one(key))
-            };
-            if known.len() > max_keys {
-                keys = None;
-            }
+        if exists {
+            keys.insert(hasher.hash_one(key));
+        } else {
+            keys.remove(&hasher.hash_one(key));
         }
-
         Ok(())
     };
 
-    let summary = read_snapshot(source, name, checksum, count)?;
+    let name = path.display().to_string();
+    let summary = read_snapshot(open(path)?, &name, ChecksumPolicy::Optional, count)?;
     Ok(SnapshotStatus {
         hash: summary.hash,
         revision: latest,
-        total_keys: keys.map(|keys| keys.len()),
+        total_keys: keys.len(),
         total_size: summary.bytes,
         version: summary.tables.storage_version.unwrap_or_default(),
     })
