@@ -5,9 +5,9 @@ use axum::response::{IntoResponse, Response};
 use kvorum_admin::audit::api_event;
 use kvorum_admin_api::queries::AuditQuery;
 use kvorum_admin_api::{AuditEvent, format};
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 /// Returns the texts of an event as the console displays them.
 fn texts(event: &AuditEvent) -> [&str; 5] {
@@ -31,7 +31,7 @@ fn contains_all(event: &AuditEvent, lowercase_words: &str) -> bool {
 pub(crate) async fn export(
     Call { console, .. }: Call,
     query: AuditQuery,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let store = console.member.console();
     let words = query.text.unwrap_or_default().to_lowercase();
     let events = store.events(u64::MAX).map(api_event);

@@ -6,15 +6,14 @@ use kvorum_admin_api::{
     BrowserCertificate, CaResponse, Empty, ErrorCode, IssueCertificateRequest, IssuedCertificate,
     PublicCertificateStatus, RevocationList, RevokeJoinTokenRequest, Timestamp,
 };
-use kvorum_member::Administrator;
+use kvorum_member::{AdminError, Administrator};
 use kvorum_pki::acme::AcmeStatus;
 use kvorum_trust::KeyOrigin;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::login::ConsoleCaller;
 
-pub(crate) async fn status(Call { console, .. }: Call, _: Empty) -> Result<CaResponse, ApiError> {
+pub(crate) async fn status(Call { console, .. }: Call, _: Empty) -> Result<CaResponse, AdminError> {
     let public = console.public.as_ref();
     Ok(CaResponse {
         cluster_ca: ca::status(&console.admin).await,
@@ -38,8 +37,8 @@ pub(crate) async fn revoke_token(
     admin: Admin,
     actor: Actor,
     request: RevokeJoinTokenRequest,
-) -> Result<(), ApiError> {
-    Ok(ca::revoke_token(admin, actor, request.id).await?)
+) -> Result<(), AdminError> {
+    ca::revoke_token(admin, actor, request.id).await
 }
 
 pub(crate) async fn issue(
@@ -50,7 +49,7 @@ pub(crate) async fn issue(
         ..
     }: Call,
     request: IssueCertificateRequest,
-) -> Result<IssuedCertificate, ApiError> {
+) -> Result<IssuedCertificate, AdminError> {
     let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
     let is_socket = matches!(
         caller,
@@ -60,7 +59,7 @@ pub(crate) async fn issue(
     // The member would write to a path that a remote caller chose.
     if request.managed_dir.is_some() && !is_socket {
         let message = "a managed certificate requires the member's Unix socket: run this on its host, without --endpoints";
-        return Err(ApiError::new(ErrorCode::Forbidden, message));
+        return Err(AdminError::new(ErrorCode::Forbidden, message));
     }
 
     let origin = if is_socket || peer.local_address == Some(peer.address) {
@@ -68,19 +67,19 @@ pub(crate) async fn issue(
     } else {
         KeyOrigin::Address(peer.address)
     };
-    Ok(ca::issue(admin, actor, origin, request).await?)
+    ca::issue(admin, actor, origin, request).await
 }
 
 pub(crate) async fn revocation_list(
     Call { console, .. }: Call,
     query: CrlQuery,
-) -> Result<RevocationList, ApiError> {
-    Ok(ca::revocation_list(&console.admin, query.ttl_s).await?)
+) -> Result<RevocationList, AdminError> {
+    ca::revocation_list(&console.admin, query.ttl_s).await
 }
 
 pub(crate) async fn browser_certificate(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<BrowserCertificate, ApiError> {
-    Ok(ca::browser_certificate(&console.admin).await?)
+) -> Result<BrowserCertificate, AdminError> {
+    ca::browser_certificate(&console.admin).await
 }

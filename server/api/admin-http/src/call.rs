@@ -6,10 +6,9 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use kvorum_keys::bulk::Requester;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::kvorumpb::AuditEvent;
 
-use crate::error::ApiError;
 use crate::login::{ConsoleCaller, Gate};
 use crate::state::ConsoleState;
 
@@ -28,20 +27,13 @@ pub(crate) fn requester(
     gate: &Arc<Gate>,
     caller: ConsoleCaller,
     peer: ConnectionInfo,
-) -> Result<Requester, ApiError> {
+) -> Result<Requester, AdminError> {
     let gate = Arc::clone(gate);
     Ok(Requester {
         actor: caller.actor(&peer)?,
         is_root: caller.is_root(),
         is_signed_in: Box::new(move || gate.should_continue(&caller, &peer)),
     })
-}
-
-/// Runs `change` in its own task, so that it completes and is audited even if the client disconnects.
-pub(crate) async fn run_to_completion<T: Send + 'static>(
-    change: impl Future<Output = Result<T, ApiError>> + Send + 'static,
-) -> Result<T, ApiError> {
-    kvorum_admin::audit::run_to_completion(change).await
 }
 
 /// Records a change and its result. If the audit write fails, the event is logged instead.
@@ -54,7 +46,7 @@ pub(crate) async fn record<T, E: Display>(
     peer: &ConnectionInfo,
     attempt: impl Into<AuditEvent>,
     result: &Result<T, E>,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     caller
         .actor(peer)?
         .record(&gate.member, attempt, result)

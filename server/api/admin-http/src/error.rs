@@ -1,91 +1,36 @@
-//! API errors and their HTTP status codes. No other module chooses a status code.
-
-use std::fmt;
+//! Responses for errors. No other module chooses a status code.
 
 use axum::Json;
-use axum::http::{HeaderName, HeaderValue, StatusCode, header};
-use axum::response::{IntoResponse, Response};
-use kvorum_admin::AdminError;
+use axum::http::{HeaderValue, StatusCode, header};
+use axum::response::{IntoResponse as _, Response};
 use kvorum_admin_api::{ErrorBody, ErrorCode};
-use kvorum_keys::StoreError;
-use kvorum_member::settings::SettingsError;
+use kvorum_member::AdminError;
 
-/// Error response. The request guard adds the request ID.
-#[derive(Clone, Debug)]
-pub(crate) struct ApiError {
-    pub(crate) code: ErrorCode,
-    pub(crate) message: String,
-    /// Extra response header, such as `Retry-After`.
-    pub(crate) header: Option<(HeaderName, HeaderValue)>,
+/// Time after which a throttled login may be repeated, in seconds.
+const RETRY_AFTER_S: u16 = 60;
+
+/// Returns the complete response for an error.
+pub(crate) fn response(AdminError { code, message }: AdminError, request_id: &str) -> Response {
+    let body = ErrorBody {
+        code,
+        message,
+        request_id: request_id.to_owned(),
+    };
+    let mut response = (status(code), Json(body)).into_response();
+
+    let headers = response.headers_mut();
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    if code == ErrorCode::TooManyAttempts {
+        headers.insert(header::RETRY_AFTER, RETRY_AFTER_S.into());
+    }
+    response
 }
 
-impl ApiError {
-    pub(crate) fn new(code: ErrorCode, message: impl Into<String>) -> Self {
-        Self {
-            code,
-            message: message.into(),
-            header: None,
-        }
-    }
-
-    pub(crate) fn invalid(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::InvalidArgument, message)
-    }
-
-    /// Creates the error for a well-formed request that violates a rule.
-    pub(crate) fn unprocessable(message: impl Into<String>) -> Self {
-        Self::new(ErrorCode::Unprocessable, message)
-    }
-
-    /// Returns the complete response.
-    pub(crate) fn with_request_id(self, request_id: &str) -> Response {
-        let body = ErrorBody {
-            code: self.code,
-            message: self.message,
-            request_id: request_id.to_owned(),
-        };
-        let mut response = (status(body.code), Json(body)).into_response();
-        let headers = response.headers_mut();
-        headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
-        if let Some((name, value)) = self.header {
-            headers.insert(name, value);
-        }
-
-        response
-    }
-}
-
-impl fmt::Display for ApiError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl From<AdminError> for ApiError {
-    fn from(error: AdminError) -> Self {
-        Self::new(error.code, error.message)
-    }
-}
-
-impl From<SettingsError> for ApiError {
-    fn from(error: SettingsError) -> Self {
-        AdminError::from(error).into()
-    }
-}
-
-impl From<StoreError> for ApiError {
-    fn from(error: StoreError) -> Self {
-        AdminError::from(error).into()
-    }
-}
-
-/// Attaches the error to the response for `routes`, which adds the request ID and writes the body.
-impl IntoResponse for ApiError {
-    fn into_response(self) -> Response {
-        let mut response = status(self.code).into_response();
-        response.extensions_mut().insert(self);
-        response
-    }
+/// Returns a response that only carries the error to the request guard, which knows the request ID.
+pub(crate) fn deferred(error: AdminError) -> Response {
+    let mut response = status(error.code).into_response();
+    response.extensions_mut().insert(error);
+    response
 }
 
 fn status(code: ErrorCode) -> StatusCode {

@@ -5,11 +5,10 @@ use kvorum_admin::{Actor, Admin, settings, status};
 use kvorum_admin_api::health::{CheckName, DismissAdviceRequest, HealthCheck, hide_root_checks};
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, Overview, StatusReport};
-use kvorum_member::MemberHandle;
+use kvorum_member::{AdminError, MemberHandle};
 use kvorum_settings::DISMISSED_ADVICE;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -18,11 +17,14 @@ pub(crate) async fn list(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<Vec<HealthCheck>, ApiError> {
+) -> Result<Vec<HealthCheck>, AdminError> {
     Ok(visible_overview(&console, &caller).checks)
 }
 
-pub(crate) async fn status(Call { console, .. }: Call, _: Empty) -> Result<StatusReport, ApiError> {
+pub(crate) async fn status(
+    Call { console, .. }: Call,
+    _: Empty,
+) -> Result<StatusReport, AdminError> {
     Ok(status::report(&console.admin).await)
 }
 
@@ -31,17 +33,17 @@ pub(crate) async fn dismiss(
     admin: Admin,
     actor: Actor,
     request: DismissAdviceRequest,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     if request.name == CheckName::Other {
-        return Err(ApiError::unprocessable("unknown health check"));
+        return Err(AdminError::unprocessable("unknown health check"));
     }
 
     if request.name == CheckName::ForcedRecovery && request.is_dismissed {
-        return Ok(forced_recovery::finish(&admin.member, Some(&actor)).await?);
+        return forced_recovery::finish(&admin.member, Some(&actor)).await;
     }
 
     if request.is_dismissed && !request.name.is_dismissible() {
-        return Err(ApiError::unprocessable(format!(
+        return Err(AdminError::unprocessable(format!(
             "the check {} cannot be dismissed; it clears when its cause is fixed",
             request.name.as_str()
         )));
@@ -55,7 +57,7 @@ pub(crate) async fn dismiss(
 
     let value = serde_json::Value::from(names).to_string();
     let changes = SettingChanges::default().set(DISMISSED_ADVICE, value);
-    Ok(settings::update(&admin, &actor, changes).await?)
+    settings::update(&admin, &actor, changes).await
 }
 
 /// Returns the overview with the checks that `caller` may see.

@@ -5,25 +5,22 @@ use std::fmt::Write as _;
 use std::future::Future;
 use std::sync::Arc;
 
-use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
     LockReport, MemberReport, MemberResponse,
 };
-use kvorum_keys::StoreError;
 use kvorum_keys::inspect::Inspector;
 use kvorum_keys::store::CountedWrite;
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::key_mask;
-use kvorum_member::{AuthInfo, ConnectionInfo, Error};
+use kvorum_member::{AdminError, AuthInfo, ConnectionInfo, Error};
 use kvorum_proto::{AuditOperation, etcdserverpb as pb};
-use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::history::RequestType;
 
-use crate::call::{Call, record, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, record};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -36,7 +33,7 @@ pub(crate) async fn list(
         console, caller, ..
     }: Call,
     query: LeasesQuery,
-) -> Result<LeaseReport, ApiError> {
+) -> Result<LeaseReport, AdminError> {
     let ids = query.id.map(|id| vec![id.0]);
     report(&console, &caller.auth_info(), ids).await
 }
@@ -47,7 +44,7 @@ pub(crate) async fn locks(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<LockReport, ApiError> {
+) -> Result<LockReport, AdminError> {
     let auth_info = caller.auth_info();
     let inspector = Inspector::new(&console.member);
     let current = console.store.current(auth_info.clone());
@@ -79,7 +76,7 @@ async fn report(
     console: &ConsoleState,
     auth_info: &AuthInfo,
     ids: Option<Vec<i64>>,
-) -> Result<LeaseReport, ApiError> {
+) -> Result<LeaseReport, AdminError> {
     let leader = console
         .admin
         .overview()
@@ -98,7 +95,7 @@ async fn report(
         .await
         .map_err(|reason| {
         let text = format!("failed to get leases from the leader: {reason}");
-        ApiError::new(ErrorCode::Unavailable, text)
+        AdminError::unavailable(text)
     })?;
     let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
     let ids = report.leases.iter().map(|lease| lease.id.0).collect();
@@ -157,12 +154,12 @@ pub(crate) async fn grant(
         ..
     }: Call,
     request: GrantLeaseRequest,
-) -> Result<LeaseRef, ApiError> {
+) -> Result<LeaseRef, AdminError> {
     let id = request.id.unwrap_or_default().0;
     let ttl_s = request.ttl_s;
     if ttl_s < 1 {
         let text = format!("invalid ttl_s {ttl_s}: must be at least 1 second");
-        return Err(ApiError::invalid(text));
+        return Err(AdminError::invalid(text));
     }
 
     let member = console.member.clone();
@@ -189,7 +186,7 @@ pub(crate) async fn revoke(
         ..
     }: Call,
     request: LeaseRef,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     let LeaseId(id) = request.id;
     let member = console.member.clone();
     let auth_info = console.store.current(caller.auth_info());
@@ -218,7 +215,7 @@ async fn change<T: Send + Sync + 'static>(
     peer: ConnectionInfo,
     mut attempt: AuditRecord,
     change: impl Future<Output = Result<(T, String), Error>> + Send + 'static,
-) -> Result<T, ApiError> {
+) -> Result<T, AdminError> {
     run_to_completion(async move {
         let changed = change.await.map_err(api_error);
         let write = CountedWrite {
@@ -263,9 +260,9 @@ fn describe_keys(keys: &[impl AsRef<[u8]>]) -> String {
 }
 
 /// Converts a lease error to an API error with advice.
-fn api_error(error: Error) -> ApiError {
+fn api_error(error: Error) -> AdminError {
     let (code, message) = match error {
-        Error::UserEmpty => return StoreError::Unauthenticated.into(),
+        Error::UserEmpty => return error.into(),
         Error::PermissionDenied | Error::UserNotFound => (
             ErrorCode::Forbidden,
             "permission denied: your roles do not cover this lease's keys",
@@ -286,9 +283,9 @@ fn api_error(error: Error) -> ApiError {
             ErrorCode::Unavailable,
             "leases are unavailable while this member has no leader: try again shortly",
         ),
-        other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
+        other => return AdminError::unavailable(other.to_string()),
     };
-    ApiError::new(code, message)
+    AdminError::new(code, message)
 }
 
 #[cfg(test)]

@@ -8,12 +8,12 @@ use kvorum_admin_api::queries::ReviewQuery;
 use kvorum_admin_api::recovery::RecoveryPlan;
 use kvorum_admin_api::upgrade::{FinalizedUpgrade, UpgradePlan};
 use kvorum_admin_api::{ChangeMemberRequest, Empty, MemberAction, MemberProcess, MemberReport};
+use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
-pub(crate) async fn list(Call { console, .. }: Call, _: Empty) -> Result<Membership, ApiError> {
+pub(crate) async fn list(Call { console, .. }: Call, _: Empty) -> Result<Membership, AdminError> {
     Ok(members::list(&console.admin).await)
 }
 
@@ -21,7 +21,7 @@ pub(crate) async fn list(Call { console, .. }: Call, _: Empty) -> Result<Members
 pub(crate) async fn processes(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<Vec<MemberReport<MemberProcess>>, ApiError> {
+) -> Result<Vec<MemberReport<MemberProcess>>, AdminError> {
     let queries = &console.admin.queries;
     Ok(queries
         .query_all::<MemberProcess>(MemberQuery::Process)
@@ -32,56 +32,60 @@ pub(crate) async fn admit(
     admin: Admin,
     actor: Actor,
     request: AdmitHostRequest,
-) -> Result<(), ApiError> {
-    Ok(members::admit(admin, actor, request.name).await?)
+) -> Result<(), AdminError> {
+    members::admit(admin, actor, request.name).await
 }
 
 pub(crate) async fn promote(
     admin: Admin,
     actor: Actor,
     request: ChangeMemberRequest,
-) -> Result<(), ApiError> {
-    Ok(members::change(admin, actor, MemberAction::Promote, request.member_id).await?)
+) -> Result<(), AdminError> {
+    members::change(admin, actor, MemberAction::Promote, request.member_id).await
 }
 
 pub(crate) async fn remove(
     admin: Admin,
     actor: Actor,
     request: ChangeMemberRequest,
-) -> Result<(), ApiError> {
-    Ok(members::change(admin, actor, MemberAction::Remove, request.member_id).await?)
+) -> Result<(), AdminError> {
+    members::change(admin, actor, MemberAction::Remove, request.member_id).await
 }
 
 pub(crate) async fn lockout_review(
     Call { console, .. }: Call,
     query: ReviewQuery,
-) -> Result<LockoutReview, ApiError> {
+) -> Result<LockoutReview, AdminError> {
     let since = Timestamp::from_unix_ms(query.since_unix_ms);
-    Ok(lockout::review(&console.admin, &query.member, since).await?)
+    lockout::review(&console.admin, &query.member, since).await
 }
 
-pub(crate) async fn dismiss_lockout(admin: Admin, actor: Actor, _: Empty) -> Result<(), ApiError> {
-    Ok(lockout::dismiss(admin, actor).await?)
+pub(crate) async fn dismiss_lockout(
+    admin: Admin,
+    actor: Actor,
+    _: Empty,
+) -> Result<(), AdminError> {
+    lockout::dismiss(admin, actor).await
 }
 
 pub(crate) async fn transfer_leadership(
     admin: Admin,
     actor: Actor,
     request: ChangeMemberRequest,
-) -> Result<(), ApiError> {
-    Ok(members::change(
+) -> Result<(), AdminError> {
+    members::change(
         admin,
         actor,
         MemberAction::TransferLeadership,
         request.member_id,
     )
-    .await?)
+    .await
 }
 
 pub(crate) async fn upgrade_plan(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<UpgradePlan, ApiError> {
+) -> Result<UpgradePlan, AdminError> {
     Ok(upgrade::plan(&console.admin).await)
 }
 
@@ -89,13 +93,13 @@ pub(crate) async fn finalize_upgrade(
     admin: Admin,
     actor: Actor,
     _: Empty,
-) -> Result<FinalizedUpgrade, ApiError> {
-    Ok(upgrade::finalize(admin, actor).await?)
+) -> Result<FinalizedUpgrade, AdminError> {
+    upgrade::finalize(admin, actor).await
 }
 
 pub(crate) async fn recovery_plan(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<RecoveryPlan, ApiError> {
+) -> Result<RecoveryPlan, AdminError> {
     Ok(recovery::plan(&console.admin).await)
 }

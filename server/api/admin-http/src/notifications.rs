@@ -5,33 +5,37 @@ use kvorum_admin_api::Empty;
 use kvorum_admin_api::notifications::{
     ChannelRef, NotificationsResponse, SaveChannelRequest, SavedChannel,
 };
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 pub(crate) async fn list(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<NotificationsResponse, ApiError> {
-    Ok(notifications::list(&console.admin)?)
+) -> Result<NotificationsResponse, AdminError> {
+    notifications::list(&console.admin)
 }
 
 pub(crate) async fn save(
     admin: Admin,
     actor: Actor,
     request: SaveChannelRequest,
-) -> Result<SavedChannel, ApiError> {
-    Ok(notifications::save(&admin, &actor, request).await?)
+) -> Result<SavedChannel, AdminError> {
+    notifications::save(&admin, &actor, request).await
 }
 
 pub(crate) async fn remove(
     admin: Admin,
     actor: Actor,
     request: ChannelRef,
-) -> Result<(), ApiError> {
-    Ok(notifications::remove(&admin, &actor, &request.name).await?)
+) -> Result<(), AdminError> {
+    notifications::remove(&admin, &actor, &request.name).await
 }
 
-pub(crate) async fn test(admin: Admin, actor: Actor, request: ChannelRef) -> Result<(), ApiError> {
-    Ok(notifications::test(admin, actor, request.name).await?)
+pub(crate) async fn test(
+    admin: Admin,
+    actor: Actor,
+    request: ChannelRef,
+) -> Result<(), AdminError> {
+    notifications::test(admin, actor, request.name).await
 }

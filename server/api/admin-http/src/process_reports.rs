@@ -8,15 +8,15 @@ use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{Empty, LogPage, LogRequest, MemberReport, SettingReport};
 use kvorum_core::MemberId;
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 /// Returns each member's effective settings.
 pub(crate) async fn settings(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<Vec<MemberReport<Vec<SettingReport>>>, ApiError> {
+) -> Result<Vec<MemberReport<Vec<SettingReport>>>, AdminError> {
     Ok(console
         .admin
         .queries
@@ -28,9 +28,9 @@ pub(crate) async fn settings(
 pub(crate) async fn log(
     Call { console, .. }: Call,
     query: LogQuery,
-) -> Result<Vec<MemberReport<LogPage>>, ApiError> {
+) -> Result<Vec<MemberReport<LogPage>>, AdminError> {
     let after = positions(&query.after)
-        .ok_or_else(|| ApiError::invalid("after is not a list of ID:NUMBER"))?;
+        .ok_or_else(|| AdminError::invalid("after is not a list of ID:NUMBER"))?;
 
     let member_query = |id: MemberId| {
         let request = LogRequest {
@@ -57,7 +57,7 @@ pub(crate) async fn log(
 pub(crate) async fn support_bundle(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let archive = kvorum_admin::support_bundle::create(&console.admin).await?;
 
     let headers = [

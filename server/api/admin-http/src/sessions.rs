@@ -11,12 +11,11 @@ use kvorum_admin_api::{
     SetupRequest,
 };
 use kvorum_core::auth::AuthStore;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::authpb::{Permission, User, permission::Type};
 use kvorum_proto::prefix_range_end;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::login::{ConsoleCaller, Gate, Login, Session};
 
 /// Login state, with the headers that set or clear the cookie.
@@ -31,7 +30,7 @@ pub(crate) async fn session(
         ..
     }: Call,
     query: SessionQuery,
-) -> Result<SessionReply, ApiError> {
+) -> Result<SessionReply, AdminError> {
     let renewed = console.gate.renew(&caller).filter(|_| !query.passive);
     let headers = set_cookie(renewed);
     Ok((headers, state(&console.gate, &caller, &peer)))
@@ -116,8 +115,8 @@ fn session_response(
     gate: &Gate,
     session: Session,
     peer: &ConnectionInfo,
-) -> Result<SessionReply, ApiError> {
-    let cookie_error = || ApiError::new(ErrorCode::Internal, "failed to create session cookie");
+) -> Result<SessionReply, AdminError> {
+    let cookie_error = || AdminError::new(ErrorCode::Internal, "failed to create session cookie");
     let signer = gate.signer().ok_or_else(cookie_error)?;
     let cookie = gate.cookie().set(&signer.sign(&session)?);
     let headers = set_cookie(Some(cookie.ok_or_else(cookie_error)?));
@@ -136,7 +135,7 @@ pub(crate) async fn sign_in(
         ..
     }: Call,
     body: LoginRequest,
-) -> Result<SessionReply, ApiError> {
+) -> Result<SessionReply, AdminError> {
     let gate = &console.gate;
     let session = gate.sign_in(body.user, body.password, &headers, &peer);
     session_response(gate, session.await?, &peer)
@@ -150,7 +149,7 @@ pub(crate) async fn sign_in_by_certificate(
         ..
     }: Call,
     _: Empty,
-) -> Result<SessionReply, ApiError> {
+) -> Result<SessionReply, AdminError> {
     let session = console.gate.sign_in_by_certificate(&headers, &peer).await?;
     session_response(&console.gate, session, &peer)
 }
@@ -158,7 +157,7 @@ pub(crate) async fn sign_in_by_certificate(
 pub(crate) async fn set_up_check(
     Call { console, .. }: Call,
     body: SetupLinkCheckRequest,
-) -> Result<SetupLinkCheckResponse, ApiError> {
+) -> Result<SetupLinkCheckResponse, AdminError> {
     console.gate.link(&body.code)
 }
 
@@ -170,7 +169,7 @@ pub(crate) async fn set_up(
         ..
     }: Call,
     body: SetupRequest,
-) -> Result<SessionReply, ApiError> {
+) -> Result<SessionReply, AdminError> {
     let session = console.gate.set_up(body, &headers, &peer).await?;
     session_response(&console.gate, session, &peer)
 }
@@ -184,7 +183,7 @@ pub(crate) async fn sign_out(
         ..
     }: Call,
     _: Empty,
-) -> Result<SessionReply, ApiError> {
+) -> Result<SessionReply, AdminError> {
     console.gate.sign_out(&headers, &peer).await;
     let caller = match console.gate.login {
         Login::Off => ConsoleCaller::AuthDisabled,
@@ -205,11 +204,11 @@ pub(crate) async fn change_password(
         ..
     }: Call,
     body: ChangePasswordRequest,
-) -> Result<SessionReply, ApiError> {
+) -> Result<SessionReply, AdminError> {
     let gate = Arc::clone(&console.gate);
     let user = caller
         .user()
-        .ok_or_else(|| ApiError::invalid("this console has no login"))?;
+        .ok_or_else(|| AdminError::invalid("this console has no login"))?;
     let session = gate.change_password(body, user, &headers, &peer).await?;
     session_response(&gate, session, &peer)
 }
@@ -218,6 +217,6 @@ pub(crate) async fn create_setup_link(
     admin: Admin,
     actor: Actor,
     request: CreateSetupLinkRequest,
-) -> Result<SetupLink, ApiError> {
-    Ok(setup_links::create(&admin, &actor, request).await?)
+) -> Result<SetupLink, AdminError> {
+    setup_links::create(&admin, &actor, request).await
 }

@@ -3,15 +3,18 @@
 use kvorum_admin::{Actor, Admin, settings};
 use kvorum_admin_api::Empty;
 use kvorum_admin_api::settings::{ClusterConfig, UpdateConfigRequest};
+use kvorum_member::AdminError;
 use kvorum_settings::VALUE_BYTES_MAX;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 /// Maximum size of a request body, in bytes.
 pub(crate) const BODY_BYTES_MAX: usize = 4 * VALUE_BYTES_MAX;
 
-pub(crate) async fn list(Call { console, .. }: Call, _: Empty) -> Result<ClusterConfig, ApiError> {
+pub(crate) async fn list(
+    Call { console, .. }: Call,
+    _: Empty,
+) -> Result<ClusterConfig, AdminError> {
     Ok(settings::list(&console.admin).await)
 }
 
@@ -19,6 +22,6 @@ pub(crate) async fn change(
     admin: Admin,
     actor: Actor,
     request: UpdateConfigRequest,
-) -> Result<(), ApiError> {
-    Ok(settings::update(&admin, &actor, request.changes).await?)
+) -> Result<(), AdminError> {
+    settings::update(&admin, &actor, request.changes).await
 }

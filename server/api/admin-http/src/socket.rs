@@ -12,13 +12,13 @@ use hyper::server::conn::http1;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use kvorum_admin_api::endpoints::StartEmpty;
-use kvorum_admin_api::{Empty, Endpoint as _, ErrorCode};
-use kvorum_member::{Administrator, ConnectionInfo};
+use kvorum_admin_api::{Empty, Endpoint as _};
+use kvorum_member::{AdminError, Administrator, ConnectionInfo};
 use kvorum_pki::local_socket::{self, ADMIN_SOCKET};
 use tokio::net::UnixListener;
 use tokio::sync::watch;
 
-use crate::error::ApiError;
+use crate::error;
 
 /// Returns the router of a host that waits for its cluster. All requests but [`StartEmpty`] fail with the `reason`.
 pub fn waiting_router(reason: watch::Receiver<String>, start_empty: watch::Sender<bool>) -> Router {
@@ -27,8 +27,8 @@ pub fn waiting_router(reason: watch::Receiver<String>, start_empty: watch::Sende
         std::future::ready(Json(Empty {}))
     };
     let reject = move || {
-        let error = ApiError::new(ErrorCode::Unavailable, reason.borrow().clone());
-        std::future::ready(error.with_request_id(""))
+        let error = AdminError::unavailable(reason.borrow().clone());
+        std::future::ready(error::response(error, ""))
     };
     Router::new()
         .route(StartEmpty::ROUTE.path, post(accept))

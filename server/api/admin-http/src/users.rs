@@ -1,11 +1,11 @@
 //! Routes of users, roles and applications.
 
-use kvorum_admin::{Actor, Admin, AdminError, applications, users};
+use kvorum_admin::{Actor, Admin, applications, users};
 use kvorum_admin_api::applications::{ApplicationsResponse, SetupProgress};
 use kvorum_admin_api::queries::AccessQuery;
 use kvorum_admin_api::{AccessResponse, Empty, UsersResponse};
+use kvorum_member::AdminError;
 
-use crate::error::ApiError;
 use crate::web::query::Validate as _;
 
 pub(crate) async fn list(
@@ -20,16 +20,16 @@ pub(crate) async fn access(
     admin: Admin,
     actor: Actor,
     query: AccessQuery,
-) -> Result<AccessResponse, ApiError> {
+) -> Result<AccessResponse, AdminError> {
     let (user, range) = query.validate()?;
-    Ok(users::access(&admin, &actor, user, &range)?)
+    users::access(&admin, &actor, user, &range)
 }
 
 pub(crate) async fn list_applications(
     admin: Admin,
     _: Actor,
     _: Empty,
-) -> Result<ApplicationsResponse, ApiError> {
+) -> Result<ApplicationsResponse, AdminError> {
     Ok(applications::list(admin).await)
 }
 
@@ -37,6 +37,6 @@ pub(crate) async fn setup_progress(
     admin: Admin,
     _: Actor,
     _: Empty,
-) -> Result<SetupProgress, ApiError> {
+) -> Result<SetupProgress, AdminError> {
     Ok(applications::setup_progress(&admin))
 }

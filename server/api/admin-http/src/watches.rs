@@ -1,13 +1,12 @@
 //! Routes that list and cancel the watches of all clients.
 
-use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport};
-use kvorum_keys::StoreError;
+use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 
-use crate::call::{Call, record, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, record};
 
 /// Returns the watches of all members. They reveal key names, so this requires read access to all keys.
 pub(crate) async fn list(
@@ -15,14 +14,14 @@ pub(crate) async fn list(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<Vec<MemberReport<WatchReport>>, ApiError> {
+) -> Result<Vec<MemberReport<WatchReport>>, AdminError> {
     let allowed = console.store.check_read_all(caller.auth_info());
-    allowed.map_err(|error| match error {
-        StoreError::Forbidden => ApiError::new(
+    allowed.map_err(|error| match error.code {
+        ErrorCode::Forbidden => AdminError::new(
             ErrorCode::Forbidden,
             "listing watches requires read access to all keys; open Keys > Changes to follow your own keys",
         ),
-        other => other.into(),
+        _ => error,
     })?;
     let reports = console
         .admin
@@ -40,7 +39,7 @@ pub(crate) async fn cancel(
         ..
     }: Call,
     request: CancelWatchRequest,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     let member = request.member_id;
     run_to_completion(async move {
         let query = MemberQuery::CancelWatch {
@@ -52,13 +51,13 @@ pub(crate) async fn cancel(
         } else {
             Ok(None)
         };
-        let canceled: Result<String, ApiError> = match canceled {
+        let canceled: Result<String, AdminError> = match canceled {
             Ok(Some(watch)) => Ok(watch),
-            Ok(None) => Err(ApiError::new(
+            Ok(None) => Err(AdminError::new(
                 ErrorCode::NotFound,
                 "this watch has already ended",
             )),
-            Err(reason) => Err(ApiError::new(ErrorCode::Unavailable, reason)),
+            Err(reason) => Err(AdminError::unavailable(reason)),
         };
 
         let watch = canceled.clone().unwrap_or(request.id);

@@ -42,6 +42,7 @@ pub use cluster::online::Offline;
 pub use cluster::planned_identity::{PlannedIdentity, planned_identity};
 pub use cluster_key::ClusterKeySource;
 pub use console::actor::Actor;
+pub use console::admin_error::AdminError;
 pub use console::tables as console_tables;
 pub use exit_reason::{ExitReason, can_be_replaced};
 pub use handle::liveness::Liveness;

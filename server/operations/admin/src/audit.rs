@@ -2,10 +2,9 @@
 
 use kvorum_admin_api::ErrorCode;
 pub use kvorum_member::Actor;
+use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
-
-use crate::error::AdminError;
 
 /// Description of an attempted change. Must not contain secrets.
 #[derive(Clone, Debug)]
@@ -41,14 +40,9 @@ pub fn api_event(event: &AuditEvent) -> kvorum_admin_api::AuditEvent {
 }
 
 /// Runs `change` in its own task, so that it completes and is audited even if the client disconnects.
-pub async fn run_to_completion<T, E>(
-    change: impl Future<Output = Result<T, E>> + Send + 'static,
-) -> Result<T, E>
-where
-    T: Send + 'static,
-    E: From<AdminError> + Send + 'static,
-{
+pub async fn run_to_completion<T: Send + 'static>(
+    change: impl Future<Output = Result<T, AdminError>> + Send + 'static,
+) -> Result<T, AdminError> {
     let finished = tokio::spawn(kvorum_member::Admission::current().scope(change)).await;
-    finished
-        .unwrap_or_else(|error| Err(AdminError::new(ErrorCode::Internal, error.to_string()).into()))
+    finished.unwrap_or_else(|error| Err(AdminError::new(ErrorCode::Internal, error.to_string())))
 }

@@ -3,12 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_admin_api::{ErrorCode, Overview};
+use kvorum_admin_api::Overview;
 use kvorum_keys::store::KeyStore;
-use kvorum_member::MemberHandle;
+use kvorum_member::{AdminError, MemberHandle};
 use tokio::time::timeout;
 
-use crate::error::AdminError;
 use crate::overview::OverviewReader;
 use crate::process::ProcessInfo;
 use crate::queries::ClusterQueries;
@@ -71,7 +70,7 @@ impl Admin {
         status.map(drop).map_err(|error| {
             let text =
                 format!("{error}: nothing was changed; try again when the cluster has a leader");
-            AdminError::new(ErrorCode::Unavailable, text)
+            AdminError::unavailable(text)
         })
     }
 
@@ -93,7 +92,7 @@ impl Admin {
         let text = format!(
             "{name} is declared in {source}: first {verb} it there on all hosts, and reload the service"
         );
-        Err(AdminError::new(ErrorCode::Conflict, text))
+        Err(AdminError::conflict(text))
     }
 
     /// Returns `true` if roles limit every client of this member's etcd API.

@@ -10,7 +10,6 @@ pub mod audit;
 pub mod availability;
 pub mod ca;
 mod context;
-mod error;
 pub mod events;
 pub mod health;
 pub mod lockout;
@@ -32,7 +31,6 @@ pub mod upgrade;
 pub mod users;
 
 pub use context::Admin;
-pub use error::AdminError;
 pub use kvorum_member::Actor;
 pub use process::executable::{BuildInfo, CHECK_SETTINGS_VARIABLE, Executable};
 pub use process::health_results::HealthResults;

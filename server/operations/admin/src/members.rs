@@ -8,7 +8,7 @@ use kvorum_admin_api::members::{
 use kvorum_admin_api::{ErrorCode, MemberAction, MemberRole, MemberStatus, Overview};
 use kvorum_core::MemberId;
 use kvorum_member::{
-    AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
+    AdminError, AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
 };
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::Member;
@@ -16,7 +16,6 @@ use kvorum_trust::MemberCa as _;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::queries::MemberQuery;
 
 /// Returns the members. Without a quorum, they are the last known ones.
@@ -199,7 +198,7 @@ async fn reject_with_cluster_ca(admin: &Admin, alternative: &str) -> Result<(), 
         "this cluster uses its own CA, so a new member must join with a token to get its certificate: {alternative}. \
          If the members use your own certificates (--peer-cert-file), use `etcdctl member add`"
     );
-    Err(AdminError::new(ErrorCode::Conflict, message))
+    Err(AdminError::conflict(message))
 }
 
 const fn token_command(is_arbiter: bool) -> &'static str {
@@ -287,7 +286,7 @@ fn check<'a>(
 ) -> Result<&'a MemberStatus, AdminError> {
     let member = member.ok_or_else(|| explain(Error::MemberNotFound))?;
     match action.blocker(overview, member) {
-        Some(obstacle) => Err(AdminError::new(ErrorCode::Conflict, obstacle)),
+        Some(obstacle) => Err(AdminError::conflict(obstacle)),
         None => Ok(member),
     }
 }
@@ -343,12 +342,9 @@ async fn transfer_leadership(admin: &Admin, actor: &Actor, to: MemberId) -> Resu
         .await
     {
         Ok(result) => result.map_err(|code| explain(Error::from_code(code))),
-        Err(reason) => Err(AdminError::new(
-            ErrorCode::Unavailable,
-            format!(
-                "the leader did not confirm the change ({reason}): check which member is the leader, then try again"
-            ),
-        )),
+        Err(reason) => Err(AdminError::unavailable(format!(
+            "the leader did not confirm the change ({reason}): check which member is the leader, then try again"
+        ))),
     }
 }
 
@@ -403,7 +399,7 @@ fn explain(error: Error) -> AdminError {
             "request timed out and may still be applied: check the member list before trying again",
         ),
         Error::PeerUrlExists | Error::MemberExists | Error::TooManyLearners => {
-            return AdminError::new(ErrorCode::Conflict, error.to_string());
+            return AdminError::conflict(error.to_string());
         }
         Error::MemberBadUrls => return AdminError::unprocessable(error.to_string()),
         other => return other.into(),

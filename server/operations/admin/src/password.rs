@@ -2,8 +2,7 @@
 
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::ErrorCode;
-
-use crate::error::AdminError;
+use kvorum_member::AdminError;
 
 const BYTES_MIN: usize = 12;
 /// bcrypt ignores the rest.

@@ -3,14 +3,12 @@
 //! Deleting the user is not enough: an administrator's certificate needs no user, and any other would open the next account of
 //! that name.
 
-use kvorum_admin_api::ErrorCode;
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::{Actor, Admission, AuthInfo};
+use kvorum_member::{Actor, AdminError, Admission, AuthInfo};
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_trust::MemberCa as _;
 
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::session_epoch;
 
 /// Ends the sessions, login links, keys and tokens of a name, and deletes its user if there is one. The caller has caught up
@@ -20,7 +18,7 @@ pub(crate) async fn remove(admin: &Admin, actor: &Actor, name: &str) -> Result<(
     if name == ROOT_USER {
         let message = "the root user cannot be deleted, because the members' own commands use its certificates: change its \
                        password, or revoke a certificate by its serial number";
-        return Err(AdminError::new(ErrorCode::Conflict, message));
+        return Err(AdminError::conflict(message));
     }
 
     // This proposal checks the requester. It also follows the one with which a restored cluster sets its feature level.

@@ -3,11 +3,8 @@
 //! Sessions are not stored, so a revocation only suspends them: they would be accepted again once it is undone. Undoing it
 //! therefore starts a new epoch. The epoch is the version of a task record, which every release replicates.
 
-use kvorum_admin_api::ErrorCode;
-use kvorum_member::MemberHandle;
+use kvorum_member::{AdminError, MemberHandle};
 use kvorum_proto::kvorumpb::{RecordPut, SetupLinkCreate, console_op::Op};
-
-use crate::error::AdminError;
 
 fn record_name(user: &str) -> String {
     format!("session-epoch/{user}")
@@ -35,7 +32,7 @@ pub(crate) async fn advance(member: &MemberHandle, user: &str) -> Result<(), Adm
     for change in changes {
         member.console_change(change).await.map_err(|error| {
             let message = format!("failed to end the user's sessions: {error}; try again");
-            AdminError::new(ErrorCode::Unavailable, message)
+            AdminError::unavailable(message)
         })?;
     }
     Ok(())

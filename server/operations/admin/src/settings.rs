@@ -1,15 +1,14 @@
 //! Lists the cluster settings, and changes them after all reachable members have checked them.
 
+use kvorum_admin_api::MemberResponse;
 use kvorum_admin_api::settings::{ClusterConfig, SettingChanges};
-use kvorum_admin_api::{ErrorCode, MemberResponse};
-use kvorum_member::console_tables::ConsoleRequestError;
-use kvorum_member::settings::{ChangeAuthor, PreparedUpdate, SettingsError};
+use kvorum_member::AdminError;
+use kvorum_member::settings::{ChangeAuthor, PreparedUpdate};
 use kvorum_proto::AuditOperation;
 use kvorum_settings as catalog;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::queries::MemberQuery;
 
 /// Returns the cluster settings and each member's deviations from them.
@@ -58,7 +57,7 @@ pub async fn update(
         // The checks must see the latest settings. Without a quorum, this also fails before any of them runs.
         admin.member.read_barrier().await.map_err(|error| {
             let message = format!("failed to reach a quorum ({error}); nothing was changed, check that most members are online");
-            AdminError::new(ErrorCode::Unavailable, message)
+            AdminError::unavailable(message)
         })?;
 
         // The state machine audits a successful change.
@@ -117,27 +116,10 @@ async fn check_on_members(admin: &Admin, update: &PreparedUpdate) -> Result<(), 
                 let message = format!(
                     "failed to check the change on member {member}: {reason}; nothing was changed, try again"
                 );
-                return Err(AdminError::new(ErrorCode::Unavailable, message));
+                return Err(AdminError::unavailable(message));
             }
         }
     }
 
     Ok(())
-}
-
-impl From<SettingsError> for AdminError {
-    fn from(error: SettingsError) -> Self {
-        let code = match error {
-            SettingsError::Unknown(_)
-            | SettingsError::Invalid { .. }
-            | SettingsError::CheckFailed(_) => ErrorCode::Unprocessable,
-            SettingsError::NoClusterKey(_) | SettingsError::RecordChanged => ErrorCode::Conflict,
-            SettingsError::RecordTooLarge => ErrorCode::TooLarge,
-            SettingsError::Request(ConsoleRequestError::Cluster(error)) => {
-                return error.into();
-            }
-            SettingsError::Request(_) => ErrorCode::Internal,
-        };
-        Self::new(code, error.to_string())
-    }
 }

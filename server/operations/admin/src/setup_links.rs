@@ -1,13 +1,12 @@
 //! Single-use links that set a console password: for the first administrator, and after a password is lost.
 
-use kvorum_admin_api::{CreateSetupLinkRequest, ErrorCode, Secret, SetupLink};
+use kvorum_admin_api::{CreateSetupLinkRequest, Secret, SetupLink};
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::MemberHandle;
 use kvorum_member::console_tables::ConsoleRequestError;
+use kvorum_member::{AdminError, MemberHandle};
 
 use crate::audit::Actor;
 use crate::context::Admin;
-use crate::error::AdminError;
 
 /// Creates a link to this member's console.
 ///
@@ -21,16 +20,13 @@ pub async fn create(
     let Some(console_url) = &admin.process.login_url else {
         let message = "console login is not enabled on this member: start it with --listen-console-url and \
             --console-login required";
-        return Err(AdminError::new(ErrorCode::Conflict, message));
+        return Err(AdminError::conflict(message));
     };
 
     if request.end_sessions {
         let ended = admin.member.end_console_sessions(&actor.name).await;
         ended.map_err(|error| {
-            AdminError::new(
-                ErrorCode::Unavailable,
-                format!("failed to invalidate sessions: {error}"),
-            )
+            AdminError::unavailable(format!("failed to invalidate sessions: {error}"))
         })?;
     }
 
@@ -44,10 +40,7 @@ pub async fn create(
         ConsoleRequestError::Rejected(error) => {
             AdminError::unprocessable(format!("{user:?}: {error}"))
         }
-        error => AdminError::new(
-            ErrorCode::Unavailable,
-            format!("failed to create setup link: {error}"),
-        ),
+        error => AdminError::unavailable(format!("failed to create setup link: {error}")),
     })
 }
 

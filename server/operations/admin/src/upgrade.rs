@@ -9,12 +9,11 @@ use kvorum_admin_api::upgrade::{
 };
 use kvorum_admin_api::{ErrorCode, MemberStatus};
 use kvorum_core::MemberId;
-use kvorum_member::Error;
+use kvorum_member::{AdminError, Error};
 use kvorum_proto::AuditOperation;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::process::executable::{OTHER_BINARY, UpgradeReport};
 use crate::queries::MemberQuery;
 
@@ -63,7 +62,7 @@ pub async fn restart(
         if sent.is_err() {
             actor.record(&admin.member, attempt, &sent).await;
         }
-        sent.map_err(|reason| AdminError::new(ErrorCode::Unavailable, reason))
+        sent.map_err(AdminError::unavailable)
     })
     .await
 }
@@ -78,11 +77,10 @@ pub async fn finalize(admin: Admin, actor: Actor) -> Result<FinalizedUpgrade, Ad
             .raise_feature_level(&by)
             .await
             .map_err(|error| match error {
-                Error::Unhealthy => AdminError::new(
-                    ErrorCode::Conflict,
-                    "a member is disconnected: start or remove it first",
-                ),
-                error => AdminError::new(ErrorCode::Unavailable, error.to_string()),
+                Error::Unhealthy => {
+                    AdminError::conflict("a member is disconnected: start or remove it first")
+                }
+                error => AdminError::unavailable(error.to_string()),
             });
 
         let attempt = AuditRecord {
@@ -102,10 +100,9 @@ pub async fn finalize(admin: Admin, actor: Actor) -> Result<FinalizedUpgrade, Ad
 fn check(plan: &UpgradePlan, id: MemberId, allow_downtime: bool) -> Result<(), AdminError> {
     let next = plan.next_member().map(|next| next.id);
     match plan.blocker(allow_downtime) {
-        Some(blocker) => Err(AdminError::new(ErrorCode::Conflict, blocker)),
+        Some(blocker) => Err(AdminError::conflict(blocker)),
         None if next == Some(id) => Ok(()),
-        None => Err(AdminError::new(
-            ErrorCode::Conflict,
+        None => Err(AdminError::conflict(
             "this member is not the next one in the upgrade plan",
         )),
     }
@@ -135,9 +132,7 @@ fn check_same_binary(
             plan.restart_blocker(member, allow_downtime)
         }
     };
-    blocker.map_or(Ok(()), |blocker| {
-        Err(AdminError::new(ErrorCode::Conflict, blocker))
-    })
+    blocker.map_or(Ok(()), |blocker| Err(AdminError::conflict(blocker)))
 }
 
 /// Returns the installed binary and the health of each member, in restart order.

@@ -13,7 +13,7 @@ use kvorum_core::mvcc::Interval;
 use kvorum_keys::store::input::{decode_bytes, not_empty};
 use kvorum_keys::store::key_range::KeyInterval;
 use kvorum_keys::text::quote;
-use kvorum_member::{Error, MemberHandle, PasswordError, RequiredPermission};
+use kvorum_member::{AdminError, Error, MemberHandle, PasswordError, RequiredPermission};
 use kvorum_pki::check_subject_name;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::{Permission, permission::Type};
@@ -24,7 +24,6 @@ use zeroize::Zeroizing;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::{password, removal};
 
 /// Returns all users and roles.
@@ -128,8 +127,7 @@ async fn apply(admin: &Admin, actor: &Actor, change: UserChange) -> Result<(), A
 fn check_can_have_password(store: &AuthStore, name: &str) -> Result<(), AdminError> {
     let options = store.user(name).and_then(|user| user.options.as_ref());
     if options.is_some_and(|options| options.no_password) {
-        Err(AdminError::new(
-            ErrorCode::Conflict,
+        Err(AdminError::conflict(
             "this user was created without a password and cannot be given one: delete the user and add it again",
         ))
     } else {
@@ -199,10 +197,9 @@ async fn hash(member: &MemberHandle, Secret(password): Secret) -> Result<Bytes, 
         PasswordError::TooLong => {
             AdminError::unprocessable("the password is too long: the limit is 72 bytes")
         }
-        PasswordError::Busy => AdminError::new(
-            ErrorCode::Unavailable,
-            "too many passwords are being checked: try again in a moment",
-        ),
+        PasswordError::Busy => {
+            AdminError::unavailable("too many passwords are being checked: try again in a moment")
+        }
         PasswordError::System => AdminError::new(ErrorCode::Internal, error.to_string()),
     })
 }
@@ -297,7 +294,7 @@ pub(crate) fn api_error(error: Error) -> AdminError {
             ErrorCode::Conflict,
             "users or roles were modified concurrently; review them and try again",
         ),
-        other => return AdminError::new(ErrorCode::Unavailable, other.to_string()),
+        other => return AdminError::unavailable(other.to_string()),
     };
     AdminError::new(code, format!("{error}: {advice}"))
 }

@@ -9,16 +9,15 @@ use std::sync::Arc;
 use kvorum_admin_api::changes::RevisionRange;
 use kvorum_admin_api::plan::TxnSize;
 use kvorum_admin_api::{
-    BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, format,
+    BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, ErrorCode, format,
 };
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::{Actor, Admission};
+use kvorum_member::{Actor, AdminError, Admission, Error};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, PrefixChange};
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
-use crate::error::StoreError;
 use crate::store::bulk_status::Operation;
 use crate::store::input::decode_bytes;
 use crate::store::{KeyChange, KeyStore, ListedKey, listed_keys};
@@ -64,7 +63,7 @@ impl BulkPermit {
         prefix: &[u8],
         revision: i64,
         total: u64,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<Self, AdminError> {
         let change = BulkChange {
             number: 1,
             started_unix_ms: Timestamp::now().unsigned_ms(),
@@ -170,18 +169,18 @@ impl BulkPermit {
     ///
     /// # Errors
     /// Returns an error if the user's session has ended.
-    pub(crate) fn should_continue(&self) -> Result<bool, StoreError> {
+    pub(crate) fn should_continue(&self) -> Result<bool, AdminError> {
         if self.is_stopping() {
             return Ok(false);
         }
         if !(self.requester.is_signed_in)() {
-            return Err(StoreError::session_ended());
+            return Err(AdminError::session_ended());
         }
         Ok(true)
     }
 
     /// Returns the operation's final status for `result`.
-    fn final_status(&self, result: &Result<(), StoreError>) -> BulkChange {
+    fn final_status(&self, result: &Result<(), AdminError>) -> BulkChange {
         let latest = self.operation.lock();
         let state = match result {
             Ok(()) if latest.is_stopping => BulkChangeState::Stopped,
@@ -198,14 +197,14 @@ impl BulkPermit {
     }
 
     /// Publishes and returns the final status.
-    pub(crate) fn finish(&self, result: &Result<(), StoreError>) -> BulkChange {
+    pub(crate) fn finish(&self, result: &Result<(), AdminError>) -> BulkChange {
         let status = self.final_status(result);
         self.update(|change| change.clone_from(&status));
         status
     }
 
     /// Like [`Self::finish`], but also records the result in the audit log.
-    pub(crate) async fn finish_and_record(&self, result: &Result<(), StoreError>) -> BulkChange {
+    pub(crate) async fn finish_and_record(&self, result: &Result<(), AdminError>) -> BulkChange {
         let changed = self.operation.lock().changed.join(", ");
         let change = self.final_status(result);
 
@@ -257,7 +256,7 @@ impl BulkPermit {
         &self,
         change: &BulkChange,
         detail: String,
-        result: &Result<(), StoreError>,
+        result: &Result<(), AdminError>,
     ) {
         let event = AuditEvent {
             operation: audit_operation(change.kind).into(),
@@ -322,7 +321,7 @@ pub async fn stop(
             ..AuditEvent::default()
         };
         actor
-            .record(&store.member, event, &Ok::<(), StoreError>(()))
+            .record(&store.member, event, &Ok::<(), AdminError>(()))
             .await;
     }
 
@@ -334,11 +333,11 @@ pub async fn delete_prefix(
     store: KeyStore,
     requester: Requester,
     request: BulkChangeRequest,
-) -> Result<Option<BulkChange>, StoreError> {
+) -> Result<Option<BulkChange>, AdminError> {
     let prefix = decode_bytes("prefix", &request.prefix)?;
     let revision = request.revision;
     if revision < 1 {
-        return Err(StoreError::Malformed(format!(
+        return Err(AdminError::invalid(format!(
             "invalid revision {revision}: expected a revision returned by a read"
         )));
     }
@@ -346,7 +345,7 @@ pub async fn delete_prefix(
     let auth_info = requester.actor.auth_info.clone();
     let summary = store.summarize(auth_info, &prefix, b"", 0).await?;
     if revision > summary.current {
-        return Err(StoreError::FutureRevision);
+        return Err(Error::FutureRevision.into());
     }
 
     // A deletion is undone from the revision at its start, so keys that others deleted after the user's read stay
@@ -393,7 +392,7 @@ async fn delete_keys(
     permit: &BulkPermit,
     prefix: &[u8],
     seen: i64,
-) -> Result<(), StoreError> {
+) -> Result<(), AdminError> {
     let mut batch = Batch::skipping_conflicts(permit);
     let mut next = Some(Vec::new());
     while let Some(from) = next
@@ -495,7 +494,7 @@ impl<'a> Batch<'a> {
     ///
     /// # Errors
     /// Returns an error if the store is unavailable, a write is rejected, or the user's session has ended.
-    pub(crate) async fn add(&mut self, step: Step) -> Result<(), StoreError> {
+    pub(crate) async fn add(&mut self, step: Step) -> Result<(), AdminError> {
         let limit = self.permit.store.txn_limit();
         if !self.steps.is_empty() && !(self.size + step.size()).fits(limit) {
             self.is_atomic = false;
@@ -511,7 +510,7 @@ impl<'a> Batch<'a> {
     ///
     /// # Errors
     /// Returns the errors of [`Self::add`], and one if any key was modified.
-    pub(crate) async fn finish(mut self) -> Result<(), StoreError> {
+    pub(crate) async fn finish(mut self) -> Result<(), AdminError> {
         self.apply().await?;
 
         let Some(first) = self.permit.status().conflicts.into_iter().next() else {
@@ -526,12 +525,12 @@ impl<'a> Batch<'a> {
         } else {
             "only the other keys were written"
         };
-        Err(StoreError::Invalid(format!(
+        Err(AdminError::unprocessable(format!(
             "{keys} changed after the preview, so {outcome}"
         )))
     }
 
-    async fn apply(&mut self) -> Result<(), StoreError> {
+    async fn apply(&mut self) -> Result<(), AdminError> {
         let steps = std::mem::take(&mut self.steps);
         self.size = TxnSize::default();
         if steps.is_empty() || !self.permit.should_continue()? || self.write(&steps).await? {
@@ -553,13 +552,13 @@ impl<'a> Batch<'a> {
 
         // The key that rejected the transaction was created, and has been deleted again.
         if self.is_atomic && self.conflicts == 0 {
-            return Err(StoreError::Conflict);
+            return Err(AdminError::key_modified());
         }
         Ok(())
     }
 
     /// Submits one transaction. Returns `false` if one of its keys was modified.
-    async fn write(&self, steps: &[Step]) -> Result<bool, StoreError> {
+    async fn write(&self, steps: &[Step]) -> Result<bool, AdminError> {
         let BulkPermit {
             store, requester, ..
         } = self.permit;
@@ -572,7 +571,7 @@ impl<'a> Batch<'a> {
                 steps.iter().for_each(|step| self.permit.count(step));
                 Ok(true)
             }
-            Err(StoreError::Conflict) => Ok(false),
+            Err(error) if error.code == ErrorCode::Conflict => Ok(false),
             Err(error) => Err(with_uncertainty(error, steps.len())),
         }
     }
@@ -587,22 +586,25 @@ impl<'a> Batch<'a> {
 }
 
 /// Adds to an indeterminate error, such as a timeout, how many changes may still have been applied.
-fn with_uncertainty(error: StoreError, changes: usize) -> StoreError {
-    let StoreError::Unavailable(message) = error else {
+fn with_uncertainty(error: AdminError, changes: usize) -> AdminError {
+    if error.code != ErrorCode::Unavailable {
         return error;
-    };
+    }
     let keys = format::plural(changes as u64, "more key", "more keys");
-    StoreError::Unavailable(format!("{message}; up to {keys} may have changed"))
+    AdminError::unavailable(format!("{error}; up to {keys} may have changed"))
 }
 
 /// Returns the audit record that marks a deletion as undoable or as undone, if the operation needs one.
-fn prefix_change(change: &BulkChange, result: &Result<(), StoreError>) -> Option<PrefixChange> {
+fn prefix_change(change: &BulkChange, result: &Result<(), AdminError>) -> Option<PrefixChange> {
     let is_restored = match (change.kind, change.state) {
         (BulkChangeKind::Delete, BulkChangeState::Running) => false,
         (BulkChangeKind::Restore | BulkChangeKind::RestoreBackup, BulkChangeState::Done) => true,
         // Nothing was deleted, so withdraw the undo offer, unless the last transaction's outcome is unknown.
         (BulkChangeKind::Delete, _)
-            if change.deleted == 0 && !matches!(result, Err(StoreError::Unavailable(_))) =>
+            if change.deleted == 0
+                && !result
+                    .as_ref()
+                    .is_err_and(|error| error.code == ErrorCode::Unavailable) =>
         {
             true
         }

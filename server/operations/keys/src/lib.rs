@@ -16,11 +16,8 @@
 //! 4. Every change in the history can be found from the list of changes.
 
 pub mod bulk;
-mod error;
 pub mod inspect;
 pub mod plan;
 pub mod store;
 pub mod text;
 pub mod values;
-
-pub use error::StoreError;

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use kvorum_admin_api::ErrorCode;
 use kvorum_core::Error;
 use kvorum_core::ca::{CaError, CaState, ISSUING_KEY_AAD, ROOT_KEY_AAD, access_end};
-use kvorum_member::ClusterKeySource;
+use kvorum_member::{AdminError, ClusterKeySource};
 use kvorum_pki::age_keys::{PrivateKey, PublicKey};
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_pki::secret_files::SecretFileError;
@@ -68,6 +69,23 @@ pub enum CaRequestError {
     /// This member cannot use the CA's keys.
     #[error(transparent)]
     Own(#[from] MemberCertError),
+}
+
+/// Distinguishes invalid requests from temporary failures.
+impl From<CaRequestError> for AdminError {
+    fn from(error: CaRequestError) -> Self {
+        let code = match error {
+            CaRequestError::Rejected(
+                Error::Ca(CaError::RequesterRejected) | Error::PermissionDenied,
+            ) => ErrorCode::Forbidden,
+            CaRequestError::Rejected(Error::Ca(_) | Error::MemberNotFound) => {
+                ErrorCode::Unprocessable
+            }
+            CaRequestError::Rejected(_) | CaRequestError::Own(_) => ErrorCode::Unavailable,
+            _ => ErrorCode::Unprocessable,
+        };
+        Self::new(code, error.to_string())
+    }
 }
 
 impl From<CaError> for CaRequestError {

@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use futures_util::{StreamExt as _, stream};
-use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin_api::backups::{
     BackupEntry, BackupListing, BackupViewRef, BackupViewStatus, OpenBackupRequest,
 };
@@ -20,12 +20,12 @@ use kvorum_keys::store::PREVIEW_BYTES;
 use kvorum_keys::store::open_backups::OpenView;
 use kvorum_keys::text::truncate_utf8;
 use kvorum_keys::values::masking::key_mask;
+use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 use tokio::sync::mpsc;
 
 use super::source::BackupSource;
-use crate::call::{Call, record, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, record};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -35,7 +35,7 @@ const PAGE_ENTRIES: usize = 100;
 const FILES_IN_FLIGHT: usize = 4;
 
 /// Part of a file, or `None` at its end.
-type Part = Result<Option<Bytes>, ApiError>;
+type Part = Result<Option<Bytes>, AdminError>;
 
 /// Starts opening a backup in the background. Audited, because it reveals deleted keys.
 pub(crate) async fn open(
@@ -46,9 +46,9 @@ pub(crate) async fn open(
         ..
     }: Call,
     request: OpenBackupRequest,
-) -> Result<BackupViewRef, ApiError> {
+) -> Result<BackupViewRef, AdminError> {
     if request.unix_ms.is_some() && request.revision.is_some() {
-        return Err(ApiError::unprocessable(
+        return Err(AdminError::unprocessable(
             "specify a time or a revision, not both",
         ));
     }
@@ -70,7 +70,7 @@ pub(crate) async fn open(
             &caller,
             &peer,
             attempt,
-            &Ok::<(), ApiError>(()),
+            &Ok::<(), AdminError>(()),
         )
         .await?;
 
@@ -94,10 +94,10 @@ fn start(
     source: BackupSource,
     plan: ViewPlan,
     keys: DecryptionKeys,
-) -> Result<String, ApiError> {
+) -> Result<String, AdminError> {
     let mut id = [0; 16];
     getrandom::fill(&mut id)
-        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+        .map_err(|error| AdminError::new(ErrorCode::Internal, error.to_string()))?;
     let id = HEXLOWER.encode(&id);
     let view = console
         .store
@@ -136,7 +136,7 @@ async fn download(
     source: BackupSource,
     files: Vec<BackupFile>,
     sender: &mpsc::Sender<Part>,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     // Spawned, so that their timeouts do not expire while a large file is being sent.
     let opener = source.clone();
     let mut opened = stream::iter(files)
@@ -190,7 +190,7 @@ pub(crate) async fn status(
         console, caller, ..
     }: Call,
     query: BackupViewQuery,
-) -> Result<BackupViewStatus, ApiError> {
+) -> Result<BackupViewStatus, AdminError> {
     let view = console.store.backups().get(&query.view, caller.user())?;
     Ok(view.status())
 }
@@ -199,7 +199,7 @@ pub(crate) async fn status(
 pub(crate) async fn close(
     Call { console, .. }: Call,
     request: BackupViewRef,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     console.store.backups().close(&request.view);
     Ok(())
 }
@@ -210,18 +210,18 @@ pub(crate) async fn list(
         console, caller, ..
     }: Call,
     query: BackupKeysQuery,
-) -> Result<BackupListing, ApiError> {
+) -> Result<BackupListing, AdminError> {
     let view = console.store.backups().get(&query.view, caller.user())?;
     let (Some(prefix), Some(from)) = (
         base64::decode(&query.prefix64),
         base64::decode(&query.cursor),
     ) else {
-        return Err(ApiError::invalid("prefix64 and cursor must be base64"));
+        return Err(AdminError::invalid("prefix64 and cursor must be base64"));
     };
 
     let mask = key_mask(&console.member);
     let listing = view.read(move |view| list_page(view, &mask, &prefix, &from));
-    Ok(listing.await?)
+    listing.await
 }
 
 fn list_page(

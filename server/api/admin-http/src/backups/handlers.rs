@@ -7,7 +7,7 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::backups::{BackupRequest, TestStep};
 use kvorum_admin::queries::{MemberQuery, QueriedMember};
 use kvorum_admin_api::backups::{
@@ -18,14 +18,13 @@ use kvorum_admin_api::queries::BackupFileQuery;
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_admin_api::{Empty, ErrorCode, Secret};
 use kvorum_backup::BackupFile;
-use kvorum_keys::StoreError;
+use kvorum_member::AdminError;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{self as catalog, SettingTopic, cluster_settings};
 
 use super::source::{BackupSource, not_running};
-use crate::call::{Call, record, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, record};
 use crate::state::ConsoleState;
 
 /// Body size limit of a connection test, which may include a CA bundle.
@@ -35,7 +34,7 @@ pub(crate) const TEST_BYTES_MAX: usize = 64 * 1024;
 pub(crate) async fn overview(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<BackupOverview, ApiError> {
+) -> Result<BackupOverview, AdminError> {
     let view = console.member.settings().view();
     let definitions =
         cluster_settings().filter(|definition| definition.topic == SettingTopic::Backups);
@@ -85,7 +84,7 @@ fn is_immutable(console: &ConsoleState) -> bool {
 }
 
 /// Generates a recovery key for a browser. It has no effect until its `backup-key` is set, which is audited.
-pub(crate) async fn recovery_key(_: Call, _: Empty) -> Result<NewRecoveryKey, ApiError> {
+pub(crate) async fn recovery_key(_: Call, _: Empty) -> Result<NewRecoveryKey, AdminError> {
     let key = RecoveryKey::generate();
     Ok(NewRecoveryKey {
         recovery_key: Secret(key.to_text().to_string()),
@@ -109,7 +108,7 @@ pub(crate) async fn test(
         ..
     }: Call,
     request: BackupTestRequest,
-) -> Result<Vec<BackupTestResult>, ApiError> {
+) -> Result<Vec<BackupTestResult>, AdminError> {
     let results = run_to_completion(async move {
         let (detail, results) = run_test(&console, &request.changes).await?;
 
@@ -127,7 +126,7 @@ pub(crate) async fn test(
 async fn run_test(
     console: &ConsoleState,
     changes: &SettingChanges,
-) -> Result<(String, Vec<BackupTestResult>), ApiError> {
+) -> Result<(String, Vec<BackupTestResult>), AdminError> {
     let settings = console.member.settings();
     let update = (!changes.0.is_empty())
         .then(|| settings.prepare(changes))
@@ -138,19 +137,19 @@ async fn run_test(
 
     let target = view
         .get(catalog::BACKUP_TARGET)
-        .ok_or_else(|| ApiError::unprocessable("no backup target is set"))?;
+        .ok_or_else(|| AdminError::unprocessable("no backup target is set"))?;
     let checked = console
         .admin
         .process
         .backup_service
         .validate(&console.member, &view);
-    checked.map_err(|error| ApiError::unprocessable(error.to_string()))?;
+    checked.map_err(|error| AdminError::unprocessable(error.to_string()))?;
 
     let test = ConnectionTest {
         console,
         update: update.map(|update| update.encode()),
         id: getrandom::u64()
-            .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?,
+            .map_err(|error| AdminError::new(ErrorCode::Internal, error.to_string()))?,
     };
     let chosen = view.get(catalog::BACKUP_MEMBER);
     let members = candidates(console)
@@ -253,7 +252,7 @@ pub(crate) async fn snapshot(
         ..
     }: Call,
     _: Empty,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     run_to_completion(async move {
         let requested = request_snapshot(&console).await;
         let attempt = AuditRecord {
@@ -268,7 +267,7 @@ pub(crate) async fn snapshot(
 }
 
 /// Returns the target of the requested snapshot.
-async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, ApiError> {
+async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, AdminError> {
     let (source, state) = BackupSource::find(console).await.ok_or_else(not_running)?;
     let reason = match source.request(BackupRequest::Snapshot).await {
         Ok(true) => return Ok(state.report.target),
@@ -277,7 +276,7 @@ async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, ApiErro
     };
 
     let reason = reason.unwrap_or_else(|| "the backup member has changed; try again".to_owned());
-    Err(ApiError::new(ErrorCode::Unavailable, reason))
+    Err(AdminError::unavailable(reason))
 }
 
 /// Sends a snapshot as it is stored, encrypted. Audited, because it contains all data.
@@ -289,10 +288,10 @@ pub(crate) async fn download(
         ..
     }: Call,
     query: BackupFileQuery,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let name = query.name;
     let Some(file @ BackupFile::Snapshot(_)) = BackupFile::parse(&name) else {
-        return Err(ApiError::new(ErrorCode::NotFound, "no such snapshot"));
+        return Err(AdminError::new(ErrorCode::NotFound, "no such snapshot"));
     };
 
     let source = BackupSource::readable(&console).await?;
@@ -318,9 +317,9 @@ pub(crate) async fn download(
     let stopped = console.feed.stopped();
     let parts = source.parts(opened).map(move |part| {
         if !console.gate.should_continue(&caller, &peer) {
-            return Err(StoreError::session_ended());
+            return Err(AdminError::session_ended());
         }
-        part.map_err(|error| StoreError::Unavailable(error.message))
+        part.map_err(|error| AdminError::unavailable(error.message))
     });
     Ok((headers, Body::from_stream(parts.take_until(stopped))).into_response())
 }

@@ -11,10 +11,10 @@ use kvorum_admin_api::{ErrorCode, MemberResponse, base64};
 use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
 use kvorum_core::MemberId;
 use kvorum_keys::inspect::RevisionAtTime;
+use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
 
-use crate::error::ApiError;
 use crate::state::ConsoleState;
 
 /// The member that reports on the backups.
@@ -70,7 +70,7 @@ impl BackupSource {
     }
 
     /// Like [`find`](Self::find), but requires that the member has opened the target.
-    pub(super) async fn readable(console: &Arc<ConsoleState>) -> Result<Self, ApiError> {
+    pub(super) async fn readable(console: &Arc<ConsoleState>) -> Result<Self, AdminError> {
         match Self::find(console).await {
             Some((source, state))
                 if state
@@ -87,7 +87,7 @@ impl BackupSource {
                     .as_deref()
                     .unwrap_or("not connected yet; try again");
                 let message = format!("failed to read the backup target: {problem}");
-                Err(ApiError::new(ErrorCode::Unavailable, message))
+                Err(AdminError::unavailable(message))
             }
             None => Err(not_running()),
         }
@@ -105,7 +105,7 @@ impl BackupSource {
     pub(super) async fn plan(
         &self,
         request: OpenBackupRequest,
-    ) -> Result<(ViewPlan, DecryptionKeys), ApiError> {
+    ) -> Result<(ViewPlan, DecryptionKeys), AdminError> {
         let OpenBackupRequest {
             unix_ms,
             revision,
@@ -119,11 +119,11 @@ impl BackupSource {
                     revision,
                     timeline,
                 });
-                planned.await.map_err(ApiError::unprocessable)?
+                planned.await.map_err(AdminError::unprocessable)?
             }
         };
 
-        let invalid = || ApiError::new(ErrorCode::Internal, "invalid list of backup files");
+        let invalid = || AdminError::new(ErrorCode::Internal, "invalid list of backup files");
 
         let mut entries = planned
             .files
@@ -161,9 +161,9 @@ impl BackupSource {
         &self,
         unix_ms: i64,
         timeline: Option<String>,
-    ) -> Result<PlannedFiles, ApiError> {
+    ) -> Result<PlannedFiles, AdminError> {
         let unknown = |problem: String| {
-            ApiError::unprocessable(format!(
+            AdminError::unprocessable(format!(
                 "{problem}. To use a revision or another timeline, choose it in the list of backups (`kvorum backup list`; \
                  --revision, --timeline)"
             ))
@@ -207,7 +207,7 @@ impl BackupSource {
     }
 
     /// Reads the first part of a file.
-    pub(super) async fn open(self, file: BackupFile) -> Result<OpenFile, ApiError> {
+    pub(super) async fn open(self, file: BackupFile) -> Result<OpenFile, AdminError> {
         let (first, bytes) = self.read(file, 0).await?;
         Ok(OpenFile { file, first, bytes })
     }
@@ -216,7 +216,7 @@ impl BackupSource {
     pub(super) fn parts(
         self,
         open: OpenFile,
-    ) -> impl Stream<Item = Result<Bytes, ApiError>> + Send {
+    ) -> impl Stream<Item = Result<Bytes, AdminError>> + Send {
         let OpenFile { file, first, bytes } = open;
         let rest = stream::try_unfold(first.len() as u64, move |offset| {
             let source = self.clone();
@@ -232,13 +232,13 @@ impl BackupSource {
         stream::iter([Ok(first)]).chain(rest)
     }
 
-    async fn read(&self, file: BackupFile, offset: u64) -> Result<(Bytes, u64), ApiError> {
+    async fn read(&self, file: BackupFile, offset: u64) -> Result<(Bytes, u64), AdminError> {
         let failed = |reason: &str| {
             let message = format!(
                 "failed to read the backup through member {}: {reason}",
                 self.name
             );
-            ApiError::new(ErrorCode::Unavailable, message)
+            AdminError::unavailable(message)
         };
         let file = file.to_string();
 
@@ -269,9 +269,8 @@ fn own_timeline(console: &ConsoleState, state: &BackupState) -> Option<String> {
         .or_else(|| Some(adjoining?.timeline.clone()))
 }
 
-pub(super) fn not_running() -> ApiError {
-    ApiError::new(
-        ErrorCode::Conflict,
+pub(super) fn not_running() -> AdminError {
+    AdminError::conflict(
         "no reachable member is taking backups: set them up on the Backups page, or with `kvorum backup setup`",
     )
 }

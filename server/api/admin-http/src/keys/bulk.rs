@@ -1,11 +1,12 @@
 //! Routes of the bulk operations.
 
+use kvorum_admin::audit::run_to_completion;
 use kvorum_admin_api::queries::BulkChangeQuery;
 use kvorum_admin_api::{BulkChange, BulkChangeRequest, StopBulkChangeRequest};
 use kvorum_keys::bulk;
+use kvorum_member::AdminError;
 
-use crate::call::{Call, requester, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, requester};
 
 /// Returns the latest bulk operation, or null.
 pub(crate) async fn status(
@@ -13,7 +14,7 @@ pub(crate) async fn status(
         console, caller, ..
     }: Call,
     query: BulkChangeQuery,
-) -> Result<Option<BulkChange>, ApiError> {
+) -> Result<Option<BulkChange>, AdminError> {
     Ok(bulk::status(
         &console.store,
         query.number,
@@ -30,7 +31,7 @@ pub(crate) async fn stop(
         ..
     }: Call,
     request: StopBulkChangeRequest,
-) -> Result<Option<BulkChange>, ApiError> {
+) -> Result<Option<BulkChange>, AdminError> {
     let actor = caller.actor(&peer)?;
     run_to_completion(async move {
         Ok(bulk::stop(&console.store, &actor, caller.is_root(), request.number).await)
@@ -46,7 +47,7 @@ pub(crate) async fn delete(
         ..
     }: Call,
     request: BulkChangeRequest,
-) -> Result<Option<BulkChange>, ApiError> {
+) -> Result<Option<BulkChange>, AdminError> {
     let requester = requester(&console.gate, caller, peer)?;
-    Ok(bulk::delete_prefix(console.store.clone(), requester, request).await?)
+    bulk::delete_prefix(console.store.clone(), requester, request).await
 }

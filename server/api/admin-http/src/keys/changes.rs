@@ -5,9 +5,9 @@ use kvorum_admin_api::queries::{ChangeCheckQuery, ChangeQuery, ChangesQuery};
 use kvorum_keys::store::key_range::KeyInterval;
 use kvorum_keys::values::masking::key_mask;
 use kvorum_keys::values::views;
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::web::query::Validate as _;
 
 pub(crate) async fn list(
@@ -15,7 +15,7 @@ pub(crate) async fn list(
         console, caller, ..
     }: Call,
     query: ChangesQuery,
-) -> Result<ChangeList, ApiError> {
+) -> Result<ChangeList, AdminError> {
     let request = query.validate()?;
     let range = KeyInterval::prefix(&request.prefix);
 
@@ -26,7 +26,7 @@ pub(crate) async fn list(
         .inspect(caller.auth_info(), &range, move |inspector| {
             inspector.list_changes(&request, &mask)
         });
-    Ok(list.await?)
+    list.await
 }
 
 pub(crate) async fn entry(
@@ -34,9 +34,9 @@ pub(crate) async fn entry(
         console, caller, ..
     }: Call,
     query: ChangeQuery,
-) -> Result<ChangeDetail, ApiError> {
+) -> Result<ChangeDetail, AdminError> {
     let (prefix, revision) = query.validate()?;
-    Ok(views::change(&console.store, caller.auth_info(), prefix, revision).await?)
+    views::change(&console.store, caller.auth_info(), prefix, revision).await
 }
 
 pub(crate) async fn check(
@@ -44,7 +44,7 @@ pub(crate) async fn check(
         console, caller, ..
     }: Call,
     query: ChangeCheckQuery,
-) -> Result<ChangeCheck, ApiError> {
+) -> Result<ChangeCheck, AdminError> {
     let is_shallow = query.shallow;
     let (prefix, after) = query.validate()?;
     let range = KeyInterval::prefix(&prefix);
@@ -54,5 +54,5 @@ pub(crate) async fn check(
         .inspect(caller.auth_info(), &range, move |inspector| {
             inspector.check_changes(&prefix, after, is_shallow)
         });
-    Ok(check.await?)
+    check.await
 }

@@ -2,9 +2,9 @@
 
 use kvorum_admin::events;
 use kvorum_admin_api::{Empty, PrefixDeletion};
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 /// Returns the deletions, newest first. Users see their own; administrators see all.
 pub(crate) async fn deletions(
@@ -12,7 +12,7 @@ pub(crate) async fn deletions(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<Vec<PrefixDeletion>, ApiError> {
+) -> Result<Vec<PrefixDeletion>, AdminError> {
     let deletions = events::deletions(&console.member.console())
         .into_values()
         .rev();

@@ -15,15 +15,13 @@ use kvorum_admin_api::queries::{ExportQuery, FileFormat};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_key_files::line::{ExportMarks, FileLine};
 use kvorum_key_files::yaml;
-use kvorum_keys::StoreError;
 use kvorum_keys::store::{ListedKey, listed_keys};
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::{key_mask, record_disclosure};
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
@@ -57,7 +55,7 @@ pub(crate) async fn export(
         ..
     }: Call,
     query: ExportQuery,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let is_multiline = query.multiline && matches!(query.format, Some(FileFormat::Yaml));
     let (request, format) = query.validate()?;
     let mut export = Export {
@@ -101,7 +99,7 @@ pub(crate) async fn export(
 
 impl Export {
     /// Fetches the next page. All pages are read at the revision of the first.
-    async fn list(&mut self) -> Result<(), StoreError> {
+    async fn list(&mut self) -> Result<(), AdminError> {
         let auth_info = self.caller.auth_info();
         let page = self
             .console
@@ -116,7 +114,7 @@ impl Export {
     }
 
     /// Audits the export if the pending keys are the first that include a masked one.
-    async fn audit_masked_keys(&mut self) -> Result<(), StoreError> {
+    async fn audit_masked_keys(&mut self) -> Result<(), AdminError> {
         let mask = key_mask(&self.console.member);
         if self.is_audited || !self.pending.iter().any(|kv| mask.is_masked(&kv.pair.key)) {
             return Ok(());
@@ -136,9 +134,9 @@ impl Export {
     }
 
     /// Returns the next chunk of the file, or `None` at the end.
-    async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>, StoreError> {
+    async fn next_chunk(mut self) -> Result<Option<(Bytes, Self)>, AdminError> {
         if !self.console.gate.should_continue(&self.caller, &self.peer) {
-            return Err(StoreError::session_ended());
+            return Err(AdminError::session_ended());
         }
 
         let mut chunk = Vec::new();

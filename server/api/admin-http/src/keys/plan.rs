@@ -4,30 +4,34 @@ use std::io;
 
 use axum::http::header;
 use futures_util::TryStreamExt as _;
+use kvorum_admin::audit::run_to_completion;
 use kvorum_admin_api::BulkChange;
 use kvorum_admin_api::plan::{ApplyPlanRequest, KeyPlan, PlanRequest};
 use kvorum_admin_api::queries::ImportQuery;
 use kvorum_keys::plan::{self, Upload};
+use kvorum_member::AdminError;
 
-use crate::call::{Call, requester, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, requester};
 use crate::web::query::Validate as _;
 
-pub(crate) async fn preview(call: Call, request: PlanRequest) -> Result<KeyPlan, ApiError> {
+pub(crate) async fn preview(call: Call, request: PlanRequest) -> Result<KeyPlan, AdminError> {
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
-    Ok(plan::preview(&call.console.store, &requester, &request).await?)
+    plan::preview(&call.console.store, &requester, &request).await
 }
 
 pub(crate) async fn apply(
     call: Call,
     request: ApplyPlanRequest,
-) -> Result<Option<BulkChange>, ApiError> {
+) -> Result<Option<BulkChange>, AdminError> {
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
     let change = plan::apply(&call.console.store, requester, request).await?;
     Ok(Some(change))
 }
 
-pub(crate) async fn import(call: Call, query: ImportQuery) -> Result<Option<BulkChange>, ApiError> {
+pub(crate) async fn import(
+    call: Call,
+    query: ImportQuery,
+) -> Result<Option<BulkChange>, AdminError> {
     let request = query.validate()?;
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
 

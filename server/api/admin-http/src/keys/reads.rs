@@ -6,17 +6,15 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
 use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
-use kvorum_keys::StoreError;
 use kvorum_keys::store::blocking;
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::{key_mask, record_disclosure};
 use kvorum_keys::values::views;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
@@ -26,7 +24,7 @@ pub(crate) async fn keys(
         console, caller, ..
     }: Call,
     query: KeysQuery,
-) -> Result<KeyListing, ApiError> {
+) -> Result<KeyListing, AdminError> {
     let request = query.validate()?;
     let page = console
         .store
@@ -45,7 +43,7 @@ pub(crate) async fn key(
         ..
     }: Call,
     query: ValueQuery,
-) -> Result<Option<KeyDetail>, ApiError> {
+) -> Result<Option<KeyDetail>, AdminError> {
     let (key, revision, reveal) = query.validate()?;
     let at = console.store.get(caller.auth_info(), key, revision).await?;
 
@@ -70,7 +68,7 @@ async fn record_reveal(
     caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     kv: &KeyValue,
-) -> Result<(), StoreError> {
+) -> Result<(), AdminError> {
     let detail = format!("{} at revision {}", quote(&kv.key), kv.mod_revision);
     record_disclosure(
         &console.member,
@@ -90,17 +88,17 @@ pub(crate) async fn value(
         ..
     }: Call,
     query: ValueQuery,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let (key, revision, reveal) = query.validate()?;
     let at = console.store.get(caller.auth_info(), key, revision).await?;
-    let missing = || ApiError::new(ErrorCode::NotFound, "the key does not exist");
+    let missing = || AdminError::new(ErrorCode::NotFound, "the key does not exist");
     let kv = at.found.ok_or_else(missing)?;
 
     if key_mask(&console.member).is_masked(&kv.key) {
         if !reveal {
             let message =
                 "the value is masked; add reveal=true, which is recorded in the audit log";
-            return Err(ApiError::new(ErrorCode::Forbidden, message));
+            return Err(AdminError::new(ErrorCode::Forbidden, message));
         }
         record_reveal(&console, &caller, &peer, &kv).await?;
     }
@@ -118,7 +116,7 @@ pub(crate) async fn history(
         console, caller, ..
     }: Call,
     query: KeyQuery,
-) -> Result<KeyHistory, ApiError> {
+) -> Result<KeyHistory, AdminError> {
     let before = query.before.unwrap_or(i64::MAX);
     let (key, limit) = query.validate()?;
     let revisions = console

@@ -6,10 +6,10 @@ use kvorum_admin_api::queries::RevisionQuery;
 use kvorum_admin_api::{ErrorCode, RevisionTime, format};
 use kvorum_core::cluster_time::CLOCK_TOLERANCE_MS;
 use kvorum_keys::inspect::RevisionAtTime;
+use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::state::ConsoleState;
 
 /// Returns a revision that can be read, and the time of its write.
@@ -18,12 +18,12 @@ pub(crate) async fn revision(
         console, caller, ..
     }: Call,
     query: RevisionQuery,
-) -> Result<RevisionTime, ApiError> {
+) -> Result<RevisionTime, AdminError> {
     let revision = match (query.revision, query.unix_s) {
         (Some(revision @ 1..), None) => revision,
         (Some(revision), None) => {
             let message = format!("invalid revision {revision}: must be a positive number");
-            return Err(ApiError::invalid(message));
+            return Err(AdminError::invalid(message));
         }
         (None, Some(unix_s)) => {
             revision_at(
@@ -33,13 +33,17 @@ pub(crate) async fn revision(
             )
             .await?
         }
-        _ => return Err(ApiError::unprocessable("specify either revision or unix_s")),
+        _ => {
+            return Err(AdminError::unprocessable(
+                "specify either revision or unix_s",
+            ));
+        }
     };
 
     let status = console.member.status();
     let unreadable = |code, problem: &str, limit: i64| {
         let (revision, limit) = (format::signed(revision), format::signed(limit));
-        Err(ApiError::new(
+        Err(AdminError::new(
             code,
             format!("revision {revision} {problem} {limit}"),
         ))
@@ -65,11 +69,11 @@ async fn revision_at(
     console: &ConsoleState,
     time: Timestamp,
     is_root: bool,
-) -> Result<i64, ApiError> {
+) -> Result<i64, AdminError> {
     let tolerance = Duration::from_millis(CLOCK_TOLERANCE_MS.unsigned_abs());
     if time > console.member.wall_clock().time().now + tolerance {
         let message = format!("no revision is recorded for {time}: that time is in the future");
-        return Err(ApiError::new(ErrorCode::NotFound, message));
+        return Err(AdminError::new(ErrorCode::NotFound, message));
     }
 
     // Clients turn to the backups after `NotFound`, and those have the same doubtful times.
@@ -80,8 +84,8 @@ async fn revision_at(
                 "no revision is recorded for {time}: the history has been compacted, and begins at revision {oldest}; choose \
                  that revision or a later time"
             );
-            Err(ApiError::new(ErrorCode::NotFound, message))
+            Err(AdminError::new(ErrorCode::NotFound, message))
         }
-        RevisionAtTime::Unknown(unknown) => Err(ApiError::unprocessable(unknown.to_string())),
+        RevisionAtTime::Unknown(unknown) => Err(AdminError::unprocessable(unknown.to_string())),
     }
 }

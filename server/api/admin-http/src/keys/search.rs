@@ -4,13 +4,12 @@
 use kvorum_admin_api::queries::{KeysQuery, SearchQuery};
 use kvorum_admin_api::{KUBERNETES_PREFIX, KeyOutline, KeySearchPage};
 use kvorum_core::auth::AuthInfo;
-use kvorum_keys::StoreError;
 use kvorum_keys::store::KeyStore;
 use kvorum_keys::values::masking::key_mask;
 use kvorum_keys::values::views;
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::web::query::Validate as _;
 
 pub(crate) async fn search(
@@ -18,7 +17,7 @@ pub(crate) async fn search(
         console, caller, ..
     }: Call,
     query: SearchQuery,
-) -> Result<KeySearchPage, ApiError> {
+) -> Result<KeySearchPage, AdminError> {
     let store = &console.store;
     let auth_info = caller.auth_info();
     let mask = key_mask(&console.member);
@@ -44,7 +43,7 @@ pub(crate) async fn outline(
         console, caller, ..
     }: Call,
     query: KeysQuery,
-) -> Result<KeyOutline, ApiError> {
+) -> Result<KeyOutline, AdminError> {
     let store = &console.store;
     let auth_info = caller.auth_info();
     let request = query.validate()?;
@@ -67,7 +66,7 @@ async fn has_kubernetes(
     auth_info: AuthInfo,
     prefix: &[u8],
     revision: i64,
-) -> Result<bool, StoreError> {
+) -> Result<bool, AdminError> {
     if !prefix.starts_with(KUBERNETES_PREFIX) && !KUBERNETES_PREFIX.starts_with(prefix) {
         return Ok(false);
     }

@@ -2,17 +2,16 @@
 
 use std::sync::Arc;
 
-use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin_api::{DeleteKeyRequest, KeyChangeResponse, LeaseId, PutKeyRequest};
 use kvorum_keys::store::KeyChange;
 use kvorum_keys::store::input::{decode_bytes, not_empty};
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::key_mask;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 
-use crate::call::{Call, record, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, record};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -32,7 +31,7 @@ pub(crate) async fn put(
         ..
     }: Call,
     request: PutKeyRequest,
-) -> Result<KeyChangeResponse, ApiError> {
+) -> Result<KeyChangeResponse, AdminError> {
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: Some(decode_bytes("value", &request.value)?),
@@ -43,7 +42,7 @@ pub(crate) async fn put(
     let is_replacement = change.expected_revision != 0;
     if is_replacement && !request.replace_masked && key_mask(&console.member).is_masked(&change.key)
     {
-        return Err(ApiError::unprocessable(
+        return Err(AdminError::unprocessable(
             "the stored value is masked; reveal it before you edit it, or set replace_masked in the request",
         ));
     }
@@ -59,7 +58,7 @@ pub(crate) async fn delete(
         ..
     }: Call,
     request: DeleteKeyRequest,
-) -> Result<KeyChangeResponse, ApiError> {
+) -> Result<KeyChangeResponse, AdminError> {
     let change = KeyChange {
         key: not_empty(decode_bytes("key", &request.key)?)?,
         value: None,
@@ -75,7 +74,7 @@ async fn apply(
     peer: ConnectionInfo,
     change: KeyChange,
     lease: Option<i64>,
-) -> Result<KeyChangeResponse, ApiError> {
+) -> Result<KeyChangeResponse, AdminError> {
     let key = quote(&change.key);
     let operation = match (&change.value, change.expected_revision) {
         (None, _) => AuditOperation::KeyDeleted,
@@ -104,11 +103,11 @@ async fn apply(
     Ok(KeyChangeResponse { revision })
 }
 
-fn check_expected_revision(revision: i64, min: i64) -> Result<i64, ApiError> {
+fn check_expected_revision(revision: i64, min: i64) -> Result<i64, AdminError> {
     if revision >= min {
         Ok(revision)
     } else {
-        Err(ApiError::invalid(format!(
+        Err(AdminError::invalid(format!(
             "invalid expected_revision {revision}: expected the mod_revision that was read{}",
             if min == 0 { ", or 0 for a new key" } else { "" }
         )))

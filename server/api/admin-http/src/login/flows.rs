@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use axum::http::{HeaderMap, header};
+use axum::http::HeaderMap;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use kvorum_admin::{password, session_epoch};
@@ -11,7 +11,7 @@ use kvorum_admin_api::{
 };
 use kvorum_core::console::{ConsoleError, SESSION_KEY_BYTES};
 use kvorum_member::console_tables::{ConsoleRequestError, LINK_LIFETIME_MS, digest};
-use kvorum_member::{AuthenticateError, ConnectionInfo, Error, PasswordError};
+use kvorum_member::{AdminError, AuthenticateError, ConnectionInfo, Error, PasswordError};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{
     AuditEvent, LoginFailed, PasswordChange, SessionEnd, SessionKey, SetupLinkRedeem,
@@ -23,7 +23,6 @@ use zeroize::Zeroizing;
 
 use super::session::{IDLE_TIMEOUT, LoginMethod, Session, SessionSigner};
 use super::{Gate, Login};
-use crate::error::ApiError;
 
 /// Maximum remaining lifetime of a valid setup link: its full lifetime plus an hour of clock skew.
 const LINK_REMAINING_MAX: Duration =
@@ -32,11 +31,11 @@ const LINK_REMAINING_MAX: Duration =
 /// How long a login waits for its audit event. After that it proceeds, so that logins work without a quorum.
 const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
 
-fn invalid_credentials(message: &str) -> ApiError {
-    ApiError::new(ErrorCode::InvalidCredentials, message)
+fn invalid_credentials(message: &str) -> AdminError {
+    AdminError::new(ErrorCode::InvalidCredentials, message)
 }
 
-fn api_error(error: ConsoleRequestError) -> ApiError {
+fn api_error(error: ConsoleRequestError) -> AdminError {
     let (code, advice) = match error {
         ConsoleRequestError::Rejected(rejection) => match rejection {
             ConsoleError::LinkUnknown | ConsoleError::LinkExpired => (
@@ -57,15 +56,13 @@ fn api_error(error: ConsoleRequestError) -> ApiError {
             (ErrorCode::Unavailable, "try again in a moment")
         }
     };
-    ApiError::new(code, format!("{error}; {advice}"))
+    AdminError::new(code, format!("{error}; {advice}"))
 }
 
-fn too_many_attempts() -> ApiError {
+fn too_many_attempts() -> AdminError {
     let text = "too many failed logins; try again in a minute, or create a link on a member's host: kvorum \
         admin login-link";
-    let mut error = ApiError::new(ErrorCode::TooManyAttempts, text);
-    error.header = Some((header::RETRY_AFTER, 60.into()));
-    error
+    AdminError::new(ErrorCode::TooManyAttempts, text)
 }
 
 /// Returns a short digest of a user name.
@@ -74,30 +71,27 @@ fn name_digest(user: &str) -> String {
     HEXLOWER.encode(&digest[..6])
 }
 
-fn hashing_failed(error: PasswordError) -> ApiError {
-    ApiError::new(ErrorCode::Unavailable, error.to_string())
+fn hashing_failed(error: PasswordError) -> AdminError {
+    AdminError::unavailable(error.to_string())
 }
 
 impl Gate {
     /// Returns an error if the console has no login.
-    fn require_login(&self) -> Result<(), ApiError> {
+    fn require_login(&self) -> Result<(), AdminError> {
         match self.login {
             Login::Required => Ok(()),
-            Login::Off => Err(ApiError::new(
-                ErrorCode::Conflict,
-                "this console has no login",
-            )),
+            Login::Off => Err(AdminError::conflict("this console has no login")),
         }
     }
 
     /// Returns an error if the user is revoked. Call it after verifying the credentials, so that only the user learns
     /// of the revocation.
-    fn require_accepted(&self, user: &str) -> Result<(), ApiError> {
+    fn require_accepted(&self, user: &str) -> Result<(), AdminError> {
         let identified = self.identify(user).map(drop);
         identified.map_err(|_| invalid_credentials("this user is revoked: ask an administrator"))
     }
 
-    async fn change(&self, op: Op) -> Result<(), ApiError> {
+    async fn change(&self, op: Op) -> Result<(), AdminError> {
         self.member.console_change(op).await.map_err(api_error)
     }
 
@@ -114,7 +108,7 @@ impl Gate {
     }
 
     /// Returns the session signer. The cluster's first login creates the signing key.
-    async fn get_or_create_signer(&self) -> Result<SessionSigner, ApiError> {
+    async fn get_or_create_signer(&self) -> Result<SessionSigner, AdminError> {
         if let Some(signer) = self.signer() {
             return Ok(signer);
         }
@@ -138,7 +132,7 @@ impl Gate {
         via: LoginMethod,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<Session, AdminError> {
         self.require_accepted(user)?;
 
         let detail = match via {
@@ -170,7 +164,7 @@ impl Gate {
         password: Zeroizing<String>,
         peer: &ConnectionInfo,
         error_message: &str,
-    ) -> Result<Bytes, ApiError> {
+    ) -> Result<Bytes, AdminError> {
         match self
             .member
             .auth()
@@ -187,7 +181,7 @@ impl Gate {
                 Err(invalid_credentials(error_message))
             }
             Err(AuthenticateError::TooMany) => Err(too_many_attempts()),
-            Err(error) => Err(ApiError::new(ErrorCode::Unavailable, error.to_string())),
+            Err(error) => Err(AdminError::unavailable(error.to_string())),
         }
     }
 
@@ -207,7 +201,7 @@ impl Gate {
         secret: Secret,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<Session, AdminError> {
         self.require_login()?;
         let password = Zeroizing::new(secret.0);
         let error_message = "invalid user name or password";
@@ -223,7 +217,7 @@ impl Gate {
         &self,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<Session, AdminError> {
         self.require_login()?;
         let admin = peer.admin.as_ref().ok_or_else(|| {
             invalid_credentials("this connection has no administrator certificate")
@@ -242,7 +236,7 @@ impl Gate {
     }
 
     /// Returns the user of a setup link if it is valid.
-    pub(crate) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, ApiError> {
+    pub(crate) fn link(&self, code: &Secret) -> Result<SetupLinkCheckResponse, AdminError> {
         self.require_login()?;
         let console = self.member.console();
         let users = self.member.auth().store();
@@ -274,7 +268,7 @@ impl Gate {
         setup: SetupRequest,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<Session, AdminError> {
         let user = self.link(&setup.code)?.user;
         let password = Zeroizing::new(setup.password.0);
         password::check(&password)?;
@@ -302,7 +296,7 @@ impl Gate {
         user: &str,
         headers: &HeaderMap,
         peer: &ConnectionInfo,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<Session, AdminError> {
         let current = Zeroizing::new(change.current.0);
         let new = Zeroizing::new(change.new.0);
         password::check(&new)?;

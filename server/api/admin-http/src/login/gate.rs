@@ -9,13 +9,12 @@ use axum::http::{HeaderMap, HeaderValue};
 use kvorum_admin::{Actor, session_epoch};
 use kvorum_core::auth::AuthInfo;
 use kvorum_member::{
-    Administrator, CallerIdentity, ConnectionInfo, Credential, Error, MemberHandle,
+    AdminError, Administrator, CallerIdentity, ConnectionInfo, Credential, Error, MemberHandle,
 };
 use kvorum_types::Timestamp;
 
 use super::cookie::Cookie;
 use super::session::{LoginMethod, Session, SessionSigner};
-use crate::error::ApiError;
 
 /// Login requirement of the console.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -87,9 +86,9 @@ impl ConsoleCaller {
     ///
     /// # Errors
     /// Returns an error if the caller has no name, which the route's access rule normally prevents.
-    pub(crate) fn actor(&self, peer: &ConnectionInfo) -> Result<Actor, ApiError> {
+    pub(crate) fn actor(&self, peer: &ConnectionInfo) -> Result<Actor, AdminError> {
         self.user()
-            .ok_or_else(|| ApiError::invalid("this console has no login"))?;
+            .ok_or_else(|| AdminError::invalid("this console has no login"))?;
         Ok(self.reader(peer))
     }
 

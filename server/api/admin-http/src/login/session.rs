@@ -9,10 +9,9 @@ use std::time::Duration;
 use aws_lc_rs::hmac;
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::{ErrorCode, base64};
+use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 use serde::{Deserialize, Serialize};
-
-use crate::error::ApiError;
 
 /// Idle timeout of a session.
 pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_mins(30);
@@ -99,11 +98,11 @@ impl SessionSigner {
         via: LoginMethod,
         epoch: u64,
         now: Timestamp,
-    ) -> Result<Session, ApiError> {
+    ) -> Result<Session, AdminError> {
         let mut id = [0; ID_BYTES];
         getrandom::fill(&mut id).map_err(|error| {
             let text = format!("failed to generate session ID: {error}");
-            ApiError::new(ErrorCode::Internal, text)
+            AdminError::new(ErrorCode::Internal, text)
         })?;
 
         Ok(Session {
@@ -134,9 +133,9 @@ impl SessionSigner {
     }
 
     /// Returns the value of the cookie.
-    pub(crate) fn sign(&self, session: &Session) -> Result<String, ApiError> {
+    pub(crate) fn sign(&self, session: &Session) -> Result<String, AdminError> {
         let content = serde_json::to_vec(session)
-            .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+            .map_err(|error| AdminError::new(ErrorCode::Internal, error.to_string()))?;
         let content = base64::encode_url(&content);
         let signature = hmac::sign(&self.0, signed_text(&content).as_bytes());
         Ok(format!(

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kvorum_admin::audit::AuditRecord;
+use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
@@ -12,13 +12,12 @@ use kvorum_admin_api::{
     format,
 };
 use kvorum_keys::inspect::Inspector;
-use kvorum_member::{ConnectionInfo, Error};
+use kvorum_member::{AdminError, ConnectionInfo, Error};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 
-use crate::call::{Call, record, run_to_completion};
-use crate::error::ApiError;
+use crate::call::{Call, record};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -33,7 +32,7 @@ const REMOVAL_TIMEOUT: Duration = Duration::from_secs(3600);
 pub(crate) async fn plans(
     Call { console, .. }: Call,
     query: CompactionQuery,
-) -> Result<Vec<CompactionPlan>, ApiError> {
+) -> Result<Vec<CompactionPlan>, AdminError> {
     let retention = [
         HistoryRetention::LastHour,
         HistoryRetention::Revisions(query.keep.max(1).unsigned_abs()),
@@ -57,7 +56,7 @@ pub(crate) async fn compact(
         ..
     }: Call,
     request: CompactRequest,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     run_to_completion(async move {
         let auth_info = console.store.current(caller.auth_info());
         let compaction = CompactionRequest {
@@ -93,14 +92,14 @@ pub(crate) async fn clear_alarm(
         ..
     }: Call,
     alarm: Alarm,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     run_to_completion(async move {
         let blocker = if alarm.kind == AlarmType::Nospace.as_str_name() {
             alarm_clear_blocker(&disks(&console).await)
         } else {
             None
         };
-        let obstacle = blocker.map(|reason| ApiError::new(ErrorCode::Conflict, reason));
+        let obstacle = blocker.map(|reason| AdminError::conflict(reason));
         clear(&console, &caller, &peer, &alarm, obstacle).await
     })
     .await?;
@@ -157,11 +156,11 @@ async fn clear(
     caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     alarm: &Alarm,
-    obstacle: Option<ApiError>,
-) -> Result<(), ApiError> {
+    obstacle: Option<AdminError>,
+) -> Result<(), AdminError> {
     let kind = AlarmType::from_str_name(&alarm.kind)
         .filter(|kind| *kind != AlarmType::None)
-        .ok_or_else(|| ApiError::invalid("kind is not NOSPACE or CORRUPT"))?;
+        .ok_or_else(|| AdminError::invalid("kind is not NOSPACE or CORRUPT"))?;
     let member_id = alarm.member_id;
     let request = AlarmRequest {
         action: AlarmAction::Deactivate.into(),
@@ -189,7 +188,7 @@ async fn clear(
 }
 
 /// Converts a maintenance error to an API error with advice.
-fn api_error(error: Error) -> ApiError {
+fn api_error(error: Error) -> AdminError {
     let (code, message) = match error {
         Error::Compacted => (
             ErrorCode::Conflict,
@@ -211,7 +210,7 @@ fn api_error(error: Error) -> ApiError {
             ErrorCode::Unavailable,
             "request timed out and may still be applied: check that a majority of voters is online, then try again",
         ),
-        other => return ApiError::new(ErrorCode::Unavailable, other.to_string()),
+        other => return AdminError::unavailable(other.to_string()),
     };
-    ApiError::new(code, message)
+    AdminError::new(code, message)
 }

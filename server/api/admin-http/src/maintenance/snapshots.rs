@@ -7,14 +7,12 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use futures_util::stream::{self, StreamExt};
 use kvorum_admin::audit::AuditRecord;
-use kvorum_admin_api::{Empty, ErrorCode, MemberIdentity, format};
-use kvorum_keys::StoreError;
-use kvorum_member::{SnapshotChunk, SnapshotError, SnapshotStream};
+use kvorum_admin_api::{Empty, MemberIdentity, format};
+use kvorum_member::{AdminError, SnapshotChunk, SnapshotError, SnapshotStream};
 use kvorum_proto::AuditOperation;
 use kvorum_types::Timestamp;
 
 use crate::call::{Call, record};
-use crate::error::ApiError;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -30,7 +28,7 @@ pub(crate) async fn download(
         ..
     }: Call,
     _: Empty,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let started = start(&console, &caller).await;
     let attempt = AuditRecord {
         operation: AuditOperation::SnapshotDownloaded,
@@ -50,12 +48,12 @@ pub(crate) async fn download(
         let should_continue = gate.should_continue(&caller, &peer);
         async move {
             if !should_continue {
-                return Err(StoreError::session_ended());
+                return Err(AdminError::session_ended());
             }
             let chunk = snapshot
                 .next()
                 .await
-                .map_err(|error| StoreError::Unavailable(error.to_string()))?;
+                .map_err(|error| AdminError::unavailable(error.to_string()))?;
             Ok(chunk.map(|chunk| (chunk.blob, snapshot)))
         }
     });
@@ -80,9 +78,8 @@ pub(crate) async fn download(
 async fn start(
     console: &ConsoleState,
     caller: &ConsoleCaller,
-) -> Result<(SnapshotStream, SnapshotChunk), ApiError> {
-    let unavailable =
-        |error: SnapshotError| ApiError::new(ErrorCode::Unavailable, error.to_string());
+) -> Result<(SnapshotStream, SnapshotChunk), AdminError> {
+    let unavailable = |error: SnapshotError| AdminError::unavailable(error.to_string());
     let auth_info = console.store.current(caller.auth_info());
     let mut snapshot = console
         .member
@@ -91,7 +88,7 @@ async fn start(
         .await
         .map_err(unavailable)?;
     let first = snapshot.next().await.map_err(unavailable)?;
-    let stopped = || ApiError::new(ErrorCode::Unavailable, "the member is stopping");
+    let stopped = || AdminError::unavailable("the member is stopping");
     Ok((snapshot, first.ok_or_else(stopped)?))
 }
 

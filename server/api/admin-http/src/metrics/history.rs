@@ -3,13 +3,13 @@
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
 use kvorum_admin_api::{
-    DiskReport, Empty, ErrorCode, HistoryPoint, HistoryResponse, MemberReport, MemberResponse,
-    Series, SlowRequest, StorageUsage, base64,
+    DiskReport, Empty, HistoryPoint, HistoryResponse, MemberReport, MemberResponse, Series,
+    SlowRequest, StorageUsage, base64,
 };
+use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::metrics::peer_copies;
 use crate::web::query::Validate as _;
 
@@ -19,7 +19,7 @@ const SPAN_MAX_S: u64 = 14 * 86_400;
 pub(crate) async fn history(
     Call { console, .. }: Call,
     query: HistoryQuery,
-) -> Result<HistoryResponse, ApiError> {
+) -> Result<HistoryResponse, AdminError> {
     let HistoryQuery {
         end_unix_s,
         span_s,
@@ -28,7 +28,7 @@ pub(crate) async fn history(
     } = query;
     let omitted = series.as_deref().map(omitted_series).transpose()?;
     if !(1..=SPAN_MAX_S).contains(&span_s) {
-        return Err(ApiError::invalid(format!(
+        return Err(AdminError::invalid(format!(
             "invalid span_s {span_s}: must be from 1 to {SPAN_MAX_S}"
         )));
     }
@@ -71,10 +71,10 @@ pub(crate) async fn history(
 }
 
 /// Returns the groups of values that a comma-separated list does not name.
-fn omitted_series(list: &str) -> Result<Vec<Series>, ApiError> {
+fn omitted_series(list: &str) -> Result<Vec<Series>, AdminError> {
     let names = Series::ALL.map(Series::as_str);
     if let Some(unknown) = list.split(',').find(|name| !names.contains(name)) {
-        return Err(ApiError::invalid(format!(
+        return Err(AdminError::invalid(format!(
             "invalid series {unknown:?}: must be one of {}",
             names.join(", ")
         )));
@@ -87,7 +87,7 @@ fn omitted_series(list: &str) -> Result<Vec<Series>, ApiError> {
 pub(crate) async fn disk(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<Vec<MemberReport<DiskReport>>, ApiError> {
+) -> Result<Vec<MemberReport<DiskReport>>, AdminError> {
     let reports: Vec<MemberReport<DiskReport>> =
         console.admin.queries.query_all(MemberQuery::Disk).await;
     Ok(reports)
@@ -99,7 +99,7 @@ pub(crate) async fn prefixes(
         console, caller, ..
     }: Call,
     query: PrefixQuery,
-) -> Result<StorageUsage, ApiError> {
+) -> Result<StorageUsage, AdminError> {
     console.store.check_read_all(caller.auth_info())?;
     let prefix = query.validate()?;
     let local = console
@@ -108,13 +108,13 @@ pub(crate) async fn prefixes(
         .members()
         .into_iter()
         .find(|member| member.is_self)
-        .ok_or_else(|| ApiError::new(ErrorCode::Unavailable, "the member is starting"))?;
+        .ok_or_else(|| AdminError::unavailable("the member is starting"))?;
     let query = MemberQuery::PrefixUsage {
         prefix64: base64::encode_url(&prefix),
     };
     let response: Result<StorageUsage, String> =
         console.admin.queries.query_one(local.id, query).await;
-    let usage = response.map_err(|reason| ApiError::new(ErrorCode::Unavailable, reason))?;
+    let usage = response.map_err(|reason| AdminError::unavailable(reason))?;
     Ok(usage)
 }
 
@@ -125,7 +125,7 @@ pub(crate) async fn slow(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<Vec<MemberReport<Vec<SlowRequest>>>, ApiError> {
+) -> Result<Vec<MemberReport<Vec<SlowRequest>>>, AdminError> {
     console.store.check_read_all(caller.auth_info())?;
     let reports: Vec<MemberReport<Vec<SlowRequest>>> = console
         .admin

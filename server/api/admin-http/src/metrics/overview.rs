@@ -1,10 +1,10 @@
 //! Routes of the Overview page: the current status, and its updates.
 
 use axum::response::Response;
-use kvorum_admin_api::{Empty, ErrorCode, Overview};
+use kvorum_admin_api::{Empty, Overview};
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::health::{sees_all_checks, visible_overview};
 use crate::state::event_stream;
 
@@ -13,7 +13,7 @@ pub(crate) async fn overview(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<Overview, ApiError> {
+) -> Result<Overview, AdminError> {
     Ok(visible_overview(&console, &caller))
 }
 
@@ -26,16 +26,13 @@ pub(crate) async fn events(
         ..
     }: Call,
     _: Empty,
-) -> Result<Response, ApiError> {
+) -> Result<Response, AdminError> {
     let (member, viewer) = (console.member.clone(), caller.clone());
     let stream = console
         .feed
         .subscribe(move || sees_all_checks(&member, &viewer))
         .ok_or_else(|| {
-            ApiError::new(
-                ErrorCode::Unavailable,
-                "too many consoles are open; close one and try again",
-            )
+            AdminError::unavailable("too many consoles are open; close one and try again")
         })?;
     Ok(event_stream(&console, caller, peer, stream))
 }

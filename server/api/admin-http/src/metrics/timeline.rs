@@ -5,9 +5,9 @@ use kvorum_admin_api::availability::Availability;
 use kvorum_admin_api::events::{ClusterEvent, EventList};
 use kvorum_admin_api::queries::EventsQuery;
 use kvorum_admin_api::{Empty, LeaderChange, LeaderChangeCause};
+use kvorum_member::AdminError;
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::health::sees_all_checks;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
@@ -38,7 +38,7 @@ pub(crate) async fn list(
         console, caller, ..
     }: Call,
     query: EventsQuery,
-) -> Result<EventList, ApiError> {
+) -> Result<EventList, AdminError> {
     let is_restricted = !sees_all_checks(&console.member, &caller);
     let mut events: Vec<ClusterEvent> = if is_restricted {
         visible_changes(&console, &caller)
@@ -66,7 +66,7 @@ pub(crate) async fn leaders(
         console, caller, ..
     }: Call,
     _: Empty,
-) -> Result<Vec<LeaderChange>, ApiError> {
+) -> Result<Vec<LeaderChange>, AdminError> {
     Ok(visible_changes(&console, &caller).await)
 }
 
@@ -74,7 +74,7 @@ pub(crate) async fn leaders(
 pub(crate) async fn availability(
     Call { console, .. }: Call,
     _: Empty,
-) -> Result<Availability, ApiError> {
+) -> Result<Availability, AdminError> {
     let recorded = kvorum_admin::availability::report(&console.admin).await;
     let now_ms = console.member.time().now.unsigned_ms();
     Ok(recorded.unwrap_or(Availability {

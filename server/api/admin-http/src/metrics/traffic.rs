@@ -3,10 +3,10 @@
 use kvorum_admin::queries::MemberQuery;
 use kvorum_admin_api::queries::TrafficQuery;
 use kvorum_admin_api::{MemberResponse, TrafficReport};
+use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 const SPAN_MIN_S: u64 = 10;
 
@@ -16,7 +16,7 @@ pub(crate) async fn traffic(
         console, caller, ..
     }: Call,
     query: TrafficQuery,
-) -> Result<TrafficReport, ApiError> {
+) -> Result<TrafficReport, AdminError> {
     console.store.check_read_all(caller.auth_info())?;
     let TrafficQuery { span_s, to } = query;
     let age_s = to.map(|to| {
@@ -25,7 +25,7 @@ pub(crate) async fn traffic(
             .saturating_sub(u64::from(to) + 1)
     });
     if !(SPAN_MIN_S..=TrafficReport::SPAN_MAX_S).contains(&span_s) {
-        return Err(ApiError::invalid(format!(
+        return Err(AdminError::invalid(format!(
             "invalid span of {span_s} seconds: must be from {SPAN_MIN_S} to {}",
             TrafficReport::SPAN_MAX_S
         )));

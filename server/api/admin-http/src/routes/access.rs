@@ -1,13 +1,15 @@
 //! Checks a request against the access rule of its route. The same for all listeners.
 
 use axum::http::{HeaderValue, Method, header};
+use axum::response::Response;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::Input;
 use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
+use kvorum_member::AdminError;
 
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::table::RULES;
-use crate::error::ApiError;
+use crate::error;
 use crate::login::ConsoleCaller;
 
 /// Returns an error unless the route table has this route, and `caller` may use it.
@@ -15,7 +17,7 @@ pub(crate) fn authorize(
     method: &Method,
     path: &str,
     caller: &ConsoleCaller,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     let access = |method: Method| {
         let mut rules = RULES.iter();
         let rule = rules.find(|rule| rule.route.path == path && rule.method() == method);
@@ -36,17 +38,15 @@ pub(crate) fn authorize(
         _ => false,
     };
     if needs_sign_in {
-        return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
+        return Err(AdminError::new(ErrorCode::SignInRequired, "sign in first"));
     }
     let Some(required) = required else {
         return Err(match (get, post) {
-            (Some(_), Some(_)) => method_not_allowed("GET, HEAD, POST"),
-            (Some(_), None) => method_not_allowed("GET, HEAD"),
-            (None, Some(_)) => method_not_allowed("POST"),
-            (None, None) => ApiError::new(
+            (None, None) => AdminError::new(
                 ErrorCode::NotFound,
                 "no such route; the API is under /admin/v1",
             ),
+            _ => method_not_allowed(path),
         });
     };
 
@@ -68,13 +68,35 @@ pub(crate) fn authorize(
         (Root, _) if !caller.is_root() => "the root role is required: ask an administrator",
         (Session | User | Root, ConsoleCaller::SignedIn(_)) => return Ok(()),
     };
-    Err(ApiError::new(ErrorCode::Forbidden, denial))
+    Err(AdminError::new(ErrorCode::Forbidden, denial))
 }
 
-/// Returns a 405 error that lists the allowed `methods`.
-pub(super) fn method_not_allowed(methods: &'static str) -> ApiError {
-    let text = format!("method not allowed; use {methods}");
-    let mut error = ApiError::new(ErrorCode::MethodNotAllowed, text);
-    error.header = Some((header::ALLOW, HeaderValue::from_static(methods)));
-    error
+/// Returns the error for a method that `path` does not have.
+pub(super) fn method_not_allowed(path: &str) -> AdminError {
+    let text = format!("method not allowed; use {}", allowed_methods(path));
+    AdminError::new(ErrorCode::MethodNotAllowed, text)
+}
+
+/// Returns the response to a request for `path` that a guard has rejected.
+pub(super) fn rejection(error: AdminError, path: &str, request_id: &str) -> Response {
+    let is_wrong_method = error.code == ErrorCode::MethodNotAllowed;
+    let mut response = error::response(error, request_id);
+    if is_wrong_method {
+        let methods = HeaderValue::from_static(allowed_methods(path));
+        response.headers_mut().insert(header::ALLOW, methods);
+    }
+    response
+}
+
+/// Returns the value of the `Allow` header. Paths outside the API are static files.
+fn allowed_methods(path: &str) -> &'static str {
+    let has = |method: Method| {
+        let mut rules = RULES.iter();
+        rules.any(|rule| rule.route.path == path && rule.method() == method)
+    };
+    match (has(Method::GET), has(Method::POST)) {
+        (true, true) => "GET, HEAD, POST",
+        (false, true) => "POST",
+        (_, false) => "GET, HEAD",
+    }
 }

@@ -8,11 +8,11 @@ use axum::http::HeaderValue;
 use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use kvorum_admin_api::{ErrorCode, STALE_HEADER};
-use kvorum_member::{Administrator, VerifiedUser};
+use kvorum_member::{AdminError, Administrator, VerifiedUser};
 
-use super::access::authorize;
+use super::access::{authorize, rejection};
 use super::table;
-use crate::error::ApiError;
+use crate::error;
 use crate::login::Gate;
 use crate::state::ConsoleState;
 
@@ -29,7 +29,7 @@ async fn guard_request(
 ) -> Response {
     let admission = gate.member.admission();
     if let Err(error) = admit(&gate, &mut request) {
-        return error.with_request_id("");
+        return rejection(error, request.uri().path(), "");
     }
 
     let mut response = admission.scope(next.run(request)).await;
@@ -37,19 +37,19 @@ async fn guard_request(
         let value = HeaderValue::from_static("true");
         response.headers_mut().insert(STALE_HEADER, value);
     }
-    match response.extensions_mut().remove::<ApiError>() {
-        Some(error) => error.with_request_id(""),
+    match response.extensions_mut().remove::<AdminError>() {
+        Some(error) => error::response(error, ""),
         None => response,
     }
 }
 
-fn admit(gate: &Gate, request: &mut Request) -> Result<(), ApiError> {
+fn admit(gate: &Gate, request: &mut Request) -> Result<(), AdminError> {
     let extensions = request.extensions_mut();
     let caller = match (extensions.remove::<Administrator>(), extensions.remove()) {
         (Some(administrator), _) => gate.administrator(administrator),
         (None, Some(VerifiedUser(user))) => gate.client(&user),
         (None, None) => {
-            return Err(ApiError::new(
+            return Err(AdminError::new(
                 ErrorCode::Forbidden,
                 "only administrators may do this",
             ));

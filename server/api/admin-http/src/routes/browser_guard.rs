@@ -12,15 +12,15 @@ use axum::middleware::{Next, from_fn_with_state};
 use axum::response::Response;
 use axum::routing::get;
 use kvorum_admin_api::ErrorCode;
-use kvorum_member::ConnectionInfo;
+use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_net::ConnectionSlot;
 use kvorum_pki::acme::AcmeStatus;
 use kvorum_types::Timestamp;
 use tokio::sync::watch;
 
-use super::access::{authorize, method_not_allowed};
+use super::access::{authorize, method_not_allowed, rejection};
 use super::{static_files, table};
-use crate::error::ApiError;
+use crate::error;
 use crate::login::{ConsoleCaller, Gate};
 use crate::options::ConsoleOptions;
 use crate::state::ConsoleState;
@@ -140,13 +140,13 @@ async fn guard_request(
     let admission = guard.gate.member.admission();
     let mut response = match guard.admit(&mut request) {
         Ok(()) => admission.scope(next.run(request)).await,
-        Err(error) => error.with_request_id(&id),
+        Err(error) => rejection(error, &path, &id),
     };
-    if let Some(error) = response.extensions_mut().remove::<ApiError>() {
+    if let Some(error) = response.extensions_mut().remove::<AdminError>() {
         if matches!(error.code, ErrorCode::Internal | ErrorCode::Unavailable) {
             tracing::warn!(request_id = %id, %path, error = %error.message, "admin request failed");
         }
-        response = error.with_request_id(&id);
+        response = error::response(error, &id);
     }
 
     add_security_headers(response.headers_mut(), &id);
@@ -163,7 +163,7 @@ async fn guard_request(
 impl RequestGuard {
     /// Rejects cross-site requests and those without the required session. Attaches the
     /// [`ConsoleCaller`] to accepted requests.
-    fn admit(&self, request: &mut Request) -> Result<(), ApiError> {
+    fn admit(&self, request: &mut Request) -> Result<(), AdminError> {
         let peer = request
             .extensions()
             .get::<ConnectionInfo>()
@@ -172,10 +172,10 @@ impl RequestGuard {
         let authority = self.host(request, &peer)?;
         let path = request.uri().path();
         if path != "/admin" && !path.starts_with("/admin/") {
-            return check_static_request(request.method());
+            return check_static_request(request.method(), request.uri().path());
         }
         if self.is_cross_site(request.headers(), &peer) {
-            return Err(ApiError::new(
+            return Err(AdminError::new(
                 ErrorCode::HostNotAllowed,
                 "cross-site requests are not allowed; behind a proxy, set advertise-console-url to the URL in the browser",
             ));
@@ -223,7 +223,7 @@ impl RequestGuard {
     }
 
     /// Returns the request's host after checking that it names this console.
-    fn host(&self, request: &Request, peer: &ConnectionInfo) -> Result<String, ApiError> {
+    fn host(&self, request: &Request, peer: &ConnectionInfo) -> Result<String, AdminError> {
         let mut hosts = request.headers().get_all(header::HOST).iter();
         let first = hosts.next();
         let second = hosts.next();
@@ -235,7 +235,7 @@ impl RequestGuard {
             .unwrap_or_default();
         if second.is_some() || !self.hosts.allow(authority, peer.local_address) {
             let host = host_of(authority).unwrap_or(authority);
-            return Err(ApiError::new(
+            return Err(AdminError::new(
                 ErrorCode::HostNotAllowed,
                 format!(
                     "host {host:?} is not allowed; set advertise-console-url to the URL in the browser"
@@ -261,8 +261,8 @@ impl RequestGuard {
 
     /// Checks that a change comes from the console's own page: it must have the CSRF header, the console's origin and a
     /// JSON content type.
-    fn check_csrf(&self, headers: &HeaderMap, authority: &str) -> Result<(), ApiError> {
-        let forbidden = |message: &str| Err(ApiError::new(ErrorCode::Forbidden, message));
+    fn check_csrf(&self, headers: &HeaderMap, authority: &str) -> Result<(), AdminError> {
+        let forbidden = |message: &str| Err(AdminError::new(ErrorCode::Forbidden, message));
         if headers.get(CSRF_HEADER).map(HeaderValue::as_bytes) != Some(b"1") {
             return forbidden("changes require the header X-Kvorum: 1");
         }
@@ -285,7 +285,7 @@ impl RequestGuard {
             return forbidden("changes are accepted only from this console's own pages");
         }
         if !is_json(headers) {
-            return Err(ApiError::new(
+            return Err(AdminError::new(
                 ErrorCode::UnsupportedMediaType,
                 "changes require Content-Type: application/json",
             ));
@@ -296,11 +296,11 @@ impl RequestGuard {
 }
 
 /// Permits only reads of static files, which are public because they contain no data.
-fn check_static_request(method: &Method) -> Result<(), ApiError> {
+fn check_static_request(method: &Method, path: &str) -> Result<(), AdminError> {
     if matches!(*method, Method::GET | Method::HEAD) {
         Ok(())
     } else {
-        Err(method_not_allowed("GET, HEAD"))
+        Err(method_not_allowed(path))
     }
 }
 

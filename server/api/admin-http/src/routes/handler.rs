@@ -5,10 +5,10 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::{Actor, Admin};
 use kvorum_admin_api::{Download, Empty, Events};
+use kvorum_member::AdminError;
 use serde::Serialize;
 
 use crate::call::Call;
-use crate::error::ApiError;
 
 /// Function that serves a `Request`. `Context` is its other arguments, which tells the implementations apart.
 pub(super) trait Handler<Context, Request>: Copy + Send + Sync + 'static {
@@ -18,13 +18,13 @@ pub(super) trait Handler<Context, Request>: Copy + Send + Sync + 'static {
         self,
         call: Call,
         request: Request,
-    ) -> impl Future<Output = Result<Self::Output, ApiError>> + Send;
+    ) -> impl Future<Output = Result<Self::Output, AdminError>> + Send;
 }
 
 impl<H, Request, F, Output> Handler<Call, Request> for H
 where
     H: Fn(Call, Request) -> F + Copy + Send + Sync + 'static,
-    F: Future<Output = Result<Output, ApiError>> + Send,
+    F: Future<Output = Result<Output, AdminError>> + Send,
 {
     type Output = Output;
 
@@ -32,25 +32,23 @@ where
         self,
         call: Call,
         request: Request,
-    ) -> impl Future<Output = Result<Output, ApiError>> + Send {
+    ) -> impl Future<Output = Result<Output, AdminError>> + Send {
         self(call, request)
     }
 }
 
 /// An operation of the control plane is its own handler.
-impl<H, Request, F, Output, Error> Handler<(Admin, Actor), Request> for H
+impl<H, Request, F, Output> Handler<(Admin, Actor), Request> for H
 where
     H: Fn(Admin, Actor, Request) -> F + Copy + Send + Sync + 'static,
-    F: Future<Output = Result<Output, Error>> + Send,
+    F: Future<Output = Result<Output, AdminError>> + Send,
     Request: Send,
-    Error: Into<ApiError>,
 {
     type Output = Output;
 
-    async fn handle(self, call: Call, request: Request) -> Result<Output, ApiError> {
+    async fn handle(self, call: Call, request: Request) -> Result<Output, AdminError> {
         let actor = call.caller.actor(&call.peer)?;
-        let result = self(call.console.admin.clone(), actor, request).await;
-        result.map_err(Into::into)
+        self(call.console.admin.clone(), actor, request).await
     }
 }
 

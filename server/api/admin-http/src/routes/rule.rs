@@ -8,15 +8,13 @@ use axum::http::{Method, Uri};
 use axum::response::Response;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use kvorum_admin::AdminError;
 use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
 use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
-use kvorum_member::{Admission, ConnectionInfo};
+use kvorum_member::{AdminError, Admission, ConnectionInfo};
 use serde::Serialize;
 use utoipa::{IntoParams, ToSchema};
 
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::login::{ConsoleCaller, Gate};
 use crate::routes::docs::{Described, RouteDocs};
 use crate::routes::handler::{Handler, Reply};
@@ -49,7 +47,7 @@ pub(crate) enum RouteAccess {
 
 /// Parses a request whose body may have up to this many bytes, and responds to it.
 type Serve =
-    dyn Fn(Call, Uri, usize) -> BoxFuture<'static, Result<Response, ApiError>> + Send + Sync;
+    dyn Fn(Call, Uri, usize) -> BoxFuture<'static, Result<Response, AdminError>> + Send + Sync;
 
 /// Endpoint with its access rule and its handler.
 pub(crate) struct RouteRule {
@@ -68,7 +66,8 @@ where
 {
     const { assert!(!matches!(E::ROUTE.input, Input::Post), "use with_body") };
     let serve = move |call: Call, uri, _| {
-        let query = Query::try_from_uri(&uri).map_err(|error| ApiError::invalid(error.body_text()));
+        let query =
+            Query::try_from_uri(&uri).map_err(|error| AdminError::invalid(error.body_text()));
         async move {
             confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
             Ok(handler.handle(call, query?.0).await?.reply())
@@ -116,13 +115,13 @@ async fn confirm(
     caller: &ConsoleCaller,
     peer: &ConnectionInfo,
     input: Input,
-) -> Result<(), ApiError> {
+) -> Result<(), AdminError> {
     let confirmed = gate.member.confirm_admission(input != Input::Get).await;
     confirmed.map_err(AdminError::from)?;
 
     let has_session = matches!(caller, ConsoleCaller::SignedIn(_) | ConsoleCaller::Idle(_));
     if has_session && !gate.should_continue(caller, peer) {
-        return Err(ApiError::new(ErrorCode::SignInRequired, "sign in first"));
+        return Err(AdminError::new(ErrorCode::SignInRequired, "sign in first"));
     }
     Ok(())
 }
@@ -148,11 +147,11 @@ impl RouteRule {
         &self,
         console: Arc<ConsoleState>,
         request: Request,
-    ) -> Result<Response, ApiError> {
+    ) -> Result<Response, AdminError> {
         let (mut head, body) = request.into_parts();
         let caller = head.extensions.remove().zip(head.extensions.remove());
         let (caller, peer): (ConsoleCaller, ConnectionInfo) =
-            caller.ok_or_else(|| ApiError::new(ErrorCode::Internal, "request has no caller"))?;
+            caller.ok_or_else(|| AdminError::new(ErrorCode::Internal, "request has no caller"))?;
 
         let should_compress =
             self.route.is_compressed && compression::accepts(&head.headers, "gzip");

@@ -6,30 +6,33 @@ use axum::Router;
 use axum::extract::State;
 use axum::response::Response;
 use axum::routing::{get, post};
+use futures_util::TryFutureExt as _;
 use kvorum_admin as admin;
 use kvorum_admin_api::endpoints::*;
 use kvorum_admin_api::{Empty, Input};
+use kvorum_member::AdminError;
 
 use super::handler::Reply;
 use super::openapi;
 use super::rule::RouteAccess::{Administrator, Dashboard, Public, Root, Session, SignedIn, User};
 use super::rule::{RouteRule, with_body, with_query};
 use crate::call::Call;
-use crate::error::ApiError;
 use crate::keys::{bulk, changes, deletions, export, plan, reads, revisions, search, writes};
 use crate::maintenance::{self, snapshots};
 use crate::metrics::{history, overview, timeline, traffic};
 use crate::state::ConsoleState;
 use crate::{
-    audit_log, backups, ca, health, leases, members, notifications, process_reports, sessions,
-    settings, users, watches,
+    audit_log, backups, ca, error, health, leases, members, notifications, process_reports,
+    sessions, settings, users, watches,
 };
 
 /// Returns the routes of the API, without the check of their access rules.
 pub(super) fn router(console: Arc<ConsoleState>) -> Router {
     let mut api = Router::new();
     for rule in RULES.iter() {
-        let serve = move |State(console), request| rule.serve(console, request);
+        let serve = move |State(console), request| {
+            rule.serve(console, request).unwrap_or_else(error::deferred)
+        };
         let method = match rule.route.input {
             Input::Get => get(serve),
             Input::Post | Input::Upload => post(serve),
@@ -39,7 +42,7 @@ pub(super) fn router(console: Arc<ConsoleState>) -> Router {
     api.with_state(console)
 }
 
-async fn openapi_document(Call { console, .. }: Call, _: Empty) -> Result<Response, ApiError> {
+async fn openapi_document(Call { console, .. }: Call, _: Empty) -> Result<Response, AdminError> {
     Ok(openapi::document(&RULES, console.gate.cookie_name().as_deref()).reply())
 }
 

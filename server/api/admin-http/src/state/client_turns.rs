@@ -10,12 +10,9 @@ use axum::http::header;
 use axum::response::Response;
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
-use kvorum_keys::StoreError;
-use kvorum_member::{MemoryClient, MemoryPool};
+use kvorum_member::{AdminError, MemoryClient, MemoryPool};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::error::ApiError;
 
 /// Number of a user's requests that are in progress, or whose responses it has not read.
 const CONCURRENT_MAX: usize = 3;
@@ -50,15 +47,15 @@ impl ClientTurns {
         &self,
         pool: &Arc<MemoryPool>,
         user: &str,
-        request: impl Future<Output = Result<Response, ApiError>>,
-    ) -> Result<Response, ApiError> {
+        request: impl Future<Output = Result<Response, AdminError>>,
+    ) -> Result<Response, AdminError> {
         let Line { turns, memory } = self.line(pool, user);
         let turn = turns.acquire_owned().await;
         let turn = Arc::new(turn.expect("the line is never closed"));
 
         // A client that does not read its response keeps only its own turn, and nothing that others wait for.
         let reserved = memory.reserve_exact(pool.capacity_bytes() / POOL_DIVISOR);
-        let reservation = reserved.await.map_err(StoreError::from)?;
+        let reservation = reserved.await.map_err(AdminError::from)?;
         let (mut head, body) = request.await?.into_parts();
         drop(reservation);
 

@@ -1,9 +1,8 @@
 //! Failures while an application is created. The process tests cover the successful case.
 
-use kvorum_admin::AdminError;
 use kvorum_admin::applications::accounts::Accounts;
 use kvorum_admin_api::ErrorCode;
-use kvorum_member::AuthInfo;
+use kvorum_member::{AdminError, AuthInfo};
 use kvorum_proto::authpb::Permission;
 
 use super::harness::{TestMember, member_options};

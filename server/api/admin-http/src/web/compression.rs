@@ -8,15 +8,14 @@ use axum::response::Response;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use kvorum_admin_api::ErrorCode;
-
-use crate::error::ApiError;
+use kvorum_member::AdminError;
 
 /// Smaller bodies fit into one packet anyway.
 const BODY_BYTES_MIN: usize = 1024;
 
 /// Compresses a response whose body is already in memory.
-pub(crate) async fn gzip(response: Response) -> Result<Response, ApiError> {
-    let internal = |error: &dyn ToString| ApiError::new(ErrorCode::Internal, error.to_string());
+pub(crate) async fn gzip(response: Response) -> Result<Response, AdminError> {
+    let internal = |error: &dyn ToString| AdminError::new(ErrorCode::Internal, error.to_string());
     let (mut head, body) = response.into_parts();
     let body = to_bytes(body, usize::MAX)
         .await

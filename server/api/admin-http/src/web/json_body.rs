@@ -4,11 +4,9 @@ use std::time::Duration;
 
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, header};
-use kvorum_admin_api::ErrorCode;
+use kvorum_member::AdminError;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
-
-use crate::error::ApiError;
 
 /// Default body size limit, larger than any console form needs.
 pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
@@ -22,10 +20,10 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
     headers: &HeaderMap,
     body: Body,
     bytes_max: usize,
-) -> Result<T, ApiError> {
+) -> Result<T, AdminError> {
     let too_large = || {
         let text = format!("the body is larger than {} KiB", bytes_max / 1024);
-        ApiError::new(ErrorCode::TooLarge, text)
+        AdminError::too_large(text)
     };
     let declared = headers
         .get(header::CONTENT_LENGTH)
@@ -37,11 +35,11 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
     let body = to_bytes(body, bytes_max);
     let body = tokio::time::timeout(BODY_TIMEOUT, body)
         .await
-        .map_err(|_| ApiError::invalid("timed out reading the request body"))?
+        .map_err(|_| AdminError::invalid("timed out reading the request body"))?
         .map_err(|_| too_large())?;
 
     // serde's error is discarded, because it may quote a password from the body.
-    parse(&body).ok_or_else(|| ApiError::invalid("the body is not valid JSON for this route"))
+    parse(&body).ok_or_else(|| AdminError::invalid("the body is not valid JSON for this route"))
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {

@@ -15,8 +15,7 @@ use kvorum_keys::store::input::not_empty;
 use kvorum_keys::store::input::positive_revision;
 use kvorum_keys::store::key_range::KeyInterval;
 use kvorum_keys::store::{HEAD_BYTES, PREVIEW_BYTES};
-
-use crate::error::ApiError;
+use kvorum_member::AdminError;
 
 /// Maximum number of entries per page.
 pub(crate) const LIMIT_MAX: usize = 1000;
@@ -37,13 +36,13 @@ pub(crate) trait Validate {
     /// The decoded parameters.
     type Valid;
 
-    fn validate(self) -> Result<Self::Valid, ApiError>;
+    fn validate(self) -> Result<Self::Valid, AdminError>;
 }
 
 impl Validate for ExportQuery {
     type Valid = (PrefixListingRequest, FileFormat);
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let keys = KeysQuery {
             prefix: self.prefix,
             prefix64: self.prefix64,
@@ -57,7 +56,7 @@ impl Validate for ExportQuery {
 impl Validate for KeysQuery {
     type Valid = PrefixListingRequest;
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let prefix = prefix(self.prefix, self.prefix64)?;
         Ok(PrefixListingRequest {
             delimiter: self.delimiter.unwrap_or_default().into_bytes(),
@@ -74,7 +73,7 @@ impl Validate for KeyQuery {
     /// The key, and the maximum number of changes.
     type Valid = (Vec<u8>, usize);
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let limit = number("limit", self.limit, CHANGES_MAX, 1..=CHANGES_MAX)?;
         Ok((required_key(self.key, self.key64)?, limit))
     }
@@ -84,7 +83,7 @@ impl Validate for ValueQuery {
     /// The key, the revision, and whether to reveal a masked value.
     type Valid = (Vec<u8>, i64, bool);
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let key = required_key(self.key, self.key64)?;
         Ok((key, revision(self.revision)?, self.reveal))
     }
@@ -93,7 +92,7 @@ impl Validate for ValueQuery {
 impl Validate for ChangesQuery {
     type Valid = ChangesRequest;
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         Ok(ChangesRequest {
             prefix: prefix(self.prefix, self.prefix64)?,
             author: self.author,
@@ -107,7 +106,7 @@ impl Validate for ChangeQuery {
     /// The prefix, and the last revision of the entry.
     type Valid = (Vec<u8>, i64);
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let revision = positive_revision("revision", self.revision)?;
         Ok((prefix(self.prefix, self.prefix64)?, revision))
     }
@@ -117,7 +116,7 @@ impl Validate for ChangeCheckQuery {
     /// The prefix, and the revision that the client has seen.
     type Valid = (Vec<u8>, i64);
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let after = positive_revision("after", self.after)?;
         Ok((prefix(self.prefix, self.prefix64)?, after))
     }
@@ -127,11 +126,11 @@ impl Validate for AccessQuery {
     /// The name of the user and the keys.
     type Valid = (String, KeyInterval);
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let key = text_or_base64("key", self.key, self.key64)?;
         let keys = match (key, self.prefix.is_some() || self.prefix64.is_some()) {
             (Some(_), true) => {
-                return Err(ApiError::unprocessable(
+                return Err(AdminError::unprocessable(
                     "key and prefix are mutually exclusive",
                 ));
             }
@@ -145,7 +144,7 @@ impl Validate for AccessQuery {
 impl Validate for PrefixQuery {
     type Valid = Vec<u8>;
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         prefix(self.prefix, self.prefix64)
     }
 }
@@ -153,10 +152,10 @@ impl Validate for PrefixQuery {
 impl Validate for SearchQuery {
     type Valid = KeySearchRequest;
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let length = self.text.chars().count();
         if !(1..=TEXT_CHARS_MAX).contains(&length) {
-            return Err(ApiError::invalid(format!(
+            return Err(AdminError::invalid(format!(
                 "text has {length} characters; it must have 1 to {TEXT_CHARS_MAX}"
             )));
         }
@@ -180,13 +179,13 @@ impl Validate for SearchQuery {
 impl Validate for ImportQuery {
     type Valid = ImportRequest;
 
-    fn validate(self) -> Result<Self::Valid, ApiError> {
+    fn validate(self) -> Result<Self::Valid, AdminError> {
         let keys = |name: &str, list: Option<String>| {
             let keys = list.iter().flat_map(|list| list.split(','));
             keys.map(base64::decode)
                 .collect::<Option<_>>()
                 .ok_or_else(|| {
-                    ApiError::unprocessable(format!(
+                    AdminError::unprocessable(format!(
                         "{name} must be keys as base64, separated by commas"
                     ))
                 })
@@ -204,14 +203,14 @@ impl Validate for ImportQuery {
     }
 }
 
-fn required_key(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, ApiError> {
+fn required_key(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, AdminError> {
     let key = text_or_base64("key", text, encoded)?
-        .ok_or_else(|| ApiError::unprocessable("key is missing"))?;
-    Ok(not_empty(key)?)
+        .ok_or_else(|| AdminError::unprocessable("key is missing"))?;
+    not_empty(key)
 }
 
 /// Returns the prefix; empty if it is missing.
-fn prefix(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, ApiError> {
+fn prefix(text: Option<String>, encoded: Option<String>) -> Result<Vec<u8>, AdminError> {
     Ok(text_or_base64("prefix", text, encoded)?.unwrap_or_default())
 }
 
@@ -220,9 +219,9 @@ fn text_or_base64(
     name: &str,
     text: Option<String>,
     encoded: Option<String>,
-) -> Result<Option<Vec<u8>>, ApiError> {
+) -> Result<Option<Vec<u8>>, AdminError> {
     match (text, encoded) {
-        (Some(_), Some(_)) => Err(ApiError::unprocessable(format!(
+        (Some(_), Some(_)) => Err(AdminError::unprocessable(format!(
             "{name} and {name}64 are mutually exclusive"
         ))),
         (Some(text), None) => Ok(Some(text.into_bytes())),
@@ -232,20 +231,20 @@ fn text_or_base64(
 }
 
 /// Returns the start of a page; empty for the first one.
-fn cursor(encoded: Option<String>, prefix: &[u8]) -> Result<Vec<u8>, ApiError> {
+fn cursor(encoded: Option<String>, prefix: &[u8]) -> Result<Vec<u8>, AdminError> {
     let from = encoded.map_or(Ok(Vec::new()), |encoded| bytes("cursor", &encoded))?;
     if from.is_empty() || from.starts_with(prefix) {
         Ok(from)
     } else {
-        Err(ApiError::unprocessable(
+        Err(AdminError::unprocessable(
             "cursor belongs to another prefix; start at the first page",
         ))
     }
 }
 
-fn bytes(name: &str, encoded: &str) -> Result<Vec<u8>, ApiError> {
+fn bytes(name: &str, encoded: &str) -> Result<Vec<u8>, AdminError> {
     base64::decode(encoded)
-        .ok_or_else(|| ApiError::invalid(format!("{name} is not base64: {encoded:?}")))
+        .ok_or_else(|| AdminError::invalid(format!("{name} is not base64: {encoded:?}")))
 }
 
 fn number(
@@ -253,7 +252,7 @@ fn number(
     given: Option<i64>,
     default: usize,
     allowed: RangeInclusive<usize>,
-) -> Result<usize, ApiError> {
+) -> Result<usize, AdminError> {
     let Some(given) = given else {
         return Ok(default);
     };
@@ -262,16 +261,16 @@ fn number(
         .filter(|number| allowed.contains(number));
     number.ok_or_else(|| {
         let (min, max) = allowed.into_inner();
-        ApiError::invalid(format!(
+        AdminError::invalid(format!(
             "invalid {name} {given}: must be a number from {min} to {max}"
         ))
     })
 }
 
-fn revision(given: Option<i64>) -> Result<i64, ApiError> {
+fn revision(given: Option<i64>) -> Result<i64, AdminError> {
     match given.unwrap_or_default() {
         revision @ 0.. => Ok(revision),
-        revision => Err(ApiError::invalid(format!(
+        revision => Err(AdminError::invalid(format!(
             "invalid revision {revision}: must be a positive number, or 0 for the latest"
         ))),
     }

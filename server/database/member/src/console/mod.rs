@@ -3,6 +3,7 @@
 //! Start reading at [`tables`]. The console's reports are in `kvorum-keys`.
 
 pub(crate) mod actor;
+pub(crate) mod admin_error;
 mod deletions;
 pub(crate) mod queries;
 pub mod tables;

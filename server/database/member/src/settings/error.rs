@@ -1,8 +1,10 @@
 //! Errors of changes to cluster settings and task records.
 
+use kvorum_admin_api::ErrorCode;
 use kvorum_core::Error;
 use kvorum_core::console::{ConsoleError, RECORD_BYTES_MAX};
 
+use crate::console::admin_error::AdminError;
 use crate::console::tables::ConsoleRequestError;
 
 /// Error of a change to cluster settings or task records. Never contains a secret.
@@ -51,5 +53,22 @@ impl From<ConsoleRequestError> for SettingsError {
 impl From<Error> for SettingsError {
     fn from(error: Error) -> Self {
         Self::Request(error.into())
+    }
+}
+
+impl From<SettingsError> for AdminError {
+    fn from(error: SettingsError) -> Self {
+        let code = match error {
+            SettingsError::Unknown(_)
+            | SettingsError::Invalid { .. }
+            | SettingsError::CheckFailed(_) => ErrorCode::Unprocessable,
+            SettingsError::NoClusterKey(_) | SettingsError::RecordChanged => ErrorCode::Conflict,
+            SettingsError::RecordTooLarge => ErrorCode::TooLarge,
+            SettingsError::Request(ConsoleRequestError::Cluster(error)) => {
+                return error.into();
+            }
+            SettingsError::Request(_) => ErrorCode::Internal,
+        };
+        Self::new(code, error.to_string())
     }
 }

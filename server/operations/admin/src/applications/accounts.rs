@@ -8,7 +8,7 @@ use kvorum_admin_api::applications::{Application, KeyScope, OtherRole, ROLE_PREF
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
 use kvorum_keys::text::quote;
-use kvorum_member::{Actor, AuthInfo, MemberHandle};
+use kvorum_member::{Actor, AdminError, AuthInfo, MemberHandle};
 use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
@@ -19,7 +19,6 @@ use kvorum_proto::kvorumpb::{
 use kvorum_proto::{AuditOperation, prefix_range_end};
 
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::{removal, users};
 
 const NAME_BYTES_MAX: usize = 63;
@@ -272,7 +271,7 @@ impl Accounts<'_> {
 
         let text =
             "the role is being changed by someone else too: check `kvorum app list`, and try again";
-        Err(AdminError::new(ErrorCode::Conflict, text))
+        Err(AdminError::conflict(text))
     }
 
     /// Rejects the name of an existing application or user, or of a revoked one.
@@ -290,10 +289,9 @@ impl Accounts<'_> {
         } else {
             return Ok(());
         };
-        Err(AdminError::new(
-            ErrorCode::Conflict,
-            format!("{problem}, or choose another name"),
-        ))
+        Err(AdminError::conflict(format!(
+            "{problem}, or choose another name"
+        )))
     }
 
     /// Rejects a name whose existing credentials would gain the new application's permissions.
@@ -314,7 +312,7 @@ impl Accounts<'_> {
             "a certificate or token for {name} exists, and its holder would gain access: revoke it, or choose another \
              name. To give the holder access, add the user {name} and grant it a role"
         );
-        Err(AdminError::new(ErrorCode::Conflict, text))
+        Err(AdminError::conflict(text))
     }
 
     /// Creates the role and the user, and then awaits `finish`. If a step fails, the earlier ones are undone.
@@ -404,7 +402,7 @@ impl Accounts<'_> {
         let store = self.member.auth().store();
         if store.is_root(name) {
             let text = format!("user {name} has the root role: revoke that role first");
-            return Err(AdminError::new(ErrorCode::Conflict, text));
+            return Err(AdminError::conflict(text));
         }
 
         // A user that has only other roles does not belong to the application.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use kvorum_admin_api::applications::{ApplicationCredentials, CredentialFile, Snippet};
 use kvorum_admin_api::{ErrorCode, Secret, Timestamp, base64};
-use kvorum_member::MemberHandle;
+use kvorum_member::{AdminError, MemberHandle};
 use kvorum_pki::secret_files::{PUBLIC_MODE, SECRET_MODE};
 use kvorum_pki::{KeyPair, certificates_to_pem, csr};
 use kvorum_proto::kvorumpb::client_key::IssuedBy;
@@ -11,7 +11,6 @@ use kvorum_proto::kvorumpb::{CertificateIssueRequest, CertificateKind};
 use kvorum_trust::{KeyOrigin, MemberCa as _};
 
 use super::snippets::{self, Connection};
-use crate::error::AdminError;
 use crate::password;
 
 /// Files that authenticate an application, and how to renew them.
@@ -89,7 +88,7 @@ pub(super) async fn generate_password(
         .auth()
         .hash_password(password.clone().into())
         .await
-        .map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
+        .map_err(|error| AdminError::unavailable(error.to_string()))?;
 
     let issued = Issued {
         files: vec![file(format!("{name}.password"), password, true)],

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::auth::AuthStore;
-use kvorum_member::{AuthInfo, MemberHandle};
+use kvorum_member::{AdminError, AuthInfo, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::auth_op::Op;
@@ -21,7 +21,6 @@ use super::accounts::{check_name, describe_access, permission_step, permissions,
 use super::key_group::share_key;
 use crate::audit::{Actor, AuditRecord};
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::process::DeclaredApplication;
 use crate::users;
 
@@ -261,7 +260,7 @@ fn next_step(
     });
     if is_foreign {
         let text = "a user of this name exists, and is not an application";
-        return Err(AdminError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::conflict(text));
     }
 
     let Some(granted) = store.role(&role).map(|role| &role.key_permission) else {

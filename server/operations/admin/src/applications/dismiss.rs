@@ -6,8 +6,8 @@ use std::time::Duration;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::instances::{AttemptKind, DismissInstanceRequest, Instance};
 use kvorum_core::ca::CaState;
-use kvorum_member::AuthInfo;
 use kvorum_member::settings::ChangeAuthor;
+use kvorum_member::{AdminError, AuthInfo};
 use kvorum_pki::Serial;
 use tokio::time::sleep;
 
@@ -15,7 +15,6 @@ use super::dismissals::Dismissal;
 use super::instances;
 use crate::audit::Actor;
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::settings;
 
 /// Number of dismissals that are kept. The oldest gives way, so that the setting stays within its size.

@@ -1,13 +1,13 @@
 //! Operations that create, change and delete applications and reissue their credentials. Every attempted change is recorded in
 //! the audit log, without the credentials.
 
-use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::applications::{
     ApplicationCredentials, CERTIFICATE_TTL_MAX_S, CreateApplicationRequest,
     DeleteApplicationRequest, GrantAccessRequest, KeyScope, ReissueCredentialsRequest,
     SetupProgress, UpdateAccessRequest,
 };
 use kvorum_keys::text::quote;
+use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
@@ -18,7 +18,6 @@ use super::endpoints::Endpoints;
 use super::snippets::Connection;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
@@ -192,7 +191,7 @@ fn accounts<'a>(admin: &'a Admin, actor: &Actor) -> Accounts<'a> {
 async fn endpoints(admin: &Admin) -> Result<Endpoints, AdminError> {
     if admin.member.is_self_arbiter() == Some(true) {
         let text = "an arbiter serves no clients: run this on another member";
-        return Err(AdminError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::conflict(text));
     }
 
     admin.require_quorum().await?;
@@ -200,7 +199,7 @@ async fn endpoints(admin: &Admin) -> Result<Endpoints, AdminError> {
     if endpoints.urls.is_empty() {
         let text =
             "no voter advertises a client URL: try again in a moment, or set advertise-client-urls";
-        return Err(AdminError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::conflict(text));
     }
 
     Ok(endpoints)
@@ -292,7 +291,7 @@ fn check_credential_type(
     }
     if !request.password && !endpoints.accept_certificates() {
         let text = "the client port does not use the cluster CA, so it accepts none of its certificates: choose a password";
-        return Err(AdminError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::conflict(text));
     }
     Ok(())
 }
@@ -315,7 +314,7 @@ async fn reissue_credentials(
         let text = format!(
             "application {name} has no usable user or permission: remove it and add it again"
         );
-        return Err(AdminError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::conflict(text));
     }
 
     let issued = if application.has_password {

@@ -4,12 +4,12 @@ mod status;
 
 use bytes::Bytes;
 use kvorum_admin_api::{
-    BrowserCertificate, CreateJoinTokenRequest, CreateJoinTokenResponse, ErrorCode,
-    IssueCertificateRequest, IssuedCertificate, JoinTokenRole, RevocationList, RevocationScopes,
-    RevocationTarget, RevokeRequest, RotateCaRequest, Secret, base64,
+    BrowserCertificate, CreateJoinTokenRequest, CreateJoinTokenResponse, IssueCertificateRequest,
+    IssuedCertificate, JoinTokenRole, RevocationList, RevocationScopes, RevocationTarget,
+    RevokeRequest, RotateCaRequest, Secret, base64,
 };
 use kvorum_core::ca::CaError;
-use kvorum_member::Error;
+use kvorum_member::AdminError;
 use kvorum_pki::{JoinToken, Serial, certificates_to_pem};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::client_key::IssuedBy;
@@ -21,7 +21,6 @@ use kvorum_trust::{CaChange, CaRequestError, KeyOrigin, MemberCa as _};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::session_epoch;
 
 pub(crate) use status::key_summary;
@@ -63,7 +62,7 @@ fn check_listed(admin: &Admin, request: &CreateJoinTokenRequest) -> Result<(), A
 
     let message = "this cluster is a fleet, whose hosts join without a token: add the host to `members` on all hosts, \
         run `systemctl reload kvorum` on the members, and start it with the same configuration and bootstrap secret";
-    Err(AdminError::new(ErrorCode::Conflict, message))
+    Err(AdminError::conflict(message))
 }
 
 /// Revokes the join token with this public ID, or with this whole text.
@@ -113,7 +112,7 @@ async fn check_not_renewed(admin: &Admin, serial: &str) -> Result<(), AdminError
          --with-renewals` and issue a new certificate",
         renewal.serial, renewal.subject
     );
-    Err(AdminError::new(ErrorCode::Conflict, message))
+    Err(AdminError::conflict(message))
 }
 
 /// Undoes a revocation. That of a user frees the name, and leaves the keys revoked and the sessions ended.
@@ -245,21 +244,4 @@ async fn change(
         Ok(changed?)
     })
     .await
-}
-
-/// Distinguishes invalid requests from temporary failures.
-impl From<CaRequestError> for AdminError {
-    fn from(error: CaRequestError) -> Self {
-        let code = match error {
-            CaRequestError::Rejected(
-                Error::Ca(CaError::RequesterRejected) | Error::PermissionDenied,
-            ) => ErrorCode::Forbidden,
-            CaRequestError::Rejected(Error::Ca(_) | Error::MemberNotFound) => {
-                ErrorCode::Unprocessable
-            }
-            CaRequestError::Rejected(_) | CaRequestError::Own(_) => ErrorCode::Unavailable,
-            _ => ErrorCode::Unprocessable,
-        };
-        Self::new(code, error.to_string())
-    }
 }

@@ -1,16 +1,14 @@
 //! The warning that lasts from a forced recovery until the cluster has its former size, or until it is dismissed.
 
-use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::health::CheckSeverity::Warning;
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_core::console::RECOVERY_RECORD;
-use kvorum_member::MemberHandle;
+use kvorum_member::{AdminError, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, RecordPut, console_op::Op};
 
 use super::tracker::link;
 use crate::audit::Actor;
-use crate::error::AdminError;
 
 /// Recovery that is not finished.
 struct Progress {
@@ -94,7 +92,7 @@ pub async fn finish(handle: &MemberHandle, by: Option<&Actor>) -> Result<(), Adm
 
     for op in [Op::Record(record), Op::Audit(event)] {
         let changed = handle.console_change(op).await;
-        changed.map_err(|error| AdminError::new(ErrorCode::Unavailable, error.to_string()))?;
+        changed.map_err(|error| AdminError::unavailable(error.to_string()))?;
     }
     Ok(())
 }

@@ -11,8 +11,9 @@ use data_encoding::HEXLOWER;
 use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck, member_label};
 use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutRequest, LockoutReview};
 use kvorum_admin_api::quorum::Quorum;
-use kvorum_admin_api::{ErrorCode, MemberRole, MemberStatus};
+use kvorum_admin_api::{MemberRole, MemberStatus};
 use kvorum_core::lockout::{ExposedSecrets, exposed_secrets};
+use kvorum_member::AdminError;
 use kvorum_pki::shell_quote;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::BACKUP_KEY;
@@ -22,7 +23,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 
 pub use review::review;
 
@@ -63,12 +63,10 @@ pub async fn lock_out(
                 withdrawn: lockout.withdrawn.clone(),
                 tasks: tasks(&admin),
             }),
-            Some(_) => Err(AdminError::new(
-                ErrorCode::Unavailable,
-                "the lockout has not finished yet, and the host still has access. It continues while the cluster has a \
+            Some(_) => Err(AdminError::unavailable("the lockout has not finished yet, and the host still has access. It continues while the cluster has a \
                  quorum: `kvorum status` shows when it is done",
             )),
-            None => Err(conflict("another lockout has replaced this one: check `kvorum events`, and start again")),
+            None => Err(AdminError::conflict("another lockout has replaced this one: check `kvorum events`, and start again")),
         }
     })
     .await
@@ -123,12 +121,12 @@ fn check_remaining(members: &[MemberStatus]) -> Result<(), AdminError> {
         |member: &MemberStatus| member.role != MemberRole::Learner && !member.is_arbiter;
     let quorum = Quorum::of(members);
     if !members.iter().any(|member| member.is_self) {
-        Err(conflict(
+        Err(AdminError::conflict(
             "the member that received this request is not confirmed, or has changed since the review: review again on a member that you keep",
         ))
     } else if !quorum.is_met() || !members.iter().any(is_server) {
         let names: Vec<_> = members.iter().map(member_label).collect();
-        Err(conflict(&format!(
+        Err(AdminError::conflict(format!(
             "the confirmed members ({}) could not serve by themselves, with {}: start them, or confirm more members",
             names.join(", "),
             quorum.describe()
@@ -138,17 +136,13 @@ fn check_remaining(members: &[MemberStatus]) -> Result<(), AdminError> {
     }
 }
 
-fn conflict(message: &str) -> AdminError {
-    AdminError::new(ErrorCode::Conflict, message)
-}
-
 /// Ends the health check of the last lockout.
 pub async fn dismiss(admin: Admin, actor: Actor) -> Result<(), AdminError> {
     run_to_completion(async move {
         let ca_state = admin.member.ca().latest_state().await?;
         let lockout = ca_state
             .lockout()
-            .ok_or_else(|| conflict("no lockout has remaining tasks"))?;
+            .ok_or_else(|| AdminError::conflict("no lockout has remaining tasks"))?;
 
         let dismissed = admin.member.ca().dismiss_lockout().await;
         let attempt = AuditRecord {

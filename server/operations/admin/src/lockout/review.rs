@@ -9,6 +9,7 @@ use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was_on_host};
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
+use kvorum_member::AdminError;
 use kvorum_member::console_tables::digest;
 use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::Member;
@@ -21,7 +22,6 @@ use kvorum_types::Timestamp;
 use crate::audit::api_event;
 use crate::ca::{issuer, origin};
 use crate::context::Admin;
-use crate::error::AdminError;
 
 /// Characters of a setting's value that are shown.
 const VALUE_CHARS_MAX: usize = 400;
@@ -44,8 +44,7 @@ pub async fn review(
     let handle = &admin.member;
     let ca = handle.ca().latest_state().await?;
     if !ca.is_initialized() {
-        return Err(AdminError::new(
-            ErrorCode::Conflict,
+        return Err(AdminError::conflict(
             "this cluster does not use kvorum's own CA: remove the member, and replace its certificates at your CA",
         ));
     }
@@ -54,7 +53,7 @@ pub async fn review(
     let stolen = find_host(&ca, &members, member)?;
     if stolen.id == handle.identity().member_id.0 {
         let message = "a member cannot lock out its own host: use another member";
-        return Err(AdminError::new(ErrorCode::Conflict, message));
+        return Err(AdminError::conflict(message));
     }
 
     let console = handle.console();
@@ -138,7 +137,7 @@ fn find_host(ca: &CaState, members: &[Member], name_or_id: &str) -> Result<Stole
             "several members have had this name; specify the ID of the stolen one: {}",
             ids.join(", ")
         );
-        return Err(AdminError::new(ErrorCode::Conflict, message));
+        return Err(AdminError::conflict(message));
     }
 
     let removed = name_or_id

@@ -1,11 +1,11 @@
 //! Lists, edits and tests the notification channels.
 
-use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::notifications::{
     ChannelStatus, Delivery, DeliveryState, Notification, NotificationChannel,
     NotificationsResponse, SaveChannelRequest, SavedChannel,
 };
 use kvorum_admin_api::settings::SettingChanges;
+use kvorum_member::AdminError;
 use kvorum_notify::{ChannelError, Channels, deliver};
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
@@ -14,21 +14,9 @@ use kvorum_types::Timestamp;
 use super::context;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::error::AdminError;
 
 const NO_CLUSTER_KEY: &str = "Slack and ntfy URLs, URL queries, tokens and passwords are credentials, which only clusters \
     with kvorum's own CA can store; use a webhook without a token or query, or email without a login";
-
-impl From<ChannelError> for AdminError {
-    fn from(error: ChannelError) -> Self {
-        let code = match error {
-            ChannelError::NotFound(_) => ErrorCode::NotFound,
-            ChannelError::Exists(_) => ErrorCode::Conflict,
-            _ => ErrorCode::Unprocessable,
-        };
-        Self::new(code, error.to_string())
-    }
-}
 
 /// Returns the channels and the history. Needs no quorum.
 pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
@@ -102,7 +90,7 @@ async fn change(
         let text = format!(
             "the channels are declared in {source}: change them there on all hosts, and reload the service"
         );
-        return Err(AdminError::new(ErrorCode::Conflict, text));
+        return Err(AdminError::conflict(text));
     }
 
     let _editing = admin.process.notifications.editing().lock().await;
@@ -111,7 +99,7 @@ async fn change(
     let settings = admin.member.settings();
     let old = context::channels(&settings.view())?;
     let mut new = old.clone();
-    edit(&mut new)?;
+    edit(&mut new).map_err(context::explain)?;
     if new == old {
         return Ok(false);
     }
@@ -123,7 +111,7 @@ async fn change(
     let secrets = new.secrets_setting();
     if secrets != old.secrets_setting() {
         if !settings.can_store_secrets() {
-            return Err(AdminError::new(ErrorCode::Conflict, NO_CLUSTER_KEY));
+            return Err(AdminError::conflict(NO_CLUSTER_KEY));
         }
         changes.0.insert(NOTIFICATION_SECRETS.to_owned(), secrets);
     }
@@ -156,7 +144,7 @@ pub async fn test_draft(
     run_to_completion(async move {
         let name = request.name.clone();
         let mut channels = context::channels(&admin.member.settings().view())?;
-        channels.save(request, true)?;
+        channels.save(request, true).map_err(context::explain)?;
         send_test(&admin, &actor, &channels, &name).await?.1
     })
     .await
@@ -169,7 +157,7 @@ async fn send_test(
     channels: &Channels,
     name: &str,
 ) -> Result<(Notification, Result<(), AdminError>), AdminError> {
-    let target = channels.target(name)?;
+    let target = channels.target(name).map_err(context::explain)?;
     let mut notification = Notification {
         id: context::new_id(),
         unix_ms: Timestamp::now().unsigned_ms(),

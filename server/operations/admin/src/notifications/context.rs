@@ -1,5 +1,7 @@
 //! What a delivery needs from the member: channels, the cluster's name and an ID.
 
+use kvorum_admin_api::ErrorCode;
+use kvorum_member::AdminError;
 use kvorum_member::settings::SettingsView;
 use kvorum_notify::{ChannelError, Channels, Origin};
 use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
@@ -7,11 +9,21 @@ use kvorum_types::Timestamp;
 
 use crate::context::Admin;
 
-pub(super) fn channels(settings: &SettingsView) -> Result<Channels, ChannelError> {
+pub(super) fn channels(settings: &SettingsView) -> Result<Channels, AdminError> {
     Channels::parse(
         settings.get(NOTIFICATION_CHANNELS).as_deref(),
         settings.get(NOTIFICATION_SECRETS).as_deref(),
     )
+    .map_err(explain)
+}
+
+pub(super) fn explain(error: ChannelError) -> AdminError {
+    let code = match error {
+        ChannelError::NotFound(_) => ErrorCode::NotFound,
+        ChannelError::Exists(_) => ErrorCode::Conflict,
+        _ => ErrorCode::Unprocessable,
+    };
+    AdminError::new(code, error.to_string())
 }
 
 pub(super) fn origin(admin: &Admin) -> Origin {

@@ -11,15 +11,13 @@ use std::time::Duration;
 
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use kvorum_admin_api::{
-    ErrorCode, LogLevel, LogPage, LogRequest, MemberReport, SettingReport, StatusReport,
-};
+use kvorum_admin_api::{LogLevel, LogPage, LogRequest, MemberReport, SettingReport, StatusReport};
+use kvorum_member::AdminError;
 use kvorum_pki::local_socket::{self, CLIENT_SOCKET};
 use kvorum_types::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::context::Admin;
-use crate::error::AdminError;
 use crate::queries::MemberQuery;
 
 pub use allowlist::OMITTED;
@@ -110,10 +108,7 @@ pub async fn create(admin: &Admin) -> Result<Vec<u8>, AdminError> {
         .map_err(io::Error::other)
         .flatten()
         .map_err(|error| {
-            AdminError::new(
-                ErrorCode::Unavailable,
-                format!("failed to create the support bundle: {error}"),
-            )
+            AdminError::unavailable(format!("failed to create the support bundle: {error}"))
         })?;
     Ok(archive)
 }

@@ -1,11 +1,10 @@
 //! What a plan must pass before its first write. Each error says what to do instead.
 
 use kvorum_admin_api::format;
-use kvorum_member::WriteRoom;
+use kvorum_member::{AdminError, WriteRoom};
 
 use super::source::{Reader, Scope, Source};
 use crate::bulk::Step;
-use crate::error::StoreError;
 use crate::text::quote;
 
 /// The keys and folders that a request leaves out, each with `true` once it is known to match a key.
@@ -36,7 +35,7 @@ impl Exclusions {
     }
 
     /// Rejects a deletion in a folder that has the name of an excluded key, because the folder may have been meant.
-    pub(super) fn check_deletions(&self, step: &Step) -> Result<(), StoreError> {
+    pub(super) fn check_deletions(&self, step: &Step) -> Result<(), AdminError> {
         for deleted in step.changes().filter(|change| change.value.is_none()) {
             let mut folders = self
                 .0
@@ -44,7 +43,7 @@ impl Exclusions {
                 .map(|(name, _)| [&name.key[..], b"/"].concat());
             if let Some(folder) = folders.find(|folder| deleted.key.starts_with(folder)) {
                 let (key, folder) = (quote(&deleted.key), quote(&folder));
-                return Err(StoreError::Invalid(format!(
+                return Err(AdminError::unprocessable(format!(
                     "this would delete {key}; to keep it, exclude {folder} with its final slash"
                 )));
             }
@@ -80,14 +79,14 @@ impl MissingSlash {
     }
 
     /// Rejects a deletion beside the folder. The folder may exist only in the source, whose keys come first.
-    pub(super) fn check(&mut self, step: &Step) -> Result<(), StoreError> {
+    pub(super) fn check(&mut self, step: &Step) -> Result<(), AdminError> {
         self.has_folder |= self.folder.contains(&step.change.key);
 
         let deleted = step.changes().find(|change| change.value.is_none());
         match deleted {
             Some(deleted) if self.has_folder && !self.folder.contains(&deleted.key) => {
                 let folder = quote(&self.folder.key);
-                Err(StoreError::Invalid(format!(
+                Err(AdminError::unprocessable(format!(
                     "this would also delete {}, which is outside the folder {folder}; use {folder} as the prefix",
                     quote(&deleted.key)
                 )))
@@ -121,7 +120,7 @@ impl Capacity {
         step: &Step,
         reader: &Reader,
         source: &Source<'_>,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), AdminError> {
         let Some(value) = &step.change.value else {
             return Ok(());
         };
@@ -130,7 +129,7 @@ impl Capacity {
         if !step.size().fits(store.txn_limit())
             && !store.fits_request(&reader.auth_info, step.changes())
         {
-            return Err(StoreError::TooLarge(format!(
+            return Err(AdminError::too_large(format!(
                 "the value of {} ({}) is too large for a transaction; exclude that key, or raise max-request-bytes",
                 quote(&step.change.key),
                 format::bytes(value.len() as u64)
@@ -147,7 +146,7 @@ impl Capacity {
             }
             _ => "Raise the limit, or compact the history",
         };
-        Err(StoreError::TooLarge(format!(
+        Err(AdminError::too_large(format!(
             "the values do not fit into the free quota ({}), or their keys into the memory limit. {remedy}",
             format::bytes(self.free_bytes)
         )))

@@ -4,13 +4,13 @@
 use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::plan::PlanAction;
 use kvorum_key_files::is_hidden;
+use kvorum_member::AdminError;
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::checks::{Exclusions, MissingSlash};
 use super::lost_folders::SourceFolders;
 use super::source::{Reader, Scope, Source, SourceKey, StoredKeys, Wanted};
 use crate::bulk::Step;
-use crate::error::StoreError;
 use crate::store::KeyChange;
 use crate::values::masking::key_mask;
 
@@ -85,10 +85,10 @@ impl<'a> Comparison<'a> {
         scope: Scope,
         revision: i64,
         options: Options,
-    ) -> Result<Self, StoreError> {
+    ) -> Result<Self, AdminError> {
         let name_bytes = scope.key.len() + options.except.iter().map(Vec::len).sum::<usize>();
         if options.except.len() > EXCLUSIONS_MAX || name_bytes > NAME_BYTES_MAX {
-            return Err(StoreError::TooLarge(format!(
+            return Err(AdminError::too_large(format!(
                 "the limit is {EXCLUSIONS_MAX} exclusions, and {} KiB for them and the prefix; exclude whole folders instead",
                 NAME_BYTES_MAX / 1024
             )));
@@ -97,7 +97,7 @@ impl<'a> Comparison<'a> {
         if options.prune {
             if scope.key.is_empty() {
                 let message = "deleting keys requires a prefix that is not empty";
-                return Err(StoreError::Invalid(message.to_owned()));
+                return Err(AdminError::unprocessable(message));
             }
             reader.check_read(&scope)?;
         }
@@ -131,7 +131,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the result for the next key, or `None` after the last one.
-    pub(super) async fn next(&mut self) -> Result<Option<Compared>, StoreError> {
+    pub(super) async fn next(&mut self) -> Result<Option<Compared>, AdminError> {
         tokio::task::coop::consume_budget().await;
 
         let Some(key) = self.next_key().await? else {
@@ -168,7 +168,7 @@ impl<'a> Comparison<'a> {
     }
 
     /// Returns the next key of the source, and after those, the next current key that the source lacks.
-    async fn next_key(&mut self) -> Result<Option<SourceKey>, StoreError> {
+    async fn next_key(&mut self) -> Result<Option<SourceKey>, AdminError> {
         if !self.is_source_read {
             let next = self.source.next(&self.reader, &self.scope, self.revision);
             if let Some(key) = next.await? {
@@ -202,7 +202,7 @@ impl<'a> Comparison<'a> {
         self.exclusions.cover(name) || is_origin_covered
     }
 
-    async fn compare(&self, wanted: Wanted) -> Result<Compared, StoreError> {
+    async fn compare(&self, wanted: Wanted) -> Result<Compared, AdminError> {
         let current = self.reader.get(&wanted.key, self.revision).await?;
         if wanted.is_leased || current.as_ref().is_some_and(|current| current.lease != 0) {
             return Ok(Compared::Leased(wanted.key));
@@ -253,7 +253,7 @@ impl<'a> Comparison<'a> {
         })))
     }
 
-    async fn remove(&self, key: Vec<u8>) -> Result<Compared, StoreError> {
+    async fn remove(&self, key: Vec<u8>) -> Result<Compared, AdminError> {
         Ok(match self.reader.get(&key, self.revision).await? {
             None => Compared::Unchanged,
             Some(current) if current.lease != 0 => Compared::Leased(key),

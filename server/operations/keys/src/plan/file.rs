@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use kvorum_key_files::line::{FileLine, JsonLine, LINE_BYTES_MAX, ParsedLine, is_blank};
-use kvorum_member::MemoryReservation;
+use kvorum_member::{AdminError, MemoryReservation};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -12,7 +12,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::upload::Upload;
 use crate::bulk::BulkPermit;
-use crate::error::StoreError;
 use crate::store::blocking;
 use crate::text::quote;
 
@@ -102,7 +101,7 @@ impl<'a> KeyFile<'a> {
     ///
     /// # Errors
     /// Returns an error for an invalid line, and at the end if the file as a whole is not a usable source.
-    pub(super) async fn next(&mut self) -> Result<Option<FileLine>, StoreError> {
+    pub(super) async fn next(&mut self) -> Result<Option<FileLine>, AdminError> {
         if matches!(self.format, Format::Unknown) {
             self.format = self.detect_format().await?;
         }
@@ -120,12 +119,12 @@ impl<'a> KeyFile<'a> {
         }
     }
 
-    fn accept(&mut self, parsed: Option<ParsedLine>) -> Result<FileLine, StoreError> {
+    fn accept(&mut self, parsed: Option<ParsedLine>) -> Result<FileLine, AdminError> {
         let place = match self.format {
             Format::Response(_) => "an element of kvs".to_owned(),
             _ => format!("line {}", self.number),
         };
-        let invalid = |problem: String| Err(StoreError::Invalid(format!("{place}{problem}")));
+        let invalid = |problem: String| Err(AdminError::unprocessable(format!("{place}{problem}")));
 
         let Some(ParsedLine {
             line,
@@ -165,7 +164,7 @@ impl<'a> KeyFile<'a> {
         Ok(line)
     }
 
-    fn check_end(&self) -> Result<(), StoreError> {
+    fn check_end(&self) -> Result<(), AdminError> {
         let problem = if !self.has_unleased_keys && self.must_be_complete {
             "the file has no keys to import, so all keys under the prefix would be deleted; check the command that wrote it"
         } else if self.open_exports > 0 && self.must_be_complete {
@@ -176,10 +175,10 @@ impl<'a> KeyFile<'a> {
         } else {
             return Ok(());
         };
-        Err(StoreError::Invalid(problem.to_owned()))
+        Err(AdminError::unprocessable(problem))
     }
 
-    async fn detect_format(&mut self) -> Result<Format, StoreError> {
+    async fn detect_format(&mut self) -> Result<Format, AdminError> {
         while self.buffer.len() < START_BYTES && self.receive().await? {}
         let fields = self.buffer.trim_ascii_start().strip_prefix(b"{");
         let first = fields.unwrap_or_default().trim_ascii_start();
@@ -190,7 +189,7 @@ impl<'a> KeyFile<'a> {
 
         while self.receive().await? {
             if self.buffer.len() > RESPONSE_BYTES_MAX {
-                return Err(StoreError::TooLarge(format!(
+                return Err(AdminError::too_large(format!(
                     "etcdctl's output is larger than {} MiB; convert it to lines with `jq -c '.kvs[]'`",
                     RESPONSE_BYTES_MAX >> 20
                 )));
@@ -202,14 +201,14 @@ impl<'a> KeyFile<'a> {
     }
 
     /// Returns the next line that is not blank.
-    async fn next_line(&mut self) -> Result<Option<BytesMut>, StoreError> {
+    async fn next_line(&mut self) -> Result<Option<BytesMut>, AdminError> {
         loop {
             let line = match self.buffered_line() {
                 Some(line) => line,
                 None if self.buffer.len() > LINE_BYTES_MAX => {
                     let (number, kib) = (self.number + 1, LINE_BYTES_MAX / 1024);
                     let message = format!("line {number} is longer than {kib} KiB");
-                    return Err(StoreError::TooLarge(message));
+                    return Err(AdminError::too_large(message));
                 }
                 None if self.receive().await? => continue,
                 None if self.buffer.is_empty() || self.permit.is_stopping() => return Ok(None),
@@ -236,19 +235,19 @@ impl<'a> KeyFile<'a> {
     }
 
     /// Charges the memory pool. A buffer that grows has its old and its new copy for a moment.
-    async fn reserve_memory(&mut self) -> Result<(), StoreError> {
+    async fn reserve_memory(&mut self) -> Result<(), AdminError> {
         let needed = 2 * self.buffer_bytes + REMEMBERED_KEY_BYTES * self.keys.capacity();
         let missing = needed.saturating_sub(self.memory.bytes());
 
         self.memory.grow(missing).await.map_err(|_| {
 let message = "the member has too little free memory for this file; split it, or convert etcdctl's output to lines with \
                 `jq -c '.kvs[]'`";
-StoreError::TooLarge(message.to_owned())
+AdminError::too_large(message)
 })
     }
 
     /// Appends the next chunk to the buffer. Returns `false` at the end of the file, or if a stop was requested.
-    async fn receive(&mut self) -> Result<bool, StoreError> {
+    async fn receive(&mut self) -> Result<bool, AdminError> {
         if !self.permit.should_continue()? {
             return Ok(false);
         }
@@ -266,9 +265,9 @@ StoreError::TooLarge(message.to_owned())
 }
 
 /// Checks that etcdctl's output is complete, and returns the text of its list `kvs`.
-fn parse_response(text: &Bytes) -> Result<Bytes, StoreError> {
+fn parse_response(text: &Bytes) -> Result<Bytes, AdminError> {
     let invalid = |error: serde_json::Error| {
-        StoreError::Invalid(format!(
+        AdminError::unprocessable(format!(
             "the file is not the output of `etcdctl get -w json`: unexpected input at line {}, column {}",
             error.line(),
             error.column()
@@ -279,7 +278,7 @@ fn parse_response(text: &Bytes) -> Result<Bytes, StoreError> {
     let elements: Vec<IgnoredAny> = serde_json::from_str(list.unwrap_or("[]")).map_err(invalid)?;
 
     if response.more || response.count > elements.len() {
-        return Err(StoreError::Invalid(format!(
+        return Err(AdminError::unprocessable(format!(
             "the file has only {} of the keys that were selected; write it without --limit, --count-only and filters",
             elements.len()
         )));

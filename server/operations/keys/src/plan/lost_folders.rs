@@ -8,8 +8,8 @@ use std::collections::HashSet;
 use std::hash::{DefaultHasher, Hasher as _};
 
 use kvorum_admin_api::changes::common_folder;
+use kvorum_member::AdminError;
 
-use crate::error::StoreError;
 use crate::text::quote;
 
 /// Number of folders that are remembered. Any further ones count as missing from the source, which errs toward caution.
@@ -27,14 +27,14 @@ impl SourceFolders {
     }
 
     /// Rejects pruning `key` if the source has nothing in its folder. `unmatched` is an exclusion that matches no key.
-    pub(super) fn check_deletion(&self, key: &[u8], unmatched: &[u8]) -> Result<(), StoreError> {
+    pub(super) fn check_deletion(&self, key: &[u8], unmatched: &[u8]) -> Result<(), AdminError> {
         let own_folder = folder_hashes(key).last();
         if own_folder.is_none_or(|folder| self.0.contains(&folder)) {
             return Ok(());
         }
 
         let (folder, unmatched) = (quote(common_folder(key, key)), quote(unmatched));
-        Err(StoreError::Invalid(format!(
+        Err(AdminError::unprocessable(format!(
             "this would delete the whole folder {folder}, while the exclusion {unmatched} matches no key. To keep the \
              folder, exclude it by its full name with the final slash. To delete it, omit that exclusion this time"
         )))

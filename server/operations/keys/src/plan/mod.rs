@@ -22,13 +22,12 @@ use std::time::Duration;
 use kvorum_admin_api::plan::{
     ApplyPlanRequest, KeyPlan, KeySource, PastState, PlanAction, PlanRequest,
 };
-use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString, ErrorCode};
 use kvorum_core::auth::KeyAccess;
-use kvorum_member::Admission;
+use kvorum_member::{AdminError, Admission, Error};
 use kvorum_types::Timestamp;
 
 use crate::bulk::{BulkPermit, Requester};
-use crate::error::StoreError;
 use crate::inspect::changes::EntryRevisions;
 use crate::store::KeyStore;
 use crate::store::input::{decode_bytes, not_empty, positive_revision};
@@ -71,7 +70,7 @@ pub async fn preview(
     store: &KeyStore,
     requester: &Requester,
     request: &PlanRequest,
-) -> Result<KeyPlan, StoreError> {
+) -> Result<KeyPlan, AdminError> {
     let revision = comparison_revision(store, None).await?;
     let mut comparison = open(store, requester, request, revision).await?;
     let is_later_change = |changed| request.is_later_change(changed);
@@ -87,7 +86,7 @@ pub async fn apply(
     store: &KeyStore,
     requester: Requester,
     request: ApplyPlanRequest,
-) -> Result<BulkChange, StoreError> {
+) -> Result<BulkChange, AdminError> {
     let revision = comparison_revision(store, Some(request.expected_revision)).await?;
     let rehearsal = open(store, &requester, &request.plan, revision).await?;
     let mut comparison = open(store, &requester, &request.plan, revision).await?;
@@ -124,7 +123,7 @@ pub async fn apply(
     }));
 
     match tokio::time::timeout(RESULT_WAIT, task).await {
-        Ok(ended) => ended.map_err(|error| StoreError::Unavailable(error.to_string())),
+        Ok(ended) => ended.map_err(|error| AdminError::unavailable(error.to_string())),
         Err(_) => Ok(started),
     }
 }
@@ -136,7 +135,7 @@ pub async fn import(
     requester: Requester,
     request: ImportRequest,
     mut upload: Upload,
-) -> Result<BulkChange, StoreError> {
+) -> Result<BulkChange, AdminError> {
     let change = receive(store, requester, request, &mut upload).await;
     upload.discard_rest().await;
     change
@@ -147,7 +146,7 @@ async fn receive(
     requester: Requester,
     request: ImportRequest,
     upload: &mut Upload,
-) -> Result<BulkChange, StoreError> {
+) -> Result<BulkChange, AdminError> {
     let ImportRequest { prefix, prune, .. } = request;
     let (kind, access) = match request.expected_revision {
         None => (BulkChangeKind::Compare, KeyAccess::Read),
@@ -193,7 +192,7 @@ async fn receive(
 }
 
 /// Publishes the result of comparing a file, and returns it with the plan.
-fn finish_comparison(permit: &BulkPermit, plan: Result<KeyPlan, StoreError>) -> BulkChange {
+fn finish_comparison(permit: &BulkPermit, plan: Result<KeyPlan, AdminError>) -> BulkChange {
     let plan = match plan {
         Ok(plan) if !permit.is_stopping() => plan,
         ended => return permit.finish(&ended.map(drop)),
@@ -216,14 +215,14 @@ fn finish_comparison(permit: &BulkPermit, plan: Result<KeyPlan, StoreError>) -> 
 }
 
 /// Returns the revision of the store to compare with: that of the preview, or else the cluster's latest.
-async fn comparison_revision(store: &KeyStore, seen: Option<i64>) -> Result<i64, StoreError> {
+async fn comparison_revision(store: &KeyStore, seen: Option<i64>) -> Result<i64, AdminError> {
     store.member.read_barrier().await?;
 
     let current = store.member.store().index().current();
     match seen {
         None => Ok(current),
         // With a future revision, no key would ever count as modified since the preview.
-        Some(seen) if seen > current => Err(StoreError::FutureRevision),
+        Some(seen) if seen > current => Err(Error::FutureRevision.into()),
         Some(seen) => positive_revision("expected_revision", seen),
     }
 }
@@ -234,20 +233,20 @@ async fn open(
     requester: &Requester,
     request: &PlanRequest,
     revision: i64,
-) -> Result<Comparison<'static>, StoreError> {
+) -> Result<Comparison<'static>, AdminError> {
     let reader = reader(store, requester);
     let readable_scope = |name, key: &ByteString| {
         let (key, is_prefix) = (decode_bytes(name, key)?, request.is_prefix);
         let key = if is_prefix { key } else { not_empty(key)? };
         let scope = Scope { key, is_prefix };
         reader.check_read(&scope)?;
-        Ok::<_, StoreError>(scope)
+        Ok::<_, AdminError>(scope)
     };
     let scope = readable_scope("key", &request.key)?;
 
     let source = match (&request.source, request.undo_until) {
         (KeySource::Revision(past), last) if last.max(Some(*past)) > Some(revision) => {
-            return Err(StoreError::FutureRevision);
+            return Err(Error::FutureRevision.into());
         }
         (KeySource::Revision(past), None) => {
             let past = StoredKeys::new(scope.clone(), positive_revision("revision", *past)?);
@@ -264,9 +263,14 @@ async fn open(
         (_, Some(_)) => {
             let message =
                 "rolling back an entry requires a prefix and a revision, and cannot prune";
-            return Err(StoreError::Invalid(message.to_owned()));
+            return Err(AdminError::unprocessable(message));
         }
-        (KeySource::Backup(_), None) if !requester.is_root => return Err(StoreError::RootRequired),
+        (KeySource::Backup(_), None) if !requester.is_root => {
+            return Err(AdminError::new(
+                ErrorCode::Forbidden,
+                "reading the backups requires the root role",
+            ));
+        }
         (KeySource::Backup(view), None) => {
             let view = store.backups().get(view, Some(&requester.actor.name))?;
             Source::Backup(BackupKeys::new(view, scope.clone())?)
@@ -295,7 +299,7 @@ async fn entry_source(
     reader: &Reader,
     scope: &Scope,
     revisions: EntryRevisions,
-) -> Result<Source<'static>, StoreError> {
+) -> Result<Source<'static>, AdminError> {
     let store = &reader.store;
     let mask = key_mask(&store.member);
     let mut found = store
@@ -303,7 +307,7 @@ async fn entry_source(
         .await?;
 
     if let Some(reason) = found.detail.undo_obstacle() {
-        return Err(StoreError::Invalid(reason));
+        return Err(AdminError::unprocessable(reason));
     }
     // A key that the entry created and deleted again needs no undoing, and may be someone else's by now.
     found.keys.retain(|(_, span)| span.existed || span.exists);
@@ -315,7 +319,7 @@ async fn entry_source(
 async fn past_state(
     comparison: &Comparison<'_>,
     request: &PlanRequest,
-) -> Result<Option<PastState>, StoreError> {
+) -> Result<Option<PastState>, AdminError> {
     let (revision, time, timeline) = match (&comparison.source, &request.source) {
         (Source::Backup(keys), _) => {
             let read = keys.view.read(|view| Ok((view.time(), view.timeline())));
@@ -344,11 +348,11 @@ fn reader(store: &KeyStore, requester: &Requester) -> Reader {
     }
 }
 
-fn decode_all<T: FromIterator<Vec<u8>>>(field: &str, keys: &[ByteString]) -> Result<T, StoreError> {
+fn decode_all<T: FromIterator<Vec<u8>>>(field: &str, keys: &[ByteString]) -> Result<T, AdminError> {
     keys.iter().map(|key| decode_bytes(field, key)).collect()
 }
 
-fn check_copy(from: &Scope, to: &Scope, prune: bool) -> Result<(), StoreError> {
+fn check_copy(from: &Scope, to: &Scope, prune: bool) -> Result<(), AdminError> {
     let is_nested = from.key.starts_with(&to.key) || to.key.starts_with(&from.key);
     let problem = if prune {
         "a copy or a rename cannot prune its destination"
@@ -362,5 +366,5 @@ fn check_copy(from: &Scope, to: &Scope, prune: bool) -> Result<(), StoreError> {
     } else {
         return Ok(());
     };
-    Err(StoreError::Invalid(problem.to_owned()))
+    Err(AdminError::unprocessable(problem))
 }

@@ -2,10 +2,10 @@
 
 use kvorum_admin_api::plan::{KeyPlan, LastChange, Obstacle, PlanAction, PlannedKey};
 use kvorum_admin_api::{ByteString, KUBERNETES_PREFIX};
+use kvorum_member::{AdminError, Error};
 
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
-use crate::error::StoreError;
 use crate::inspect::{Inspector, stamps};
 use crate::store::{PREVIEW_BYTES, blocking};
 use crate::values::difference::key_diff;
@@ -31,7 +31,7 @@ pub(super) async fn describe(
     comparison: &mut Comparison<'_>,
     is_later_change: impl Fn(i64) -> bool,
     should_continue: impl Fn() -> bool,
-) -> Result<KeyPlan, StoreError> {
+) -> Result<KeyPlan, AdminError> {
     let mut plan = KeyPlan {
         expected_revision: comparison.revision,
         limit: comparison.reader.store.txn_limit(),
@@ -79,7 +79,7 @@ pub(super) async fn describe(
             }
             // A client can leave out only the keys that are listed. One that may write none of them is only looking.
             if has_permitted && obstacles > OBSTACLES_MAX {
-                return Err(StoreError::Forbidden);
+                return Err(Error::PermissionDenied.into());
             }
         }
 
@@ -154,7 +154,7 @@ async fn list(
     obstacle: Option<Obstacle>,
     changed: Option<i64>,
     is_detailed: bool,
-) -> Result<PlannedKey, StoreError> {
+) -> Result<PlannedKey, AdminError> {
     let key = &difference.step.change.key;
     let is_masked = difference.masked_origin.is_some() || comparison.mask.is_masked(key);
     let value_bytes = if is_detailed {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use kvorum_core::mvcc::prefix_usage::UsageScan;
-use kvorum_member::AuthInfo;
+use kvorum_member::{AdminError, AuthInfo, Error};
 use kvorum_proto::mvccpb::KeyValue;
 
 use super::file::KeyFile;
-use crate::error::StoreError;
 use crate::inspect::changes::KeySpan;
 use crate::store::KeyStore;
 use crate::store::key_range::KeyInterval;
@@ -46,12 +45,12 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn check_read(&self, scope: &Scope) -> Result<(), StoreError> {
+    pub(super) fn check_read(&self, scope: &Scope) -> Result<(), AdminError> {
         let store = &self.store;
         store.check_read(&store.current(self.auth_info.clone()), &scope.interval())
     }
 
-    pub(super) async fn get(&self, key: &[u8], at: i64) -> Result<Option<KeyValue>, StoreError> {
+    pub(super) async fn get(&self, key: &[u8], at: i64) -> Result<Option<KeyValue>, AdminError> {
         let read = self.store.get(self.auth_info.clone(), key.to_vec(), at);
         Ok(read.await?.found)
     }
@@ -67,11 +66,11 @@ impl Reader {
     }
 
     /// Returns the modification revision that a key had at a revision, without reading its value or checking permissions.
-    pub(super) fn mod_revision(&self, key: &[u8], at: i64) -> Result<Option<i64>, StoreError> {
+    pub(super) fn mod_revision(&self, key: &[u8], at: i64) -> Result<Option<i64>, AdminError> {
         let index = self.store.member.store().index();
         // After a compaction, the index would deny that the key existed, and a plan would delete it.
         if at < index.compacted() {
-            return Err(StoreError::Compacted);
+            return Err(Error::Compacted.into());
         }
         Ok(index.revision_at(key, at).map(|revision| revision.main))
     }
@@ -96,7 +95,7 @@ impl StoredKeys {
         }
     }
 
-    pub(super) async fn next(&mut self, reader: &Reader) -> Result<Option<Vec<u8>>, StoreError> {
+    pub(super) async fn next(&mut self, reader: &Reader) -> Result<Option<Vec<u8>>, AdminError> {
         loop {
             if let Some(key) = self.page.next() {
                 return Ok(Some(key));
@@ -176,14 +175,14 @@ pub(super) struct BackupKeys {
 
 impl BackupKeys {
     /// Returns an error if the backup is not open yet.
-    pub(super) fn new(view: Arc<OpenView>, scope: Scope) -> Result<Self, StoreError> {
+    pub(super) fn new(view: Arc<OpenView>, scope: Scope) -> Result<Self, AdminError> {
         let status = view.status();
         let revision = status.revision.ok_or_else(|| {
             let problem = status
                 .error
                 .as_deref()
                 .unwrap_or("the backup is still being opened");
-            StoreError::NotReady(problem.to_owned())
+            AdminError::conflict(problem)
         })?;
 
         Ok(Self {
@@ -195,7 +194,7 @@ impl BackupKeys {
         })
     }
 
-    async fn next(&mut self) -> Result<Option<Wanted>, StoreError> {
+    async fn next(&mut self) -> Result<Option<Wanted>, AdminError> {
         if let Some(wanted) = self.page.next() {
             return Ok(Some(wanted));
         }
@@ -233,7 +232,7 @@ impl BackupKeys {
         Ok(self.page.next())
     }
 
-    async fn contains(&self, key: &[u8]) -> Result<bool, StoreError> {
+    async fn contains(&self, key: &[u8]) -> Result<bool, AdminError> {
         let key = key.to_vec();
         let found = self.view.read(move |view| {
             let first = view.keys(&key, &key, 1)?.pop();
@@ -272,7 +271,7 @@ impl Source<'_> {
         reader: &Reader,
         scope: &Scope,
         revision: i64,
-    ) -> Result<Option<SourceKey>, StoreError> {
+    ) -> Result<Option<SourceKey>, AdminError> {
         let wanted = match self {
             Self::History(keys) => {
                 let Some(key) = keys.next(reader).await? else {
@@ -287,7 +286,7 @@ impl Source<'_> {
                 }
 
                 let kv = reader.get(&key, keys.revision).await?;
-                Some(Wanted::stored(key, &kv.ok_or(StoreError::Compacted)?))
+                Some(Wanted::stored(key, &kv.ok_or(Error::Compacted)?))
             }
             Self::Entry(keys) => {
                 let Some((key, span)) = keys.next() else {
@@ -311,10 +310,7 @@ impl Source<'_> {
                     return Ok(None);
                 };
 
-                let kv = reader
-                    .get(&key, revision)
-                    .await?
-                    .ok_or(StoreError::Compacted)?;
+                let kv = reader.get(&key, revision).await?.ok_or(Error::Compacted)?;
                 let name = [&scope.key, &key[from.scope.key.len()..]].concat();
                 Some(Wanted {
                     version: None,
@@ -327,7 +323,7 @@ impl Source<'_> {
     }
 
     /// Returns `true` if the source has a key. Call it only after the last key was read.
-    pub(super) async fn contains(&self, reader: &Reader, key: &[u8]) -> Result<bool, StoreError> {
+    pub(super) async fn contains(&self, reader: &Reader, key: &[u8]) -> Result<bool, AdminError> {
         match self {
             Self::History(keys) => Ok(reader.mod_revision(key, keys.revision)?.is_some()),
             Self::Backup(keys) => keys.contains(key).await,

@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{BoxStream, Stream, StreamExt};
+use kvorum_member::AdminError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::error::StoreError;
 
 /// Timeout for the next chunk.
 const CHUNK_TIMEOUT: Duration = Duration::from_secs(30);
@@ -41,14 +40,14 @@ impl Upload {
     }
 
     /// Returns the next chunk, or `None` at the end. Fails if the client disconnects or is too slow.
-    pub async fn next(&mut self) -> Result<Option<Bytes>, StoreError> {
+    pub async fn next(&mut self) -> Result<Option<Bytes>, AdminError> {
         let started = Instant::now();
         let limit = CHUNK_TIMEOUT.min(TOTAL_TIMEOUT.saturating_sub(self.waited));
         let chunk = tokio::time::timeout(limit, self.chunks.get_mut().next()).await;
         self.waited += started.elapsed();
 
         let interrupted =
-            |cause: &str| StoreError::Unavailable(format!("upload interrupted: {cause}"));
+            |cause: &str| AdminError::unavailable(format!("upload interrupted: {cause}"));
         match chunk {
             Ok(chunk) if self.waited < TOTAL_TIMEOUT => chunk
                 .transpose()

@@ -2,14 +2,15 @@
 
 use std::collections::HashSet;
 
+use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::plan::PlanAction;
+use kvorum_member::{AdminError, Error};
 use kvorum_proto::AuditOperation;
 
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use super::source::Source;
 use crate::bulk::{Batch, BulkPermit};
-use crate::error::StoreError;
 use crate::text::quote;
 use crate::values::masking::record_disclosure;
 
@@ -23,7 +24,7 @@ pub(super) struct Writer {
 
 impl Writer {
     /// Repeats the checks of the preview, because the store may have filled up since, and a client may have skipped it.
-    pub(super) async fn check(&self, mut comparison: Comparison<'_>) -> Result<(), StoreError> {
+    pub(super) async fn check(&self, mut comparison: Comparison<'_>) -> Result<(), AdminError> {
         let mut capacity = Capacity::new(&comparison.reader, &comparison.source);
 
         while let Some(compared) = comparison.next().await.map_err(explain)? {
@@ -31,7 +32,7 @@ impl Writer {
                 && self.is_selected(&difference)
             {
                 if !difference.is_permitted(&comparison.reader) {
-                    return Err(StoreError::Forbidden);
+                    return Err(Error::PermissionDenied.into());
                 }
                 capacity.check(&difference.step, &comparison.reader, &comparison.source)?;
             }
@@ -43,7 +44,7 @@ impl Writer {
         &self,
         comparison: &mut Comparison<'_>,
         permit: &BulkPermit,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), AdminError> {
         self.write_all(comparison, permit).await.map_err(explain)
     }
 
@@ -51,7 +52,7 @@ impl Writer {
         &self,
         comparison: &mut Comparison<'_>,
         permit: &BulkPermit,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), AdminError> {
         let mut batch = Batch::new(permit);
         let mut is_disclosure_recorded = false;
 
@@ -104,7 +105,7 @@ impl Writer {
         comparison: &Comparison<'_>,
         permit: &BulkPermit,
         key: &[u8],
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), AdminError> {
         let (key, to) = (quote(key), quote(&comparison.scope.key));
         let detail = if comparison.scope.is_prefix {
             format!("{key} and any later masked keys, copied to the prefix {to}")
@@ -123,11 +124,11 @@ impl Writer {
     }
 }
 
-fn explain(error: StoreError) -> StoreError {
-    match error {
-        StoreError::Compacted => StoreError::Invalid(
-            "the history has been compacted since the preview; preview it again".to_owned(),
+fn explain(error: AdminError) -> AdminError {
+    match error.code {
+        ErrorCode::Compacted => AdminError::unprocessable(
+            "the history has been compacted since the preview; preview it again",
         ),
-        other => other,
+        _ => error,
     }
 }

@@ -7,10 +7,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState};
+use kvorum_member::AdminError;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
-
-use crate::error::StoreError;
 
 /// Longest wait for the operations ahead. It is shorter than a client's timeout for any request.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
@@ -73,7 +72,7 @@ impl BulkChanges {
     pub(crate) async fn start(
         &self,
         operation: Operation,
-    ) -> Result<Arc<Mutex<Operation>>, StoreError> {
+    ) -> Result<Arc<Mutex<Operation>>, AdminError> {
         let author = operation.author.clone();
         let line = self.line(&author);
         let operation = Arc::new(Mutex::new(operation));
@@ -89,7 +88,7 @@ impl BulkChanges {
             "another bulk operation of this user is in progress; wait for it to finish, or stop it";
         timeout(WAIT_TIMEOUT, turn)
             .await
-            .map_err(|_| StoreError::NotReady(message.to_owned()))?;
+            .map_err(|_| AdminError::conflict(message))?;
         Ok(operation)
     }
 

@@ -11,14 +11,14 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use bytes::Bytes;
-use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::plan::TxnSize;
+use kvorum_admin_api::{ErrorCode, KeyMask};
 use kvorum_core::auth::{AccessDecision, KeyAccess};
 use kvorum_core::mvcc::Interval;
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
 use kvorum_core::mvcc::listing_summary::ListingSummary;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::{Actor, AuthInfo, Error, MemberHandle, RequiredPermission};
+use kvorum_member::{Actor, AdminError, AuthInfo, Error, MemberHandle, RequiredPermission};
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::compare::TargetUnion;
@@ -30,7 +30,6 @@ use kvorum_telemetry::history::{RequestCounters, RequestType};
 use kvorum_types::Timestamp;
 use prost::Message as _;
 
-use crate::error::StoreError;
 use crate::inspect::changes::{EntryKeys, EntryRevisions};
 use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
 use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry};
@@ -183,12 +182,12 @@ impl KeyStore {
     }
 
     /// Checks that the user may read the whole keyspace.
-    pub fn check_read_all(&self, auth_info: AuthInfo) -> Result<(), StoreError> {
+    pub fn check_read_all(&self, auth_info: AuthInfo) -> Result<(), AdminError> {
         self.check_read(&self.current(auth_info), &KeyInterval::prefix(b""))
     }
 
     /// Checks that the user may read a range, given [current](Self::current) credentials.
-    pub fn check_read(&self, auth_info: &AuthInfo, range: &KeyInterval) -> Result<(), StoreError> {
+    pub fn check_read(&self, auth_info: &AuthInfo, range: &KeyInterval) -> Result<(), AdminError> {
         let required = RequiredPermission::read(&range.key, &range.range_end);
         Ok(self.member.authorize(auth_info, &[required])?)
     }
@@ -206,7 +205,7 @@ impl KeyStore {
         auth_info: &AuthInfo,
         access: KeyAccess,
         range: &KeyInterval,
-    ) -> Result<(), StoreError> {
+    ) -> Result<(), AdminError> {
         if auth_info.is_internal() {
             return Ok(());
         }
@@ -228,7 +227,7 @@ impl KeyStore {
                 .any(|granted| granted.permission.perm_type() != other_type),
             None => false,
         };
-        has_any.then_some(()).ok_or(StoreError::Forbidden)
+        has_any.then_some(()).ok_or(Error::PermissionDenied.into())
     }
 
     /// Returns `true` if [`Self::change`] accepts the size of these changes. [`Self::txn_limit`] is cheaper, but has a margin.
@@ -247,7 +246,7 @@ impl KeyStore {
         auth_info: AuthInfo,
         range: &KeyInterval,
         report: impl FnOnce(&Inspector) -> Result<T, Error> + Send + 'static,
-    ) -> Result<T, StoreError> {
+    ) -> Result<T, AdminError> {
         self.check_read(&self.current(auth_info.clone()), range)?;
         let inspector = Inspector::new(&self.member);
         let report = blocking(move || Ok(report(&inspector)?)).await?;
@@ -264,7 +263,7 @@ impl KeyStore {
         prefix: &[u8],
         from: &[u8],
         revision: i64,
-    ) -> Result<KeyNames, StoreError> {
+    ) -> Result<KeyNames, AdminError> {
         self.check_read(&self.current(auth_info), &KeyInterval::prefix(prefix))?;
         let index = self.member.store().index();
         let mut scan = KeyScan::new(&index, prefix, from, revision)?;
@@ -295,7 +294,7 @@ impl KeyStore {
         &self,
         auth_info: AuthInfo,
         request: PrefixListingRequest,
-    ) -> Result<KeyListing, StoreError> {
+    ) -> Result<KeyListing, AdminError> {
         let auth_info = self.current(auth_info);
         let inspector = Inspector::new(&self.member);
         Ok(inspector
@@ -310,7 +309,7 @@ impl KeyStore {
         prefix: &[u8],
         delimiter: &[u8],
         revision: i64,
-    ) -> Result<ListingSummary, StoreError> {
+    ) -> Result<ListingSummary, AdminError> {
         let auth_info = self.current(auth_info);
         let inspector = Inspector::new(&self.member);
         Ok(inspector
@@ -323,7 +322,7 @@ impl KeyStore {
         &self,
         auth_info: AuthInfo,
         request: KeySearchRequest,
-    ) -> Result<KeySearchResult, StoreError> {
+    ) -> Result<KeySearchResult, AdminError> {
         let auth_info = self.current(auth_info);
         let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.search_keys(&auth_info, &request)?)).await
@@ -335,7 +334,7 @@ impl KeyStore {
         auth_info: AuthInfo,
         key: Vec<u8>,
         revision: i64,
-    ) -> Result<KeyAt, StoreError> {
+    ) -> Result<KeyAt, AdminError> {
         let request = pb::RangeRequest {
             key: key.into(),
             revision,
@@ -351,7 +350,7 @@ impl KeyStore {
             .map(KeyValue::decode)
             .transpose()
             .map_err(|error| {
-                StoreError::Unavailable(format!("failed to decode stored key-value pair: {error}"))
+                AdminError::unavailable(format!("failed to decode stored key-value pair: {error}"))
             })?;
         Ok(KeyAt {
             revision: if revision > 0 {
@@ -370,7 +369,7 @@ impl KeyStore {
         auth_info: AuthInfo,
         listed: ListedKey,
         revision: i64,
-    ) -> Result<Bytes, StoreError> {
+    ) -> Result<Bytes, AdminError> {
         if listed.pair.value.len() == listed.value_bytes {
             return Ok(listed.pair.value);
         }
@@ -379,7 +378,7 @@ impl KeyStore {
             .get(auth_info, listed.pair.key.into(), revision)
             .await?;
         // The key existed at this revision, so only a compaction can have removed it.
-        read.found.map(|kv| kv.value).ok_or(StoreError::Compacted)
+        read.found.map(|kv| kv.value).ok_or(Error::Compacted.into())
     }
 
     /// Returns the latest `limit` retained changes of a key before a revision.
@@ -389,7 +388,7 @@ impl KeyStore {
         key: Vec<u8>,
         before: i64,
         limit: usize,
-    ) -> Result<KeyRevisions, StoreError> {
+    ) -> Result<KeyRevisions, AdminError> {
         let auth_info = self.current(auth_info);
         let member = self.member.clone();
 
@@ -414,7 +413,7 @@ impl KeyStore {
     pub async fn stamps(
         &self,
         revisions: Vec<i64>,
-    ) -> Result<Vec<Option<ChangeStamp>>, StoreError> {
+    ) -> Result<Vec<Option<ChangeStamp>>, AdminError> {
         let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.stamps(&revisions)?)).await
     }
@@ -424,7 +423,7 @@ impl KeyStore {
         &self,
         time: Timestamp,
         is_root: bool,
-    ) -> Result<RevisionAtTime, StoreError> {
+    ) -> Result<RevisionAtTime, AdminError> {
         let turn = if is_root {
             None
         } else {
@@ -447,7 +446,7 @@ impl KeyStore {
         prefix: Vec<u8>,
         mask: KeyMask,
         revisions: EntryRevisions,
-    ) -> Result<EntryKeys, StoreError> {
+    ) -> Result<EntryKeys, AdminError> {
         let EntryRevisions { first, last, .. } = revisions;
         let (store, user) = (self.clone(), self.current(auth_info.clone()));
         let may_read = move |key: &[u8]| {
@@ -465,20 +464,21 @@ impl KeyStore {
             let start = first.map_or_else(String::new, |first| {
                 format!("begins at revision {first} and ")
             });
-            StoreError::NotFound(format!(
-                "no entry of these changes {start}ends at revision {last}"
-            ))
+            AdminError::new(
+                ErrorCode::NotFound,
+                format!("no entry of these changes {start}ends at revision {last}"),
+            )
         })
     }
 
     /// Returns the time of a revision, if it has one.
-    pub async fn revision_time(&self, revision: i64) -> Result<Option<Timestamp>, StoreError> {
+    pub async fn revision_time(&self, revision: i64) -> Result<Option<Timestamp>, AdminError> {
         let inspector = Inspector::new(&self.member);
         blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
     }
 
     /// Applies all changes atomically and returns their revision. A put keeps the key's lease.
-    pub async fn change(&self, actor: &Actor, changes: Vec<KeyChange>) -> Result<i64, StoreError> {
+    pub async fn change(&self, actor: &Actor, changes: Vec<KeyChange>) -> Result<i64, AdminError> {
         self.submit(actor, compare_and_swap(changes, None), false)
             .await
     }
@@ -490,7 +490,7 @@ impl KeyStore {
         actor: &Actor,
         change: KeyChange,
         lease: Option<i64>,
-    ) -> Result<i64, StoreError> {
+    ) -> Result<i64, AdminError> {
         let is_creation = change.value.is_some() && change.expected_revision == 0;
         self.submit(actor, compare_and_swap(vec![change], lease), is_creation)
             .await
@@ -501,7 +501,7 @@ impl KeyStore {
         actor: &Actor,
         request: pb::TxnRequest,
         may_write_blindly: bool,
-    ) -> Result<i64, StoreError> {
+    ) -> Result<i64, AdminError> {
         let auth_info = &actor.auth_info;
         let first_key = request.compare.first().map(|compare| compare.key.clone());
         let bytes = request.encoded_len();
@@ -546,7 +546,7 @@ impl KeyStore {
         if response.succeeded {
             Ok(response.header.map_or(0, |header| header.revision))
         } else {
-            Err(StoreError::Conflict)
+            Err(AdminError::key_modified())
         }
     }
 }
@@ -561,10 +561,10 @@ pub fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item = Listed
 
 /// Runs a read that may access the disk on the blocking pool.
 pub async fn blocking<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, StoreError> + Send + 'static,
-) -> Result<T, StoreError> {
+    read: impl FnOnce() -> Result<T, AdminError> + Send + 'static,
+) -> Result<T, AdminError> {
     let result = tokio::task::spawn_blocking(read).await;
-    result.unwrap_or_else(|error| Err(StoreError::Unavailable(error.to_string())))
+    result.unwrap_or_else(|error| Err(AdminError::unavailable(error.to_string())))
 }
 
 /// Builds a transaction that applies the changes if every key still has its expected modification revision.

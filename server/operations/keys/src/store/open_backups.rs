@@ -4,10 +4,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::backups::BackupViewStatus;
 use kvorum_backup::BackupView;
-
-use crate::error::StoreError;
+use kvorum_member::AdminError;
 
 /// Maximum number of open backups. Opening another one closes the least recently used.
 const VIEWS_MAX: usize = 2;
@@ -37,19 +37,17 @@ impl OpenView {
     pub async fn read<T: Send + 'static>(
         self: &Arc<Self>,
         read: impl FnOnce(&BackupView) -> std::io::Result<T> + Send + 'static,
-    ) -> Result<T, StoreError> {
+    ) -> Result<T, AdminError> {
         let failed = |error: std::io::Error| {
             let message = format!("failed to read the open backup: {error}");
-            StoreError::Unavailable(message)
+            AdminError::unavailable(message)
         };
 
         let open = Arc::clone(self);
         let result = tokio::task::spawn_blocking(move || match open.result.get() {
             Some(Ok(view)) => read(view).map_err(failed),
-            Some(Err(error)) => Err(StoreError::NotReady(error.clone())),
-            None => Err(StoreError::NotReady(
-                "the backup is still being opened".to_owned(),
-            )),
+            Some(Err(error)) => Err(AdminError::conflict(error.clone())),
+            None => Err(AdminError::conflict("the backup is still being opened")),
         });
         result.await.map_err(|error| failed(error.into()))?
     }
@@ -108,13 +106,17 @@ impl OpenBackups {
     }
 
     /// Returns a backup that this user has opened.
-    pub fn get(&self, id: &str, user: Option<&str>) -> Result<Arc<OpenView>, StoreError> {
+    pub fn get(&self, id: &str, user: Option<&str>) -> Result<Arc<OpenView>, AdminError> {
         let mut slots = lock(&self.0);
         let slot = slots
             .iter_mut()
             .find(|slot| slot.id == id && Some(&*slot.owner) == user);
-        let closed =
-            || StoreError::NotFound("the backup has been closed: open it again".to_owned());
+        let closed = || {
+            AdminError::new(
+                ErrorCode::NotFound,
+                "the backup has been closed: open it again".to_owned(),
+            )
+        };
 
         let slot = slot.ok_or_else(closed)?;
         slot.last_used = Instant::now();

@@ -5,12 +5,10 @@
 //! a key can also read it through the etcd API.
 
 use kvorum_admin_api::KeyMask;
-use kvorum_member::{Actor, MemberHandle};
+use kvorum_member::{Actor, AdminError, MemberHandle};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_settings::MASKED_PREFIXES;
-
-use crate::error::StoreError;
 
 /// Returns the mask that is effective on this member.
 pub fn key_mask(member: &MemberHandle) -> KeyMask {
@@ -31,7 +29,7 @@ pub async fn record_disclosure(
     reader: &Actor,
     operation: AuditOperation,
     detail: String,
-) -> Result<(), StoreError> {
+) -> Result<(), AdminError> {
     let event = AuditEvent {
         actor: reader.name.clone(),
         from: reader.source.clone(),
@@ -46,6 +44,6 @@ pub async fn record_disclosure(
             "failed to write the audit event that masked values require: {error}; try again when the cluster has a \
              leader"
         );
-        StoreError::Unavailable(message)
+        AdminError::unavailable(message)
     })
 }

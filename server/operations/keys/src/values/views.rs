@@ -7,10 +7,9 @@ use kvorum_admin_api::{
     KeySearchPage, KeySummary, KeyVersion, LeaseId, base64,
 };
 use kvorum_core::mvcc::listing_summary::ListingSummary;
-use kvorum_member::AuthInfo;
+use kvorum_member::{AdminError, AuthInfo};
 use kvorum_proto::mvccpb::KeyValue;
 
-use crate::error::StoreError;
 use crate::inspect::changes::EntryKeys;
 use crate::inspect::changes::EntryRevisions;
 use crate::inspect::key_search::KeySearchResult;
@@ -123,7 +122,7 @@ pub fn history(key: &[u8], revisions: &KeyRevisions, mask: &KeyMask) -> KeyHisto
 }
 
 /// Adds the time and the user of their last change to keys that the user has read.
-pub async fn add_stamps(store: &KeyStore, keys: &mut [KeySummary]) -> Result<(), StoreError> {
+pub async fn add_stamps(store: &KeyStore, keys: &mut [KeySummary]) -> Result<(), AdminError> {
     let revisions = keys.iter().map(|key| key.mod_revision).collect();
     for (key, stamp) in keys.iter_mut().zip(store.stamps(revisions).await?) {
         key.unix_ms = stamps::unix_ms(stamp.as_ref());
@@ -139,7 +138,7 @@ pub async fn change(
     auth_info: AuthInfo,
     prefix: Vec<u8>,
     revision: i64,
-) -> Result<ChangeDetail, StoreError> {
+) -> Result<ChangeDetail, AdminError> {
     let mask = key_mask(&store.member);
     let revisions = EntryRevisions {
         first: None,
