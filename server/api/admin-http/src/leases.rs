@@ -2,11 +2,9 @@
 //! recorded in the audit log.
 
 use std::fmt::Write as _;
-use std::future::Future;
-use std::sync::Arc;
 
-use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::{Actor, Admin};
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
@@ -16,12 +14,11 @@ use kvorum_keys::inspect::Inspector;
 use kvorum_keys::store::CountedWrite;
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::key_mask;
-use kvorum_member::{AdminError, AuthInfo, ConnectionInfo, Error};
+use kvorum_member::{AdminError, AuthInfo, Error};
 use kvorum_proto::{AuditOperation, etcdserverpb as pb};
 use kvorum_telemetry::history::RequestType;
 
-use crate::call::{Call, record};
-use crate::login::ConsoleCaller;
+use crate::call::Call;
 use crate::state::ConsoleState;
 
 /// Maximum number of deleted keys listed in an audit event.
@@ -147,98 +144,76 @@ fn add_renewals(report: &mut LeaseReport, members: Vec<MemberReport<Vec<Option<L
 }
 
 pub(crate) async fn grant(
-    Call {
-        console,
-        caller,
-        peer,
-        ..
-    }: Call,
+    admin: Admin,
+    actor: Actor,
     request: GrantLeaseRequest,
 ) -> Result<LeaseRef, AdminError> {
     let id = request.id.unwrap_or_default().0;
-    let ttl_s = request.ttl_s;
-    if ttl_s < 1 {
-        let text = format!("invalid ttl_s {ttl_s}: must be at least 1 second");
+    let ttl = request.ttl_s;
+    if ttl < 1 {
+        let text = format!("invalid ttl_s {ttl}: must be at least 1 second");
         return Err(AdminError::invalid(text));
     }
 
-    let member = console.member.clone();
-    let auth_info = console.store.current(caller.auth_info());
-    let granted = async move {
-        let response = member
-            .lease_grant(&auth_info, pb::LeaseGrantRequest { ttl: ttl_s, id })
-            .await?;
-        Ok((LeaseId(response.id), LeaseId(response.id).to_string()))
+    let describe = move |granted: Option<&LeaseRef>| match granted {
+        Some(lease) => format!("for {ttl} s, {}", lease.id),
+        None => format!("for {ttl} s"),
     };
-    let attempt = AuditRecord {
-        operation: AuditOperation::LeaseGranted,
-        detail: format!("for {ttl_s} s"),
+    let grant = async move |admin: Admin, actor: Actor| {
+        let auth_info = admin.store.current(actor.auth_info.clone());
+        let request = pb::LeaseGrantRequest { ttl, id };
+        let granted = admin.member.lease_grant(&auth_info, request).await;
+        count_write(&admin, &actor, "LeaseGrant", granted.is_err());
+
+        let id = LeaseId(granted.map_err(api_error)?.id);
+        Ok(LeaseRef { id })
     };
-    let id = change(console, caller, peer, attempt, granted).await?;
-    Ok(LeaseRef { id })
+    admin
+        .audited_with(actor, AuditOperation::LeaseGranted, describe, grant)
+        .await
 }
 
 pub(crate) async fn revoke(
-    Call {
-        console,
-        caller,
-        peer,
-        ..
-    }: Call,
+    admin: Admin,
+    actor: Actor,
     request: LeaseRef,
 ) -> Result<(), AdminError> {
     let LeaseId(id) = request.id;
-    let member = console.member.clone();
-    let auth_info = console.store.current(caller.auth_info());
-    let revoked = async move {
+    let describe = move |keys: Option<&String>| match keys {
+        Some(keys) if !keys.is_empty() => format!("{}, {keys}", LeaseId(id)),
+        _ => LeaseId(id).to_string(),
+    };
+
+    let revoke = async move |admin: Admin, actor: Actor| {
         // The keys are only needed for the audit log. A user who may not read them may still revoke the lease.
+        let auth_info = admin.store.current(actor.auth_info.clone());
         let lookup = pb::LeaseTimeToLiveRequest { id, keys: true };
-        let lease = member.lease_time_to_live(&auth_info, lookup).await;
-        member
-            .lease_revoke(&auth_info, pb::LeaseRevokeRequest { id })
-            .await?;
-        let keys = lease.map(|lease| lease.keys).unwrap_or_default();
-        Ok(((), describe_keys(&keys)))
+        let lease = admin.member.lease_time_to_live(&auth_info, lookup).await;
+
+        let request = pb::LeaseRevokeRequest { id };
+        let revoked = admin.member.lease_revoke(&auth_info, request).await;
+        count_write(&admin, &actor, "LeaseRevoke", revoked.is_err());
+        revoked.map_err(api_error)?;
+        Ok(describe_keys(
+            &lease.map(|lease| lease.keys).unwrap_or_default(),
+        ))
     };
-    let attempt = AuditRecord {
-        operation: AuditOperation::LeaseRevoked,
-        detail: request.id.to_string(),
-    };
-    change(console, caller, peer, attempt, revoked).await?;
-    Ok(())
+    admin
+        .audited_with(actor, AuditOperation::LeaseRevoked, describe, revoke)
+        .await
+        .map(drop)
 }
 
-/// Runs and audits a change. It yields its result, and a text to append to the audit detail.
-async fn change<T: Send + Sync + 'static>(
-    console: Arc<ConsoleState>,
-    caller: ConsoleCaller,
-    peer: ConnectionInfo,
-    mut attempt: AuditRecord,
-    change: impl Future<Output = Result<(T, String), Error>> + Send + 'static,
-) -> Result<T, AdminError> {
-    run_to_completion(async move {
-        let changed = change.await.map_err(api_error);
-        let write = CountedWrite {
-            request_type: RequestType::Lease,
-            method: match attempt.operation {
-                AuditOperation::LeaseGranted => "LeaseGrant",
-                _ => "LeaseRevoke",
-            },
-            key: None,
-            bytes: 0,
-            has_failed: changed.is_err(),
-        };
-        console.store.count_write(&caller.actor(&peer)?, &write);
-
-        if let Ok((_, result)) = &changed
-            && !result.is_empty()
-        {
-            attempt.detail = format!("{}, {result}", attempt.detail);
-        }
-        record(&console.gate, &caller, &peer, attempt, &changed).await?;
-        changed.map(|(value, _)| value)
-    })
-    .await
+/// Counts a change of a lease in the metrics, like a call of this gRPC method.
+fn count_write(admin: &Admin, actor: &Actor, method: &'static str, has_failed: bool) {
+    let write = CountedWrite {
+        request_type: RequestType::Lease,
+        method,
+        key: None,
+        bytes: 0,
+        has_failed,
+    };
+    admin.store.count_write(actor, &write);
 }
 
 /// Describes a revoked lease's keys for the audit log; empty if it had none.

@@ -1,12 +1,12 @@
 //! Routes that list and cancel the watches of all clients.
 
-use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::{Actor, Admin};
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport};
 use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 
-use crate::call::{Call, record};
+use crate::call::Call;
 
 /// Returns the watches of all members. They reveal key names, so this requires read access to all keys.
 pub(crate) async fn list(
@@ -32,42 +32,27 @@ pub(crate) async fn list(
 }
 
 pub(crate) async fn cancel(
-    Call {
-        console,
-        caller,
-        peer,
-        ..
-    }: Call,
+    admin: Admin,
+    actor: Actor,
     request: CancelWatchRequest,
 ) -> Result<(), AdminError> {
-    let member = request.member_id;
-    run_to_completion(async move {
-        let query = MemberQuery::CancelWatch {
-            id: request.id.clone(),
-        };
-        let mut members = console.admin.queries.members().into_iter();
-        let canceled = if members.any(|known| known.id == member) {
-            console.admin.queries.query_one(member, query).await
-        } else {
-            Ok(None)
-        };
-        let canceled: Result<String, AdminError> = match canceled {
-            Ok(Some(watch)) => Ok(watch),
-            Ok(None) => Err(AdminError::new(
-                ErrorCode::NotFound,
-                "this watch has already ended",
-            )),
-            Err(reason) => Err(AdminError::unavailable(reason)),
-        };
+    let CancelWatchRequest { member_id, id } = request;
+    let query = MemberQuery::CancelWatch { id: id.clone() };
+    let describe =
+        move |watch: Option<&String>| format!("{} at member {member_id}", watch.unwrap_or(&id));
 
-        let watch = canceled.clone().unwrap_or(request.id);
-        let attempt = AuditRecord {
-            operation: AuditOperation::WatchCanceled,
-            detail: format!("{watch} at member {}", request.member_id),
+    let cancel = async move |admin: Admin, _| {
+        let mut members = admin.queries.members().into_iter();
+        let canceled = if members.any(|known| known.id == member_id) {
+            let response = admin.queries.query_one(member_id, query).await;
+            response.map_err(AdminError::unavailable)?
+        } else {
+            None
         };
-        record(&console.gate, &caller, &peer, attempt, &canceled).await?;
-        canceled
-    })
-    .await?;
-    Ok(())
+        canceled.ok_or_else(|| AdminError::new(ErrorCode::NotFound, "this watch has already ended"))
+    };
+    admin
+        .audited_with(actor, AuditOperation::WatchCanceled, describe, cancel)
+        .await
+        .map(drop)
 }

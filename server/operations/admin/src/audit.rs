@@ -6,6 +6,8 @@ use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 
+use crate::context::Admin;
+
 /// Description of an attempted change. Must not contain secrets.
 #[derive(Clone, Debug)]
 pub struct AuditRecord {
@@ -36,6 +38,49 @@ pub fn api_event(event: &AuditEvent) -> kvorum_admin_api::AuditEvent {
         operation: event.operation.clone(),
         result: event.result.clone(),
         detail: event.detail.clone(),
+    }
+}
+
+impl Admin {
+    /// Runs a change [to completion](run_to_completion), and records it with its result. `detail` names the object of the
+    /// change for a person, and must not contain secrets.
+    pub async fn audited<T, F>(
+        self,
+        actor: Actor,
+        operation: AuditOperation,
+        detail: String,
+        change: impl FnOnce(Self, Actor) -> F,
+    ) -> Result<T, AdminError>
+    where
+        T: Send + Sync + 'static,
+        F: Future<Output = Result<T, AdminError>> + Send + 'static,
+    {
+        self.audited_with(actor, operation, |_| detail, change)
+            .await
+    }
+
+    /// Like [`audited`](Self::audited), for a detail that depends on the result. `describe` gets `None` after a failure.
+    pub async fn audited_with<T, F>(
+        self,
+        actor: Actor,
+        operation: AuditOperation,
+        describe: impl FnOnce(Option<&T>) -> String + Send + 'static,
+        change: impl FnOnce(Self, Actor) -> F,
+    ) -> Result<T, AdminError>
+    where
+        T: Send + Sync + 'static,
+        F: Future<Output = Result<T, AdminError>> + Send + 'static,
+    {
+        let change = change(self.clone(), actor.clone());
+        run_to_completion(async move {
+            let result = change.await;
+            let detail = describe(result.as_ref().ok());
+            actor
+                .record(&self.member, AuditRecord { operation, detail }, &result)
+                .await;
+            result
+        })
+        .await
     }
 }
 

@@ -7,9 +7,7 @@ use kvorum_admin_api::members::{
 };
 use kvorum_admin_api::{ErrorCode, MemberAction, MemberRole, MemberStatus, Overview};
 use kvorum_core::MemberId;
-use kvorum_member::{
-    AdminError, AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
-};
+use kvorum_member::{AdminError, Error, MembershipError, Replacement, RequiredPermission};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_trust::MemberCa as _;
@@ -50,18 +48,18 @@ pub async fn add(
     .await?;
 
     let detail = peer_urls.join(",");
-    let added = audited(
-        admin,
-        actor,
-        AuditOperation::MemberAdded,
-        detail,
-        async move |member, by| match role {
-            NewMemberRole::Voter => member.cluster().member_add(&by, &peer_urls, false).await,
-            NewMemberRole::Learner => member.cluster().member_add(&by, &peer_urls, true).await,
-            NewMemberRole::Arbiter => member.cluster().member_add_arbiter(&by, &peer_urls).await,
-        },
-    );
-    added.await.map(describe_added)
+    let add = async move |admin: Admin, actor: Actor| {
+        let (cluster, by) = (admin.member.cluster(), &actor.auth_info);
+        let added = match role {
+            NewMemberRole::Voter => cluster.member_add(by, &peer_urls, false).await,
+            NewMemberRole::Learner => cluster.member_add(by, &peer_urls, true).await,
+            NewMemberRole::Arbiter => cluster.member_add_arbiter(by, &peer_urls).await,
+        };
+        added.map(describe_added).map_err(explain_change)
+    };
+    admin
+        .audited(actor, AuditOperation::MemberAdded, detail, add)
+        .await
 }
 
 /// Replaces a member in a single change, in a cluster that does not use the cluster CA. The new member starts as a
@@ -85,14 +83,17 @@ pub async fn replace(
         peer_urls: request.peer_urls,
         attempt: 0,
     };
-    let added = audited(
-        admin,
-        actor,
-        AuditOperation::MemberReplaced,
-        detail,
-        async move |member, by| member.cluster().member_replace(&by, replacement).await,
-    );
-    added.await.map(describe_added)
+    let replace = async move |admin: Admin, actor: Actor| {
+        let added = admin
+            .member
+            .cluster()
+            .member_replace(&actor.auth_info, replacement)
+            .await;
+        added.map(describe_added).map_err(explain_change)
+    };
+    admin
+        .audited(actor, AuditOperation::MemberReplaced, detail, replace)
+        .await
 }
 
 /// Sets the peer URLs of a member.
@@ -103,33 +104,25 @@ pub async fn update(
 ) -> Result<(), AdminError> {
     let id = request.member_id;
     let detail = format!("id {id} to {}", request.peer_urls.join(","));
-    let updated = audited(
-        admin,
-        actor,
-        AuditOperation::MemberUpdated,
-        detail,
-        async move |member, by| {
-            member
-                .cluster()
-                .member_update(&by, id, &request.peer_urls)
-                .await
-        },
-    );
-    updated.await.map(drop)
+    let update = async move |admin: Admin, actor: Actor| {
+        let cluster = admin.member.cluster();
+        let updated = cluster
+            .member_update(&actor.auth_info, id, &request.peer_urls)
+            .await;
+        updated.map(drop).map_err(explain_change)
+    };
+    admin
+        .audited(actor, AuditOperation::MemberUpdated, detail, update)
+        .await
 }
 
 /// Lets a fleet host join again after its member was removed.
 pub async fn admit(admin: Admin, actor: Actor, name: String) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let admitted = admin.member.ca().admit_host(&name).await;
-        let attempt = AuditRecord {
-            operation: AuditOperation::HostAdmitted,
-            detail: name,
-        };
-        actor.record(&admin.member, attempt, &admitted).await;
-        Ok(admitted?)
-    })
-    .await
+    let detail = name.clone();
+    let admit = async move |admin: Admin, _| Ok(admin.member.ca().admit_host(&name).await?);
+    admin
+        .audited(actor, AuditOperation::HostAdmitted, detail, admit)
+        .await
 }
 
 /// Connects to members at new addresses, after all of them have moved. Needs no quorum.
@@ -161,30 +154,11 @@ pub async fn relocate(
     relocated
 }
 
-/// Runs a membership change with the actor's permissions, and records it.
-async fn audited<T, F>(
-    admin: Admin,
-    actor: Actor,
-    operation: AuditOperation,
-    detail: String,
-    change: impl FnOnce(MemberHandle, AuthInfo) -> F,
-) -> Result<T, AdminError>
-where
-    T: Send + Sync + 'static,
-    F: Future<Output = Result<T, MembershipError>> + Send + 'static,
-{
-    let change = change(admin.member.clone(), actor.auth_info.clone());
-    run_to_completion(async move {
-        let changed = change.await.map_err(|error| match error {
-            MembershipError::Rejected(error) => explain(error),
-            MembershipError::Url { .. } => AdminError::unprocessable(error.to_string()),
-        });
-        actor
-            .record(&admin.member, AuditRecord { operation, detail }, &changed)
-            .await;
-        changed
-    })
-    .await
+fn explain_change(error: MembershipError) -> AdminError {
+    match error {
+        MembershipError::Rejected(error) => explain(error),
+        MembershipError::Url { .. } => AdminError::unprocessable(error.to_string()),
+    }
 }
 
 /// Fails if the cluster uses its own CA: a member added without `kvorum join` would have no certificate.

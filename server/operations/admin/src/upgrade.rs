@@ -69,31 +69,27 @@ pub async fn restart(
 
 /// Raises the feature level, and records the attempt.
 pub async fn finalize(admin: Admin, actor: Actor) -> Result<FinalizedUpgrade, AdminError> {
-    run_to_completion(async move {
-        let by = actor.auth_info.clone();
-        let raised = admin
-            .member
-            .cluster()
-            .raise_feature_level(&by)
-            .await
-            .map_err(|error| match error {
-                Error::Unhealthy => {
-                    AdminError::conflict("a member is disconnected: start or remove it first")
-                }
-                error => AdminError::unavailable(error.to_string()),
-            });
+    let member = admin.member.clone();
+    let describe = move |_: Option<&_>| format!("feature level {}", member.feature_level().level.0);
 
-        let attempt = AuditRecord {
-            operation: AuditOperation::UpgradeFinalized,
-            detail: format!("feature level {}", admin.member.feature_level().level.0),
-        };
-        actor.record(&admin.member, attempt, &raised).await;
-        raised.map(|(previous, level)| FinalizedUpgrade {
+    let raise = async move |admin: Admin, actor: Actor| match admin
+        .member
+        .cluster()
+        .raise_feature_level(&actor.auth_info)
+        .await
+    {
+        Ok((previous, level)) => Ok(FinalizedUpgrade {
             previous_level: previous.0,
             level: level.0,
-        })
-    })
-    .await
+        }),
+        Err(Error::Unhealthy) => Err(AdminError::conflict(
+            "a member is disconnected: start or remove it first",
+        )),
+        Err(error) => Err(AdminError::unavailable(error.to_string())),
+    };
+    admin
+        .audited_with(actor, AuditOperation::UpgradeFinalized, describe, raise)
+        .await
 }
 
 /// Allows only the plan's next member, so that concurrent upgrades agree on which member restarts.

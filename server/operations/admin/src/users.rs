@@ -22,7 +22,7 @@ use kvorum_proto::kvorumpb::{
 };
 use zeroize::Zeroizing;
 
-use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::audit::Actor;
 use crate::context::Admin;
 use crate::{password, removal};
 
@@ -77,14 +77,9 @@ pub fn access(
 
 /// Changes a user or a role, or turns authentication on or off.
 pub async fn change(admin: Admin, actor: Actor, change: UserChange) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let (operation, detail) = describe(&change);
-        let changed = apply(&admin, &actor, change).await;
-        let attempt = AuditRecord { operation, detail };
-        actor.record(&admin.member, attempt, &changed).await;
-        changed
-    })
-    .await
+    let (operation, detail) = describe(&change);
+    let apply = async move |admin, actor| apply(&admin, &actor, change).await;
+    admin.audited(actor, operation, detail, apply).await
 }
 
 /// Returns the users and roles after checking that the caller has the root role.

@@ -253,17 +253,13 @@ pub(crate) async fn snapshot(
     }: Call,
     _: Empty,
 ) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let requested = request_snapshot(&console).await;
-        let attempt = AuditRecord {
-            operation: AuditOperation::BackupRequested,
-            detail: requested.clone().unwrap_or_default(),
-        };
-        record(&console.gate, &caller, &peer, attempt, &requested).await?;
-        requested
-    })
-    .await?;
-    Ok(())
+    let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
+    let describe = |target: Option<&String>| target.cloned().unwrap_or_default();
+    let request = async move |_, _| request_snapshot(&console).await;
+    admin
+        .audited_with(actor, AuditOperation::BackupRequested, describe, request)
+        .await
+        .map(drop)
 }
 
 /// Returns the target of the requested snapshot.

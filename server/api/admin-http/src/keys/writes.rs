@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kvorum_admin::audit::{AuditRecord, run_to_completion};
+use kvorum_admin::Admin;
 use kvorum_admin_api::{DeleteKeyRequest, KeyChangeResponse, LeaseId, PutKeyRequest};
 use kvorum_keys::store::KeyChange;
 use kvorum_keys::store::input::{decode_bytes, not_empty};
@@ -11,7 +11,7 @@ use kvorum_keys::values::masking::key_mask;
 use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 
-use crate::call::{Call, record};
+use crate::call::Call;
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 
@@ -82,24 +82,21 @@ async fn apply(
         (Some(_), _) => AuditOperation::KeyChanged,
     };
 
-    let revision = run_to_completion(async move {
-        let changed = console
-            .store
-            .change_with_lease(&caller.actor(&peer)?, change, lease)
-            .await;
-        let detail = match (&changed, lease) {
-            (Ok(revision), None) => format!("{key} at revision {revision}"),
-            (Ok(revision), Some(0)) => format!("{key} at revision {revision}, without a lease"),
-            (Ok(revision), Some(id)) => {
-                format!("{key} at revision {revision}, lease {}", LeaseId(id))
-            }
-            (Err(_), _) => key,
-        };
-        let attempt = AuditRecord { operation, detail };
-        record(&console.gate, &caller, &peer, attempt, &changed).await?;
-        Ok(changed?)
-    })
-    .await?;
+    let describe = move |revision: Option<&i64>| match (revision, lease) {
+        (Some(revision), None) => format!("{key} at revision {revision}"),
+        (Some(revision), Some(0)) => format!("{key} at revision {revision}, without a lease"),
+        (Some(revision), Some(id)) => {
+            format!("{key} at revision {revision}, lease {}", LeaseId(id))
+        }
+        (None, _) => key,
+    };
+
+    let write =
+        async move |admin: Admin, actor| admin.store.change_with_lease(&actor, change, lease).await;
+    let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
+    let revision = admin
+        .audited_with(actor, operation, describe, write)
+        .await?;
     Ok(KeyChangeResponse { revision })
 }
 

@@ -1,10 +1,9 @@
 //! Compactions and alarms. Every attempted change is recorded in the audit log.
 
-use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use kvorum_admin::audit::{AuditRecord, run_to_completion};
 use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::{Actor, Admin};
 use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
 use kvorum_admin_api::{
@@ -12,14 +11,12 @@ use kvorum_admin_api::{
     format,
 };
 use kvorum_keys::inspect::Inspector;
-use kvorum_member::{AdminError, ConnectionInfo, Error};
+use kvorum_member::{AdminError, Error};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest};
 
-use crate::call::{Call, record};
-use crate::login::ConsoleCaller;
-use crate::state::ConsoleState;
+use crate::call::Call;
 
 /// Interval between checks for free space after a compaction.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -49,75 +46,54 @@ pub(crate) async fn plans(
 }
 
 pub(crate) async fn compact(
-    Call {
-        console,
-        caller,
-        peer,
-        ..
-    }: Call,
+    admin: Admin,
+    actor: Actor,
     request: CompactRequest,
 ) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let auth_info = console.store.current(caller.auth_info());
+    let detail = format!("at revision {}", format::signed(request.revision));
+    let compact = async move |admin: Admin, actor: Actor| {
+        let auth_info = admin.store.current(actor.auth_info.clone());
         let compaction = CompactionRequest {
             revision: request.revision,
             physical: false,
         };
-        let compacted = console
+        admin
             .member
             .compact(&auth_info, compaction)
             .await
-            .map_err(api_error);
-        let attempt = AuditRecord {
-            operation: AuditOperation::HistoryCompacted,
-            detail: format!("at revision {}", format::signed(request.revision)),
-        };
-        record(&console.gate, &caller, &peer, attempt, &compacted).await?;
-        compacted?;
-        if request.clear_alarm {
-            tokio::spawn(clear_when_resolved(console, caller, peer));
-        }
+            .map_err(api_error)?;
 
+        if request.clear_alarm {
+            tokio::spawn(clear_when_resolved(admin, actor));
+        }
         Ok(())
-    })
-    .await?;
-    Ok(())
+    };
+    admin
+        .audited(actor, AuditOperation::HistoryCompacted, detail, compact)
+        .await
 }
 
 pub(crate) async fn clear_alarm(
-    Call {
-        console,
-        caller,
-        peer,
-        ..
-    }: Call,
+    admin: Admin,
+    actor: Actor,
     alarm: Alarm,
 ) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let blocker = if alarm.kind == AlarmType::Nospace.as_str_name() {
-            alarm_clear_blocker(&disks(&console).await)
-        } else {
-            None
-        };
-        let obstacle = blocker.map(|reason| AdminError::conflict(reason));
-        clear(&console, &caller, &peer, &alarm, obstacle).await
-    })
-    .await?;
-    Ok(())
+    let blocker = if alarm.kind == AlarmType::Nospace.as_str_name() {
+        alarm_clear_blocker(&disks(&admin).await)
+    } else {
+        None
+    };
+    clear(admin, actor, &alarm, blocker).await
 }
 
 /// Clears the `NOSPACE` alarms as soon as all members have free space again. Gives up if there is still none after the
 /// compaction.
-async fn clear_when_resolved(
-    console: Arc<ConsoleState>,
-    caller: ConsoleCaller,
-    peer: ConnectionInfo,
-) {
+async fn clear_when_resolved(admin: Admin, actor: Actor) {
     let started = Instant::now();
     loop {
-        let mut alarms = console.admin.overview().alarms;
+        let mut alarms = admin.overview().alarms;
         alarms.retain(|alarm| alarm.kind == AlarmType::Nospace.as_str_name());
-        let disks = disks(&console).await;
+        let disks = disks(&admin).await;
         let is_done = |alarm: &Alarm| {
             let mut member_disks = disks
                 .iter()
@@ -127,7 +103,7 @@ async fn clear_when_resolved(
         if alarms.iter().all(is_done) && alarm_clear_blocker(&disks).is_none() {
             for alarm in alarms {
                 // A failure is recorded in the audit log, and the alarm stays visible.
-                let _ = clear(&console, &caller, &peer, &alarm, None).await;
+                let _ = clear(admin.clone(), actor.clone(), &alarm, None).await;
             }
             return;
         }
@@ -146,17 +122,16 @@ async fn clear_when_resolved(
     }
 }
 
-async fn disks(console: &ConsoleState) -> Vec<MemberReport<DiskReport>> {
-    console.admin.queries.query_all(MemberQuery::Disk).await
+async fn disks(admin: &Admin) -> Vec<MemberReport<DiskReport>> {
+    admin.queries.query_all(MemberQuery::Disk).await
 }
 
-/// Clears an alarm unless `obstacle` is set, and audits the attempt.
+/// Clears an alarm unless there is a `blocker`, and audits the attempt.
 async fn clear(
-    console: &ConsoleState,
-    caller: &ConsoleCaller,
-    peer: &ConnectionInfo,
+    admin: Admin,
+    actor: Actor,
     alarm: &Alarm,
-    obstacle: Option<AdminError>,
+    blocker: Option<String>,
 ) -> Result<(), AdminError> {
     let kind = AlarmType::from_str_name(&alarm.kind)
         .filter(|kind| *kind != AlarmType::None)
@@ -168,23 +143,18 @@ async fn clear(
         alarm: kind.into(),
     };
 
-    let auth_info = console.store.current(caller.auth_info());
-    let cleared = match obstacle {
-        Some(obstacle) => Err(obstacle),
-        None => console
-            .member
-            .maintenance()
-            .alarm(&auth_info, request)
-            .await
-            .map(drop)
-            .map_err(api_error),
+    let detail = format!("{} of member {member_id}", alarm.kind);
+    let clear = async move |admin: Admin, actor: Actor| {
+        if let Some(reason) = blocker {
+            return Err(AdminError::conflict(reason));
+        }
+        let auth_info = admin.store.current(actor.auth_info);
+        let cleared = admin.member.maintenance().alarm(&auth_info, request).await;
+        cleared.map(drop).map_err(api_error)
     };
-    let attempt = AuditRecord {
-        operation: AuditOperation::AlarmCleared,
-        detail: format!("{} of member {member_id}", alarm.kind),
-    };
-    record(&console.gate, caller, peer, attempt, &cleared).await?;
-    cleared
+    admin
+        .audited(actor, AuditOperation::AlarmCleared, detail, clear)
+        .await
 }
 
 /// Converts a maintenance error to an API error with advice.

@@ -16,7 +16,7 @@ use super::accounts::{self, Accounts, describe_access, permissions};
 use super::credentials::{generate_password, issue_certificate};
 use super::endpoints::Endpoints;
 use super::snippets::Connection;
-use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::audit::Actor;
 use crate::context::Admin;
 
 /// Smallest number of voters that tolerates a failure.
@@ -54,13 +54,14 @@ pub async fn create(
     actor: Actor,
     request: CreateApplicationRequest,
 ) -> Result<ApplicationCredentials, AdminError> {
-    run_to_completion(async move {
-        let created = create_application(&admin, &actor, &request).await;
-        let attempt = creation_record(&request.name, &request.keys, request.read_only);
-        actor.record(&admin.member, attempt, &created).await;
-        Ok(with_warnings(&admin, created?))
-    })
-    .await
+    let detail = describe(&request.name, &request.keys, request.read_only);
+    let create = async move |admin, actor| {
+        let credentials = create_application(&admin, &actor, &request).await?;
+        Ok(with_warnings(&admin, credentials))
+    };
+    admin
+        .audited(actor, AuditOperation::ApplicationCreated, detail, create)
+        .await
 }
 
 /// Creates an application without credentials. Succeeds if it exists with the same access, so that each of its hosts
@@ -70,26 +71,43 @@ pub async fn grant(
     actor: Actor,
     request: GrantAccessRequest,
 ) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let is_new = grant_access(&admin, &actor, &request).await;
-        if !matches!(is_new, Ok(false)) {
-            let attempt = creation_record(&request.name, &request.keys, request.read_only);
-            actor.record(&admin.member, attempt, &is_new).await;
-        }
-        is_new.map(drop)
-    })
-    .await
+    let GrantAccessRequest {
+        name,
+        keys,
+        read_only,
+    } = request;
+    let detail = describe(&name, &keys, read_only);
+    let wanted = permissions(&keys, read_only);
+
+    // A repeated command changes nothing, so it is not recorded.
+    let is_current = admin.catch_up().await;
+    let exists = |wanted: &Vec<_>| accounts(&admin, &actor).exists_with(&name, wanted);
+    if is_current && wanted.as_ref().is_ok_and(exists) {
+        return Ok(());
+    }
+
+    let create = async move |admin: Admin, actor| {
+        accounts::check_name(&name)?;
+        let wanted = wanted?;
+        admin.require_quorum().await?;
+
+        let accounts = accounts(&admin, &actor);
+        accounts.check_no_user(&name)?;
+        accounts.check_no_credentials(&name)?;
+        accounts.create(&name, wanted, None, async { Ok(()) }).await
+    };
+    admin
+        .audited(actor, AuditOperation::ApplicationCreated, detail, create)
+        .await
 }
 
-fn creation_record(name: &str, keys: &KeyScope, is_read_only: bool) -> AuditRecord {
-    AuditRecord {
-        operation: AuditOperation::ApplicationCreated,
-        detail: format!(
-            "{}, {}",
-            quote(name.as_bytes()),
-            describe_access(keys, is_read_only)
-        ),
-    }
+/// Describes an application for the audit log.
+fn describe(name: &str, keys: &KeyScope, is_read_only: bool) -> String {
+    format!(
+        "{}, {}",
+        quote(name.as_bytes()),
+        describe_access(keys, is_read_only)
+    )
 }
 
 /// Changes the keys that an application may access. Its credentials stay the same.
@@ -98,33 +116,32 @@ pub async fn update_access(
     actor: Actor,
     request: UpdateAccessRequest,
 ) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let UpdateAccessRequest {
-            name,
-            keys,
-            read_only,
-        } = request;
-        let mut is_read_only = read_only.unwrap_or_default();
-        let updating = async {
-            admin.check_not_declared(&name, "change")?;
-            admin.require_quorum().await?;
+    let UpdateAccessRequest {
+        name,
+        keys,
+        read_only,
+    } = request.clone();
+    let describe = move |is_read_only: Option<&bool>| {
+        let is_read_only = is_read_only.copied().or(read_only).unwrap_or_default();
+        describe(&request.name, &request.keys, is_read_only)
+    };
 
-            let accounts = accounts(&admin, &actor);
-            is_read_only = read_only.unwrap_or(accounts.find(&name)?.is_read_only());
-            accounts
-                .set_permissions(&name, &permissions(&keys, is_read_only)?)
-                .await
-        };
-        let updated = updating.await;
+    let update = async move |admin: Admin, actor| {
+        admin.check_not_declared(&name, "change")?;
+        admin.require_quorum().await?;
 
-        let attempt = AuditRecord {
-            operation: AuditOperation::ApplicationAccessChanged,
-            ..creation_record(&name, &keys, is_read_only)
-        };
-        actor.record(&admin.member, attempt, &updated).await;
-        updated
-    })
-    .await
+        let accounts = accounts(&admin, &actor);
+        let is_read_only = read_only.unwrap_or(accounts.find(&name)?.is_read_only());
+        accounts
+            .set_permissions(&name, &permissions(&keys, is_read_only)?)
+            .await?;
+        Ok(is_read_only)
+    };
+    let operation = AuditOperation::ApplicationAccessChanged;
+    admin
+        .audited_with(actor, operation, describe, update)
+        .await
+        .map(drop)
 }
 
 /// Issues a new certificate or password.
@@ -133,16 +150,13 @@ pub async fn reissue(
     actor: Actor,
     request: ReissueCredentialsRequest,
 ) -> Result<ApplicationCredentials, AdminError> {
-    run_to_completion(async move {
-        let issued = reissue_credentials(&admin, &actor, &request).await;
-        let attempt = AuditRecord {
-            operation: AuditOperation::ApplicationCredentialsReissued,
-            detail: quote(request.name.as_bytes()),
-        };
-        actor.record(&admin.member, attempt, &issued).await;
-        Ok(with_warnings(&admin, issued?))
-    })
-    .await
+    let detail = quote(request.name.as_bytes());
+    let reissue = async move |admin, actor| {
+        let credentials = reissue_credentials(&admin, &actor, &request).await?;
+        Ok(with_warnings(&admin, credentials))
+    };
+    let operation = AuditOperation::ApplicationCredentialsReissued;
+    admin.audited(actor, operation, detail, reissue).await
 }
 
 /// Deletes an application, and revokes its certificates.
@@ -151,21 +165,15 @@ pub async fn delete(
     actor: Actor,
     DeleteApplicationRequest { name }: DeleteApplicationRequest,
 ) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let deleting = async {
-            admin.check_not_declared(&name, "remove")?;
-            admin.require_quorum().await?;
-            accounts(&admin, &actor).delete(&admin, &actor, &name).await
-        };
-        let deleted = deleting.await;
-        let attempt = AuditRecord {
-            operation: AuditOperation::ApplicationDeleted,
-            detail: quote(name.as_bytes()),
-        };
-        actor.record(&admin.member, attempt, &deleted).await;
-        deleted
-    })
-    .await
+    let detail = quote(name.as_bytes());
+    let delete = async move |admin: Admin, actor| {
+        admin.check_not_declared(&name, "remove")?;
+        admin.require_quorum().await?;
+        accounts(&admin, &actor).delete(&admin, &actor, &name).await
+    };
+    admin
+        .audited(actor, AuditOperation::ApplicationDeleted, detail, delete)
+        .await
 }
 
 fn with_warnings(admin: &Admin, mut credentials: ApplicationCredentials) -> ApplicationCredentials {
@@ -214,30 +222,6 @@ fn lifetime_s(requested: Option<i64>) -> Result<i64, AdminError> {
             "the certificate lifetime is out of range: use 1s to 3650d",
         )),
     }
-}
-
-/// Returns `false` if the application already has the access.
-async fn grant_access(
-    admin: &Admin,
-    actor: &Actor,
-    request: &GrantAccessRequest,
-) -> Result<bool, AdminError> {
-    let name = request.name.as_str();
-    accounts::check_name(name)?;
-    let permissions = permissions(&request.keys, request.read_only)?;
-
-    admin.require_quorum().await?;
-    let accounts = accounts(admin, actor);
-    if accounts.exists_with(name, &permissions) {
-        return Ok(false);
-    }
-
-    accounts.check_no_user(name)?;
-    accounts.check_no_credentials(name)?;
-
-    accounts
-        .create(name, permissions, None, async { Ok(true) })
-        .await
 }
 
 async fn create_application(

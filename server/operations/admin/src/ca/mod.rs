@@ -19,7 +19,7 @@ use kvorum_proto::kvorumpb::{
 };
 use kvorum_trust::{CaChange, CaRequestError, KeyOrigin, MemberCa as _};
 
-use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::audit::Actor;
 use crate::context::Admin;
 use crate::session_epoch;
 
@@ -161,10 +161,7 @@ pub async fn issue(
     } else {
         (CertificateKind::Client, "client")
     };
-    let attempt = AuditRecord {
-        operation: AuditOperation::CertificateIssued,
-        detail: format!("for {holder} {}", request.user),
-    };
+    let detail = format!("for {holder} {}", request.user);
     let request = CertificateIssueRequest {
         csr_der: csr.into(),
         kind: kind.into(),
@@ -174,25 +171,21 @@ pub async fn issue(
         managed_dir: request.managed_dir.unwrap_or_default(),
     };
 
-    run_to_completion(async move {
+    let issue = async move |admin: Admin, actor: Actor| {
+        let by = IssuedBy::Administrator(actor.name);
         let issued = admin
             .member
             .ca()
-            .issue_certificate(
-                IssuedBy::Administrator(actor.name.clone()),
-                origin,
-                &request,
-            )
-            .await;
-        actor.record(&admin.member, attempt, &issued).await;
-
-        let issued = issued?;
+            .issue_certificate(by, origin, &request)
+            .await?;
         Ok(IssuedCertificate {
             chain_pem: certificates_to_pem(&issued.chain_der),
             roots_pem: certificates_to_pem(&issued.bundle_der),
         })
-    })
-    .await
+    };
+    admin
+        .audited(actor, AuditOperation::CertificateIssued, detail, issue)
+        .await
 }
 
 /// Returns the revocation list for external verifiers. `ttl_s` is the time until the next one is due; 0 for a week.
@@ -235,13 +228,9 @@ async fn change(
     actor: Actor,
     change: CaChange,
 ) -> Result<Option<TokenCreateResponse>, AdminError> {
-    run_to_completion(async move {
-        let (operation, detail) = change.describe();
-        let changed = admin.member.ca().change(&actor.name, change).await;
-        actor
-            .record(&admin.member, AuditRecord { operation, detail }, &changed)
-            .await;
-        Ok(changed?)
-    })
-    .await
+    let (operation, detail) = change.describe();
+    let apply = async move |admin: Admin, actor: Actor| {
+        Ok(admin.member.ca().change(&actor.name, change).await?)
+    };
+    admin.audited(actor, operation, detail, apply).await
 }

@@ -21,7 +21,7 @@ use kvorum_trust::{CaRequestError, MemberCa as _};
 use kvorum_types::Timestamp;
 use tokio::time::{sleep, timeout};
 
-use crate::audit::{Actor, AuditRecord, run_to_completion};
+use crate::audit::Actor;
 use crate::context::Admin;
 
 pub use review::review;
@@ -39,37 +39,39 @@ pub async fn lock_out(
     actor: Actor,
     request: LockoutRequest,
 ) -> Result<LockoutReport, AdminError> {
-    run_to_completion(async move {
-        let begun = begin(&admin, &actor, &request).await;
-        let attempt = AuditRecord {
-            operation: AuditOperation::LockoutStarted,
-            detail: request.member.clone(),
-        };
-        actor.record(&admin.member, attempt, &begun).await;
-        let name = begun?;
+    let (detail, by) = (request.member.clone(), actor.name.clone());
+    let begin = async move |admin, actor| begin(&admin, &actor, &request).await;
+    let operation = AuditOperation::LockoutStarted;
+    let name = admin
+        .clone()
+        .audited(actor, operation, detail, begin)
+        .await?;
 
-        let finished = async {
-            while admin.member.ca_state().is_locking_out() {
-                sleep(POLL_INTERVAL).await;
-            }
-        };
-        let has_finished = timeout(TIMEOUT, finished).await.is_ok();
-
-        // Until the keys are replaced, the thief can start a lockout too.
-        let ca_state = admin.member.ca_state();
-        let own = ca_state.lockout().filter(|lockout| (&lockout.member_name, &lockout.started_by) == (&name, &actor.name));
-        match own {
-            Some(lockout) if has_finished => Ok(LockoutReport {
-                withdrawn: lockout.withdrawn.clone(),
-                tasks: tasks(&admin),
-            }),
-            Some(_) => Err(AdminError::unavailable("the lockout has not finished yet, and the host still has access. It continues while the cluster has a \
-                 quorum: `kvorum status` shows when it is done",
-            )),
-            None => Err(AdminError::conflict("another lockout has replaced this one: check `kvorum events`, and start again")),
+    let finished = async {
+        while admin.member.ca_state().is_locking_out() {
+            sleep(POLL_INTERVAL).await;
         }
-    })
-    .await
+    };
+    let has_finished = timeout(TIMEOUT, finished).await.is_ok();
+
+    // Until the keys are replaced, the thief can start a lockout too.
+    let ca_state = admin.member.ca_state();
+    let own = ca_state
+        .lockout()
+        .filter(|lockout| lockout.member_name == name && lockout.started_by == by);
+    match own {
+        Some(lockout) if has_finished => Ok(LockoutReport {
+            withdrawn: lockout.withdrawn.clone(),
+            tasks: tasks(&admin),
+        }),
+        Some(_) => Err(AdminError::unavailable(
+            "the lockout has not finished yet, and the host still has access. It continues while the cluster has a \
+             quorum: `kvorum status` shows when it is done",
+        )),
+        None => Err(AdminError::conflict(
+            "another lockout has replaced this one: check `kvorum events`, and start again",
+        )),
+    }
 }
 
 /// Checks and starts the lockout. Returns the name of the member.
@@ -138,21 +140,19 @@ fn check_remaining(members: &[MemberStatus]) -> Result<(), AdminError> {
 
 /// Ends the health check of the last lockout.
 pub async fn dismiss(admin: Admin, actor: Actor) -> Result<(), AdminError> {
-    run_to_completion(async move {
-        let ca_state = admin.member.ca().latest_state().await?;
-        let lockout = ca_state
-            .lockout()
-            .ok_or_else(|| AdminError::conflict("no lockout has remaining tasks"))?;
+    let ca_state = admin.member.ca().latest_state().await?;
+    let lockout = ca_state
+        .lockout()
+        .ok_or_else(|| AdminError::conflict("no lockout has remaining tasks"))?;
 
+    let detail = lockout.member_name.clone();
+    let dismiss = async move |admin: Admin, _| {
         let dismissed = admin.member.ca().dismiss_lockout().await;
-        let attempt = AuditRecord {
-            operation: AuditOperation::LockoutDismissed,
-            detail: lockout.member_name.clone(),
-        };
-        actor.record(&admin.member, attempt, &dismissed).await;
         Ok(dismissed.map_err(CaRequestError::from)?)
-    })
-    .await
+    };
+    admin
+        .audited(actor, AuditOperation::LockoutDismissed, detail, dismiss)
+        .await
 }
 
 /// Returns what only a person can do after a lockout. A password or credential leaves the list once it has changed.
