@@ -120,7 +120,8 @@ impl MemberChecks {
     /// Evaluates the checks and returns this member's report. The subjects of the checks are empty.
     pub(super) async fn evaluate(&mut self, backups_failed_for: Duration) -> MemberHealth {
         let status = self.handle.status();
-        let inspector = Inspector::new(&self.handle);
+        let history = self.handle.telemetry().history();
+        let leader_changes = history.leader_changes(&self.handle.members());
         let db_size = self.handle.lasting_size();
         let quota = match status.quota {
             i64::MAX => 0,
@@ -175,7 +176,7 @@ impl MemberChecks {
             outages: self.handle.telemetry().history().availability_version(),
             put_bytes: self.handle.put_space_bytes(),
             is_starting: !self.handle.is_ready(),
-            failovers: count_failovers(&inspector.leader_changes(), now),
+            failovers: count_failovers(&leader_changes, now),
             has_backup_target: settings.get(BACKUP_TARGET).is_some(),
             is_restore_drill: settings.is_restore_drill(),
             backups: self.process.backups.borrow().clone(),

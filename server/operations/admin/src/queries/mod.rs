@@ -2,6 +2,7 @@
 //! quorum.
 
 pub mod backups;
+pub(crate) mod disk;
 pub(crate) mod recovery;
 pub(crate) mod watches;
 
@@ -186,7 +187,12 @@ async fn serve_locally(
             Timestamp::from_unsigned_s(since_unix_s),
             &reachable,
         )),
-        MemberQuery::Leaders => json(inspector.leader_changes()),
+        MemberQuery::Leaders => json(
+            handle
+                .telemetry()
+                .history()
+                .leader_changes(&handle.members()),
+        ),
         MemberQuery::Availability => json(handle.availability_record()),
         MemberQuery::SlowRequests => json(handle.telemetry().slow_requests()),
         MemberQuery::Instances => json(handle.telemetry().instances().report()),
@@ -195,7 +201,8 @@ async fn serve_locally(
         }
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
-            let report = tokio::task::spawn_blocking(move || inspector.disk_report())
+            let handle = handle.clone();
+            let report = tokio::task::spawn_blocking(move || disk::report(&handle))
                 .await
                 .map_err(|error| error.to_string())?;
             json(report.map_err(|error| format!("failed to measure the disk: {error}"))?)

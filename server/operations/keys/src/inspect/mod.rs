@@ -4,7 +4,6 @@
 
 pub mod changes;
 mod compaction_plans;
-mod disk_report;
 pub mod key_search;
 mod lease_report;
 mod lock_report;
@@ -13,7 +12,6 @@ mod prefix_usage;
 mod revision_times;
 pub mod stamps;
 
-use kvorum_admin_api::LeaderChange;
 use kvorum_member::{MemberHandle, StoreReader};
 
 pub use revision_times::RevisionAtTime;
@@ -40,14 +38,5 @@ impl Inspector {
     fn history_bounds(&self) -> (i64, i64) {
         let index = self.store().index();
         (index.current(), index.compacted().max(1))
-    }
-
-    /// Returns the leader changes that this member has recorded, oldest first.
-    #[must_use]
-    pub fn leader_changes(&self) -> Vec<LeaderChange> {
-        self.handle
-            .telemetry()
-            .history()
-            .leader_changes(&self.handle.members())
     }
 }
