@@ -4,12 +4,12 @@ use std::io::{Read as _, Write as _};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
-use kvorum_pki::shell_quote;
 use kvorum_tests::cli::Host;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
+use kvorum_types::shell_quote;
 
 const COLUMNS: usize = 80;
 const GREEN: &str = "\x1b[32m";

@@ -8,8 +8,9 @@ use std::path::Path;
 use kvorum_admin::setup_links;
 use kvorum_admin_api::SetupLink;
 use kvorum_member::MemberHandle;
-use kvorum_pki::{secret_files, shell_quote};
+use kvorum_pki::secret_files;
 use kvorum_storage::data_dir::PKI;
+use kvorum_types::shell_quote;
 use tracing::info;
 
 use crate::config::{HostSettings, SHOW_LINK_VARIABLE, default_data_dir};

@@ -10,9 +10,10 @@ use kvorum_daemon::config::{self, Flags, HostSettings, SingleAddress};
 use kvorum_daemon::data_dir::owner;
 use kvorum_daemon::host::{network, sudo};
 use kvorum_daemon::startup::{bind, certificates, transport};
-use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files, shell_quote};
+use kvorum_pki::{JoinToken, RootPin, certificates_from_pem, safe_path, secret_files};
 use kvorum_storage::data_dir::{IDENTITY, Marker, PKI, STATE};
 use kvorum_trust::{JoinError, JoinOptions, JoinedMember};
+use kvorum_types::shell_quote;
 
 use crate::client::AdminClient;
 use crate::join_token::{JOIN_TIMEOUT, read_token};

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use kvorum_admin_api::{CreateJoinTokenRequest, endpoints};
-use kvorum_pki::{JoinToken, shell_quote};
+use kvorum_pki::JoinToken;
+use kvorum_types::shell_quote;
 use zeroize::Zeroizing;
 
 use crate::client::AdminClient;

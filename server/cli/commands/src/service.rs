@@ -16,10 +16,11 @@ use kvorum_daemon::config::{DATA_DIR, Flags, HostSettings, SingleAddress};
 use kvorum_daemon::host::file_owner::{ids, user};
 use kvorum_daemon::startup::{bind, decide};
 use kvorum_daemon::{config, listeners};
-use kvorum_pki::{safe_path, shell_quote};
+use kvorum_pki::safe_path;
 use kvorum_settings::{
     CONFIG, LISTEN_CONSOLE_URL, SettingDefinition, VARIABLE_PREFIX, host_settings,
 };
+use kvorum_types::shell_quote;
 
 use crate::client::AdminClient;
 use crate::output::progress::Progress;

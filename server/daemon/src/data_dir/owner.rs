@@ -5,8 +5,9 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
-use kvorum_pki::{safe_path, shell_quote};
+use kvorum_pki::safe_path;
 use kvorum_storage::data_dir::PKI;
+use kvorum_types::shell_quote;
 
 use crate::host::file_owner::{as_user, as_user_of, ids, user};
 

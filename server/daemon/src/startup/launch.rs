@@ -4,7 +4,7 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use kvorum_admin::{ClientTls, HostInfo, Launch, Supervisor};
-use kvorum_pki::shell_quote;
+use kvorum_types::shell_quote;
 
 use crate::config::{self, HostSettings};
 use crate::host::file_owner;

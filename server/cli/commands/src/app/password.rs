@@ -8,8 +8,9 @@ use kvorum_admin_api::applications::{
 };
 use kvorum_admin_api::{UsersResponse, endpoints};
 use kvorum_daemon::error_chain::error_chain;
-use kvorum_pki::{safe_path, shell_quote};
+use kvorum_pki::safe_path;
 use kvorum_proto::etcdserverpb::AuthenticateRequest;
+use kvorum_types::shell_quote;
 
 use super::password_files::{OutputDir, password_file};
 use super::{AddArgs, find};

@@ -21,9 +21,8 @@ use kvorum_admin_api::{
 };
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::host::sudo;
-use kvorum_pki::{
-    CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr, shell_quote,
-};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, certificates_from_pem, csr};
+use kvorum_types::shell_quote;
 use output_files::{CreatedDirs, OutputFiles, check_file_name};
 use rustls::pki_types::CertificateDer;
 use serde_json::json;

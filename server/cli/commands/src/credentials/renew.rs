@@ -8,8 +8,9 @@ use std::path::Path;
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_daemon::error_chain::error_chain;
 use kvorum_daemon::host::file_owner::{as_user_of, with_own_group};
-use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, safe_path, shell_quote};
+use kvorum_pki::{CertificateChain, KeyPair, KeyPairChain, csr, safe_path};
 use kvorum_trust::JoinError;
+use kvorum_types::shell_quote;
 use rustix::process::geteuid;
 
 use super::output_files::{self, OutputFiles};

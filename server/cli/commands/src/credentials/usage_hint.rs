@@ -3,7 +3,8 @@
 use std::net::IpAddr;
 use std::path::Path;
 
-use kvorum_pki::{KeyPairChain, shell_quote};
+use kvorum_pki::KeyPairChain;
+use kvorum_types::shell_quote;
 
 use super::OutputFiles;
 use crate::output::escape::escape_for_terminal;

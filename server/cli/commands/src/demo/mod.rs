@@ -21,7 +21,7 @@ use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
 use kvorum_admin_api::{ChangeMemberRequest, MemberRole, Secret, UserChange, endpoints};
 use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 use kvorum_daemon::welcome;
-use kvorum_pki::shell_quote;
+use kvorum_types::shell_quote;
 use site::Service;
 use tokio::signal::unix::{SignalKind, signal};
 use traffic::Application;

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use kvorum_daemon::config::HostSettings;
 use kvorum_daemon::host::file_owner::{OTHERS, group, ids, mode, user};
-use kvorum_pki::shell_quote;
 use kvorum_storage::data_dir::{FILE_SYSTEM_ENTRIES, PKI};
+use kvorum_types::shell_quote;
 
 use super::finding::{Finding, Verdict};
 

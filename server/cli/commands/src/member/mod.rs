@@ -16,8 +16,8 @@ use kvorum_admin_api::{
     ChangeMemberRequest, Empty, Endpoint, MemberId, MemberRole, MemberStatus, Overview, endpoints,
 };
 use kvorum_daemon::exit::ProcessExit;
-use kvorum_pki::shell_quote;
 use kvorum_settings::{BACKUP_MEMBER, BACKUP_TARGET};
+use kvorum_types::shell_quote;
 use lockout::LockoutArgs;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! Escapes untrusted names, which could otherwise clear the screen or forge lines of output.
 
-use kvorum_pki::{is_terminal_control, shell_quote};
+use kvorum_types::{is_terminal_control, shell_quote};
 
 /// Escapes all characters of a name that control a terminal or the text direction.
 pub(crate) fn escape_for_terminal(name: &str) -> String {

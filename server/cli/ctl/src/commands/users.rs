@@ -4,7 +4,6 @@ use std::io;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kvorum_pki::shell_quote;
 use kvorum_proto::REJECT_DISCARDED_PASSWORD;
 use kvorum_proto::authpb::UserAddOptions;
 use kvorum_proto::etcdserverpb::{
@@ -12,6 +11,7 @@ use kvorum_proto::etcdserverpb::{
     AuthStatusRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
+use kvorum_types::shell_quote;
 use serde_json::Value;
 use tokio::time::timeout;
 use tonic::metadata::MetadataValue;

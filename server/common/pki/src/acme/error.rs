@@ -2,10 +2,11 @@
 
 use std::path::PathBuf;
 
+use kvorum_types::shell_quote;
 use rustls_acme::acme::AcmeError as ProtocolError;
 
+use crate::PkiError;
 use crate::secret_files::SecretFileError;
-use crate::{PkiError, shell_quote};
 
 /// Maximum number of names in one certificate.
 pub(super) const NAMES_MAX: usize = 100;

@@ -85,7 +85,7 @@ fn uid() -> u32 {
 
 /// Quotes a path for a command line.
 fn quoted(path: &Path) -> String {
-    crate::shell_quote(&path.to_string_lossy())
+    kvorum_types::shell_quote(&path.to_string_lossy())
 }
 
 /// Creates a directory with access for the owner only, unless it exists, and checks it.

@@ -9,9 +9,9 @@ use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::formation::SuspectedLoss;
 use kvorum_core::start_decision::Fleet;
 use kvorum_pki::secret_files::DOMAIN;
-use kvorum_pki::shell_quote;
 use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, REPLACED, STATE, kept_directories};
 use kvorum_telemetry::Condition;
+use kvorum_types::shell_quote;
 
 use crate::handle::MemberHandle;
 use crate::options::MemberOptions;

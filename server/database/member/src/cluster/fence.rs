@@ -5,8 +5,8 @@
 //! election, and a peer may be unreachable at the next start.
 
 use kvorum_core::start_decision::Fleet;
-use kvorum_pki::shell_quote;
 use kvorum_storage::data_dir::{Marker, PKI};
+use kvorum_types::shell_quote;
 
 use crate::options::MemberOptions;
 

@@ -9,7 +9,6 @@ use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
 use kvorum_keys::text::quote;
 use kvorum_member::{Actor, AdminError, AuthInfo, MemberHandle};
-use kvorum_pki::is_terminal_control;
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
@@ -17,6 +16,7 @@ use kvorum_proto::kvorumpb::{
     ClientKey, RoleGrant, RoleInterval, TokenRole, UserAdd, UserPassword, UserRole,
 };
 use kvorum_proto::{AuditOperation, prefix_range_end};
+use kvorum_types::is_terminal_control;
 
 use crate::context::Admin;
 use crate::{removal, users};

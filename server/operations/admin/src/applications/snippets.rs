@@ -4,7 +4,7 @@
 
 use kvorum_admin_api::applications::{KeyScope, Snippet};
 use kvorum_core::membership::PeerUrl;
-use kvorum_pki::shell_quote;
+use kvorum_types::shell_quote;
 
 use super::endpoints::Endpoints;
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kvorum_admin_api::health::CheckSeverity::{Advice, Warning};
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck, OfflineCause, member_label};
 use kvorum_admin_api::{MemberId, MemberRole, MemberStatus, format};
-use kvorum_pki::shell_quote;
+use kvorum_types::shell_quote;
 
 use super::availability;
 use super::cluster_input::ClusterInput;

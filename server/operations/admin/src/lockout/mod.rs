@@ -14,11 +14,10 @@ use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberRole, MemberStatus};
 use kvorum_core::lockout::{ExposedSecrets, exposed_secrets};
 use kvorum_member::AdminError;
-use kvorum_pki::shell_quote;
 use kvorum_proto::AuditOperation;
 use kvorum_settings::BACKUP_KEY;
 use kvorum_trust::{CaRequestError, MemberCa as _};
-use kvorum_types::Timestamp;
+use kvorum_types::{Timestamp, shell_quote};
 use tokio::time::{sleep, timeout};
 
 use crate::audit::Actor;

@@ -11,13 +11,12 @@ use kvorum_core::ca::{CaState, is_lost_with, key_fingerprint, may_be_stolen, was
 use kvorum_core::lockout::{role_fingerprint, setting_fingerprint, user_fingerprint};
 use kvorum_member::AdminError;
 use kvorum_member::console_tables::digest;
-use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{AuditEvent, CertificateKind, ClientKey, ClusterSetting, KeyRenewal};
 use kvorum_settings::{BACKUP_KEY, SettingTopic, cluster_setting};
 use kvorum_trust::MemberCa as _;
-use kvorum_types::Timestamp;
+use kvorum_types::{Timestamp, shell_quote};
 
 use crate::audit::api_event;
 use crate::ca::{issuer, origin};

@@ -1,6 +1,6 @@
 //! Shell commands that manage one member, depending on how it was started.
 
-use kvorum_pki::shell_quote;
+use kvorum_types::shell_quote;
 
 use crate::process::host::{Launch, Supervisor};
 

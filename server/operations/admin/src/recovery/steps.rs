@@ -2,7 +2,7 @@
 
 use kvorum_admin_api::recovery::RecoveryStep;
 use kvorum_admin_api::{BackupReport, format};
-use kvorum_pki::shell_quote;
+use kvorum_types::shell_quote;
 
 use super::cluster_view::{ClusterView, Participant, Survivor, names};
 use super::shell::HostShell;

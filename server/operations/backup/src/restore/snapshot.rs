@@ -24,13 +24,13 @@ use kvorum_etcd_files::bbolt::{
 use kvorum_host::durable;
 use kvorum_member::SiteState;
 use kvorum_member::internals::known_member;
-use kvorum_pki::shell_quote;
 use kvorum_proto::etcdserverpb::AlarmRequest;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
 use kvorum_proto::leasepb::Lease;
 use kvorum_storage::data_dir::{IDENTITY, LOCK, Marker, is_host_entry};
 use kvorum_storage::temp_file::is_temp_file;
 use kvorum_storage::{DataDir, StateStore, StateStoreOptions, StorageError, StoredIdentity};
+use kvorum_types::shell_quote;
 use prost::Message as _;
 use rustix::fs::{FlockOperation, flock};
 

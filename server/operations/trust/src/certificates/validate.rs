@@ -1,8 +1,9 @@
 //! CA request validation. Each error names the field and how to fix it.
 
 use kvorum_core::ca::{CaState, TOKEN_LIFETIME_MAX_S};
-use kvorum_pki::{check_subject_name, shell_quote};
+use kvorum_pki::check_subject_name;
 use kvorum_proto::kvorumpb::{TokenCreateRequest, TokenRole};
+use kvorum_types::shell_quote;
 
 use crate::key_store::CaRequestError;
 

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use kvorum_core::formation::FleetHost;
 use kvorum_peer::TransportError;
-use kvorum_pki::shell_quote;
 use kvorum_proto::kvorumpb::FormationRequest;
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
+use kvorum_types::shell_quote;
 use tokio::time::timeout;
 
 use crate::handle::CaHandle;

@@ -5,7 +5,7 @@ use kvorum_core::formation::{FleetHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberHandle;
 use kvorum_peer::{IncomingFormation, supported_levels};
-use kvorum_pki::{csr, shell_quote};
+use kvorum_pki::csr;
 use kvorum_proto::kvorumpb::ca_op::Op;
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
 use kvorum_proto::kvorumpb::join_response::Result as JoinResult;
@@ -13,6 +13,7 @@ use kvorum_proto::kvorumpb::{
     FormationRequest, HostAdmission, JoinAccepted, JoinErrorCode, JoinFailure, JoinResponse,
     MemberHost,
 };
+use kvorum_types::shell_quote;
 
 use super::waiting_host::query;
 use crate::handle::{CaHandle, MemberCa as _};

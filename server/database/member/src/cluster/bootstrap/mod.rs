@@ -280,8 +280,8 @@ fn cluster_mismatch(
         format!(
             "to join that cluster, add this member with `kvorum member add {} --peer-urls {}` and start with \
              --initial-cluster-state existing",
-            kvorum_pki::shell_quote(&own.name),
-            kvorum_pki::shell_quote(&join_urls(&own.peer_urls))
+            kvorum_types::shell_quote(&own.name),
+            kvorum_types::shell_quote(&join_urls(&own.peer_urls))
         )
     } else {
         "that cluster has never had a leader: if that member was first started with a different initial-cluster, stop \
@@ -479,7 +479,7 @@ pub(crate) fn verify_existing_member(
         join_urls(&urls),
         other.id.0,
         other.id.0,
-        kvorum_pki::shell_quote(&options.name),
-        kvorum_pki::shell_quote(&join_urls(&urls)),
+        kvorum_types::shell_quote(&options.name),
+        kvorum_types::shell_quote(&join_urls(&urls)),
     )))
 }
