@@ -3,8 +3,7 @@
 
 use std::fmt::Write as _;
 
-use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::{Actor, Admin};
+use kvorum_admin::{Actor, Admin, queries};
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
@@ -81,19 +80,19 @@ async fn report(
         .leader_id
         .ok_or_else(|| api_error(Error::NoLeader))?;
     let user = auth_info.user_name().unwrap_or_default();
-    let query = MemberQuery::Leases {
+    let query = queries::Leases {
         user: (!auth_info.is_internal()).then(|| user.to_owned()),
         ids,
     };
-    let response: Result<LeaseReport, u32> = console
+    let response = console
         .admin
         .queries
         .query_one(leader, query)
         .await
         .map_err(|reason| {
-        let text = format!("failed to get leases from the leader: {reason}");
-        AdminError::unavailable(text)
-    })?;
+            let text = format!("failed to get leases from the leader: {reason}");
+            AdminError::unavailable(text)
+        })?;
     let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
     let ids = report.leases.iter().map(|lease| lease.id.0).collect();
 
@@ -103,7 +102,7 @@ async fn report(
             console
                 .admin
                 .queries
-                .query_all(MemberQuery::LeaseRenewals { ids })
+                .query_all(queries::LeaseRenewals { ids })
                 .await
         }
         Err(_) => {

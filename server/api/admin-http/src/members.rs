@@ -1,7 +1,6 @@
 //! Routes that list, change, upgrade and recover the members.
 
-use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::{Actor, Admin, lockout, members, recovery, upgrade};
+use kvorum_admin::{Actor, Admin, lockout, members, queries, recovery, upgrade};
 use kvorum_admin_api::lockout::LockoutReview;
 use kvorum_admin_api::members::{AdmitHostRequest, Membership};
 use kvorum_admin_api::queries::ReviewQuery;
@@ -23,9 +22,7 @@ pub(crate) async fn processes(
     _: Empty,
 ) -> Result<Vec<MemberReport<MemberProcess>>, AdminError> {
     let queries = &console.admin.queries;
-    Ok(queries
-        .query_all::<MemberProcess>(MemberQuery::Process)
-        .await)
+    Ok(queries.query_all(queries::Process).await)
 }
 
 pub(crate) async fn admit(

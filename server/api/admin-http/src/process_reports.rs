@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::http::header;
 use axum::response::{IntoResponse as _, Response};
-use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::queries;
 use kvorum_admin_api::queries::LogQuery;
 use kvorum_admin_api::{Empty, LogPage, LogRequest, MemberReport, SettingReport};
 use kvorum_core::MemberId;
@@ -17,11 +17,7 @@ pub(crate) async fn settings(
     Call { console, .. }: Call,
     _: Empty,
 ) -> Result<Vec<MemberReport<Vec<SettingReport>>>, AdminError> {
-    Ok(console
-        .admin
-        .queries
-        .query_all::<Vec<SettingReport>>(MemberQuery::Settings)
-        .await)
+    Ok(console.admin.queries.query_all(queries::Settings).await)
 }
 
 /// Returns the latest lines of each member's log.
@@ -44,13 +40,9 @@ pub(crate) async fn log(
         query
             .member
             .is_none_or(|only| only == id)
-            .then_some(MemberQuery::Log(request))
+            .then_some(queries::Log { request })
     };
-    Ok(console
-        .admin
-        .queries
-        .query_each::<LogPage>(member_query)
-        .await)
+    Ok(console.admin.queries.query_each(member_query).await)
 }
 
 /// Returns the support bundle of this member.

@@ -1,7 +1,6 @@
 //! Routes that list and cancel the watches of all clients.
 
-use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::{Actor, Admin};
+use kvorum_admin::{Actor, Admin, queries};
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport};
 use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
@@ -23,11 +22,7 @@ pub(crate) async fn list(
         ),
         _ => error,
     })?;
-    let reports = console
-        .admin
-        .queries
-        .query_all::<WatchReport>(MemberQuery::Watches)
-        .await;
+    let reports = console.admin.queries.query_all(queries::Watches).await;
     Ok(reports)
 }
 
@@ -37,7 +32,7 @@ pub(crate) async fn cancel(
     request: CancelWatchRequest,
 ) -> Result<(), AdminError> {
     let CancelWatchRequest { member_id, id } = request;
-    let query = MemberQuery::CancelWatch { id: id.clone() };
+    let query = queries::CancelWatch { id: id.clone() };
     let describe =
         move |watch: Option<&String>| format!("{} at member {member_id}", watch.unwrap_or(&id));
 

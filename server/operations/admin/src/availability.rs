@@ -12,7 +12,7 @@ use kvorum_telemetry::history::availability::{
 };
 
 use crate::context::Admin;
-use crate::queries::MemberQuery;
+use crate::queries;
 
 const WRITES_FAILING: Condition = Condition::new(
     CheckName::WritesFailing,
@@ -95,8 +95,7 @@ pub(crate) async fn pauses(admin: &Admin) -> Vec<Pause> {
 
 /// Returns the records, and whether a majority of the voters has sent one.
 async fn records(admin: &Admin) -> (Vec<AvailabilityRecord>, bool) {
-    let reports: Vec<MemberReport<AvailabilityRecord>> =
-        admin.queries.query_all(MemberQuery::Availability).await;
+    let reports = admin.queries.query_all(queries::Availability).await;
 
     let has_responded = |id: u64| {
         reports.iter().any(|report| {

@@ -14,7 +14,7 @@ use kvorum_trust::MemberCa as _;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::queries::MemberQuery;
+use crate::queries;
 
 /// Returns the members. Without a quorum, they are the last known ones.
 pub async fn list(admin: &Admin) -> Membership {
@@ -306,15 +306,11 @@ async fn transfer_leadership(admin: &Admin, actor: &Actor, to: MemberId) -> Resu
         leader => MemberId(leader),
     };
 
-    let query = MemberQuery::TransferLeadership {
+    let query = queries::TransferLeadership {
         to: to.0,
         by: actor.name.clone(),
     };
-    match admin
-        .queries
-        .query_one::<Result<(), u32>>(leader, query)
-        .await
-    {
+    match admin.queries.query_one(leader, query).await {
         Ok(result) => result.map_err(|code| explain(Error::from_code(code))),
         Err(reason) => Err(AdminError::unavailable(format!(
             "the leader did not confirm the change ({reason}): check which member is the leader, then try again"

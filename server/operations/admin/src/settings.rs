@@ -9,11 +9,11 @@ use kvorum_settings as catalog;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::queries::MemberQuery;
+use crate::queries;
 
 /// Returns the cluster settings and each member's deviations from them.
 pub async fn list(admin: &Admin) -> ClusterConfig {
-    let members = admin.queries.query_all(MemberQuery::Config).await;
+    let members = admin.queries.query_all(queries::Config).await;
     let settings = admin.member.settings();
 
     // A default may depend on how the member was started, for example in etcd mode.
@@ -95,10 +95,10 @@ async fn attempt(
 async fn check_on_members(admin: &Admin, update: &PreparedUpdate) -> Result<(), AdminError> {
     let own = admin.member.identity().member_id;
     let peers = admin.member.peers();
-    let query = MemberQuery::CheckConfig {
+    let query = queries::CheckConfig {
         update: update.encode(),
     };
-    let reports = admin.queries.query_each::<Option<String>>(|id| {
+    let reports = admin.queries.query_each(|id| {
         let is_reachable = id == own || peers.iter().any(|peer| peer.id == id && peer.is_connected);
         is_reachable.then(|| query.clone())
     });

@@ -1,20 +1,18 @@
 //! Status of the cluster and its backups. Needs no quorum.
 
 use kvorum_admin_api::health::summarize;
-use kvorum_admin_api::{BackupReport, MemberReport, SettingReport, StatusReport};
+use kvorum_admin_api::{BackupReport, MemberReport, StatusReport};
 use kvorum_settings::BACKUP_TARGET;
 
-use crate::availability;
 use crate::context::Admin;
-use crate::queries::{ClusterQueries, MemberQuery};
+use crate::queries::ClusterQueries;
+use crate::{availability, queries};
 
 /// Evaluates the health checks again, and returns them with the overview, the availability and the state of the backups.
 pub async fn report(admin: &Admin) -> StatusReport {
     // Concurrently, because each query to an unresponsive member takes the full timeout.
     let (responses, availability, ()) = tokio::join!(
-        admin
-            .queries
-            .query_all::<Vec<BackupReport>>(MemberQuery::Backups),
+        admin.queries.query_all(queries::Backups),
         availability::report(admin),
         admin.process.health.refresh()
     );
@@ -35,9 +33,7 @@ pub async fn report(admin: &Admin) -> StatusReport {
 
 /// Returns a report for backups that are configured but that no reachable member is taking.
 async fn missing_backups(members: &ClusterQueries) -> Option<BackupReport> {
-    let responses = members
-        .query_all::<Vec<SettingReport>>(MemberQuery::Settings)
-        .await;
+    let responses = members.query_all(queries::Settings).await;
     let mut settings = responses.iter().filter_map(MemberReport::report).flatten();
     let target = settings.find_map(|setting| {
         setting

@@ -14,8 +14,8 @@ use kvorum_proto::AuditOperation;
 
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
-use crate::process::executable::{OTHER_BINARY, UpgradeReport};
-use crate::queries::MemberQuery;
+use crate::process::executable::OTHER_BINARY;
+use crate::queries;
 
 /// Held from a restart's plan until its member reports that it is restarting. Otherwise, two requests that arrive together
 /// would each find the other's member healthy.
@@ -46,19 +46,22 @@ pub async fn restart(
         };
 
         // Record first: the restart may stop this member, or pause the cluster.
-        let (allowed, query) = if request.same_binary {
-            let allowed = check_same_binary(&plan, member, request.allow_downtime);
-            (allowed, MemberQuery::RestartSameBinary)
+        let allowed = if request.same_binary {
+            check_same_binary(&plan, member, request.allow_downtime)
         } else {
-            (
-                check(&plan, id, request.allow_downtime),
-                MemberQuery::Restart,
-            )
+            check(&plan, id, request.allow_downtime)
         };
         actor.record(&admin.member, attempt.clone(), &allowed).await;
         allowed?;
 
-        let sent = admin.queries.query_one::<()>(id, query).await;
+        let sent = if request.same_binary {
+            admin
+                .queries
+                .query_one(id, queries::RestartSameBinary)
+                .await
+        } else {
+            admin.queries.query_one(id, queries::Restart).await
+        };
         if sent.is_err() {
             actor.record(&admin.member, attempt, &sent).await;
         }
@@ -164,11 +167,7 @@ pub async fn plan(admin: &Admin) -> UpgradePlan {
 }
 
 async fn describe(admin: &Admin, member: &MemberStatus) -> UpgradeMember {
-    match admin
-        .queries
-        .query_one::<UpgradeReport>(member.id, MemberQuery::Upgrade)
-        .await
-    {
+    match admin.queries.query_one(member.id, queries::Upgrade).await {
         Ok(report) => UpgradeMember {
             version: Some(report.version),
             is_healthy: report.is_healthy,

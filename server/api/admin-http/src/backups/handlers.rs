@@ -8,8 +8,9 @@ use axum::response::{IntoResponse, Response};
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use kvorum_admin::audit::{AuditRecord, run_to_completion};
-use kvorum_admin::queries::backups::{BackupRequest, TestStep};
-use kvorum_admin::queries::{MemberQuery, QueriedMember};
+use kvorum_admin::queries;
+use kvorum_admin::queries::QueriedMember;
+use kvorum_admin::queries::backups::TestStep;
 use kvorum_admin_api::backups::{
     BackupOverview, BackupSetting, BackupTestRequest, BackupTestResult, NewRecoveryKey,
 };
@@ -224,11 +225,11 @@ impl ConnectionTest<'_> {
     }
 
     async fn step_all(&self, members: &[QueriedMember], step: TestStep) -> Vec<StepResult> {
-        let query = MemberQuery::Backup(BackupRequest::Test {
+        let query = queries::backups::Test {
             update: self.update.clone(),
             test: self.id,
             step,
-        });
+        };
 
         let mut queries = Vec::new();
         for member in members {
@@ -265,7 +266,7 @@ pub(crate) async fn snapshot(
 /// Returns the target of the requested snapshot.
 async fn request_snapshot(console: &Arc<ConsoleState>) -> Result<String, AdminError> {
     let (source, state) = BackupSource::find(console).await.ok_or_else(not_running)?;
-    let reason = match source.request(BackupRequest::Snapshot).await {
+    let reason = match source.request(queries::backups::Snapshot).await {
         Ok(true) => return Ok(state.report.target),
         Ok(false) => state.report.last_error,
         Err(reason) => Some(reason),

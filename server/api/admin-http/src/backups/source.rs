@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
-use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::queries::backups::{BackupRequest, FilePart, PlannedFiles, restore_point};
+use kvorum_admin::queries;
+use kvorum_admin::queries::Query;
+use kvorum_admin::queries::backups::{BackupRequest, PlannedFiles, restore_point};
 use kvorum_admin_api::backups::{BackupState, OpenBackupRequest};
 use kvorum_admin_api::{ErrorCode, MemberResponse, base64};
 use kvorum_backup::{BackupFile, DecryptionKeys, PrivateKey, RestorePlan, ViewPlan};
@@ -13,7 +14,6 @@ use kvorum_core::MemberId;
 use kvorum_keys::inspect::RevisionAtTime;
 use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
-use serde::de::DeserializeOwned;
 
 use crate::state::ConsoleState;
 
@@ -39,11 +39,10 @@ impl BackupSource {
     /// Finds the member that takes the backups. While they are paused, all members report, and the one that sees the
     /// latest state is chosen.
     pub(super) async fn find(console: &Arc<ConsoleState>) -> Option<(Self, BackupState)> {
-        let query = MemberQuery::Backup(BackupRequest::State);
         let reports = console
             .admin
             .queries
-            .query_all::<Option<BackupState>>(query)
+            .query_all(queries::backups::State)
             .await;
 
         let sources = reports.into_iter().filter_map(|report| {
@@ -93,12 +92,11 @@ impl BackupSource {
         }
     }
 
-    pub(super) async fn request<T: DeserializeOwned>(
+    pub(super) async fn request<Q: Query<Wire = BackupRequest>>(
         &self,
-        request: BackupRequest,
-    ) -> Result<T, String> {
-        let query = MemberQuery::Backup(request);
-        self.console.admin.queries.query_one(self.id, query).await
+        request: Q,
+    ) -> Result<Q::Response, String> {
+        self.console.admin.queries.query_one(self.id, request).await
     }
 
     /// Selects the files for a time or a revision, and returns them with the keys that decrypt them.
@@ -114,7 +112,7 @@ impl BackupSource {
         let planned = match unix_ms {
             Some(unix_ms) => self.plan_time(unix_ms, timeline).await?,
             None => {
-                let planned = self.request(BackupRequest::Plan {
+                let planned = self.request(queries::backups::Plan {
                     unix_ms,
                     revision,
                     timeline,
@@ -176,8 +174,8 @@ impl BackupSource {
             ));
         }
         let is_own = timeline == self.own_timeline;
-        let planned: PlannedFiles = self
-            .request(BackupRequest::Plan {
+        let planned = self
+            .request(queries::backups::Plan {
                 unix_ms: Some(unix_ms),
                 revision: None,
                 timeline,
@@ -242,8 +240,8 @@ impl BackupSource {
         };
         let file = file.to_string();
 
-        let part: FilePart = self
-            .request(BackupRequest::Read { file, offset })
+        let part = self
+            .request(queries::backups::Read { file, offset })
             .await
             .map_err(|reason| failed(&reason))?;
         let content = base64::decode(&part.base64)

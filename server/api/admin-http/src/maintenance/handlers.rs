@@ -2,8 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_admin::queries::MemberQuery;
-use kvorum_admin::{Actor, Admin};
+use kvorum_admin::{Actor, Admin, queries};
 use kvorum_admin_api::queries::CompactionQuery;
 use kvorum_admin_api::space::alarm_clear_blocker;
 use kvorum_admin_api::{
@@ -123,7 +122,7 @@ async fn clear_when_resolved(admin: Admin, actor: Actor) {
 }
 
 async fn disks(admin: &Admin) -> Vec<MemberReport<DiskReport>> {
-    admin.queries.query_all(MemberQuery::Disk).await
+    admin.queries.query_all(queries::Disk).await
 }
 
 /// Clears an alarm unless there is a `blocker`, and audits the attempt.

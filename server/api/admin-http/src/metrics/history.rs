@@ -1,10 +1,10 @@
 //! Routes for the metrics history, slow requests and disk usage of all members.
 
-use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::queries;
 use kvorum_admin_api::queries::{HistoryQuery, PrefixQuery};
 use kvorum_admin_api::{
-    DiskReport, Empty, HistoryPoint, HistoryResponse, MemberReport, MemberResponse, Series,
-    SlowRequest, StorageUsage, base64,
+    DiskReport, Empty, HistoryResponse, MemberReport, MemberResponse, Series, SlowRequest,
+    StorageUsage, base64,
 };
 use kvorum_member::AdminError;
 use kvorum_types::Timestamp;
@@ -38,13 +38,12 @@ pub(crate) async fn history(
     let end_unix_s = requested_end.min(now_unix_s);
     // The part of the span that lies in the future has no points.
     let span_s = span_s.saturating_sub(requested_end - end_unix_s).max(1);
-    let query = MemberQuery::History {
+    let query = queries::History {
         end_unix_s,
         span_s,
         since_unix_s,
     };
-    let reports: Vec<MemberReport<(u32, Vec<HistoryPoint>)>> =
-        console.admin.queries.query_all(query).await;
+    let reports = console.admin.queries.query_all(query).await;
     let steps = reports.iter().filter_map(|report| Some(report.report()?.0));
 
     let mut response = HistoryResponse {
@@ -88,8 +87,7 @@ pub(crate) async fn disk(
     Call { console, .. }: Call,
     _: Empty,
 ) -> Result<Vec<MemberReport<DiskReport>>, AdminError> {
-    let reports: Vec<MemberReport<DiskReport>> =
-        console.admin.queries.query_all(MemberQuery::Disk).await;
+    let reports = console.admin.queries.query_all(queries::Disk).await;
     Ok(reports)
 }
 
@@ -109,12 +107,11 @@ pub(crate) async fn prefixes(
         .into_iter()
         .find(|member| member.is_self)
         .ok_or_else(|| AdminError::unavailable("the member is starting"))?;
-    let query = MemberQuery::PrefixUsage {
+    let query = queries::PrefixUsage {
         prefix64: base64::encode_url(&prefix),
     };
-    let response: Result<StorageUsage, String> =
-        console.admin.queries.query_one(local.id, query).await;
-    let usage = response.map_err(|reason| AdminError::unavailable(reason))?;
+    let response = console.admin.queries.query_one(local.id, query).await;
+    let usage = response.map_err(AdminError::unavailable)?;
     Ok(usage)
 }
 
@@ -127,10 +124,6 @@ pub(crate) async fn slow(
     _: Empty,
 ) -> Result<Vec<MemberReport<Vec<SlowRequest>>>, AdminError> {
     console.store.check_read_all(caller.auth_info())?;
-    let reports: Vec<MemberReport<Vec<SlowRequest>>> = console
-        .admin
-        .queries
-        .query_all(MemberQuery::SlowRequests)
-        .await;
+    let reports = console.admin.queries.query_all(queries::SlowRequests).await;
     Ok(reports)
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kvorum_admin::queries::{ClusterQueries, MemberQuery};
+use kvorum_admin::queries;
+use kvorum_admin::queries::ClusterQueries;
 use kvorum_admin_api::{
     HistoryPoint, HistoryResponse, MemberReport, MemberResponse, UnreachableMember,
 };
@@ -26,13 +27,13 @@ pub(super) async fn fetch(
         return Vec::new();
     }
 
-    let query = MemberQuery::PeerHistories {
+    let query = queries::PeerHistories {
         end_unix_s: response.end_unix_s,
         span_s,
         since_unix_s,
         reachable: reachable.clone(),
     };
-    let reports: Vec<MemberReport<Vec<PeerHistory>>> = members
+    let reports = members
         .query_each(|id| reachable.contains(&id.0).then(|| query.clone()))
         .await;
     let copies = reports

@@ -1,6 +1,6 @@
 //! Route for the busiest clients and prefixes of the cluster.
 
-use kvorum_admin::queries::MemberQuery;
+use kvorum_admin::queries;
 use kvorum_admin_api::queries::TrafficQuery;
 use kvorum_admin_api::{MemberResponse, TrafficReport};
 use kvorum_member::AdminError;
@@ -36,7 +36,7 @@ pub(crate) async fn traffic(
     for member in console
         .admin
         .queries
-        .query_all(MemberQuery::Traffic { span_s, age_s })
+        .query_all(queries::Traffic { span_s, age_s })
         .await
     {
         match member.response {

@@ -14,7 +14,7 @@ use kvorum_telemetry::clients::instances::{
 
 use super::dismissals::Dismissal;
 use crate::context::Admin;
-use crate::queries::MemberQuery;
+use crate::queries;
 
 /// What the members know about their clients.
 pub(crate) struct ClusterInstances {
@@ -61,7 +61,7 @@ pub(crate) async fn collect(admin: &Admin) -> ClusterInstances {
 pub(super) async fn query_reports(admin: &Admin) -> (Vec<InstanceReport>, Vec<String>) {
     let mut reports = Vec::new();
     let mut unreachable_members = Vec::new();
-    for member in admin.queries.query_all(MemberQuery::Instances).await {
+    for member in admin.queries.query_all(queries::Instances).await {
         match member.response {
             MemberResponse::Report(report) => reports.push(report),
             MemberResponse::Missing(_) => unreachable_members.push(member.member_name),

@@ -19,9 +19,8 @@ use kvorum_proto::kvorumpb;
 use kvorum_telemetry::history::availability::Pause;
 
 use crate::audit::api_event;
-use crate::availability;
 use crate::context::Admin;
-use crate::queries::MemberQuery;
+use crate::{availability, queries};
 use names::Names;
 
 /// Members notice the same event within this time of each other.
@@ -63,9 +62,7 @@ pub async fn leader_changes(admin: &Admin) -> Vec<LeaderChange> {
 /// Returns the leader changes, newest first, and the pauses that explain some of them.
 async fn changes_and_pauses(admin: &Admin) -> (Vec<LeaderChange>, Vec<Pause>) {
     let (reports, pauses) = tokio::join!(
-        admin
-            .queries
-            .query_all::<Vec<LeaderChange>>(MemberQuery::Leaders),
+        admin.queries.query_all(queries::Leaders),
         availability::pauses(admin)
     );
 

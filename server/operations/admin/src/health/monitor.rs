@@ -20,7 +20,7 @@ use super::member_checks::MemberChecks;
 use super::{applications, forced_recovery, formation};
 use crate::context::Admin;
 use crate::process::member_health::MemberHealth;
-use crate::queries::MemberQuery;
+use crate::queries;
 
 /// Interval between evaluations of the cluster's checks, which read only memory.
 const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
@@ -89,7 +89,7 @@ async fn collect_reports(
         let local = checks.evaluate(failed_for).await;
         process.health.local.send_replace(Some(local));
 
-        let members = queries.query_all(MemberQuery::Health).await;
+        let members = queries.query_all(queries::Health).await;
         share_peer_resources(member, &members);
         reports.send_replace(Reports { request, members });
         forced_recovery::finish_if_complete(member).await;

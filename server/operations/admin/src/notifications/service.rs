@@ -17,8 +17,8 @@ use tracing::{info, warn};
 use super::outages::{self, OutageSearch};
 use super::{context, local_file};
 use crate::context::Admin;
-use crate::process::notifications::{OutageReport, Standing};
-use crate::queries::MemberQuery;
+use crate::process::notifications::Standing;
+use crate::queries;
 
 /// Name of the replicated record.
 const RECORD: &str = "notifications";
@@ -256,9 +256,7 @@ impl Service {
         let queries = peers
             .filter(|peer| peer.is_connected)
             .map(|peer| async move {
-                let report = admin
-                    .queries
-                    .query_one::<OutageReport>(peer.id, MemberQuery::Outage);
+                let report = admin.queries.query_one(peer.id, queries::Outage);
                 Some((peer.id, report.await.ok()?))
             });
 

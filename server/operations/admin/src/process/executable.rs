@@ -57,7 +57,7 @@ impl BuildInfo {
     }
 }
 
-/// Response to `MemberQuery::Upgrade`.
+/// Response to `queries::Upgrade`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct UpgradeReport {
     pub(crate) version: String,

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kvorum_admin_api::backups::BackupState;
 use kvorum_admin_api::base64;
 use kvorum_backup::{
     BackupError, BackupFile, BackupService, BackupTarget, CheckError, PlanError, RestorePoint,
@@ -12,7 +13,9 @@ use kvorum_member::MemberHandle;
 use kvorum_member::settings::PreparedUpdate;
 use kvorum_types::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::Value;
+
+use super::query::{Query, queries};
 
 /// Size of the parts in which files are read.
 const PART_BYTES: u64 = 1 << 20;
@@ -23,30 +26,30 @@ const READ_TIMEOUT: Duration = Duration::from_secs(120);
 /// Tolerated difference between the clocks of a browser and the cluster.
 const CLOCK_TOLERANCE: Duration = Duration::from_secs(60);
 
-/// Sent between members as JSON, so variant and field names must stay stable.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum BackupRequest {
-    /// The response is an optional `BackupState`.
-    State,
-    /// Requests a snapshot. The response is `false` if the member is not saving backups.
-    Snapshot,
-    /// Selects the files for a time or a revision, as a [`PlannedFiles`].
-    Plan {
-        unix_ms: Option<i64>,
-        revision: Option<i64>,
-        timeline: Option<String>,
-    },
-    /// Reads a part of a file, as a [`FilePart`].
-    Read { file: String, offset: u64 },
-    /// Runs one step of a connection test. The response is `false` if the member would not take backups.
-    Test {
-        /// Result of `PreparedUpdate::encode`; `None` to test the current settings.
-        update: Option<String>,
-        /// Random ID of the test.
-        test: u64,
-        step: TestStep,
-    },
+queries! {
+    /// Request to the backup service, as it is sent.
+    enum BackupRequest {}
+
+    without_fields {
+        pub State -> Option<BackupState>;
+        /// Requests a snapshot. The response is `false` if the member is not saving backups.
+        pub Snapshot -> bool;
+    }
+
+    with_fields {
+        /// Selects the files for a time or a revision.
+        pub Plan { pub unix_ms: Option<i64>, pub revision: Option<i64>, pub timeline: Option<String> } -> PlannedFiles;
+        /// Reads a part of a file.
+        pub Read { pub file: String, pub offset: u64 } -> FilePart;
+        /// Runs one step of a connection test. The response is `false` if the member would not take backups.
+        pub Test {
+            /// Result of `PreparedUpdate::encode`; `None` to test the current settings.
+            pub update: Option<String>,
+            /// Random ID of the test.
+            pub test: u64,
+            pub step: TestStep,
+        } -> bool;
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -116,8 +119,8 @@ impl BackupRequest {
     pub(crate) const fn timeout(&self) -> Duration {
         match self {
             Self::State | Self::Snapshot => Duration::ZERO,
-            Self::Plan { .. } | Self::Read { .. } => READ_TIMEOUT,
-            Self::Test { .. } => TEST_TIMEOUT,
+            Self::Plan(_) | Self::Read(_) => READ_TIMEOUT,
+            Self::Test(_) => TEST_TIMEOUT,
         }
     }
 
@@ -132,28 +135,30 @@ impl BackupRequest {
 
         let response = async {
             Ok::<_, BackupRequestError>(match self {
-                Self::State => json!(service.state()),
-                Self::Snapshot => json!(service.request_snapshot()),
-                Self::Plan {
+                Self::State => State::reply(service.state()),
+                Self::Snapshot => Snapshot::reply(service.request_snapshot()),
+                Self::Plan(Plan {
                     unix_ms,
                     revision,
                     timeline,
-                } => {
+                }) => {
                     let timeline = timeline
                         .map(|id| id.parse())
                         .transpose()
                         .map_err(|_| BackupRequestError::Invalid("timeline"))?;
                     let site = service.open_site(handle, folder()?).await?;
-                    json!(plan(
+                    Plan::reply(plan(
                         &site,
                         timeline,
                         restore_point(unix_ms.map(Timestamp::from_unix_ms), revision),
-                        handle.time().now
+                        handle.time().now,
                     )?)
                 }
-                Self::Read { file, offset } => json!(read(&folder()?, &file, offset).await?),
-                Self::Test { update, test, step } => {
-                    json!(run_test(handle, service, update, test, step).await?)
+                Self::Read(Read { file, offset }) => {
+                    Read::reply(read(&folder()?, &file, offset).await?)
+                }
+                Self::Test(Test { update, test, step }) => {
+                    Test::reply(run_test(handle, service, update, test, step).await?)
                 }
             })
         };

@@ -3,26 +3,39 @@
 
 pub mod backups;
 pub(crate) mod disk;
+mod query;
 pub(crate) mod recovery;
 pub(crate) mod watches;
 
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_admin_api::{LogRequest, MemberProcess, MemberReport, MemberResponse, base64};
+use kvorum_admin_api::settings::MemberConfig;
+use kvorum_admin_api::{
+    BackupReport, DiskReport, HistoryPoint, LeaderChange, LeaseRenewal, LeaseReport, LogPage,
+    LogRequest, MemberProcess, MemberReport, MemberResponse, SettingReport, SlowRequest,
+    StorageUsage, TrafficReport, WatchReport, base64,
+};
 use kvorum_core::MemberId;
 use kvorum_keys::inspect::Inspector;
 use kvorum_member::settings::{CHECK_TIMEOUT, PreparedUpdate};
 use kvorum_member::{AuthInfo, Error, MemberHandle};
 use kvorum_peer::PeerRequestError;
+use kvorum_telemetry::clients::instances::InstanceReport;
+use kvorum_telemetry::history::PeerHistory;
+use kvorum_telemetry::history::availability::AvailabilityRecord;
 use kvorum_types::Timestamp;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
 
 use crate::process::ProcessInfo;
-use crate::process::executable::PROBE_TIMEOUT;
+use crate::process::executable::{PROBE_TIMEOUT, UpgradeReport};
+use crate::process::member_health::MemberHealth;
+use crate::process::notifications::OutageReport;
 use crate::queries::backups::BackupRequest;
 use crate::queries::recovery::RecoveryReport;
+use query::{QueryResult, queries};
+
+pub use query::Query;
 
 /// Timeout for another member's response.
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
@@ -34,93 +47,79 @@ const AVAILABILITY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer timeout for checking settings, which may connect to other servers.
 const CHECK_SETTINGS_TIMEOUT: Duration = CHECK_TIMEOUT.saturating_add(QUERY_TIMEOUT);
 
-/// Query to one member. Sent between members as JSON, so variant and field names must stay stable.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum MemberQuery {
-    /// Metrics of the last `span_s` seconds. The response is the step in seconds, and the points.
-    History {
-        /// End of the span, in Unix seconds.
-        end_unix_s: u64,
-        /// Length of the span, in seconds.
-        span_s: u64,
-        /// Earlier points are omitted. In Unix seconds.
-        since_unix_s: u64,
-    },
-    /// Copies of other members' metrics, as a list of `PeerHistory`. The span is that of `History`.
-    PeerHistories {
-        end_unix_s: u64,
-        span_s: u64,
-        since_unix_s: u64,
-        /// IDs of the members that have reported their own history.
-        reachable: Vec<u64>,
-    },
-    /// Leader changes that the member has recorded.
-    Leaders,
-    /// Outages and downtime that the member has seen, as an `AvailabilityRecord`.
-    Availability,
-    /// Disk usage.
-    Disk,
-    /// Recent slow requests.
-    SlowRequests,
-    /// Instances of the users, as an `InstanceReport`.
-    Instances,
-    /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago, as a `TrafficReport`.
-    Traffic { span_s: u64, age_s: Option<u64> },
-    /// Storage usage under a prefix.
-    PrefixUsage {
-        /// The prefix as URL-safe base64.
-        prefix64: String,
-    },
-    /// Watches of the member's clients, as a `WatchReport`.
-    Watches,
-    /// Cancels a watch. The response describes it, or is `None` if it does not exist.
-    CancelWatch { id: String },
-    /// The leases closest to expiry, or those in `ids`. Only the leader can serve this. The response is a `Result` with
-    /// a `LeaseReport` or an [`Error`] code.
-    Leases {
-        /// Requesting user; empty if login is disabled, and `None` for an administrator, who needs no user.
-        user: Option<String>,
-        ids: Option<Vec<i64>>,
-    },
-    /// Last renewal of each of these leases through this member.
-    LeaseRenewals { ids: Vec<i64> },
-    /// Version and uptime, as a `MemberProcess`.
-    Process,
-    /// Effective settings, as a list of `SettingReport`.
-    Settings,
-    /// Overridden and failed cluster settings, as a `MemberConfig`.
-    Config,
-    /// Checks whether the member can apply an update. The response is the reason if it cannot, otherwise `None`.
-    CheckConfig {
-        /// Result of `PreparedUpdate::encode`, in which secrets are sealed.
-        update: String,
-    },
-    /// Backup status, as a list of at most one `BackupReport`.
-    Backups,
-    /// Request to the backup service.
-    Backup(BackupRequest),
-    /// The member's contribution to the health checks, as a `MemberHealth`.
-    Health,
-    /// What the member has reported about a loss of quorum, as an `OutageReport`.
-    Outage,
-    /// Log position and how the process was started, as a `RecoveryReport`.
-    Recovery,
-    /// Recent log lines, as a `LogPage`.
-    Log(LogRequest),
-    /// The installed binary and the member's health, as an `UpgradeReport`.
-    Upgrade,
-    /// Drains the member and executes the installed binary. The sender has checked the quorum.
-    Restart,
-    /// Like `Restart`, for a member that already runs the installed binary.
-    RestartSameBinary,
-    /// Transfers leadership. Only the leader can serve this. The response is a `Result` with an [`Error`] code.
-    TransferLeadership {
-        /// ID of the new leader.
-        to: u64,
-        /// Requesting user.
-        by: String,
-    },
+queries! {
+    /// Query to one member, as it is sent.
+    enum MemberQuery { Backup(BackupRequest) }
+
+    without_fields {
+        /// Leader changes that the member has recorded.
+        pub Leaders -> Vec<LeaderChange>;
+        /// Outages and downtime that the member has seen.
+        pub Availability -> AvailabilityRecord;
+        pub Disk -> DiskReport;
+        pub SlowRequests -> Vec<SlowRequest>;
+        pub Instances -> InstanceReport;
+        /// Watches of the member's clients.
+        pub Watches -> WatchReport;
+        pub Process -> MemberProcess;
+        /// Effective settings.
+        pub Settings -> Vec<SettingReport>;
+        /// Overridden and failed cluster settings.
+        pub Config -> MemberConfig;
+        /// Backup status, as a list of at most one report.
+        pub Backups -> Vec<BackupReport>;
+        /// The member's contribution to the health checks.
+        pub(crate) Health -> MemberHealth;
+        /// What the member has reported about a loss of quorum.
+        pub(crate) Outage -> OutageReport;
+        /// Log position, and how the process was started.
+        pub(crate) Recovery -> RecoveryReport;
+        /// The installed binary and the member's health.
+        pub(crate) Upgrade -> UpgradeReport;
+        /// Drains the member and executes the installed binary. The sender has checked the quorum.
+        pub Restart -> ();
+        /// Like [`Restart`], for a member that already runs the installed binary.
+        pub RestartSameBinary -> ();
+    }
+
+    with_fields {
+        /// Metrics of the `span_s` seconds until `end_unix_s`, without the points before `since_unix_s`. The response is
+        /// the step in seconds, and the points.
+        pub History { pub end_unix_s: u64, pub span_s: u64, pub since_unix_s: u64 } -> (u32, Vec<HistoryPoint>);
+        /// Copies of the metrics of the members that are not `reachable`, for the span of a [`History`].
+        pub PeerHistories {
+            pub end_unix_s: u64,
+            pub span_s: u64,
+            pub since_unix_s: u64,
+            pub reachable: Vec<u64>,
+        } -> Vec<PeerHistory>;
+        /// Busiest clients and prefixes of the `span_s` seconds until `age_s` seconds ago.
+        pub Traffic { pub span_s: u64, pub age_s: Option<u64> } -> TrafficReport;
+        /// Storage usage under a prefix, which is URL-safe base64.
+        pub PrefixUsage { pub prefix64: String } -> StorageUsage;
+        /// Cancels a watch. The response describes it, or is `None` if it does not exist.
+        pub CancelWatch { pub id: String } -> Option<String>;
+        /// The leases closest to expiry, or those in `ids`. Only the leader can serve this. The error is an [`Error`] code.
+        pub Leases {
+            /// Requesting user; empty if login is disabled, and `None` for an administrator, who needs no user.
+            pub user: Option<String>,
+            pub ids: Option<Vec<i64>>,
+        } -> Result<LeaseReport, u32>;
+        /// Last renewal of each of these leases through this member.
+        pub LeaseRenewals { pub ids: Vec<i64> } -> Vec<Option<LeaseRenewal>>;
+        /// Checks whether the member can apply the result of `PreparedUpdate::encode`. The response is the reason if it cannot.
+        pub CheckConfig { pub update: String } -> Option<String>;
+        /// Recent log lines.
+        pub Log { #[serde(flatten)] pub request: LogRequest } -> LogPage;
+        /// Transfers leadership on behalf of a user. Only the leader can serve this. The error is an [`Error`] code.
+        pub TransferLeadership { pub to: u64, pub by: String } -> Result<(), u32>;
+    }
+}
+
+impl From<BackupRequest> for MemberQuery {
+    fn from(request: BackupRequest) -> Self {
+        Self::Backup(request)
+    }
 }
 
 /// Target of a query.
@@ -130,9 +129,6 @@ pub struct QueriedMember {
     pub name: String,
     pub is_self: bool,
 }
-
-/// JSON response, or an error message. The error is a string because it is sent between members and shown as is.
-type QueryResult = Result<serde_json::Value, String>;
 
 fn decode<T: DeserializeOwned>(response: serde_json::Value) -> Result<T, String> {
     serde_json::from_value(response).map_err(|error| {
@@ -165,39 +161,30 @@ async fn serve_locally(
     query: MemberQuery,
 ) -> QueryResult {
     let inspector = Inspector::new(handle);
-    match query {
-        MemberQuery::History {
-            end_unix_s,
-            span_s,
-            since_unix_s,
-        } => {
-            let end = Timestamp::from_unsigned_s(end_unix_s);
-            let (step_s, mut points) = handle.telemetry().history().points(end, span_s);
-            points.retain(|point| point.unix_s >= since_unix_s);
-            json((step_s, points))
-        }
-        MemberQuery::PeerHistories {
+    let response = match query {
+        MemberQuery::History(query) => History::reply(query.serve(handle)),
+        MemberQuery::PeerHistories(PeerHistories {
             end_unix_s,
             span_s,
             since_unix_s,
             reachable,
-        } => json(handle.telemetry().history().peer_histories(
+        }) => PeerHistories::reply(handle.telemetry().history().peer_histories(
             Timestamp::from_unsigned_s(end_unix_s),
             span_s,
             Timestamp::from_unsigned_s(since_unix_s),
             &reachable,
         )),
-        MemberQuery::Leaders => json(
+        MemberQuery::Leaders => Leaders::reply(
             handle
                 .telemetry()
                 .history()
                 .leader_changes(&handle.members()),
         ),
-        MemberQuery::Availability => json(handle.availability_record()),
-        MemberQuery::SlowRequests => json(handle.telemetry().slow_requests()),
-        MemberQuery::Instances => json(handle.telemetry().instances().report()),
-        MemberQuery::Traffic { span_s, age_s } => {
-            json(handle.telemetry().traffic().report(span_s, age_s))
+        MemberQuery::Availability => Availability::reply(handle.availability_record()),
+        MemberQuery::SlowRequests => SlowRequests::reply(handle.telemetry().slow_requests()),
+        MemberQuery::Instances => Instances::reply(handle.telemetry().instances().report()),
+        MemberQuery::Traffic(Traffic { span_s, age_s }) => {
+            Traffic::reply(handle.telemetry().traffic().report(span_s, age_s))
         }
         MemberQuery::Disk => {
             // Accesses the file system, which blocks on a stalled disk.
@@ -205,74 +192,88 @@ async fn serve_locally(
             let report = tokio::task::spawn_blocking(move || disk::report(&handle))
                 .await
                 .map_err(|error| error.to_string())?;
-            json(report.map_err(|error| format!("failed to measure the disk: {error}"))?)
+            Disk::reply(report.map_err(|error| format!("failed to measure the disk: {error}"))?)
         }
-        MemberQuery::PrefixUsage { prefix64 } => {
+        MemberQuery::PrefixUsage(PrefixUsage { prefix64 }) => {
             let prefix = base64::decode(&prefix64).ok_or("the prefix is not base64")?;
             let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix))
                 .await
                 .map_err(|error| error.to_string())?;
-            json(usage.map_err(|error| error.to_string())?)
+            PrefixUsage::reply(usage.map_err(|error| error.to_string())?)
         }
-        MemberQuery::Watches => json(watches::report(handle)),
-        MemberQuery::CancelWatch { id } => json(watches::cancel(handle, &id)),
-        MemberQuery::Leases { user, ids } => {
-            let revision = handle.auth().store().revision();
-            let by = user.map_or_else(AuthInfo::internal, |user| {
-                AuthInfo::native_user(user, revision)
-            });
-            let report = inspector.lease_report(&by, ids).await;
-            json(report.map_err(Error::code))
+        MemberQuery::Watches => Watches::reply(watches::report(handle)),
+        MemberQuery::CancelWatch(CancelWatch { id }) => {
+            CancelWatch::reply(watches::cancel(handle, &id))
         }
-        MemberQuery::LeaseRenewals { ids } => json(inspector.lease_renewals(&ids)),
-        MemberQuery::Process => json(MemberProcess {
+        MemberQuery::Leases(query) => Leases::reply(query.serve(handle).await),
+        MemberQuery::LeaseRenewals(LeaseRenewals { ids }) => {
+            LeaseRenewals::reply(inspector.lease_renewals(&ids))
+        }
+        MemberQuery::Process => Process::reply(MemberProcess {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_s: handle.status().uptime_s,
             console_url: process.console_url.clone(),
         }),
-        MemberQuery::Settings => json(&process.settings.borrow()[..]),
-        MemberQuery::Config => json(handle.settings().member_config()),
-        MemberQuery::CheckConfig { update } => {
+        MemberQuery::Settings => Settings::reply(process.settings.borrow().to_vec()),
+        MemberQuery::Config => Config::reply(handle.settings().member_config()),
+        MemberQuery::CheckConfig(CheckConfig { update }) => {
             let update = PreparedUpdate::decode(&update).ok_or("invalid settings update")?;
             let checked = handle.settings().check(&update).await;
-            json(checked.err().map(|error| error.to_string()))
+            CheckConfig::reply(checked.err().map(|error| error.to_string()))
         }
-        MemberQuery::Backups => json(process.backups.borrow().iter().collect::<Vec<_>>()),
+        MemberQuery::Backups => Backups::reply(Vec::from_iter(process.backups.borrow().clone())),
         MemberQuery::Backup(request) => {
             let response = request.serve(handle, &process.backup_service).await;
-            response.map_err(|error| error.to_string())
+            response.map_err(|error| error.to_string())?
         }
         MemberQuery::Health => {
             // The report is seconds old, and the other members admit puts by the space that it shows.
             let mut report = process.health.local().ok_or("the member is starting")?;
             report.put_bytes = handle.put_space_bytes();
             report.is_starting = !handle.is_ready();
-            json(report)
+            Health::reply(report)
         }
-        MemberQuery::Outage => json(process.notifications.outage_report()),
-        MemberQuery::Recovery => json(RecoveryReport::new(handle, process)),
-        MemberQuery::Log(request) => json((process.read_log)(&request)),
-        MemberQuery::Upgrade => json(process.executable.report(handle).await),
+        MemberQuery::Outage => Outage::reply(process.notifications.outage_report()),
+        MemberQuery::Recovery => Recovery::reply(RecoveryReport::new(handle, process)),
+        MemberQuery::Log(Log { request }) => Log::reply((process.read_log)(&request)),
+        MemberQuery::Upgrade => Upgrade::reply(process.executable.report(handle).await),
         MemberQuery::Restart => {
             process.executable.request_restart(handle).await?;
-            json(())
+            Restart::reply(())
         }
         MemberQuery::RestartSameBinary => {
             process.executable.request_same_binary(handle).await?;
-            json(())
+            RestartSameBinary::reply(())
         }
-        MemberQuery::TransferLeadership { to, by } => {
+        MemberQuery::TransferLeadership(TransferLeadership { to, by }) => {
             let moved = handle
                 .cluster()
                 .transfer_leadership(MemberId(to), &by)
                 .await;
-            json(moved.map_err(Error::code))
+            TransferLeadership::reply(moved.map_err(Error::code))
         }
+    };
+    Ok(response)
+}
+
+impl History {
+    fn serve(self, handle: &MemberHandle) -> <Self as Query>::Response {
+        let end = Timestamp::from_unsigned_s(self.end_unix_s);
+        let (step_s, mut points) = handle.telemetry().history().points(end, self.span_s);
+        points.retain(|point| point.unix_s >= self.since_unix_s);
+        (step_s, points)
     }
 }
 
-fn json(response: impl Serialize) -> QueryResult {
-    serde_json::to_value(response).map_err(|error| error.to_string())
+impl Leases {
+    async fn serve(self, handle: &MemberHandle) -> <Self as Query>::Response {
+        let revision = handle.auth().store().revision();
+        let by = self.user.map_or_else(AuthInfo::internal, |user| {
+            AuthInfo::native_user(user, revision)
+        });
+        let report = Inspector::new(handle).lease_report(&by, self.ids).await;
+        report.map_err(Error::code)
+    }
 }
 
 /// Client for querying the members of the cluster.
@@ -288,15 +289,21 @@ impl ClusterQueries {
     }
 
     /// Queries all members concurrently.
-    pub async fn query_all<T: DeserializeOwned>(&self, query: MemberQuery) -> Vec<MemberReport<T>> {
+    pub async fn query_all<Q>(&self, query: Q) -> Vec<MemberReport<Q::Response>>
+    where
+        Q: Query<Wire: Into<MemberQuery>>,
+    {
         self.query_each(|_| Some(query.clone())).await
     }
 
     /// Sends each member its own query, concurrently. Skips members for which `query` returns `None`.
-    pub async fn query_each<T: DeserializeOwned>(
+    pub async fn query_each<Q>(
         &self,
-        query: impl Fn(MemberId) -> Option<MemberQuery>,
-    ) -> Vec<MemberReport<T>> {
+        query: impl Fn(MemberId) -> Option<Q>,
+    ) -> Vec<MemberReport<Q::Response>>
+    where
+        Q: Query<Wire: Into<MemberQuery>>,
+    {
         let mut reports = Vec::new();
         for member in self.members() {
             let Some(query) = query(member.id) else {
@@ -317,11 +324,11 @@ impl ClusterQueries {
     }
 
     /// Queries one member, which may be the local one.
-    pub async fn query_one<T: DeserializeOwned>(
-        &self,
-        member: MemberId,
-        query: MemberQuery,
-    ) -> Result<T, String> {
+    pub async fn query_one<Q>(&self, member: MemberId, query: Q) -> Result<Q::Response, String>
+    where
+        Q: Query<Wire: Into<MemberQuery>>,
+    {
+        let query = query.into_wire().into();
         let response = if member == self.handle.identity().member_id {
             serve_locally(&self.handle, &self.process, query).await
         } else {
@@ -342,7 +349,7 @@ impl ClusterQueries {
             MemberQuery::Leaders => LEADERS_TIMEOUT,
             MemberQuery::Availability => AVAILABILITY_TIMEOUT,
             MemberQuery::Backup(request) => request.timeout() + QUERY_TIMEOUT,
-            MemberQuery::CheckConfig { .. } => CHECK_SETTINGS_TIMEOUT,
+            MemberQuery::CheckConfig(_) => CHECK_SETTINGS_TIMEOUT,
             MemberQuery::Upgrade | MemberQuery::Restart | MemberQuery::RestartSameBinary => {
                 PROBE_TIMEOUT + QUERY_TIMEOUT
             }
@@ -376,5 +383,52 @@ impl ClusterQueries {
             .collect();
         members.sort_by(|a, b| (&a.name, a.id).cmp(&(&b.name, b.id)));
         members
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn sent(query: impl Query<Wire: Into<MemberQuery>>) -> Value {
+        json!(query.into_wire().into())
+    }
+
+    #[test]
+    fn queries_have_the_format_of_0_4_0() {
+        let request = LogRequest::default();
+        let traffic = Traffic {
+            span_s: 60,
+            age_s: None,
+        };
+        let read = backups::Read {
+            file: "a".to_owned(),
+            offset: 1,
+        };
+
+        for (sent, expected) in [
+            (sent(RestartSameBinary), json!("restart_same_binary")),
+            (
+                sent(traffic),
+                json!({"traffic": {"span_s": 60, "age_s": null}}),
+            ),
+            (
+                sent(Log {
+                    request: request.clone(),
+                }),
+                json!({"log": request}),
+            ),
+            (sent(backups::State), json!({"backup": "state"})),
+            (
+                sent(read),
+                json!({"backup": {"read": {"file": "a", "offset": 1}}}),
+            ),
+        ] {
+            assert_eq!(sent, expected);
+            let received: MemberQuery = serde_json::from_value(expected).expect("a known query");
+            assert_eq!(json!(received), sent);
+        }
     }
 }

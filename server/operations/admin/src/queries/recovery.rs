@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::process::ProcessInfo;
 use crate::process::host::Launch;
 
-/// Response to `MemberQuery::Recovery`.
+/// Response to `queries::Recovery`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct RecoveryReport {
     pub(crate) has_leader: bool,

@@ -16,15 +16,11 @@ use kvorum_trust::MemberCa as _;
 use kvorum_types::Timestamp;
 
 use crate::context::Admin;
-use crate::queries::MemberQuery;
-use crate::queries::recovery::RecoveryReport;
+use crate::queries;
 
 /// Returns the recovery plan, based on the members that this member can reach.
 pub async fn plan(admin: &Admin) -> RecoveryPlan {
-    let reports = admin
-        .queries
-        .query_all::<RecoveryReport>(MemberQuery::Recovery)
-        .await;
+    let reports = admin.queries.query_all(queries::Recovery).await;
     let overview = admin.overview();
 
     let members = overview.members.into_iter().map(|status| {

@@ -18,7 +18,7 @@ use kvorum_types::Timestamp;
 use serde_json::{Map, Value, json};
 
 use crate::context::Admin;
-use crate::queries::MemberQuery;
+use crate::queries;
 
 pub use allowlist::OMITTED;
 
@@ -92,8 +92,8 @@ pub async fn create(admin: &Admin) -> Result<Vec<u8>, AdminError> {
     // Concurrently, because each query to an unresponsive member takes the full timeout.
     let (status, settings, log) = tokio::join!(
         crate::status::report(admin),
-        admin.queries.query_all(MemberQuery::Settings),
-        admin.queries.query_all(MemberQuery::Log(all_lines))
+        admin.queries.query_all(queries::Settings),
+        admin.queries.query_all(queries::Log { request: all_lines })
     );
 
     let bundle = SupportBundle {
