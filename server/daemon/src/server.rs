@@ -261,7 +261,7 @@ fn save_changed_role(handle: &MemberHandle, settings: &HostSettings) -> bool {
         .is_ok()
 }
 
-/// Starts the tasks that keep the store below its quota. They stop with the runtime.
+/// Starts the tasks that keep the store below its quota, and within what the other members can store. They stop with the runtime.
 fn start_space_management(member: &Member, settings: &HostSettings) -> Result<(), EarlyExit> {
     let handle = member
         .spawn_handle()
@@ -279,7 +279,8 @@ fn start_space_management(member: &Member, settings: &HostSettings) -> Result<()
             }
         });
     }
-    tokio::spawn(kvorum_member::auto_compaction::run(handle));
+    tokio::spawn(kvorum_member::auto_compaction::run(handle.clone()));
+    tokio::spawn(async move { handle.follow_peer_resources().await });
     Ok(())
 }
 

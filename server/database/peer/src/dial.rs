@@ -79,6 +79,7 @@ impl TransportState {
                 leader: None,
                 stalled_since: None,
                 is_disk_full: false,
+                resources: None,
                 is_untrusted: false,
                 has_other_secret: false,
                 round_trip: None,

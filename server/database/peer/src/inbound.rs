@@ -356,6 +356,7 @@ impl PeerService {
                 pong.leader = progress.leader;
                 pong.log_wait_ms = progress.log_wait.as_millis().try_into().unwrap_or(u64::MAX);
                 pong.is_disk_full = progress.is_disk_full;
+                pong.resources = state.local().and_then(|local| (local.resources)());
                 pong.unix_ms = Some(Timestamp::now().unix_ms());
             }
 

@@ -226,6 +226,7 @@ async fn send(
                     state.history.receive(peer.id, &mut position, &pong.history);
                     peer.status.lock().record_leader(pong.leader, state.progress().leader);
                     peer.status.lock().record_log_wait(Duration::from_millis(pong.log_wait_ms), pong.is_disk_full);
+                    peer.status.lock().resources = pong.resources;
                 }
                 if let Some(input) = input.take() {
                     queue.set_input(Some(input));

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use kvorum_core::MemberId;
 use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_host::rw_lock::RwLock;
-use kvorum_proto::kvorumpb::HandshakeRequest;
+use kvorum_proto::kvorumpb::{HandshakeRequest, PeerResources};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::sync::{Notify, Semaphore, mpsc};
@@ -70,6 +70,8 @@ pub struct LocalMember {
     pub staging: SnapshotStaging,
     /// Returns the current position of this member in the log, which other members learn.
     pub progress: Arc<dyn Fn() -> LogProgress + Send + Sync>,
+    /// Returns what this member can still store, which other members learn.
+    pub resources: Arc<dyn Fn() -> Option<PeerResources> + Send + Sync>,
 }
 
 impl LocalMember {
@@ -83,6 +85,7 @@ impl LocalMember {
             requests: Arc::new(drop),
             staging: Arc::new(|| Err("this member does not accept snapshots".into())),
             progress: Arc::new(LogProgress::default),
+            resources: Arc::new(|| None),
         }
     }
 }
@@ -145,6 +148,8 @@ pub struct PeerStatus {
     pub stalled_since: Option<Instant>,
     /// True if the peer has reported that its disk is full.
     pub is_disk_full: bool,
+    /// What the peer could still store at its last pong; `None` if it has not reported that.
+    pub resources: Option<PeerResources>,
     /// Snapshots that were sent to the peer, or received from it.
     pub snapshots: SnapshotTransfers,
 }

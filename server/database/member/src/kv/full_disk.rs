@@ -27,12 +27,11 @@ impl MemberHandle {
     /// Returns the disk space that is left for puts, in bytes. It excludes the reserve for deletions and compactions.
     #[must_use]
     pub fn put_space_bytes(&self) -> u64 {
-        let disk = &self.shared.disk;
-        if disk.is_full() { 0 } else { disk.space() }
+        self.shared.disk.put_bytes()
     }
 
     /// Records the [`Self::put_space_bytes`] that other members have reported.
-    pub fn set_peer_space(&self, put_bytes: BTreeMap<MemberId, u64>) {
+    pub(super) fn set_peer_space(&self, put_bytes: BTreeMap<MemberId, u64>) {
         let peers = &self.shared.peer_disks;
         *peers.put_bytes.lock() = put_bytes;
 
@@ -101,7 +100,7 @@ impl MemberHandle {
     }
 
     /// Withdraws this member while its full disk keeps it behind the others. Completes when the member stops.
-    pub async fn withdraw_while_full(&self) {
+    pub(super) async fn withdraw_while_full(&self) {
         while !self.shared.is_stopping() {
             sleep(CHECK_INTERVAL).await;
 

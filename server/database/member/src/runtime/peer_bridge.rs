@@ -12,7 +12,9 @@ use kvorum_proto::etcdserverpb::Member;
 use kvorum_proto::kvorumpb::peer_message::Body;
 use kvorum_proto::kvorumpb::peer_request::Request as RequestBody;
 use kvorum_proto::kvorumpb::peer_response::Response as ResponseBody;
-use kvorum_proto::kvorumpb::{PeerMembersResponse, PeerMessage, PeerRedirect, PeerStatusResponse};
+use kvorum_proto::kvorumpb::{
+    PeerMembersResponse, PeerMessage, PeerRedirect, PeerResources, PeerStatusResponse,
+};
 use kvorum_storage::{SnapshotReader, StoredMember};
 use kvorum_telemetry::member_names;
 
@@ -22,6 +24,17 @@ use crate::runtime::snapshot_source::SnapshotSource;
 use crate::runtime::snapshot_staging;
 use crate::state::MemberState;
 use crate::state::inputs::{ReplicaInput, StoreInput};
+
+/// Returns what this member can still store.
+fn own_resources(shared: &MemberState) -> PeerResources {
+    let memory = shared.memory.pool.usage();
+    PeerResources {
+        put_bytes: shared.disk.put_bytes(),
+        memory_capacity_bytes: memory.capacity_bytes as u64,
+        memory_stored_bytes: memory.stored_bytes as u64,
+        memory_standing_bytes: memory.standing_bytes as u64,
+    }
+}
 
 /// Starts accepting connections from peers.
 pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
@@ -38,6 +51,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
     let requests = weak();
     let staging = weak();
     let progress = weak();
+    let resources = weak();
     peers.set_local_member(LocalMember {
         is_awaiting_replacement: false,
         identity,
@@ -65,6 +79,7 @@ pub(crate) fn start(shared: &Arc<MemberState>, known: &[StoredMember]) {
                 is_disk_full: shared.lacks_disk_space(),
             })
         }),
+        resources: Arc::new(move || Some(own_resources(&*resources.upgrade()?))),
     });
     let known: Vec<_> = known.iter().map(member_of).collect();
     connect(peers, &known, &BTreeSet::new());

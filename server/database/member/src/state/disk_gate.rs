@@ -50,6 +50,11 @@ impl DiskGate {
         self.is_full.swap(is_full, Ordering::SeqCst) != is_full
     }
 
+    /// Returns the space that is left for puts, in bytes.
+    pub(crate) fn put_bytes(&self) -> u64 {
+        if self.is_full() { 0 } else { self.space() }
+    }
+
     pub(crate) fn is_full(&self) -> bool {
         self.is_full.load(Ordering::SeqCst)
     }

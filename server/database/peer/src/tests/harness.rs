@@ -114,6 +114,7 @@ impl TestMemberConfig {
             events,
             requests,
             staging: self.staging,
+            resources: Arc::new(|| None),
             progress: Arc::new(|| LogProgress {
                 log_wait: Duration::ZERO,
                 is_disk_full: false,

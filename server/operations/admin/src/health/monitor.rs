@@ -62,7 +62,6 @@ pub async fn monitor(admin: Admin) {
         applications::watch_rejections(&admin, has_rejections, rejected_sender),
         crate::applications::expire_dismissals(&admin),
         crate::availability::exchange(&admin, outage_versions),
-        admin.member.withdraw_while_full(),
         declared_hosts::explain_absences(&admin.member, absences_sender),
         collect_reports(&admin, absences, backups_failed_for, sender),
         evaluate_cluster(&admin, receiver, rejected, failed_for_sender)
@@ -90,21 +89,10 @@ async fn collect_reports(
         process.health.local.send_replace(Some(local));
 
         let members = queries.query_all(queries::Health).await;
-        share_peer_resources(member, &members);
         reports.send_replace(Reports { request, members });
         forced_recovery::finish_if_complete(member).await;
         let _ = timeout(REPORT_INTERVAL, requested.changed()).await;
     }
-}
-
-fn share_peer_resources(member: &MemberHandle, reports: &[MemberReport<MemberHealth>]) {
-    let usage = |peer: &MemberReport<MemberHealth>| Some(peer.report()?.memory.usage());
-    let peers = reports.iter().filter(|report| !report.is_self);
-    let memory = peers.clone().map(|peer| (peer.member_id.0, usage(peer)));
-    member.set_peer_memory(&Vec::from_iter(memory));
-
-    let space = peers.filter_map(|peer| Some((peer.member_id, peer.report()?.put_bytes)));
-    member.set_peer_space(space.collect());
 }
 
 async fn evaluate_cluster(

@@ -39,7 +39,7 @@ pub(crate) struct MemberHealth {
     pub(crate) transfers: Vec<TransferReport>,
     /// Memory pool.
     pub(crate) memory: MemoryReport,
-    /// Disk space that is left for puts, in bytes.
+    /// Disk space that is left for puts, in bytes. Only 0.4.0 reads it; later members get it from the pongs.
     pub(crate) put_bytes: u64,
     /// True if this member has not caught up with a leader since its start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -71,17 +71,7 @@ impl From<MemoryUsage> for MemoryReport {
 
 impl MemoryReport {
     pub(crate) fn usage(self) -> MemoryUsage {
-        // The other member may have a larger address space, and sums must not overflow in this one.
-        let bytes = |bytes| {
-            usize::try_from(bytes)
-                .unwrap_or(usize::MAX)
-                .min(usize::MAX / 4)
-        };
-        MemoryUsage {
-            capacity_bytes: bytes(self.0),
-            stored_bytes: bytes(self.1),
-            standing_bytes: bytes(self.2),
-        }
+        MemoryUsage::reported(self.0, self.1, self.2)
     }
 }
 

@@ -24,6 +24,22 @@ pub struct MemoryUsage {
 }
 
 impl MemoryUsage {
+    /// Converts the numbers that another member has reported, in bytes.
+    #[must_use]
+    pub fn reported(capacity: u64, stored: u64, standing: u64) -> Self {
+        // The other member may have a larger address space, and sums must not overflow in this one.
+        let bytes = |bytes| {
+            usize::try_from(bytes)
+                .unwrap_or(usize::MAX)
+                .min(usize::MAX / 4)
+        };
+        Self {
+            capacity_bytes: bytes(capacity),
+            stored_bytes: bytes(stored),
+            standing_bytes: bytes(standing),
+        }
+    }
+
     /// Returns the memory that is left for requests and caches, in bytes.
     pub(super) const fn free_bytes(self) -> usize {
         let used_bytes = self.stored_bytes + self.standing_bytes;
