@@ -5,7 +5,7 @@ mod certificate;
 use std::time::Duration;
 
 use kvorum_admin::applications::reconcile_declared;
-use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries};
+use kvorum_admin::{Admin, ProcessInfo, health, notifications, queries, upkeep};
 use kvorum_admin_http::{Console, ConsoleOptions, socket};
 use kvorum_member::{Member, MemberHandle};
 use kvorum_v3rpc::{AdminApi, ServerOptions, serve_router};
@@ -62,6 +62,7 @@ impl ConsoleServer {
         let admin = Admin::new(handle.clone(), program, settings.cluster.chosen_token());
         tokio::spawn(queries::serve(admin.queries.clone()));
         tokio::spawn(health::monitor(admin.clone()));
+        tokio::spawn(upkeep::run(admin.clone()));
         let (attempted, applications_attempted) = watch::channel(false);
         tokio::spawn(reconcile_declared(admin.clone(), attempted));
         tokio::spawn(notifications::run(admin.clone(), settings.data_dir.clone()));

@@ -25,15 +25,16 @@ const EXCHANGE_INTERVAL: Duration = Duration::from_secs(1);
 const EXCHANGES: u32 = 8;
 
 /// Copies the outages that other members have recorded, and reports one in which the cluster looks healthy. Never
-/// completes. It sends queries only after `peer_versions`, or this member's own version, has changed.
-pub(crate) async fn exchange(admin: &Admin, peer_versions: impl Fn() -> Vec<u64>) {
+/// completes. It sends queries only after a member has seen something that may be an outage.
+pub(crate) async fn exchange(admin: &Admin) {
     let member = &admin.member;
     let history = member.telemetry().history();
     let (mut seen, mut remaining) = (None, 0);
 
     loop {
         tokio::time::sleep(EXCHANGE_INTERVAL).await;
-        let versions = Some((history.availability_version(), peer_versions()));
+        let peer_versions = admin.process.health.reported(|report| report.outages);
+        let versions = Some((history.availability_version(), peer_versions));
         if versions != seen || member.local_checks().is_set(WRITES_FAILING) {
             (seen, remaining) = (versions, EXCHANGES);
         }

@@ -28,6 +28,7 @@ pub mod setup_links;
 pub mod status;
 pub mod support_bundle;
 pub mod upgrade;
+pub mod upkeep;
 pub mod users;
 
 pub use context::Admin;

@@ -99,17 +99,18 @@ fn share_warning(user: &str, share: ShareUse, what: &str, remedy: &str) -> Healt
 /// Publishes the checks of the applications that have a failing instance. Never completes.
 ///
 /// The members are queried only while `has_rejections` says that one of them has recently rejected an instance.
-pub(super) async fn watch_rejections(
-    admin: &Admin,
-    has_rejections: impl Fn() -> bool,
-    checks: watch::Sender<Vec<HealthCheck>>,
-) {
+pub(super) async fn watch_rejections(admin: &Admin, checks: watch::Sender<Vec<HealthCheck>>) {
     let mut episodes = Episodes::default();
     loop {
         sleep(INTERVAL).await;
 
         let (mut connections, mut requests) = (Vec::new(), Vec::new());
-        if has_rejections() {
+        if admin
+            .process
+            .health
+            .reported(|report| report.has_rejections)
+            .contains(&true)
+        {
             let mut cluster = instances::collect(admin).await;
             // A certificate without a user is no application.
             let users = admin.member.auth().store();

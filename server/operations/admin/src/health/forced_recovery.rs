@@ -53,7 +53,7 @@ pub(super) fn check(handle: &MemberHandle) -> Option<HealthCheck> {
 }
 
 /// Finishes a recovery once the size is back, so that a later removal of a member does not revive the warning.
-pub(super) async fn finish_if_complete(handle: &MemberHandle) {
+pub(crate) async fn finish_if_complete(handle: &MemberHandle) {
     let is_complete =
         progress(handle).is_some_and(|progress| progress.voters >= progress.former_voters);
     let is_leader = handle.status().leader == handle.identity().member_id.0;

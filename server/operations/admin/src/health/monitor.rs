@@ -1,8 +1,9 @@
 //! Background task that evaluates the health checks.
+//!
+//! It only observes. Periodic work that changes the cluster is in [`crate::upkeep`], and write admission is the member's.
 
 use std::time::{Duration, Instant};
 
-use kvorum_admin_api::MemberReport;
 use kvorum_admin_api::health::{
     CheckName, CheckSeverity, HealthCheck, Severity, alert_severity, needing_attention,
 };
@@ -19,7 +20,7 @@ use super::declared_hosts::{self, Absences};
 use super::member_checks::MemberChecks;
 use super::{applications, forced_recovery, formation};
 use crate::context::Admin;
-use crate::process::member_health::MemberHealth;
+use crate::process::health_results::Reports;
 use crate::queries;
 
 /// Interval between evaluations of the cluster's checks, which read only memory.
@@ -27,52 +28,27 @@ const EVALUATION_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval at which a member evaluates its own checks and fetches the reports of the others.
 const REPORT_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Latest reports of all members.
-#[derive(Default)]
-struct Reports {
-    /// Number of evaluations that had been requested before the reports were fetched.
-    request: u64,
-    members: Vec<MemberReport<MemberHealth>>,
-}
-
 /// Evaluates the health checks and publishes them in [`crate::HealthResults`]. Never completes. Spawn it once per member.
 pub async fn monitor(admin: Admin) {
-    // Separate loops, so that an unresponsive member does not delay the checks that report it.
-    let (sender, receiver) = watch::channel(Reports::default());
     let (absences_sender, absences) = watch::channel(Absences::new());
-    let (failed_for_sender, backups_failed_for) = watch::channel(Duration::ZERO);
-    let reports = receiver.clone();
-    let outage_versions = move || {
-        reports
-            .borrow()
-            .members
-            .iter()
-            .filter_map(|member| Some(member.report()?.outages))
-            .collect()
-    };
     let (rejected_sender, rejected) = watch::channel(Vec::new());
-    let reports = receiver.clone();
-    let has_rejections = move || {
-        let reports = reports.borrow();
-        let mut reports = reports.members.iter().filter_map(MemberReport::report);
-        reports.any(|report| report.has_rejections)
-    };
+    let (failed_for_sender, backups_failed_for) = watch::channel(Duration::ZERO);
+
+    // Whatever can wait for a peer or a scan has its own loop, so that it does not delay the checks that report it.
     tokio::join!(
         applications::measure(&admin.member),
-        applications::watch_rejections(&admin, has_rejections, rejected_sender),
-        crate::applications::expire_dismissals(&admin),
-        crate::availability::exchange(&admin, outage_versions),
+        applications::watch_rejections(&admin, rejected_sender),
         declared_hosts::explain_absences(&admin.member, absences_sender),
-        collect_reports(&admin, absences, backups_failed_for, sender),
-        evaluate_cluster(&admin, receiver, rejected, failed_for_sender)
+        collect_reports(&admin, absences, backups_failed_for),
+        evaluate_cluster(&admin, rejected, failed_for_sender)
     );
 }
 
+/// Evaluates this member's own checks, and fetches the results of the others.
 async fn collect_reports(
     admin: &Admin,
     absences: watch::Receiver<Absences>,
     backups_failed_for: watch::Receiver<Duration>,
-    reports: watch::Sender<Reports>,
 ) {
     let Admin {
         member,
@@ -89,15 +65,17 @@ async fn collect_reports(
         process.health.local.send_replace(Some(local));
 
         let members = queries.query_all(queries::Health).await;
-        reports.send_replace(Reports { request, members });
-        forced_recovery::finish_if_complete(member).await;
+        process
+            .health
+            .reports
+            .send_replace(Reports { request, members });
         let _ = timeout(REPORT_INTERVAL, requested.changed()).await;
     }
 }
 
+/// Combines the reports into the checks of the cluster, and publishes those.
 async fn evaluate_cluster(
     admin: &Admin,
-    mut reports: watch::Receiver<Reports>,
     rejected: watch::Receiver<Vec<HealthCheck>>,
     backups_failed_for: watch::Sender<Duration>,
 ) {
@@ -108,6 +86,7 @@ async fn evaluate_cluster(
         "Worst status of each health check of the cluster: 0 passing, 1 advice, 2 warning, 3 critical, -1 unknown.",
         &["check"],
     );
+    let mut reports = process.health.reports.subscribe();
     let mut cluster = ClusterChecks::default();
     let started = Instant::now();
     let mut shares = Vec::new();
