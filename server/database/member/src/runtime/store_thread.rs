@@ -43,6 +43,30 @@ const REMOVALS_MAX: usize = 1000;
 /// Pause between two steps of a compaction, for other users of the store.
 const COMPACT_PAUSE: Duration = Duration::from_millis(1);
 
+/// How short the disk is of space. Each level includes the restrictions of the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Pressure {
+    None,
+    /// Puts are rejected, to protect the space that is reserved for deletes and compactions.
+    RejectsPuts,
+    /// No flush starts, because a compaction has to free space first.
+    ///
+    /// The other members admit writes as soon as their own compactions have finished. If this one is nearly full and has
+    /// yet to remove those records, it must fall behind instead of growing its state file any further.
+    PausesFlushes,
+    /// A flush would not fit. The state store is copy-on-write, so neither would a compaction or a defragmentation.
+    Full,
+}
+
+/// What became of the log's files.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Recycled {
+    Unchanged,
+    Changed,
+    /// The disk has no space for the next segment.
+    LogFull,
+}
+
 pub(crate) struct StoreThread {
     shared: Arc<MemberState>,
     /// Data directory, where the member list is saved for offline recovery.
@@ -59,14 +83,7 @@ pub(crate) struct StoreThread {
     unflushed_compaction: Option<i64>,
     /// Compaction that is flushed and waits for the one in progress.
     ready_compaction: Option<i64>,
-    /// The disk has no space for a flush.
-    full: bool,
-    /// No flush starts, because the disk is `full` or a compaction has to free space first.
-    is_flush_paused: bool,
-    /// Whether puts are rejected to protect the space reserved for deletes and compactions.
-    rejects_puts: bool,
-    /// The disk has no space for the next log segment.
-    log_full: bool,
+    pressure: Pressure,
     /// Size that log segments grow to on this disk, in bytes.
     segment_bytes: u64,
     history_limit: HistoryLimit,
@@ -110,10 +127,7 @@ impl StoreThread {
             compacting: None,
             unflushed_compaction: None,
             ready_compaction: None,
-            full: false,
-            is_flush_paused: false,
-            rejects_puts: false,
-            log_full: false,
+            pressure: Pressure::None,
             quota_warning: QuotaWarning::default(),
             history,
         }
@@ -254,35 +268,41 @@ impl StoreThread {
         self.unflushed_compaction = new_compaction.or(self.unflushed_compaction);
 
         let is_due = flush || self.unflushed_compaction.is_some() || space.needs_flush();
-        let may_flush = !self.is_flush_paused || self.shared.is_stopping();
+        let may_flush = self.pressure < Pressure::PausesFlushes || self.shared.is_stopping();
         if is_due && may_flush && self.flush()? {
             self.ready_compaction = self.unflushed_compaction.take().or(self.ready_compaction);
             space = self.check_space();
-        } else if let Some(compact_revision) = new_compaction.filter(|_| self.full) {
+        } else if let Some(compact_revision) =
+            new_compaction.filter(|_| self.pressure == Pressure::Full)
+        {
             tracing::warn!(compact_revision, "compaction is waiting for disk space");
         }
 
-        if self.recycle(&space)? {
+        let recycled = self.recycle(&space)?;
+        if recycled == Recycled::Changed {
             space = self.check_space();
         }
 
-        self.rejects_puts = if self.rejects_puts {
-            !space.fits_puts_again()
-        } else {
-            space.for_puts() == 0
+        // Decided only now, because the flush and the recycling may have freed space.
+        self.pressure = match self.pressure {
+            Pressure::None if space.for_puts() == 0 => Pressure::RejectsPuts,
+            Pressure::RejectsPuts | Pressure::PausesFlushes if space.fits_puts_again() => {
+                Pressure::None
+            }
+            unchanged => unchanged,
         };
         let failure = self.shared.snapshot_failure();
         let is_snapshot_too_large = failure.is_some_and(|failure| failure.is_out_of_space);
         free_space::set_disk_full(
             &self.shared,
-            self.rejects_puts || self.log_full || is_snapshot_too_large,
+            self.pressure >= Pressure::RejectsPuts
+                || recycled == Recycled::LogFull
+                || is_snapshot_too_large,
         );
         self.history_limit.check(&self.shared, &space);
         self.scrub.tick(&self.shared)?;
 
-        // The state store is copy-on-write, so even removals need free space. Skip compaction and defragmentation while
-        // the disk is full.
-        if self.full {
+        if self.pressure == Pressure::Full {
             self.defrag.cancel();
             return Ok(());
         }
@@ -301,29 +321,27 @@ impl StoreThread {
         Ok(())
     }
 
-    /// Preallocates the next log segment and removes released ones. Returns `true` if any files changed. A full disk is
-    /// not an error here; the log reports it when it cannot continue.
-    fn recycle(&mut self, space: &DiskSpace) -> Result<bool, StorageError> {
+    /// Preallocates the next log segment and removes released ones. A full disk is not an error here; the log
+    /// reports it when it cannot continue.
+    fn recycle(&mut self, space: &DiskSpace) -> Result<Recycled, StorageError> {
         let needs_next = self.shared.log.needs_preallocation();
         let may_grow = space.fits_file(self.segment_bytes);
-        self.log_full = false;
 
         // Released segments can normally wait until the log needs a new segment. On a nearly full disk that may never
         // happen, because puts are rejected.
         if may_grow && !needs_next {
-            return Ok(false);
+            return Ok(Recycled::Unchanged);
         }
 
         match self.recycler.run(may_grow) {
-            Err(e) if e.is_out_of_space() => {
-                self.log_full = needs_next;
-                Ok(false)
-            }
-            result => result,
+            Ok(true) => Ok(Recycled::Changed),
+            Err(error) if !error.is_out_of_space() => Err(error),
+            Err(_) if needs_next => Ok(Recycled::LogFull),
+            Ok(false) | Err(_) => Ok(Recycled::Unchanged),
         }
     }
 
-    /// Checks if the disk has space for a flush, and logs a change.
+    /// Measures the disk, and decides whether flushes may start and how much this member accepts before the next one.
     fn check_space(&mut self) -> DiskSpace {
         let mut space = DiskSpace::measure(&self.shared);
         if space.for_puts() == 0 && earlier_files::free_space(&self.shared.options.data_dir) {
@@ -331,42 +349,41 @@ impl StoreThread {
         }
 
         self.shared.disk.set_space(space.for_puts(), PUT_STEP_SHARE);
-        let full = !space.fits_flush();
-        if self.full && !full {
-            tracing::info!("the disk has space again: flushing the state");
-        } else if full && !self.full {
-            tracing::error!(
-                ?space,
-                "the disk is full: the state is not flushed until there is space"
-            );
-            self.release_log(&space);
+
+        let before = self.pressure;
+        let is_removing = self.compacting.is_some() || self.ready_compaction.is_some();
+        self.pressure = match before {
+            _ if !space.fits_flush() => Pressure::Full,
+            Pressure::None => Pressure::None,
+            _ if is_removing => Pressure::PausesFlushes,
+            _ => Pressure::RejectsPuts,
+        };
+
+        match (before == Pressure::Full, self.pressure == Pressure::Full) {
+            (true, false) => tracing::info!("the disk has space again: flushing the state"),
+            (false, true) => {
+                tracing::error!(
+                    ?space,
+                    "the disk is full: the state is not flushed until there is space"
+                );
+                self.release_log(&space);
+            }
+            _ => {}
         }
 
-        self.full = full;
-        self.limit_unflushed(&space);
-        space
-    }
-
-    /// Decides how much this member accepts before its next flush.
-    ///
-    /// The other members admit writes as soon as their own compactions have finished. If this one is nearly full and has
-    /// yet to remove those records, it must fall behind instead of growing its state file any further.
-    fn limit_unflushed(&mut self, space: &DiskSpace) {
-        let is_removing = self.compacting.is_some() || self.ready_compaction.is_some();
-        let is_paused = self.full || (self.rejects_puts && is_removing);
-
-        let was_paused = std::mem::replace(&mut self.is_flush_paused, is_paused);
-        if !is_paused {
+        // The limit of a pause is set once, because it includes what is unflushed at that moment.
+        if self.pressure < Pressure::PausesFlushes {
             set_flush_limit(&self.shared, space.flush_bytes_max());
-        } else if !was_paused {
+        } else if before < Pressure::PausesFlushes {
             set_flush_limit(&self.shared, space.paused_flush_bytes_max());
         }
+        space
     }
 
     /// Writes everything that is applied to the state store. Returns `false` if the disk has no space for that.
     fn flush(&mut self) -> Result<bool, StorageError> {
         let space = self.check_space();
-        if self.full {
+        if self.pressure == Pressure::Full {
             return Ok(false);
         }
 
@@ -471,7 +488,7 @@ impl StoreThread {
         let mut freed = Vec::with_capacity(revisions.len());
         for part in revisions.chunks(REMOVALS_MAX) {
             freed.append(&mut self.shared.store.file().remove(part)?);
-            if self.rejects_puts {
+            if self.pressure >= Pressure::RejectsPuts {
                 // redb reuses the pages of removed records only once the removal is durable. The disk is nearly full,
                 // so sync each batch before the next one needs more pages.
                 self.shared.store.file().sync_removals()?;
