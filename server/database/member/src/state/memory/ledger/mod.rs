@@ -72,6 +72,32 @@ impl Blocked {
     }
 }
 
+/// The first request that a pass has left waiting. Those behind it keep what they hold while they wait, so it would wait
+/// forever if it needed that memory (rule 4).
+#[derive(Debug)]
+struct FirstInLine {
+    client: ClientId,
+    /// What it wants to hold, plus what all requests behind it hold.
+    with_all_bytes: usize,
+    /// What it wants to hold, plus what its own client's requests behind it hold.
+    with_own_bytes: usize,
+}
+
+impl FirstInLine {
+    /// Adds a request that waits behind it. Returns `false` if the first one could then never be served.
+    fn add_follower(&mut self, client: ClientId, held_bytes: usize, ledger: &Ledger) -> bool {
+        let own_bytes = if client == self.client { held_bytes } else { 0 };
+        let fits = self.with_all_bytes + held_bytes <= ledger.room_bytes()
+            && self.with_own_bytes + own_bytes <= ledger.ceiling_bytes();
+
+        if fits {
+            self.with_all_bytes += held_bytes;
+            self.with_own_bytes += own_bytes;
+        }
+        fits
+    }
+}
+
 /// State of the pool. Call [`Ledger::schedule`] after each change.
 #[derive(Debug, Default)]
 pub(super) struct Ledger {
@@ -285,8 +311,7 @@ impl Ledger {
     pub(super) fn schedule(&mut self) -> Vec<(ClaimId, Result<(), Error>)> {
         self.blocked = Blocked::default();
         let mut outcomes = Vec::new();
-        // What the first in line needs, plus what those behind it hold: all of them, and those of its own client.
-        let mut first: Option<(ClientId, usize, usize)> = None;
+        let mut first: Option<FirstInLine> = None;
 
         // For each client, the smallest amount that it has failed to get in this pass.
         let mut denied_bytes: BTreeMap<ClientId, usize> = BTreeMap::new();
@@ -295,6 +320,8 @@ impl Ledger {
         let line = std::mem::take(&mut self.line);
         for (&(_, id), waiter) in &line {
             let (held_bytes, total_bytes) = (waiter.held_bytes, waiter.total_bytes);
+
+            // Rule 1.
             if total_bytes > ceiling_bytes {
                 outcomes.push((id, Err(Error::ResponseTooLarge)));
                 continue;
@@ -305,33 +332,30 @@ impl Ledger {
             if held_bytes == 0 && total_bytes >= *denied {
                 continue;
             }
+
+            // Rules 2 and 3.
             if self.try_hold(id, total_bytes) {
                 self.served_turns += u64::from(!self.blocked.concerns(id.client));
                 outcomes.push((id, Ok(())));
                 continue;
             }
 
-            let missing_bytes = total_bytes - held_bytes;
-            if let Some((client, all_bytes, own_bytes)) = &mut first {
-                let held_by_own = if *client == id.client { held_bytes } else { 0 };
-                if *all_bytes + held_bytes > self.room_bytes()
-                    || *own_bytes + held_by_own > ceiling_bytes
-                {
-                    outcomes.push((id, Err(Error::MemoryLimit)));
-                    continue;
-                }
-                *all_bytes += held_bytes;
-                *own_bytes += held_by_own;
-            } else {
-                first = Some((id.client, total_bytes, total_bytes));
+            // Rule 4.
+            if let Some(first) = &mut first
+                && !first.add_follower(id.client, held_bytes, self)
+            {
+                outcomes.push((id, Err(Error::MemoryLimit)));
+                continue;
             }
+            first.get_or_insert(FirstInLine {
+                client: id.client,
+                with_all_bytes: total_bytes,
+                with_own_bytes: total_bytes,
+            });
 
+            let missing_bytes = total_bytes - held_bytes;
             *denied = missing_bytes.min(*denied);
-            if !self.is_within_ceiling(id.client, missing_bytes) {
-                self.blocked.on_themselves.insert(id.client);
-            } else if !self.blocked.concerns(id.client) {
-                self.blocked.on_room = true;
-            }
+            self.record_blocked(id.client, missing_bytes);
         }
 
         self.line = line;
@@ -339,5 +363,14 @@ impl Ledger {
             self.dequeue(*id);
         }
         outcomes
+    }
+
+    /// Records what a request that stays in line waits for, which decides who would overtake it.
+    fn record_blocked(&mut self, client: ClientId, missing_bytes: usize) {
+        if !self.is_within_ceiling(client, missing_bytes) {
+            self.blocked.on_themselves.insert(client);
+        } else if !self.blocked.concerns(client) {
+            self.blocked.on_room = true;
+        }
     }
 }
