@@ -105,11 +105,15 @@ impl PlanError {
 
 impl Catalog {
     /// Selects the files for a restore point, from the most recent timeline that has it, or from the given one.
+    ///
+    /// The catalog must be a full listing: the summary entries of a condensed one are not names of files.
     pub fn plan(
         &self,
         id: Option<TimelineId>,
         point: RestorePoint,
     ) -> Result<RestorePlan, PlanError> {
+        debug_assert!(self.summarized.is_empty(), "the catalog is condensed");
+
         let mut timelines = self.timelines();
         timelines.retain(|timeline| id.is_none_or(|id| id == timeline.id));
         let newest = timelines

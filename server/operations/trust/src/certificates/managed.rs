@@ -155,7 +155,19 @@ impl Managed {
         Ok(())
     }
 
-    /// Updates the roots, and returns what is due.
+    /// Updates the roots, and returns what is due. A renewal must never give back access that someone has ended, so the first
+    /// row that applies decides:
+    ///
+    /// | Key file | Record in the cluster | Due |
+    /// |---|---|---|
+    /// | missing | any | nothing |
+    /// | present | revoked | nothing |
+    /// | present | valid, but the certificate file is old, unreadable, or from before a revocation by date | certificate |
+    /// | present | valid | nothing |
+    /// | present | lost, but last seen revoked; or the user is revoked; or a lockout is in progress | nothing |
+    /// | present | lost in a lockout since it was last seen | key |
+    /// | present | lost, and one of its serial numbers is revoked | nothing |
+    /// | present | lost otherwise, as in a restore | certificate |
     pub(crate) fn check(&self, ca_state: &CaState, now: Timestamp) -> Result<Due, MemberCertError> {
         let dir = Path::new(&self.0.dir);
         let user = &self.0.user;

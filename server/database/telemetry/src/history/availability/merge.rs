@@ -1,4 +1,11 @@
 //! Combines the members' records into the cluster's.
+//!
+//! Each member's record of a pause can only overstate it, and each record of a stall can only understate it. Three rules follow:
+//!
+//! 1. Of the views of one pause, the shortest has its duration; of those of one stall, the longest.
+//! 2. Only the members whose views are about that short have witnessed it. The cause comes from the witness that saw most, and a
+//!    running one takes precedence over one that was stopped.
+//! 3. A stall that a recorded pause covers is that pause. Otherwise it is joined with every outage that it overlaps.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,4 +1,18 @@
 //! Turns one member's observations into its journal.
+//!
+//! **A pause lasts from the last moment at which this member saw the cluster work until it knows that the cluster works again.**
+//! That can only overstate an outage, and `merge` relies on it. The cases differ in how the member knows those two moments:
+//!
+//! | Moment | The member was | It uses |
+//! |---|---|---|
+//! | start | running | its last good observation, or the loss of the majority if that was earlier |
+//! | start | frozen | its last observation, because it has seen nothing since |
+//! | start | stopped | the status that its previous run has saved; after a crash, the last trace of that run |
+//! | end | told of an election | the time of that election |
+//! | end | leader throughout | two good observations in a row; a follower records no such pause, because only it may have been away |
+//!
+//! A new leader reports how long it was without one. If that is shorter, the cluster has worked without this member, so the
+//! leader's measurement replaces the member's own.
 
 use std::time::Duration;
 
