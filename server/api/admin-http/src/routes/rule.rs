@@ -158,10 +158,10 @@ impl RouteRule {
         let bytes_max = (self.body_bytes_max)(&console);
         let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
         // Uploads wait in the line of the bulk operations, and are charged for what they buffer.
-        let takes_turns = !caller.is_root()
+        let needs_slot = !caller.is_root()
             && self.route.input != Input::Upload
             && KEY_COMMAND_ROUTES.contains(&self.route);
-        let limited_user = caller.user().filter(|_| takes_turns).map(str::to_owned);
+        let limited_user = caller.user().filter(|_| needs_slot).map(str::to_owned);
 
         let call = Call {
             console: Arc::clone(&console),
@@ -184,7 +184,7 @@ impl RouteRule {
         match limited_user {
             Some(user) => {
                 let pool = console.member.memory();
-                console.client_turns.serve(pool, &user, serving).await
+                console.client_slots.serve(pool, &user, serving).await
             }
             None => serving.await,
         }

@@ -37,7 +37,7 @@ use crate::grpc::{framing, headers};
 use crate::limits::receive::stream_window_bytes;
 use crate::listener::call_body::CallBody;
 use crate::listener::coalescing_io::CoalescingIo;
-use crate::listener::io_turn::IoTurn;
+use crate::listener::io_pause::IoPause;
 use crate::options::{ListenerScope, ServerOptions};
 use crate::route::{Rpc, Stream};
 use crate::services::reflection;
@@ -114,7 +114,7 @@ where
         header_block_timer: None,
         ping_interval_min: options.ping_interval_min,
         keepalive: Keepalive::new(options),
-        io_turn: None,
+        io_pause: None,
     };
 
     let outcome = tokio::select! {
@@ -211,7 +211,7 @@ struct Driver<'a, S, C> {
     ping_interval_min: Duration,
     keepalive: Keepalive,
     /// Pause after a long pass.
-    io_turn: Option<Arc<IoTurn>>,
+    io_pause: Option<Arc<IoPause>>,
 }
 
 /// Polls a socket even if the connection's calls have used up the task's cooperative budget.
@@ -271,8 +271,8 @@ where
 {
     /// Runs one pass: polls the woken calls, reads and starts new ones, then flushes all output in one write.
     fn poll(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.io_turn.take_if(|turn| turn.is_over());
-        if self.io_turn.is_some() {
+        self.io_pause.take_if(|pause| pause.is_over());
+        if self.io_pause.is_some() {
             return Poll::Pending;
         }
 
@@ -306,7 +306,7 @@ where
             task.waker().wake_by_ref();
         } else if self.socket.has_stopped_reading() {
             // The read budget was spent on frames that start no calls.
-            self.io_turn = Some(IoTurn::start(task));
+            self.io_pause = Some(IoPause::start(task));
         }
 
         let socket = &self.socket;
@@ -321,7 +321,7 @@ where
             return Poll::Ready(Err(error));
         }
         if socket.take_written() >= PASS_WRITE_BYTES {
-            self.io_turn.get_or_insert_with(|| IoTurn::start(task));
+            self.io_pause.get_or_insert_with(|| IoPause::start(task));
         }
 
         if is_dead || self.poll_header_block(task).is_ready() {

@@ -12,5 +12,5 @@ mod handshake_failure;
 pub(crate) mod http1;
 pub(crate) mod http2;
 pub(crate) mod https_redirect;
-mod io_turn;
+mod io_pause;
 pub(crate) mod rejection_log;

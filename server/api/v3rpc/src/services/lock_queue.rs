@@ -88,7 +88,7 @@ impl LockQueue {
             // Check cancellation first: a lock granted to a canceled call would never be released.
             biased;
             status = cancellation.cancelled() => Err(status),
-            result = self.wait_for_turn(client, &own_key) => result.map_err(Status::without_code),
+            result = self.wait_until_first(client, &own_key) => result.map_err(Status::without_code),
             never = renew(client, lease), if renews => match never {},
         };
 
@@ -134,7 +134,7 @@ impl LockQueue {
 
         let mut is_first = first.is_none_or(|first| first.create_revision == create_revision);
         if existing.is_some_and(|existing| existing.value != value) {
-            // If the key was deleted in the meantime, clear `is_first` so that `wait_for_turn` detects it.
+            // If the key was deleted in the meantime, clear `is_first` so that `wait_until_first` detects it.
             is_first &= execute_if_created_at(client, &key, create_revision, put)
                 .await?
                 .0;
@@ -152,7 +152,7 @@ impl LockQueue {
 
     /// Waits until the key is the first one, and returns a revision at which it was. Returns `None` as soon as the key no
     /// longer exists.
-    async fn wait_for_turn(
+    async fn wait_until_first(
         &self,
         client: &InternalClient,
         own_key: &LockKey,

@@ -28,7 +28,7 @@ use crate::message_codec::decode_streamed;
 /// Maximum size of events that are copied into a common buffer; larger ones are shared.
 const COPY_BYTES_MAX: usize = 4 * 1024;
 /// Requests of one stream that are handled before other tasks of the thread may run.
-const REQUESTS_PER_TURN: u32 = 64;
+const REQUESTS_PER_YIELD: u32 = 64;
 /// Maximum size of a batch of responses.
 const BATCH_BYTES: usize = 64 * 1024;
 
@@ -77,7 +77,7 @@ pub(crate) async fn watch(
                 }
 
                 requests = requests.wrapping_add(1);
-                if requests.is_multiple_of(REQUESTS_PER_TURN) {
+                if requests.is_multiple_of(REQUESTS_PER_YIELD) {
                     // Otherwise the responses to a client that never pauses would pile up.
                     if let Some(first) = stream.try_next() {
                         respond(&mut stream, first, out).await?;

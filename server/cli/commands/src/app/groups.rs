@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use kvorum_admin::KeyGroup;
-use kvorum_admin::applications::key_group::share_dir;
+use kvorum_admin::applications::key_group::give_dir_to_group;
 use kvorum_daemon::config::service::{CONFIG_FILE, applications};
 use kvorum_daemon::host::file_owner::as_user;
 use kvorum_trust::create_certificate_dir;
@@ -39,5 +39,5 @@ pub(super) fn set_all() -> Result<String> {
 fn set(dir: &Path, name: &str, group: &KeyGroup, user: (u32, u32)) -> io::Result<()> {
     // Root would have to change the owner afterward, when the user could have put another directory in its place.
     as_user(user, || create_certificate_dir(dir))??;
-    share_dir(dir, name, group, user.0)
+    give_dir_to_group(dir, name, group, user.0)
 }

@@ -176,7 +176,7 @@ impl IssueArgs {
             ..IssueCertificateRequest::default()
         };
         if self.managed {
-            ownership::share_with_member(&output.dir, &self.cluster.data_dir())?;
+            ownership::give_to_member(&output.dir, &self.cluster.data_dir())?;
             let dir = output
                 .dir
                 .to_str()

@@ -42,7 +42,7 @@ pub(super) fn set(files: &[&Path], (uid, gid): Owner) -> Result<()> {
 
 /// Changes the owner of an empty directory to the member's user, so that the member can replace files in it. A
 /// non-empty directory is left unchanged.
-pub(super) fn share_with_member(dir: &Path, data_dir: &Path) -> Result<()> {
+pub(super) fn give_to_member(dir: &Path, data_dir: &Path) -> Result<()> {
     let context = || format!("failed to access {}", dir.display());
     let member = data_dir.metadata().with_context(|| {
         format!(

@@ -11,12 +11,12 @@ const REQUEST_BYTES_MAX: u64 = 3 << 19;
 
 /// A disk holds a store of its size divided by this value. The state file takes up to 1.9 times the store's size, a
 /// snapshot from the leader as much again, and the rest is for the log.
-const DISK_BUDGET_SHARE: u64 = 5;
+const DISK_BUDGET_DIVISOR: u64 = 5;
 
 /// Returns the largest store for which a disk of this size always has space. Both are in bytes.
 #[must_use]
 pub const fn disk_budget(disk_bytes: u64) -> u64 {
-    disk_bytes / DISK_BUDGET_SHARE
+    disk_bytes / DISK_BUDGET_DIVISOR
 }
 
 /// Returns `true` if a member with `free_bytes` on its disk could hold a store that grows from `db_size` to `quota`.

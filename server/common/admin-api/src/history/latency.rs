@@ -9,7 +9,7 @@ const FIRST_BUCKET_MS: f64 = 0.064;
 /// Index of the bucket that holds all slower samples.
 const LAST_BUCKET: usize = 15;
 /// Share of the samples that count as the p99 where only the median and the p99 are known. It errs toward slow.
-const SLOW_SHARE: f64 = 0.1;
+const SLOW_FRACTION: f64 = 0.1;
 
 /// One of the latencies of a [`HistoryPoint`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -153,7 +153,7 @@ impl Distribution {
 
     /// Divides samples between the two quantiles. The p99 is a sample itself, so at least one is that slow.
     fn add_estimate(&mut self, quantiles: LatencyQuantiles, samples: f64) {
-        let slow = f64::max(samples * SLOW_SHARE, f64::min(samples / 2.0, 1.0));
+        let slow = f64::max(samples * SLOW_FRACTION, f64::min(samples / 2.0, 1.0));
         self.add(quantiles.p50_ms, samples - slow);
         self.add(quantiles.p99_ms, slow);
     }

@@ -19,7 +19,7 @@ use crate::types::{Index, RequestId, Term};
 /// Maximum number of commands applied per lock of the store.
 const COMMANDS_PER_LOCK: usize = 32;
 /// Number of events after which they are published before more entries are applied.
-const EVENTS_PER_TURN: usize = 4096;
+const EVENTS_PER_PASS: usize = 4096;
 /// Stored values that are read for a response while its entry is applied, in bytes.
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 /// Meta key of the Raft configuration.
@@ -54,7 +54,7 @@ impl Replica {
         let is_full = |store: &mut MvccStore| store.unflushed_bytes() > bytes_max;
         self.is_apply_paused = !entries.is_empty() && store.with(is_full);
 
-        while out.events.events.len() < EVENTS_PER_TURN && !self.is_apply_paused {
+        while out.events.events.len() < EVENTS_PER_PASS && !self.is_apply_paused {
             let Some(entry) = entries.pop_front() else {
                 break;
             };
@@ -271,7 +271,7 @@ fn collect_events(applied: &mut ApplyResult, before: i64, term: u64, out: &mut R
 
     // A large deletion has so many events that a second copy of them would matter. So the shorter list is the one that moves.
     let mut events = std::mem::take(&mut applied.events);
-    if events.len() > EVENTS_PER_TURN && events.len() > batch.events.len() {
+    if events.len() > EVENTS_PER_PASS && events.len() > batch.events.len() {
         events.splice(..0, batch.events.drain(..));
         batch.events = events;
     } else {

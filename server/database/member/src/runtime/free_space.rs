@@ -35,29 +35,29 @@ const TOMBSTONE_BYTES: usize = 96;
 /// Maximum size of the reserve that puts leave free.
 const RESERVE_BYTES_MAX: u64 = 64 << 20;
 /// On small disks, the reserve is the file system size divided by this value.
-const RESERVE_SHARE: u64 = 16;
-/// Space for puts below which a disk is low. On a small disk, it is the size divided by `LOW_SHARE`.
+const RESERVE_DIVISOR: u64 = 16;
+/// Space for puts below which a disk is low. On a small disk, it is the size divided by `LOW_DIVISOR`.
 const LOW_BYTES_MAX: u64 = 2 << 30;
-const LOW_SHARE: u64 = 10;
+const LOW_DIVISOR: u64 = 10;
 /// The next flush may need the free space divided by this value. Meanwhile, the log holds the same data, and the
 /// entries for the flush after it.
-const FLUSH_SHARE: u64 = 6;
+const FLUSH_DIVISOR: u64 = 6;
 /// The store may grow by the available space divided by this value before history is compacted. The history then takes
 /// up to twice that, in a state file of up to twice its size, which leaves half of the space for a snapshot.
-const GROWTH_SHARE: u64 = 8;
+const GROWTH_DIVISOR: u64 = 8;
 const GROWTH_BYTES_MIN: u64 = 2 << 20;
 /// Puts may take their space divided by this value between two measurements. A compaction needs several passes of the
 /// store thread until its pages can be reused, and faster clients would fill the disk with history meanwhile.
-pub(crate) const PUT_STEP_SHARE: u64 = 16;
+pub(crate) const PUT_STEP_DIVISOR: u64 = 16;
 /// A log segment is at most the file system size divided by this value. The log keeps about four.
-const SEGMENT_SHARE: u64 = 64;
+const SEGMENT_DIVISOR: u64 = 64;
 const SEGMENT_BYTES_MIN: u64 = 2 << 20;
 /// Delay before a flush retries on a full disk.
 const FULL_DISK_PAUSE: Duration = Duration::from_millis(250);
 
-/// Share of the quota at which a warning is logged, in percent.
+/// Use of the quota at which a warning is logged, in percent.
 const WARNING_PERCENT: i64 = 80;
-/// Share of the quota below which the warning is reset, in percent. The gap avoids repeated warnings near the limit.
+/// Use of the quota below which the warning is reset, in percent. The gap avoids repeated warnings near the limit.
 const WARNING_RESET_PERCENT: i64 = 75;
 
 /// Free disk space and the reservations against it, in bytes.
@@ -89,7 +89,7 @@ impl DiskSpace {
             reusable,
             flush: FLUSH_BYTES + store.flush_bytes_max() as u64,
             tombstones: store.key_count() * stored_bytes_max(TOMBSTONE_BYTES) as u64,
-            reserve: (total / RESERVE_SHARE).min(RESERVE_BYTES_MAX),
+            reserve: (total / RESERVE_DIVISOR).min(RESERVE_BYTES_MAX),
         }
     }
 
@@ -122,7 +122,7 @@ impl DiskSpace {
     /// Returns the disk space of the next flush above which further entries must wait for it. A log that took the space
     /// of that flush could never be released.
     pub(crate) fn flush_bytes_max(&self) -> u64 {
-        self.free.saturating_sub(FLUSH_BYTES) / FLUSH_SHARE
+        self.free.saturating_sub(FLUSH_BYTES) / FLUSH_DIVISOR
     }
 
     /// Like [`flush_bytes_max`](Self::flush_bytes_max), for the time from now until a flush is possible again.
@@ -177,8 +177,8 @@ impl HistoryLimit {
     pub(crate) fn check(&mut self, shared: &MemberState, space: &DiskSpace) {
         let now = Self::new(shared);
         self.store_bytes = self.store_bytes.min(now.store_bytes);
-        let growth_max =
-            (space.for_puts().saturating_add(space.reusable) / GROWTH_SHARE).max(GROWTH_BYTES_MIN);
+        let growth_max = (space.for_puts().saturating_add(space.reusable) / GROWTH_DIVISOR)
+            .max(GROWTH_BYTES_MIN);
 
         // A compaction needs a flush. Without one, it would cost the whole cluster its history, and free nothing here.
         if now.store_bytes - self.store_bytes > growth_max && space.fits_flush() {
@@ -192,7 +192,7 @@ impl HistoryLimit {
 /// Returns the size that log segments may grow to on the file system of `data_dir`, at most `bytes_max`.
 pub(crate) fn segment_bytes(data_dir: &Path, bytes_max: u64) -> u64 {
     let total = DataDir::file_system_bytes(data_dir).unwrap_or(u64::MAX);
-    let share = (total / SEGMENT_SHARE).max(SEGMENT_BYTES_MIN);
+    let share = (total / SEGMENT_DIVISOR).max(SEGMENT_BYTES_MIN);
     bytes_max.min(1 << share.ilog2())
 }
 
@@ -256,7 +256,7 @@ impl QuotaWarning {
 
 /// Returns `true` if a file system is close to rejecting puts. Arguments are in bytes.
 fn is_low(total: u64, free: u64, for_puts: u64, was_low: bool) -> bool {
-    let margin = LOW_BYTES_MAX.min(total / LOW_SHARE);
+    let margin = LOW_BYTES_MAX.min(total / LOW_DIVISOR);
     let margin = if was_low { margin + margin / 4 } else { margin };
     // Most of a tiny volume is reserved from the start, and there is nothing to delete.
     for_puts < margin && free < total / 4 * 3

@@ -15,7 +15,7 @@ use crate::handle::MaintenanceHandle;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks that must find space, so that monitoring sees the alarm and it does not flap.
 const CHECKS: u32 = 5;
-/// Share of the quota below which the store has space, in percent.
+/// Use of the quota below which the store has space, in percent.
 const SPACE_PERCENT: i64 = 95;
 
 impl MaintenanceHandle<'_> {

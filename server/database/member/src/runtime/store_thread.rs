@@ -19,7 +19,7 @@ use crate::cluster::earlier_files;
 use crate::runtime::catch_up::{self, SentSnapshots};
 use crate::runtime::clock_monitor::ClockMonitor;
 use crate::runtime::defrag::DefragScheduler;
-use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, PUT_STEP_SHARE, QuotaWarning};
+use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, PUT_STEP_DIVISOR, QuotaWarning};
 use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
 use crate::state::MemberState;
@@ -108,7 +108,7 @@ impl StoreThread {
 
         // Puts are admitted based on the published free space, and may arrive before the first tick measures it.
         let space = DiskSpace::measure(&shared);
-        shared.disk.set_space(space.for_puts(), PUT_STEP_SHARE);
+        shared.disk.set_space(space.for_puts(), PUT_STEP_DIVISOR);
         set_flush_limit(&shared, space.flush_bytes_max());
 
         let options = &shared.options;
@@ -348,7 +348,9 @@ impl StoreThread {
             space = DiskSpace::measure(&self.shared);
         }
 
-        self.shared.disk.set_space(space.for_puts(), PUT_STEP_SHARE);
+        self.shared
+            .disk
+            .set_space(space.for_puts(), PUT_STEP_DIVISOR);
 
         let before = self.pressure;
         let is_removing = self.compacting.is_some() || self.ready_compaction.is_some();

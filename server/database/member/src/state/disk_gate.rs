@@ -144,7 +144,7 @@ mod tests {
     const MIB: u64 = 1 << 20;
 
     #[tokio::test]
-    async fn each_measurement_admits_a_share_of_the_space() {
+    async fn each_measurement_admits_a_part_of_the_space() {
         let gate = DiskGate::default();
         // With its pages in the state file, such a put needs just over 1 MiB.
         let put = || gate.admit(510 << 10, Duration::from_secs(60));

@@ -40,7 +40,7 @@ const COMPRESSED_BYTES_MIN: usize = 512;
 /// Largest `KeyValue` that is compressed, in bytes, and therefore the largest allocation that a row can request.
 const COMPRESSED_BYTES_MAX: usize = 4 << 20;
 /// Every read pays for compression, so it must save at least the size divided by this value.
-const SAVED_SHARE: usize = 8;
+const SAVED_DIVISOR: usize = 8;
 
 const PAGE_BYTES_MIN: usize = 4096;
 /// What redb adds to the only row of a page: a header, the offset of the row's end, and the key.
@@ -241,7 +241,7 @@ fn append_compressed(out: &mut Vec<u8>, kv: &[u8]) -> bool {
 
     let start = out.len();
     compression::compress(kv, out);
-    let is_worthwhile = out.len() - start <= kv.len() - kv.len() / SAVED_SHARE;
+    let is_worthwhile = out.len() - start <= kv.len() - kv.len() / SAVED_DIVISOR;
     if !is_worthwhile {
         out.truncate(start);
     }

@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 
 use super::accounts::{check_name, describe_access, permission_step, permissions, role_name};
-use super::key_group::share_key;
+use super::key_group::give_key_to_group;
 use crate::audit::{Actor, AuditRecord};
 use crate::context::Admin;
 use crate::process::DeclaredApplication;
@@ -157,7 +157,7 @@ async fn set_group(application: &DeclaredApplication, dir: &str) -> Option<Strin
     // The directory may be on a stalled disk.
     let shared = spawn_blocking({
         let (dir, name, group) = (PathBuf::from(dir), name.clone(), group.clone());
-        move || share_key(&dir, &name, &group, rustix::process::geteuid().as_raw())
+        move || give_key_to_group(&dir, &name, &group, rustix::process::geteuid().as_raw())
     });
     let error = shared
         .await

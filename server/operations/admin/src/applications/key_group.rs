@@ -1,7 +1,7 @@
 //! Lets the group of a declared application read its key.
 //!
 //! A member that may change the key's group does so itself. The service's sandbox forbids that, so its unit calls
-//! [`share_dir`] as root beforehand, and new keys inherit the group of their directory.
+//! [`give_dir_to_group`] as root beforehand, and new keys inherit the group of their directory.
 //!
 //! The member's user controls these paths, and could make them lead to any file. **Root therefore changes only what that
 //! user owns**, and checks and changes each file through one descriptor.
@@ -26,21 +26,26 @@ const DIR_GROUP_BITS: u32 = 0o2050;
 ///
 /// # Errors
 /// Fails if the group does not exist, or if the user `owner` does not own the directory or a key that needs a change.
-pub fn share_dir(dir: &Path, name: &str, group: &KeyGroup, owner: u32) -> io::Result<()> {
+pub fn give_dir_to_group(dir: &Path, name: &str, group: &KeyGroup, owner: u32) -> io::Result<()> {
     let gid = id_of(group)?;
     let handle = safe_path::open(dir, OFlags::RDONLY | OFlags::DIRECTORY | OFlags::NOFOLLOW)?;
     let mode = handle.metadata()?.mode() & 0o777;
     let mode = (mode & !GROUP_BITS) | DIR_GROUP_BITS;
     change(&handle, owner, gid, mode)?;
 
-    match share_key(dir, name, group, owner) {
+    match give_key_to_group(dir, name, group, owner) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         shared => shared,
     }
 }
 
 /// Makes the key of the application `name` readable by `group`, unless it is already.
-pub(super) fn share_key(dir: &Path, name: &str, group: &KeyGroup, owner: u32) -> io::Result<()> {
+pub(super) fn give_key_to_group(
+    dir: &Path,
+    name: &str,
+    group: &KeyGroup,
+    owner: u32,
+) -> io::Result<()> {
     let gid = id_of(group)?;
     let path = dir.join(format!("{name}.key"));
 

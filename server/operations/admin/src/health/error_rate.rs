@@ -6,8 +6,8 @@ use kvorum_admin_api::{ErrorRate, HistoryPoint, format};
 use super::tracker::{Tracker, link};
 
 /// Share of the requests at which the check fails, and down to which it keeps failing.
-const SHARE_FAIL: f64 = 0.05;
-const SHARE_CLEAR: f64 = 0.025;
+const FRACTION_FAIL: f64 = 0.05;
+const FRACTION_CLEAR: f64 = 0.025;
 /// Number of seconds with errors at which the check fails, and down to which it keeps failing. A burst is shorter.
 const SECONDS_FAIL: usize = 20;
 const SECONDS_CLEAR: usize = 10;
@@ -43,7 +43,7 @@ pub(super) fn error_rate(
         .filter(|point| point.errors.iter().any(|error| is_server_error(&error)));
 
     let is_exceeded = seconds.count() >= tracker.threshold(name, "", SECONDS_FAIL, SECONDS_CLEAR)
-        && share >= tracker.threshold(name, "", SHARE_FAIL, SHARE_CLEAR);
+        && share >= tracker.threshold(name, "", FRACTION_FAIL, FRACTION_CLEAR);
     let peak = errors.max_by(|a, b| a.per_s.total_cmp(&b.per_s));
     let code = peak.filter(|_| is_exceeded)?.name();
 

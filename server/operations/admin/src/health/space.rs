@@ -9,7 +9,7 @@ use super::cluster_input::ClusterInput;
 use super::tracker::{Tracker, link};
 use crate::process::member_health::MemberHealth;
 
-/// Share of the quota at which the check fails, and down to which it keeps failing.
+/// Use of the quota at which the check fails, and down to which it keeps failing.
 const QUOTA_FAIL: f64 = 0.8;
 pub(super) const QUOTA_CLEAR: f64 = 0.75;
 const NOSPACE: &str = "NOSPACE";

@@ -68,7 +68,7 @@ impl BulkChanges {
         self.recent.lock().iter().find(is_selected).cloned()
     }
 
-    /// Waits for an operation's turn, numbers it, and makes it the latest.
+    /// Waits until an operation may start, numbers it, and makes it the latest.
     pub(crate) async fn start(
         &self,
         operation: Operation,
@@ -76,7 +76,7 @@ impl BulkChanges {
         let author = operation.author.clone();
         let line = self.line(&author);
         let operation = Arc::new(Mutex::new(operation));
-        let turn = async {
+        let permit = async {
             let _first = line.lock().await;
             let since = Instant::now();
             while !self.try_start(&operation, &author, since.elapsed()) {
@@ -86,7 +86,7 @@ impl BulkChanges {
 
         let message =
             "another bulk operation of this user is in progress; wait for it to finish, or stop it";
-        timeout(WAIT_TIMEOUT, turn)
+        timeout(WAIT_TIMEOUT, permit)
             .await
             .map_err(|_| AdminError::conflict(message))?;
         Ok(operation)

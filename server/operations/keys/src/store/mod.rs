@@ -424,7 +424,7 @@ impl KeyStore {
         time: Timestamp,
         is_root: bool,
     ) -> Result<RevisionAtTime, AdminError> {
-        let turn = if is_root {
+        let permit = if is_root {
             None
         } else {
             Some(Arc::clone(&self.time_search).lock_owned().await)
@@ -432,7 +432,7 @@ impl KeyStore {
 
         let inspector = Inspector::new(&self.member);
         blocking(move || {
-            let _turn = turn;
+            let _permit = permit;
             Ok(inspector.revision_at_time(time)?)
         })
         .await

@@ -7,7 +7,7 @@ use crate::charts::lines::member_name;
 /// Maximum number of table rows.
 const ROWS_MAX: usize = 10;
 /// Stages below this share of the total latency are omitted.
-const STAGE_SHARE_MIN: f64 = 0.05;
+const STAGE_FRACTION_MIN: f64 = 0.05;
 
 /// Slow requests with the name of the member that served them, slowest first.
 pub type SlowRequestList = Vec<(String, SlowRequest)>;
@@ -47,7 +47,7 @@ pub fn describe_stages(request: &SlowRequest) -> String {
     ];
     let listed = stages
         .into_iter()
-        .filter(|(_, ms)| *ms >= request.duration_ms * STAGE_SHARE_MIN)
+        .filter(|(_, ms)| *ms >= request.duration_ms * STAGE_FRACTION_MIN)
         .map(|(stage, ms)| format!("{stage} {}", format::millis(ms)));
     listed.collect::<Vec<_>>().join(", ")
 }

@@ -84,7 +84,7 @@ impl MemberHandle {
     }
 
     /// Waits for the caller's earlier expensive requests, if this one is expensive too.
-    pub(super) async fn wait_for_turn(
+    pub(super) async fn wait_until_first(
         &self,
         caller: &AuthInfo,
         cost: Cost,

@@ -47,7 +47,7 @@ impl MemberHandle {
         // What it takes to apply the write. The turn comes last, or its holder could wait for the memory of those behind it.
         let cost = self.estimate_cost(caller, op, reservation).await?;
         self.reserve_memory(cost, reservation).await?;
-        let turn = self.wait_for_turn(caller, cost, reservation).await;
+        let turn = self.wait_until_first(caller, cost, reservation).await;
 
         Ok(Admitted {
             _share: share,

@@ -101,7 +101,7 @@ impl MemoryPool {
     pub(super) fn refresh(&self, stored_bytes: usize, cache_bytes_max: usize) {
         self.update(|state| state.ledger.set_stored(stored_bytes));
 
-        let cache_bytes = cache_bytes_max.min(cache_share(self.unused_bytes()));
+        let cache_bytes = cache_bytes_max.min(cache_allowance(self.unused_bytes()));
         self.cache_bytes.store(cache_bytes, Ordering::Relaxed);
         (self.resize_cache)(cache_bytes);
     }
@@ -119,7 +119,7 @@ impl MemoryPool {
             // A request that is being canceled releases the memory itself.
             let _ = waiter.expect("each request in line waits").send(outcome);
         }
-        let cache_bytes = cache_share(state.ledger.unused_bytes());
+        let cache_bytes = cache_allowance(state.ledger.unused_bytes());
         drop(state);
 
         if self.cache_bytes.fetch_min(cache_bytes, Ordering::Relaxed) > cache_bytes {
@@ -131,7 +131,7 @@ impl MemoryPool {
 
 /// The cache leaves half of the unused memory to what cannot wait for an eviction: entries that other members have
 /// proposed, and freed pages that the allocator has not returned yet.
-const fn cache_share(unused_bytes: usize) -> usize {
+const fn cache_allowance(unused_bytes: usize) -> usize {
     unused_bytes / 2
 }
 
@@ -353,12 +353,12 @@ impl MemoryReservation {
 
         let waiting = Waiting(self);
         let pool = &waiting.0.client.pool;
-        let served_turns = || pool.state.lock().ledger.served_turns();
+        let served_in_order = || pool.state.lock().ledger.served_in_order();
         let outcome = loop {
-            let served_before = served_turns();
+            let served_before = served_in_order();
             match timeout(pool.timeout, &mut outcome).await {
                 Ok(Ok(outcome)) => break outcome,
-                Err(_) if served_turns() > served_before => {}
+                Err(_) if served_in_order() > served_before => {}
                 _ => return Err(Error::MemoryLimit),
             }
         };

@@ -130,10 +130,10 @@ pub(super) fn examine(
     is_selected: impl Fn(&Examined) -> bool,
 ) -> Result<BusyChanges, Error> {
     let mut changes = BusyChanges::default();
-    let mut turns: VecDeque<_> = keys.iter_mut().collect();
+    let mut queue: VecDeque<_> = keys.iter_mut().collect();
     examiner.steps = 0;
 
-    while let Some(busy) = turns.pop_front() {
+    while let Some(busy) = queue.pop_front() {
         busy.row
             .unexamined_until
             .take_if(|revision| *revision <= floor);
@@ -166,7 +166,7 @@ pub(super) fn examine(
 
         let index = examiner.inspector.store().index();
         busy.row.unexamined_until = index.last_change(&busy.key, revision - 1);
-        turns.push_back(busy);
+        queue.push_back(busy);
     }
     Ok(changes)
 }

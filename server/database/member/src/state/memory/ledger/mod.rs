@@ -3,7 +3,7 @@
 //! Requests share the *room* that stored and standing memory leave. The rules for them are:
 //!
 //! 1. One client holds at most seven eighths of the room. A request that needs more can never be served.
-//! 2. Requests that do not fit wait in line, where clients take turns.
+//! 2. Requests that do not fit wait in line, which is served in rounds, with one request of each client per round.
 //! 3. Later requests may overtake as long as they hold no more than an eighth of the room together. The request that they
 //!    overtake cannot need that eighth, so it is not starved.
 //! 4. A request that waits while it holds memory that the first in line needs is rejected.
@@ -35,8 +35,8 @@ struct Claim {
     held_bytes: usize,
     /// Part of `held_bytes` that it has obtained by overtaking.
     overtaking_bytes: usize,
-    /// Its turn, if it is waiting.
-    turn: Option<u64>,
+    /// Its round, if it is waiting.
+    round: Option<u64>,
 }
 
 /// A request in line. It keeps what it holds for as long as it waits.
@@ -54,7 +54,7 @@ struct Account {
     /// Part of `standing_bytes` that was admitted although the pool was full.
     overdraft_bytes: usize,
     waiting: usize,
-    last_turn: u64,
+    last_round: u64,
 }
 
 /// What the requests further ahead in the line are waiting for.
@@ -110,11 +110,11 @@ pub(super) struct Ledger {
     overdraft_bytes: usize,
     claims: BTreeMap<ClaimId, Claim>,
     accounts: BTreeMap<ClientId, Account>,
-    /// Waiting requests by turn.
+    /// Waiting requests by round.
     line: BTreeMap<(u64, ClaimId), Waiter>,
     blocked: Blocked,
-    /// Number of requests that have been served in their turn, after a wait.
-    served_turns: u64,
+    /// Number of requests that have been served in order, after a wait.
+    served_in_order: u64,
 }
 
 impl Ledger {
@@ -134,8 +134,8 @@ impl Ledger {
     }
 
     /// Returns a number that grows whenever the line advances. Requests that overtake do not count.
-    pub(super) const fn served_turns(&self) -> u64 {
-        self.served_turns
+    pub(super) const fn served_in_order(&self) -> u64 {
+        self.served_in_order
     }
 
     pub(super) const fn request_bytes(&self) -> usize {
@@ -248,41 +248,41 @@ impl Ledger {
 
     /// Puts a request in line until it can hold `total_bytes`. Returns `false` if too many of its client are waiting.
     pub(super) fn enqueue(&mut self, id: ClaimId, total_bytes: usize) -> bool {
-        let current_turn = self.line.keys().next().map_or(0, |(turn, _)| *turn);
+        let current_round = self.line.keys().next().map_or(0, |(round, _)| *round);
         let account = self.accounts.entry(id.client).or_default();
         if account.waiting >= WAITING_MAX {
             return false;
         }
 
         let after = if account.waiting == 0 {
-            current_turn
+            current_round
         } else {
-            account.last_turn
+            account.last_round
         };
-        // A request that has had its turn continues first. At the end of the line, it would hold what those ahead need.
-        // That turn does not cover a much larger response, or a flood of listings would pass all other clients.
+        // A request that has been served once continues first. At the end of the line, it would hold what those ahead need.
+        // That does not cover a much larger response, or a flood of listings would pass all other clients.
         let claim = self.claims.entry(id).or_default();
-        let has_had_turn = claim.held_bytes - claim.overtaking_bytes > total_bytes / 4;
-        let turn = if has_had_turn {
-            current_turn
-        } else {
-            after + 1
-        };
+        let was_served = claim.held_bytes - claim.overtaking_bytes > total_bytes / 4;
+        let round = if was_served { current_round } else { after + 1 };
 
-        account.last_turn = after.max(turn);
+        account.last_round = after.max(round);
         account.waiting += 1;
-        claim.turn = Some(turn);
+        claim.round = Some(round);
         let waiter = Waiter {
             held_bytes: claim.held_bytes,
             total_bytes,
         };
-        self.line.insert((turn, id), waiter);
+        self.line.insert((round, id), waiter);
         true
     }
 
     fn dequeue(&mut self, id: ClaimId) {
-        if let Some(turn) = self.claims.get_mut(&id).and_then(|claim| claim.turn.take()) {
-            self.line.remove(&(turn, id));
+        if let Some(round) = self
+            .claims
+            .get_mut(&id)
+            .and_then(|claim| claim.round.take())
+        {
+            self.line.remove(&(round, id));
             self.accounts.entry(id.client).or_default().waiting -= 1;
         }
     }
@@ -335,7 +335,7 @@ impl Ledger {
 
             // Rules 2 and 3.
             if self.try_hold(id, total_bytes) {
-                self.served_turns += u64::from(!self.blocked.concerns(id.client));
+                self.served_in_order += u64::from(!self.blocked.concerns(id.client));
                 outcomes.push((id, Ok(())));
                 continue;
             }

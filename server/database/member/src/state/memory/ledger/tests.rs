@@ -155,15 +155,15 @@ fn flood_of_any_size_starves_no_other_client() {
         assert!(!model.is_waiting(small), "seed {seed}");
         model.end(small);
 
-        // The flood continues. The large request waits only for what has started, and for the flood's next turns.
+        // The flood continues. The large request waits only for what has started, and for the flood's next rounds.
         let ahead = model.running().len() + 3;
         let large = model.start(1, 1 + random.usize(..CEILING));
         for _ in 0..ahead {
             if model.is_waiting(large) {
                 let claims = &model.ledger.claims;
                 let mut running = model.running().into_iter();
-                let in_turn = running.find(|id| claims[id].overtaking_bytes == 0);
-                model.end(in_turn.expect("overtaking requests never hold it up"));
+                let in_order = running.find(|id| claims[id].overtaking_bytes == 0);
+                model.end(in_order.expect("overtaking requests never hold it up"));
                 model.start(0, 1 + random.usize(..scale));
             }
         }

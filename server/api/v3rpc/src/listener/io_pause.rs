@@ -8,27 +8,27 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 
-pub(super) struct IoTurn {
+pub(super) struct IoPause {
     is_over: AtomicBool,
     task: Waker,
 }
 
-impl IoTurn {
+impl IoPause {
     /// Starts the pause. The task is woken at its end.
     pub(super) fn start(task: &Context<'_>) -> Arc<Self> {
-        let turn = Arc::new(Self {
+        let pause = Arc::new(Self {
             is_over: AtomicBool::new(false),
             task: task.waker().clone(),
         });
 
-        let waker = Waker::from(turn.clone());
+        let waker = Waker::from(pause.clone());
         if pin!(tokio::task::yield_now())
             .poll(&mut Context::from_waker(&waker))
             .is_ready()
         {
             waker.wake();
         }
-        turn
+        pause
     }
 
     pub(super) fn is_over(&self) -> bool {
@@ -36,7 +36,7 @@ impl IoTurn {
     }
 }
 
-impl Wake for IoTurn {
+impl Wake for IoPause {
     fn wake(self: Arc<Self>) {
         self.is_over.store(true, Ordering::Release);
         self.task.wake_by_ref();
@@ -60,9 +60,9 @@ mod tests {
         let server = tokio::net::UnixStream::from_std(server).expect("a valid socket");
         client.write_all(b"request").expect("the buffer is empty");
 
-        let mut turn = None;
+        let mut pause = None;
         let paused = tokio::spawn(poll_fn(move |task| {
-            if turn.get_or_insert_with(|| IoTurn::start(task)).is_over() {
+            if pause.get_or_insert_with(|| IoPause::start(task)).is_over() {
                 return Poll::Ready(server.poll_read_ready(task).is_ready());
             }
             task.waker().wake_by_ref();

@@ -21,18 +21,18 @@ const POOL_DIVISOR: usize = 16;
 
 /// The lines of the users who have requests.
 #[derive(Debug, Default)]
-pub(crate) struct ClientTurns(Mutex<HashMap<String, Line>>);
+pub(crate) struct ClientSlots(Mutex<HashMap<String, Line>>);
 
 #[derive(Clone, Debug)]
 struct Line {
-    turns: Arc<Semaphore>,
+    slots: Arc<Semaphore>,
     memory: Arc<MemoryClient>,
 }
 
-/// Part of a response. It keeps the turn for as long as the HTTP server buffers it.
+/// Part of a response. It keeps the slot for as long as the HTTP server buffers it.
 struct Chunk {
     bytes: Bytes,
-    _turn: Arc<OwnedSemaphorePermit>,
+    _slot: Arc<OwnedSemaphorePermit>,
 }
 
 impl AsRef<[u8]> for Chunk {
@@ -41,19 +41,19 @@ impl AsRef<[u8]> for Chunk {
     }
 }
 
-impl ClientTurns {
-    /// Serves a request in its user's turn, which lasts until the response has been sent.
+impl ClientSlots {
+    /// Serves a request in one of its user's slots, which it keeps until the response has been sent.
     pub(crate) async fn serve(
         &self,
         pool: &Arc<MemoryPool>,
         user: &str,
         request: impl Future<Output = Result<Response, AdminError>>,
     ) -> Result<Response, AdminError> {
-        let Line { turns, memory } = self.line(pool, user);
-        let turn = turns.acquire_owned().await;
-        let turn = Arc::new(turn.expect("the line is never closed"));
+        let Line { slots, memory } = self.line(pool, user);
+        let slot = slots.acquire_owned().await;
+        let slot = Arc::new(slot.expect("the line is never closed"));
 
-        // A client that does not read its response keeps only its own turn, and nothing that others wait for.
+        // A client that does not read its response keeps only its own slot, and nothing that others wait for.
         let reserved = memory.reserve_exact(pool.capacity_bytes() / POOL_DIVISOR);
         let reservation = reserved.await.map_err(AdminError::from)?;
         let (mut head, body) = request.await?.into_parts();
@@ -63,18 +63,18 @@ impl ClientTurns {
             head.headers.insert(header::CONTENT_LENGTH, length.into());
         }
         let chunks = body.into_data_stream().map_ok(move |bytes| {
-            let _turn = Arc::clone(&turn);
-            Bytes::from_owner(Chunk { bytes, _turn })
+            let _slot = Arc::clone(&slot);
+            Bytes::from_owner(Chunk { bytes, _slot })
         });
         Ok(Response::from_parts(head, Body::from_stream(chunks)))
     }
 
     fn line(&self, pool: &Arc<MemoryPool>, user: &str) -> Line {
         let mut lines = self.0.lock();
-        lines.retain(|_, line| Arc::strong_count(&line.turns) > 1);
+        lines.retain(|_, line| Arc::strong_count(&line.slots) > 1);
 
         let line = lines.entry(user.to_owned()).or_insert_with(|| Line {
-            turns: Arc::new(Semaphore::new(CONCURRENT_MAX)),
+            slots: Arc::new(Semaphore::new(CONCURRENT_MAX)),
             memory: pool.client(),
         });
         line.clone()
