@@ -20,7 +20,7 @@ pub(crate) mod known_ca;
 mod kubernetes;
 mod load;
 mod namespaces;
-mod rejoin;
+mod readmission;
 mod removed_member;
 mod renewal;
 mod restored;

@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Result, bail};
-use kvorum_core::formation::RejoinCause;
+use kvorum_core::formation::ReadmissionCause;
 use kvorum_member::{can_be_replaced, panic_as_corruption};
 use kvorum_trust::replacement;
 use rustix::process::{
@@ -30,35 +30,35 @@ const RESTARTED_VARIABLE: &str = "_KVORUM_RESTARTED";
 
 /// Passes to the restarted process why its files are unusable. Unlike a marker file, a variable does not outlive its
 /// cause: the next start of the service examines the files again.
-const REJOIN_VARIABLE: &str = "_KVORUM_REJOIN";
+const READMISSION_VARIABLE: &str = "_KVORUM_REJOIN";
 
-/// Accompanies [`REJOIN_VARIABLE`] with the name of the cause.
-const REJOIN_CAUSE_VARIABLE: &str = "_KVORUM_REJOIN_CAUSE";
+/// Accompanies [`READMISSION_VARIABLE`] with the name of the cause.
+const READMISSION_CAUSE_VARIABLE: &str = "_KVORUM_REJOIN_CAUSE";
 
-/// Returns the reason that [`restart_to_rejoin`] was given.
-pub(crate) fn rejoin_reason() -> Option<String> {
-    std::env::var(REJOIN_VARIABLE).ok()
+/// Returns the reason that [`restart_for_readmission`] was given.
+pub(crate) fn readmission_reason() -> Option<String> {
+    std::env::var(READMISSION_VARIABLE).ok()
 }
 
-/// Returns the cause that [`restart_to_rejoin`] was given. Without one, this start has found the files unusable.
-pub(crate) fn rejoin_cause() -> RejoinCause {
-    let name = std::env::var(REJOIN_CAUSE_VARIABLE).ok();
-    [RejoinCause::Rejected, RejoinCause::Outvoted]
+/// Returns the cause that [`restart_for_readmission`] was given. Without one, this start has found the files unusable.
+pub(crate) fn readmission_cause() -> ReadmissionCause {
+    let name = std::env::var(READMISSION_CAUSE_VARIABLE).ok();
+    [ReadmissionCause::Rejected, ReadmissionCause::Outvoted]
         .into_iter()
         .find(|cause| name == Some(format!("{cause:?}")))
-        .unwrap_or(RejoinCause::Corrupt)
+        .unwrap_or(ReadmissionCause::Corrupt)
 }
 
-/// Restarts this process to rejoin its cluster, because its files are unusable. Returns only if that fails.
-pub(crate) fn restart_to_rejoin(cause: RejoinCause, reason: &str) {
+/// Restarts this process to be readmitted to its cluster, because its files are unusable. Returns only if that fails.
+pub(crate) fn restart_for_readmission(cause: ReadmissionCause, reason: &str) {
     warn!(
         reason,
         "the files of this member are unusable; restarting to rejoin"
     );
     exec(
         current_command()
-            .env(REJOIN_VARIABLE, reason.replace('\0', ""))
-            .env(REJOIN_CAUSE_VARIABLE, format!("{cause:?}")),
+            .env(READMISSION_VARIABLE, reason.replace('\0', ""))
+            .env(READMISSION_CAUSE_VARIABLE, format!("{cause:?}")),
     );
 }
 
@@ -197,7 +197,7 @@ pub(crate) fn restart() -> ProcessExit {
     ProcessExit::DiskFailed
 }
 
-/// Repeats a start that has failed. Unlike [`restart`], this keeps one-time flags and a pending rejoin. Returns only if
+/// Repeats a start that has failed. Unlike [`restart`], this keeps one-time flags and a pending readmission. Returns only if
 /// that fails.
 pub(crate) fn repeat_start() -> ProcessExit {
     exec(current_command().env_clear().envs(std::env::vars_os()));
@@ -243,7 +243,7 @@ fn command_for(program: &Path) -> Command {
     command
         .args(args)
         .env(RESTARTED_VARIABLE, "1")
-        .env_remove(REJOIN_VARIABLE)
-        .env_remove(REJOIN_CAUSE_VARIABLE);
+        .env_remove(READMISSION_VARIABLE)
+        .env_remove(READMISSION_CAUSE_VARIABLE);
     command
 }

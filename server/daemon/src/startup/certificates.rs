@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use kvorum_core::MemberId;
-use kvorum_core::formation::RejoinCause;
+use kvorum_core::formation::ReadmissionCause;
 use kvorum_member::{ClusterState, PlannedIdentity, StartError};
 use kvorum_peer::WallClock;
 use kvorum_pki::TrustDomain;
@@ -56,7 +56,7 @@ pub(super) fn run(
     opened.map_err(|error| {
         let exit = failure::exit_for(&error, settings);
         if exit != ProcessExit::DiskFull {
-            failure::rejoin_if_listed(settings, RejoinCause::Corrupt, &error);
+            failure::seek_readmission_if_listed(settings, ReadmissionCause::Corrupt, &error);
         }
 
         error!(%error, "failed to load this member's keys");
@@ -96,9 +96,9 @@ pub(super) fn open(
     }
 
     check_can_create_ca(settings, &planned, &dir).map_err(|reason| {
-        failure::rejoin_if_listed(
+        failure::seek_readmission_if_listed(
             settings,
-            RejoinCause::Corrupt,
+            ReadmissionCause::Corrupt,
             &"their certificates are missing",
         );
         fail(&reason)

@@ -21,7 +21,7 @@ pub(super) enum Next {
     /// Wait for the other fleet hosts, without data.
     WaitForFleet,
     /// Wait for the other fleet hosts, with files that are unusable for this reason.
-    Rejoin(String),
+    SeekReadmission(String),
 }
 
 /// Returns the next phase, or logs why there is none.
@@ -32,12 +32,12 @@ pub(super) fn run(settings: &HostSettings, requires_existing: bool) -> Result<Ne
 
     let (error, message) = match evidence.decide() {
         StartDecision::WaitForFleet => return Ok(Next::WaitForFleet),
-        StartDecision::Rejoin => {
+        StartDecision::SeekReadmission => {
             let reason = Marker::Fenced
                 .describe(dir)
                 .or_else(|| replacement::reason(dir))
-                .or_else(process::rejoin_reason);
-            return Ok(Next::Rejoin(
+                .or_else(process::readmission_reason);
+            return Ok(Next::SeekReadmission(
                 reason.unwrap_or_else(|| "a file is missing or corrupt".to_owned()),
             ));
         }
@@ -84,7 +84,7 @@ pub fn must_wait(settings: &HostSettings) -> bool {
 
 fn gather(settings: &HostSettings, requires_existing: bool) -> Result<StartEvidence, DataDirError> {
     let (found, _) = kvorum_member::inspect_data_dir(&settings.data_dir)?;
-    let is_rejected = process::rejoin_reason().is_some() && settings.fleet() == Fleet::Listed;
+    let is_rejected = process::readmission_reason().is_some() && settings.fleet() == Fleet::Listed;
 
     Ok(StartEvidence {
         fleet: settings.fleet(),

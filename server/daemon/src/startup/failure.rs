@@ -1,10 +1,10 @@
 //! Handles a member that cannot start or has stopped on its own. If its files are unusable, a fleet host restarts to
-//! rejoin its cluster, and any other host exits.
+//! be readmitted to its cluster, and any other host exits.
 
 use std::error::Error;
 use std::fmt::Display;
 
-use kvorum_core::formation::RejoinCause;
+use kvorum_core::formation::ReadmissionCause;
 use kvorum_core::start_decision::Fleet;
 use kvorum_member::{BootstrapError, ExitReason, StartError};
 use kvorum_trust::replacement::ReplacementError;
@@ -20,10 +20,14 @@ use crate::host::{process, systemd};
 /// etcd's log message, which scripts wait for.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// On a fleet host, restarts the process to rejoin its cluster. Returns on any other.
-pub(super) fn rejoin_if_listed(settings: &HostSettings, cause: RejoinCause, reason: &dyn Display) {
+/// On a fleet host, restarts the process to be readmitted to its cluster. Returns on any other.
+pub(super) fn seek_readmission_if_listed(
+    settings: &HostSettings,
+    cause: ReadmissionCause,
+    reason: &dyn Display,
+) {
     if settings.fleet() == Fleet::Listed {
-        process::restart_to_rejoin(cause, &reason.to_string());
+        process::restart_for_readmission(cause, &reason.to_string());
     }
 }
 
@@ -58,9 +62,9 @@ pub(super) fn not_started(error: &ReplacementError, settings: &HostSettings) -> 
         ReplacementError::Start(error) => error,
     };
     if error.is_corruption() || matches!(error, StartError::Unusable(_)) {
-        rejoin_if_listed(settings, RejoinCause::Corrupt, error);
+        seek_readmission_if_listed(settings, ReadmissionCause::Corrupt, error);
     } else if matches!(error, StartError::OtherHost) {
-        rejoin_if_listed(settings, RejoinCause::Rejected, error);
+        seek_readmission_if_listed(settings, ReadmissionCause::Rejected, error);
     }
 
     match error {
@@ -113,9 +117,9 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             ProcessExit::DiskFailed
         }
         ExitReason::Removed => {
-            rejoin_if_listed(
+            seek_readmission_if_listed(
                 settings,
-                RejoinCause::Rejected,
+                ReadmissionCause::Rejected,
                 &"the cluster has removed their member",
             );
             let data_dir = settings.data_dir.display();
@@ -126,14 +130,14 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             removed(settings)
         }
         ExitReason::Fenced(reason) => {
-            rejoin_if_listed(settings, RejoinCause::Rejected, &reason);
+            seek_readmission_if_listed(settings, ReadmissionCause::Rejected, &reason);
             error!(reason, "peers rejected this data directory; stopping");
             systemd::notify(&[NotifyState::Status(&reason)]);
             ProcessExit::DataDirError
         }
         ExitReason::Outvoted => {
             let reason = "a majority of the fleet's hosts serve a cluster with another CA";
-            rejoin_if_listed(settings, RejoinCause::Outvoted, &reason);
+            seek_readmission_if_listed(settings, ReadmissionCause::Outvoted, &reason);
             error!(reason, "peers rejected this data directory; stopping");
             systemd::notify(&[NotifyState::Status(reason)]);
             ProcessExit::DataDirError

@@ -84,7 +84,7 @@ pub(crate) fn start(
     match next {
         Next::Open => {}
         Next::WaitForFleet => return Err(waiting::run(&settings, read, None)),
-        Next::Rejoin(reason) => return Err(waiting::run(&settings, read, Some(&reason))),
+        Next::SeekReadmission(reason) => return Err(waiting::run(&settings, read, Some(&reason))),
     }
 
     let Listeners {

@@ -108,7 +108,7 @@ pub enum StartDecision {
     /// Wait for the other fleet hosts, and then join or create their cluster.
     WaitForFleet,
     /// Wait until a cluster of the fleet's hosts admits this one, and only then set the files aside.
-    Rejoin,
+    SeekReadmission,
     /// Exit, and leave the files as they are.
     Refuse(Refusal),
 }
@@ -143,9 +143,9 @@ impl StartEvidence {
 
         match self.decide_alone() {
             // The other fleet hosts can admit this one again, so it needs neither its old identity nor an administrator:
-            // whatever is wrong with its files, it rejoins.
+            // whatever is wrong with its files, it seeks readmission.
             StartDecision::Replace | StartDecision::Refuse(_) if self.fleet == Fleet::Listed => {
-                StartDecision::Rejoin
+                StartDecision::SeekReadmission
             }
             decision => decision,
         }
@@ -280,7 +280,7 @@ mod tests {
                 StartDecision::Replace => {
                     (!is_intact || found.is_marked_unusable) && found.has_peers && !found.is_fenced
                 }
-                StartDecision::Rejoin => {
+                StartDecision::SeekReadmission => {
                     found.fleet == Fleet::Listed
                         && (!is_intact || is_rejected || found.has_irrecoverable_entries)
                 }

@@ -10,7 +10,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::time::{Duration, Instant};
 
 use kvorum_admin_http::socket;
-use kvorum_core::formation::RejoinCause;
+use kvorum_core::formation::ReadmissionCause;
 use kvorum_member::arbiter;
 use kvorum_peer::{PeerOptions, PeerTls, Peers};
 use kvorum_pki::secret_files::{DOMAIN, JOINING_KEY};
@@ -86,7 +86,7 @@ async fn form(
     unusable: Option<&str>,
 ) -> Result<(), ProcessExit> {
     let dir = &settings.data_dir;
-    let cause = process::rejoin_cause();
+    let cause = process::readmission_cause();
     let fleet = settings.formation.clone().filter(|_| unusable.is_some());
     let old_files = fleet
         .map(|fleet| OldFiles::open(dir, cause, fleet))
@@ -140,7 +140,7 @@ async fn form(
                     }
                     FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
                     FormationProgress::Create => return create(settings),
-                    FormationProgress::Waiting(_) if cause == RejoinCause::Outvoted => {
+                    FormationProgress::Waiting(_) if cause == ReadmissionCause::Outvoted => {
                         info!("the cluster with another CA is gone; resuming this member");
                         return Ok(());
                     }

@@ -2,7 +2,7 @@
 //!
 //! A status has a headline, a line for each other host with its last response, and advice that follows from those.
 
-use kvorum_core::formation::{FleetHost, HostState, RejoinCause, WaitReason};
+use kvorum_core::formation::{FleetHost, HostState, ReadmissionCause, WaitReason};
 
 use crate::config::HostSettings;
 
@@ -200,14 +200,14 @@ pub(super) fn on_one_line(status: &str) -> String {
 pub(crate) fn describe(
     settings: &HostSettings,
     unusable: Option<&str>,
-    cause: RejoinCause,
+    cause: ReadmissionCause,
     progress: &str,
 ) -> String {
     let Some(reason) = unusable else {
         return format!("this host has no data, and {progress}");
     };
 
-    if cause == RejoinCause::Outvoted {
+    if cause == ReadmissionCause::Outvoted {
         return format!(
             "this host has stopped its member because {reason}, and {progress}\nFirst check whether DNS or the members \
              setting leads to another site. Once that is corrected, this member resumes by itself. Its files in {} are \

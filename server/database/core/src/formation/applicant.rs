@@ -7,7 +7,7 @@
 //! "Atomic Snapshots of Shared Memory", 1993.) From then on no member exists that could admit a host, and only one host
 //! may create a cluster.
 //!
-//! A host with unusable files never consents, and joins only a cluster that `rejoin` accepts.
+//! A host with unusable files never consents, and joins only a cluster that `readmission` accepts.
 
 use std::num::NonZeroU64;
 
@@ -15,7 +15,7 @@ use kvorum_proto::kvorumpb::EmptyHost;
 
 use super::host_list::{FleetHost, HostList};
 use super::host_state::{HostState, is_same_cluster};
-use super::rejoin::OldMember;
+use super::readmission::OldMember;
 use crate::mutants::{self, Mutant};
 
 /// What a host without data does after it has queried all other hosts once, which is called a round.
@@ -46,7 +46,7 @@ pub enum WaitReason {
     EarlierCluster(String, String),
     /// The named host has the files of a member that cannot run.
     OldFiles(String),
-    /// The local host has unusable files, and too few hosts serve one cluster for it to rejoin.
+    /// The local host has unusable files, and too few hosts serve one cluster for it to be readmitted.
     NoMajority,
     /// These hosts are empty, but have not seen all others yet.
     NoConsent(Vec<String>),
@@ -326,9 +326,9 @@ mod tests {
             assert_eq!(creator.clone().decide(&states), Step::Wait(reason));
         }
 
-        let mut rejoining = creator.clone().with_old_files(Some(OldMember::default()));
+        let mut returning = creator.clone().with_old_files(Some(OldMember::default()));
         assert_eq!(
-            rejoining.decide(&[member(1), member(2)]),
+            returning.decide(&[member(1), member(2)]),
             Step::Wait(WaitReason::TwoClusters("b".into(), "c".into()))
         );
 

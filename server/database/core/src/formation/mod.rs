@@ -11,7 +11,7 @@ mod applicant;
 mod host_list;
 mod host_state;
 mod join_plan;
-mod rejoin;
+mod readmission;
 mod split_brain;
 
 pub use applicant::{Applicant, Step, WaitReason};
@@ -19,5 +19,5 @@ pub use host_list::{FleetHost, HostList, HostListError};
 pub use host_state::HostState;
 pub(crate) use join_plan::audit_op;
 pub use join_plan::{ADMISSION_ACTOR, plan_admission};
-pub use rejoin::{Disposal, OldMember, RejoinCause, SuspectedLoss};
+pub use readmission::{Disposal, OldMember, ReadmissionCause, SuspectedLoss};
 pub use split_brain::{MajorityRejection, rejection_by_majority, split_brain_winner};

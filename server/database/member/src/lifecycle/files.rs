@@ -119,7 +119,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
             (StartDecision::Replace, ..) => {
                 return Err(StartError::NeedsReplacement(corruption.to_string()));
             }
-            (StartDecision::Rejoin, ..) => {
+            (StartDecision::SeekReadmission, ..) => {
                 return Err(StartError::Unusable(corruption.to_string()));
             }
             (StartDecision::Refuse(Refusal::Corrupt), ..) => return Err(corruption),

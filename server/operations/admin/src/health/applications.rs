@@ -98,7 +98,7 @@ fn share_warning(user: &str, share: ShareUse, what: &str, remedy: &str) -> Healt
 
 /// Publishes the checks of the applications that have a failing instance. Never completes.
 ///
-/// The members are queried only while `has_rejections` says that one of them has recently rejected an instance.
+/// The members are queried only while the report of one of them says that it has recently rejected an instance.
 pub(super) async fn watch_rejections(admin: &Admin, checks: watch::Sender<Vec<HealthCheck>>) {
     let mut episodes = Episodes::default();
     loop {

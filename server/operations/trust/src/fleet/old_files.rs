@@ -1,10 +1,10 @@
-//! The files of a member that cannot run, on a fleet host that waits to rejoin.
+//! The files of a member that cannot run, on a fleet host that waits for its readmission.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_core::ca::CaState;
-use kvorum_core::formation::{Disposal, OldMember, RejoinCause};
+use kvorum_core::formation::{Disposal, OldMember, ReadmissionCause};
 use kvorum_core::membership::ClusterMembership;
 use kvorum_core::start_decision::FileState;
 use kvorum_member::data_loss;
@@ -34,7 +34,7 @@ impl OldFiles {
     /// Fails if the directory is in use or read-only, has another format, or has the data of etcd.
     pub fn open(
         data_dir: &Path,
-        cause: RejoinCause,
+        cause: ReadmissionCause,
         fleet: Arc<FormationOptions>,
     ) -> Result<Self, DataDirError> {
         let dir = DataDir::open_without_identity(data_dir)?;

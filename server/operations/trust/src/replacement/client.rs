@@ -349,7 +349,7 @@ fn set_data_aside(
     Ok(())
 }
 
-/// Decides on the data by the same rule as a fleet host that rejoins.
+/// Decides on the data by the same rule as a fleet host that is readmitted.
 fn disposal(dir: &DataDir, response: &PeerReplaceResponse) -> Disposal {
     let cluster = JoinAccepted {
         cluster_id: response.cluster_id,

@@ -13,7 +13,7 @@ use super::host_state::{HostState, is_same_cluster};
 
 /// Why a member cannot run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum RejoinCause {
+pub enum ReadmissionCause {
     /// A file is corrupt or missing, or has a fence.
     #[default]
     Corrupt,
@@ -29,7 +29,7 @@ pub enum RejoinCause {
 #[allow(clippy::struct_excessive_bools)]
 pub struct OldMember {
     /// Why it cannot run.
-    pub cause: RejoinCause,
+    pub cause: ReadmissionCause,
     /// ID of its cluster; `None` if unreadable.
     pub cluster_id: Option<u64>,
     /// Trust domain of its CA; `None` if unreadable.
@@ -94,7 +94,7 @@ impl OldMember {
         let majority = clusters
             .clone()
             .find(|cluster| hosts_of(cluster).len() >= needed);
-        if self.cause == RejoinCause::Outvoted {
+        if self.cause == ReadmissionCause::Outvoted {
             // Any other cluster is no reason to give up a member that can run.
             let other_ca = majority.filter(|cluster| self.domain.as_ref() != Some(&cluster.domain));
             return other_ca.map(hosts_of);
@@ -154,7 +154,7 @@ impl OldMember {
                 Disposal::KeptAsLoss(SuspectedLoss::LongerLog)
             }
             // A reverted cluster may have overtaken the log since, so intact files are never given up.
-            Some(_) if self.cause == RejoinCause::Corrupt => Disposal::Bounded,
+            Some(_) if self.cause == ReadmissionCause::Corrupt => Disposal::Bounded,
             _ => Disposal::Kept,
         }
     }
@@ -181,9 +181,9 @@ mod tests {
     /// Returns every combination of what decides on the cluster to join.
     fn old_members() -> impl Iterator<Item = OldMember> {
         let causes = [
-            RejoinCause::Corrupt,
-            RejoinCause::Rejected,
-            RejoinCause::Outvoted,
+            ReadmissionCause::Corrupt,
+            ReadmissionCause::Rejected,
+            ReadmissionCause::Outvoted,
         ];
         causes.into_iter().flat_map(|cause| {
             (0..9 * 4_u64).map(move |case| OldMember {
@@ -225,7 +225,7 @@ mod tests {
             });
 
             let is_covered = is_own(&old)
-                && old.cause == RejoinCause::Corrupt
+                && old.cause == ReadmissionCause::Corrupt
                 && old.last_index == Some(10)
                 && !old.has_reported_loss;
             assert_eq!(
@@ -298,7 +298,7 @@ mod tests {
                     .iter()
                     .copied()
                     .find(|kind| has_successor && *kind != 4);
-                let expected = if old.cause == RejoinCause::Outvoted {
+                let expected = if old.cause == ReadmissionCause::Outvoted {
                     majority.filter(|kind| *kind == 2 || old.domain != Some(domain(1)))
                 } else {
                     majority
