@@ -170,13 +170,13 @@ fn tiles_match_a_known_load() {
 /// The script starts the members itself, and moves their clocks with faketime.
 #[test]
 #[ignore = "slow tier"]
-fn fleet_and_wall_dashboard() {
+fn declared_cluster_and_wall_dashboard() {
     let Some((scripts, _)) = Scripts::install().zip(program_or_skip("faketime")) else {
         return;
     };
 
     run(scripts
-        .node("fleet.mjs")
+        .node("declared-cluster.mjs")
         .arg(kvorum_bin())
         .arg(screenshots()));
 }

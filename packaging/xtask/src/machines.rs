@@ -14,8 +14,8 @@ use crate::{dist, test};
 
 /// Functions that all scenarios use.
 const HOSTS: &str = include_str!("machines/hosts.sh");
-/// What the scenarios for a fleet have in common.
-const FLEET: &str = include_str!("machines/fleet.sh");
+/// What the scenarios for a declared cluster have in common.
+const DECLARED_CLUSTER: &str = include_str!("machines/declared_cluster.sh");
 /// Debian packages on each host.
 const PACKAGES: &str = "cloud-init,curl,dbus,dnsmasq-base,iproute2,rpm,sudo,systemd,systemd-sysv";
 
@@ -64,8 +64,8 @@ impl Scenario {
         machines: &Path,
     ) -> Result<()> {
         let steps: &[&str] = match self {
-            Self::Site => &[HOSTS, FLEET, include_str!("machines/site.sh")],
-            Self::Upgrade => &[HOSTS, FLEET, include_str!("machines/upgrade.sh")],
+            Self::Site => &[HOSTS, DECLARED_CLUSTER, include_str!("machines/site.sh")],
+            Self::Upgrade => &[HOSTS, DECLARED_CLUSTER, include_str!("machines/upgrade.sh")],
             Self::ConfigFile => &[HOSTS, include_str!("machines/config_file.sh")],
             Self::Interactive => &[HOSTS, include_str!("machines/interactive.sh")],
             Self::CloudInit => &[HOSTS, include_str!("machines/cloud_init.sh")],

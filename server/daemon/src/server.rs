@@ -460,7 +460,7 @@ impl RunningServer<'_> {
                         handle.set_server_certificate(validity);
                     }
                     handle.local_checks().set(DATA_LOSS, data_loss::report(&settings.data_dir));
-                    handle.local_checks().set(REPLACED, replacement::notice(&settings.data_dir, settings.fleet()));
+                    handle.local_checks().set(REPLACED, replacement::notice(&settings.data_dir, settings.declaration()));
                     handle.local_checks().set(KEPT_FILES, data_loss::kept_files_notice(&settings.data_dir));
                     handle.local_checks().set(UNRESOLVED_NAMES, describe_unresolved_names(&handle));
 

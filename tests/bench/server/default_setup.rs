@@ -29,7 +29,7 @@ impl Server {
     pub(crate) fn start_default_setup(binary: ServerBinary, dir: &Path) -> Result<Self> {
         let is_kvorum = binary.is_kvorum();
         let mut server = if is_kvorum {
-            Self::start_fleet(binary, dir)?
+            Self::start_declared(binary, dir)?
         } else {
             Self::start_etcd_with_tls(binary, dir)?
         };
@@ -55,16 +55,16 @@ impl Server {
         Self::spawn(binary, slots)
     }
 
-    fn start_fleet(binary: ServerBinary, dir: &Path) -> Result<Self> {
+    fn start_declared(binary: ServerBinary, dir: &Path) -> Result<Self> {
         fs::create_dir_all(dir)?;
-        // kvorum rejects a secret with an obvious pattern. This one need not be secret, because the fleet is on loopback.
+        // kvorum rejects a secret with an obvious pattern. This one need not be secret, because the cluster is on loopback.
         let mut random = Rng::with_seed(1);
         let secret = [(); 4]
             .map(|()| format!("{:016x}", random.u64(..)))
             .concat();
         write_private(&dir.join(SECRET), secret.as_bytes());
 
-        // A fleet uses the default ports, so each member gets a loopback address. A free port makes those unique.
+        // A declared cluster uses the default ports, so each member gets a loopback address. A free port makes those unique.
         let mut slots = MemberSlot::free(MEMBERS, dir, None)?;
         for slot in &mut slots {
             let [high, low] = slot.client.port().to_be_bytes();
@@ -114,7 +114,7 @@ impl Server {
 
 impl MemberSlot {
     /// Returns kvorum's command line.
-    pub(super) fn fleet_arguments(&self) -> Vec<String> {
+    pub(super) fn declared_arguments(&self) -> Vec<String> {
         vec![
             format!("--data-dir={}", self.data_dir().display()),
             format!("--name={}", self.name),

@@ -122,7 +122,7 @@ impl ServerBinary {
 
     fn arguments(&self, slot: &MemberSlot) -> Vec<String> {
         if slot.is_default_setup && self.is_kvorum() {
-            return slot.fleet_arguments();
+            return slot.declared_arguments();
         }
 
         let scheme = if slot.certificates.is_some() {

@@ -18,7 +18,7 @@ use crate::elections::{failover, firewall};
 use crate::invariant::{Invariant, Outcome};
 use crate::model::{Damage, Fault, HostId, Model, Role};
 use crate::site::{Site, client_url};
-use crate::{checks, files, fleet, operator};
+use crate::{boxes, checks, files, operator};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Action {
@@ -93,21 +93,21 @@ pub(crate) const ACTIONS: &[Action] = &[
         |model| !model.is_listed && model.allows_damage(),
         empty_directory,
     ),
-    // Boxes of a fleet.
+    // Boxes of a declared cluster.
     action(
         "swap",
         6,
         |model| model.is_listed && has_peers(model) && model.allows_damage(),
-        fleet::swap,
+        boxes::swap,
     ),
-    action("put-back", 4, is_calm_fleet, fleet::put_back),
-    action("foreign-box", 4, is_calm_fleet, fleet::foreign_box),
-    action("spare-box", 4, is_calm_fleet, fleet::spare_box),
+    action("put-back", 4, is_calm_and_declared, boxes::put_back),
+    action("foreign-box", 4, is_calm_and_declared, boxes::foreign_box),
+    action("spare-box", 4, is_calm_and_declared, boxes::spare_box),
     action(
         "swap-behind-firewall",
         3,
-        is_calm_fleet,
-        fleet::swap_behind_firewall,
+        is_calm_and_declared,
+        boxes::swap_behind_firewall,
     ),
     // The operator.
     action("take-image", 1, Model::is_calm, take_image),
@@ -180,7 +180,7 @@ fn is_changeable(model: &Model) -> bool {
     model.is_calm() && !model.is_listed
 }
 
-fn is_calm_fleet(model: &Model) -> bool {
+fn is_calm_and_declared(model: &Model) -> bool {
     model.is_listed && is_calm_with_peers(model) && model.allows_damage()
 }
 

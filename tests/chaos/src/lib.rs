@@ -14,10 +14,10 @@
 #![allow(clippy::print_stdout, reason = "tests print what they have measured")]
 
 mod actions;
+mod boxes;
 mod checks;
 mod elections;
 mod files;
-mod fleet;
 pub mod history_check;
 mod invariant;
 pub mod load;

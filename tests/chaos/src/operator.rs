@@ -100,7 +100,7 @@ fn form_from_list(site: &mut Site, roles: &[Role]) -> Outcome {
         .map(drop)
 }
 
-/// Starts a fleet host with an empty data directory.
+/// Starts a declared host with an empty data directory.
 pub(crate) fn start_empty(site: &mut Site, host: HostId) {
     site.note(&format!("  m{host} starts empty"));
     site.kill(host);
@@ -337,7 +337,7 @@ fn follow_advice(site: &mut Site, host: HostId) -> Outcome {
 
     if site.model.is_listed {
         return Err(Invariant::Progress.violated(format!(
-            "the fleet host m{host} needs an operator: {advice}"
+            "the declared host m{host} needs an operator: {advice}"
         )));
     }
 

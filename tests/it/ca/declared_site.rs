@@ -1,4 +1,4 @@
-//! A fleet is healthy if it is as its file declares it, and its routine work raises no warning.
+//! A declared cluster is healthy if it is as its file declares it, and its routine work raises no warning.
 
 use std::fs;
 use std::net::TcpStream;

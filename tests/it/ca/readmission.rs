@@ -1,4 +1,4 @@
-//! Fleet hosts whose files are unusable. `cargo xtask chaos` has such boxes under load, and spares at other addresses.
+//! Declared hosts whose files are unusable. `cargo xtask chaos` has such boxes under load, and spares at other addresses.
 
 use std::fs;
 use std::path::Path;
@@ -15,12 +15,12 @@ use crate::support::files::tree;
 
 type Damage = fn(&Path);
 
-/// Starts a fleet of three, and returns once each host has served its application.
-fn fleet(name: &str) -> [Member; 3] {
-    fleet_with_secret(name, 1)
+/// Starts a declared cluster of three, and returns once each host has served its application.
+fn declared_cluster(name: &str) -> [Member; 3] {
+    declared_cluster_with_secret(name, 1)
 }
 
-fn fleet_with_secret(name: &str, seed: u64) -> [Member; 3] {
+fn declared_cluster_with_secret(name: &str, seed: u64) -> [Member; 3] {
     let dir = TestDir::new(name);
     let mut hosts = ["a", "b", "c"].map(|name| new_host(&dir, name));
     hosts.iter().for_each(|host| set_secret(host, seed));
@@ -49,7 +49,7 @@ fn replace(dir: &Path, with: &Path) {
 #[test]
 #[ignore = "slow tier: long"]
 fn box_rejoins_with_its_applications_once_a_majority_serves() {
-    let [mut a, b, mut c] = fleet("rejoin");
+    let [mut a, b, mut c] = declared_cluster("rejoin");
     let managed = path(&c, "managed");
     c.issue(&managed, "till", &["--all-keys", "--managed"]);
     let key_files = [path(&c, "shop").join("shop.key"), managed.join("till.key")];
@@ -99,7 +99,7 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
 #[test]
 #[ignore = "slow tier: long"]
 fn corrupt_box_that_is_ahead_of_a_reverted_majority_keeps_its_files() {
-    let [mut a, mut b, mut c] = fleet("rejoin-ahead");
+    let [mut a, mut b, mut c] = declared_cluster("rejoin-ahead");
     for host in [&a, &b] {
         host.process().signal(Signal::STOP);
         copy(&host.data_dir, &path(host, "image"));
@@ -124,7 +124,7 @@ fn corrupt_box_that_is_ahead_of_a_reverted_majority_keeps_its_files() {
 #[test]
 #[ignore = "slow tier: long"]
 fn intact_box_reports_the_writes_that_a_reverted_majority_has_lost() {
-    let [mut a, mut b, mut c] = fleet("reverted-majority");
+    let [mut a, mut b, mut c] = declared_cluster("reverted-majority");
     let write = |host: &Member, count| {
         for _ in 0..count {
             until(|| as_shop(host, &["put", "/order", "new"]));
@@ -160,7 +160,7 @@ fn intact_box_reports_the_writes_that_a_reverted_majority_has_lost() {
 #[test]
 #[ignore = "slow tier: long"]
 fn rejoining_box_reports_its_wrong_secret() {
-    let [_a, _b, mut c] = fleet("rejoin-secret");
+    let [_a, _b, mut c] = declared_cluster("rejoin-secret");
     c.kill();
     fs::write(c.data_dir.join("state.redb"), "corrupt").expect("writes");
     set_secret(&c, 2);
@@ -185,7 +185,7 @@ fn rejoining_box_reports_its_wrong_secret() {
 #[ignore = "slow tier: long"]
 fn spare_of_another_site_is_no_source_for_a_recovery() {
     // The spare has the addresses of this site in its member list, and another CA and secret.
-    let mut hosts = fleet("rejoin-spare");
+    let mut hosts = declared_cluster("rejoin-spare");
     let image = path(&hosts[2], "image");
     hosts.iter_mut().for_each(Member::kill);
     copy(&hosts[2].data_dir, &image);
@@ -223,7 +223,7 @@ fn spare_of_another_site_is_no_source_for_a_recovery() {
 #[test]
 #[ignore = "slow tier: long"]
 fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
-    let [a, _b, mut c] = fleet("rejoin-stale");
+    let [a, _b, mut c] = declared_cluster("rejoin-stale");
     let image = path(&c, "image");
     c.stop();
     copy(&c.data_dir, &image);
@@ -246,7 +246,7 @@ fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
     assert!(c.data_dir.join("replaced/kept-1").exists(), "it is intact");
 
     // A box of another site, whose application has the same name and directory.
-    let [_, _, mut foreign] = fleet_with_secret("rejoin-foreign", 2);
+    let [_, _, mut foreign] = declared_cluster_with_secret("rejoin-foreign", 2);
     foreign.kill();
     c.kill();
     replace(&c.data_dir, &foreign.data_dir);
@@ -285,7 +285,7 @@ fn stale_and_foreign_boxes_rejoin_and_keep_their_files() {
 #[test]
 #[ignore = "slow tier"]
 fn host_becomes_a_voter_whichever_file_is_damaged() {
-    let [a, _b, mut c] = fleet("rejoin-files");
+    let [a, _b, mut c] = declared_cluster("rejoin-files");
     c.stop();
     let files = |dir: &Path| -> Vec<_> {
         let all = tree(dir).into_keys();
@@ -337,7 +337,7 @@ fn flip_bits(file: &Path) {
 #[test]
 #[ignore = "slow tier: long"]
 fn members_with_an_empty_secret_serve_but_admit_no_host() {
-    let [mut a, mut b, mut c] = fleet("empty-secret");
+    let [mut a, mut b, mut c] = declared_cluster("empty-secret");
     for host in [&mut a, &mut b] {
         host.kill();
         fs::write(path(host, "secret"), "").expect("writes");

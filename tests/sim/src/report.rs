@@ -44,9 +44,9 @@ pub struct RunStats {
     pub fenced: u64,
     /// Faults during which the cluster had to make progress.
     pub lasting_faults: u64,
-    /// Clusters that fleet hosts have created.
+    /// Clusters that declared hosts have created.
     pub formed: u64,
-    /// Fleet hosts that have replaced their former member.
+    /// Declared hosts that have replaced their former member.
     pub swapped: u64,
     /// Requested membership changes.
     pub changes: u64,

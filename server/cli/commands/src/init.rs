@@ -123,7 +123,7 @@ fn init(flags: Flags) -> Result<String> {
     let settings = settings(flags)?;
     let data_dir = &settings.data_dir;
     if settings.formation.is_some() {
-        // A fleet host replaces its files by itself, so it would lose a saved URL.
+        // A declared host replaces its files by itself, so it would lose a saved URL.
         ensure!(
             !has_console_flag,
             "this host is in the members setting; set {LISTEN_CONSOLE_URL} beside it in {}, and retry without the flag",

@@ -168,15 +168,15 @@ impl RestoreArgs {
                 SiteOptions {
                     recovery_key,
                     is_drill,
-                    founders: settings.fleet_hosts().map_or(1, HostList::majority),
+                    founders: settings.declared_hosts().map_or(1, HostList::majority),
                 },
             )?;
             let mut text = describe_result(&restored, &settings.data_dir);
             if settings
-                .fleet_hosts()
+                .declared_hosts()
                 .is_some_and(|hosts| hosts.majority() > 1)
             {
-                text += "note: the cluster serves clients once a majority of the fleet's hosts have joined it\n";
+                text += "note: the cluster serves clients once a majority of the declared hosts have joined it\n";
             }
             if !has_target {
                 text += "note: the old hosts had backup-target in their own configuration, which backups do not contain; \

@@ -159,7 +159,7 @@ endpoints! {
     UpdateMember: Post "/members/update" (MemberUrlsRequest) -> Empty;
     /// Connects to members at new addresses, without a quorum
     RelocateMembers: Post "/members/relocate" (RelocateRequest) -> Vec<MemberAddress>;
-    /// Lets a fleet host join again after its removal
+    /// Lets a declared host join again after its removal
     AdmitHost: Post "/members/admit" (AdmitHostRequest) -> Empty;
     /// Promotes a learner to voter
     PromoteMember: Post "/members/promote" (ChangeMemberRequest) -> Empty;
@@ -181,7 +181,7 @@ endpoints! {
     FinalizeUpgrade: Post "/upgrade/finalize" (Empty) -> FinalizedUpgrade;
     /// Options and commands for a cluster without a quorum
     GetRecoveryPlan: Get "/recovery" (Empty) -> RecoveryPlan;
-    /// Consents to a new cluster although there was an earlier one. Served only while a host waits for its fleet
+    /// Consents to a new cluster although there was an earlier one. Served only while a host waits for the other declared hosts
     StartEmpty: Post "/formation/start-empty" (Empty) -> Empty;
 
     // Settings

@@ -36,8 +36,9 @@ pub struct Overview {
 pub struct MemberIdentity {
     /// Configured name of the cluster, or one that is derived from its CA or, without one, from its ID.
     pub cluster_name: String,
-    /// True if the configuration lists the hosts of a fleet, so that an empty host replaces its member by itself.
-    pub is_in_fleet: bool,
+    /// True if the configuration lists the hosts of a declared cluster, so that an empty host replaces its member by itself.
+    #[serde(rename = "is_in_fleet")]
+    pub is_declared: bool,
     /// Cluster ID.
     pub cluster_id: ClusterId,
     /// Member ID.
@@ -108,7 +109,7 @@ pub struct MemberStatus {
     /// True if a server responds at the member's address, but one side rejects the other's certificate.
     #[serde(default)]
     pub is_untrusted: bool,
-    /// True if the member is not connected, and the fleet host with its name has another bootstrap secret.
+    /// True if the member is not connected, and the declared host with its name has another bootstrap secret.
     #[serde(default)]
     pub has_other_secret: bool,
     /// Committed log entries that it has yet to apply; `None` if unknown.

@@ -72,7 +72,7 @@ settings! {
     Cluster {
         MEMBERS "members" text("HOSTS")
             "Hosts that form the cluster automatically, as `[NAME=]HOST[:PORT],...`. Give all of them the same list"
-            .example("kv1.example,kv2.example,kv3.example").see("[Fleets](fleets.md)").reload(Reload::Always);
+            .example("kv1.example,kv2.example,kv3.example").see("[Declared clusters](fleets.md)").reload(Reload::Always);
         ARBITERS "arbiters" text("HOSTS") "Hosts from `members` that join as arbiters, which vote but serve no clients"
             .example("kv3.example").reload(Reload::Always);
         BOOTSTRAP_SECRET_FILE "bootstrap-secret-file" text("FILE")

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
-use kvorum_core::formation::{FleetHost, HostList};
+use kvorum_core::formation::{DeclaredHost, HostList};
 use kvorum_peer::FormationOptions;
 use kvorum_pki::tls::BootstrapSecret;
 use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS};
@@ -68,11 +68,11 @@ pub(super) fn add_own_entry(merged: &mut MergedConfig) {
 
 /// Returns the only entry with this host's name, or else the only one with its address.
 fn find_own<'a>(
-    hosts: &'a [FleetHost],
+    hosts: &'a [DeclaredHost],
     host_name: &str,
-    is_local: impl Fn(&FleetHost) -> bool,
-) -> Option<&'a FleetHost> {
-    let only = |is_own: &dyn Fn(&FleetHost) -> bool| {
+    is_local: impl Fn(&DeclaredHost) -> bool,
+) -> Option<&'a DeclaredHost> {
+    let only = |is_own: &dyn Fn(&DeclaredHost) -> bool| {
         let mut found = hosts.iter().filter(|host| is_own(host));
         found.next().filter(|_| found.next().is_none())
     };
@@ -86,7 +86,7 @@ fn find_own<'a>(
     .or_else(|| only(&is_local))
 }
 
-fn is_local(host: &FleetHost) -> bool {
+fn is_local(host: &DeclaredHost) -> bool {
     let network = HostNetwork::read();
     let mut addresses = kvorum_net::resolve_blocking(&host.host, 0)
         .into_iter()
@@ -179,7 +179,7 @@ pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, InvalidValue
     Ok(text)
 }
 
-fn mark_arbiters(hosts: &mut [FleetHost], text: &str) -> Result<(), InvalidValue> {
+fn mark_arbiters(hosts: &mut [DeclaredHost], text: &str) -> Result<(), InvalidValue> {
     for item in split(text) {
         let address = parse_entry(item).ok().map(|entry| entry.address());
         let host = hosts
@@ -191,13 +191,13 @@ fn mark_arbiters(hosts: &mut [FleetHost], text: &str) -> Result<(), InvalidValue
     Ok(())
 }
 
-fn parse_hosts(text: &str) -> Result<Vec<FleetHost>, InvalidValue> {
+fn parse_hosts(text: &str) -> Result<Vec<DeclaredHost>, InvalidValue> {
     let parse = |item| parse_entry(item).map_err(|reason| format!("{item}: {reason}").into());
     split(text).map(parse).collect()
 }
 
 /// Parses `[NAME=]HOST[:PORT]`.
-fn parse_entry(text: &str) -> Result<FleetHost, InvalidValue> {
+fn parse_entry(text: &str) -> Result<DeclaredHost, InvalidValue> {
     let (name, address) = text.split_once('=').map_or((None, text), |(name, rest)| {
         (Some(name.trim()), rest.trim())
     });
@@ -219,7 +219,7 @@ fn parse_entry(text: &str) -> Result<FleetHost, InvalidValue> {
     let default = || ip.map_or_else(|| first_label(&host).to_owned(), |ip| ip.to_string());
     let name = name.map_or_else(default, str::to_owned);
     kvorum_pki::check_subject_name(&name).map_err(InvalidValue::new)?;
-    Ok(FleetHost {
+    Ok(DeclaredHost {
         name,
         host,
         port,

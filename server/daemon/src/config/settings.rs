@@ -8,7 +8,7 @@ use kvorum_admin::DeclaredApplication;
 use kvorum_admin_http::Login;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
-use kvorum_core::start_decision::Fleet;
+use kvorum_core::start_decision::Declaration;
 use kvorum_member::CompactionPolicy;
 use kvorum_member::auth_tokens::AuthOptions;
 use kvorum_notify::{Channels, Heartbeat};
@@ -153,19 +153,20 @@ pub(crate) fn check(mut parser: ConfigParser) -> Result<HostSettings, Vec<Config
 
 impl HostSettings {
     /// Returns the hosts of `members`, if this host is one of them.
-    pub fn fleet_hosts(&self) -> Option<&HostList> {
+    pub fn declared_hosts(&self) -> Option<&HostList> {
         let hosts = self.formation.as_ref().map(|options| &options.hosts);
         hosts.filter(|hosts| hosts.get(&self.name).is_some())
     }
 
-    /// Returns the part of this host in a fleet.
-    pub(crate) fn fleet(&self) -> Fleet {
+    /// Returns the part of this host in a declared cluster.
+    pub(crate) fn declaration(&self) -> Declaration {
         let unlisted = if self.formation.is_some() {
-            Fleet::Alone
+            Declaration::Alone
         } else {
-            Fleet::None
+            Declaration::None
         };
-        self.fleet_hosts().map_or(unlisted, HostList::fleet)
+        self.declared_hosts()
+            .map_or(unlisted, HostList::declaration)
     }
 
     pub(crate) fn bootstrap_secret_file(&self) -> Option<PathBuf> {

@@ -1,6 +1,6 @@
 //! Decides whether a member can start, based on which files exist, before a port is bound or a file is changed.
 
-use kvorum_core::start_decision::{Fleet, Refusal, StartDecision, StartEvidence};
+use kvorum_core::start_decision::{Declaration, Refusal, StartDecision, StartEvidence};
 use kvorum_member::ClusterState;
 use kvorum_storage::DataDirError;
 use kvorum_storage::data_dir::{Marker, PKI};
@@ -18,9 +18,9 @@ use crate::host::{process, systemd};
 pub(super) enum Next {
     /// Open the files, and decide again based on their content.
     Open,
-    /// Wait for the other fleet hosts, without data.
-    WaitForFleet,
-    /// Wait for the other fleet hosts, with files that are unusable for this reason.
+    /// Wait for the other declared hosts, without data.
+    WaitForHosts,
+    /// Wait for the other declared hosts, with files that are unusable for this reason.
     SeekReadmission(String),
 }
 
@@ -31,7 +31,7 @@ pub(super) fn run(settings: &HostSettings, requires_existing: bool) -> Result<Ne
         .map_err(|error| failure::inaccessible(settings, &error, error.is_permission_denied()))?;
 
     let (error, message) = match evidence.decide() {
-        StartDecision::WaitForFleet => return Ok(Next::WaitForFleet),
+        StartDecision::WaitForHosts => return Ok(Next::WaitForHosts),
         StartDecision::SeekReadmission => {
             let reason = Marker::Fenced
                 .describe(dir)
@@ -71,23 +71,24 @@ pub(super) fn run(settings: &HostSettings, requires_existing: bool) -> Result<Ne
     Err(ProcessExit::DataDirError)
 }
 
-/// Returns `true` if this host would wait for the other fleet hosts, because it has no trace of a member.
+/// Returns `true` if this host would wait for the other declared hosts, because it has no trace of a member.
 pub fn must_wait(settings: &HostSettings) -> bool {
     gather(settings, false).is_ok_and(|evidence| {
         let without_restore = StartEvidence {
             is_restoring: false,
             ..evidence
         };
-        without_restore.decide() == StartDecision::WaitForFleet
+        without_restore.decide() == StartDecision::WaitForHosts
     })
 }
 
 fn gather(settings: &HostSettings, requires_existing: bool) -> Result<StartEvidence, DataDirError> {
     let (found, _) = kvorum_member::inspect_data_dir(&settings.data_dir)?;
-    let is_rejected = process::readmission_reason().is_some() && settings.fleet() == Fleet::Listed;
+    let is_rejected =
+        process::readmission_reason().is_some() && settings.declaration() == Declaration::Listed;
 
     Ok(StartEvidence {
-        fleet: settings.fleet(),
+        declaration: settings.declaration(),
         is_marked_unusable: found.is_marked_unusable || is_rejected,
         requires_existing: requires_existing && settings.cluster.initial.is_empty(),
         is_join_requested: settings.cluster.state == ClusterState::Existing,

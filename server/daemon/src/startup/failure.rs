@@ -1,11 +1,11 @@
-//! Handles a member that cannot start or has stopped on its own. If its files are unusable, a fleet host restarts to
+//! Handles a member that cannot start or has stopped on its own. If its files are unusable, a declared host restarts to
 //! be readmitted to its cluster, and any other host exits.
 
 use std::error::Error;
 use std::fmt::Display;
 
 use kvorum_core::formation::ReadmissionCause;
-use kvorum_core::start_decision::Fleet;
+use kvorum_core::start_decision::Declaration;
 use kvorum_member::{BootstrapError, ExitReason, StartError};
 use kvorum_trust::replacement::ReplacementError;
 use sd_notify::NotifyState;
@@ -20,13 +20,13 @@ use crate::host::{process, systemd};
 /// etcd's log message, which scripts wait for.
 const REMOVED: &str = "the member has been permanently removed from the cluster";
 
-/// On a fleet host, restarts the process to be readmitted to its cluster. Returns on any other.
+/// On a declared host, restarts the process to be readmitted to its cluster. Returns on any other.
 pub(super) fn seek_readmission_if_listed(
     settings: &HostSettings,
     cause: ReadmissionCause,
     reason: &dyn Display,
 ) {
-    if settings.fleet() == Fleet::Listed {
+    if settings.declaration() == Declaration::Listed {
         process::restart_for_readmission(cause, &reason.to_string());
     }
 }
@@ -136,7 +136,7 @@ pub(crate) fn stopped(reason: ExitReason, settings: &HostSettings) -> ProcessExi
             ProcessExit::DataDirError
         }
         ExitReason::Outvoted => {
-            let reason = "a majority of the fleet's hosts serve a cluster with another CA";
+            let reason = "a majority of the declared hosts serve a cluster with another CA";
             seek_readmission_if_listed(settings, ReadmissionCause::Outvoted, &reason);
             error!(reason, "peers rejected this data directory; stopping");
             systemd::notify(&[NotifyState::Status(reason)]);

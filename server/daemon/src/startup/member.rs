@@ -61,7 +61,7 @@ fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
         cluster_token: settings.cluster.token.clone(),
         initial_cluster: settings.cluster.initial.clone(),
         cluster_state: settings.cluster.state,
-        fleet: settings.fleet_hosts().cloned(),
+        declared_hosts: settings.declared_hosts().cloned(),
         strict_reconfig_check: settings.cluster.strict,
         learners_max: settings.cluster.learners_max,
         auto_promote: settings.cluster.auto_promote,

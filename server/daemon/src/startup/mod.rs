@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`prepare`] | takes over etcd's data, with [`takeover_checks`], and restricts private keys |
 //! | [`decide`] | decides whether a member can start, based on which files exist |
-//! | [`waiting`] | on a fleet host without a usable member: joins or creates the cluster, and restarts |
+//! | [`waiting`] | on a declared host without a usable member: joins or creates the cluster, and restarts |
 //! | [`bind`] | binds all ports |
 //! | [`certificates`] | loads the member's keys, or creates the cluster CA |
 //! | [`transport`] | serves the peer port |
@@ -83,7 +83,7 @@ pub(crate) fn start(
 
     match next {
         Next::Open => {}
-        Next::WaitForFleet => return Err(waiting::run(&settings, read, None)),
+        Next::WaitForHosts => return Err(waiting::run(&settings, read, None)),
         Next::SeekReadmission(reason) => return Err(waiting::run(&settings, read, Some(&reason))),
     }
 

@@ -52,15 +52,15 @@ pub enum Certificates {
     Cluster,
 }
 
-/// Role of a host in a fleet: a set of hosts that share one host list and one bootstrap secret.
+/// Role of a host in a declared cluster, whose hosts share one list of members and one bootstrap secret.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Fleet {
+pub enum Declaration {
     /// The host has no such list.
     #[default]
     None,
     /// It has a list, but is the only host in it, or is not in it.
     Alone,
-    /// It is one of several fleet hosts, whose cluster can admit it again.
+    /// It is one of several declared hosts, whose cluster can admit it again.
     Listed,
 }
 
@@ -84,8 +84,8 @@ pub struct StartEvidence {
     pub is_marked_unusable: bool,
     /// True if a restore has started to write the directory.
     pub is_restoring: bool,
-    /// Role of this host in a fleet.
-    pub fleet: Fleet,
+    /// Role of this host in a declared cluster.
+    pub declaration: Declaration,
     /// True if an empty directory must not create a cluster, as when kvorum runs as a service.
     pub requires_existing: bool,
     /// True if the files or the settings name another member, and this one can connect to it.
@@ -105,9 +105,9 @@ pub enum StartDecision {
     Run,
     /// Request a replacement under a new ID, and get the state from the peers.
     Replace,
-    /// Wait for the other fleet hosts, and then join or create their cluster.
-    WaitForFleet,
-    /// Wait until a cluster of the fleet's hosts admits this one, and only then set the files aside.
+    /// Wait for the other declared hosts, and then join or create their cluster.
+    WaitForHosts,
+    /// Wait until a cluster of the declared hosts admits this one, and only then set the files aside.
     SeekReadmission,
     /// Exit, and leave the files as they are.
     Refuse(Refusal),
@@ -142,9 +142,11 @@ impl StartEvidence {
         }
 
         match self.decide_alone() {
-            // The other fleet hosts can admit this one again, so it needs neither its old identity nor an administrator:
+            // The other declared hosts can admit this one again, so it needs neither its old identity nor an administrator:
             // whatever is wrong with its files, it seeks readmission.
-            StartDecision::Replace | StartDecision::Refuse(_) if self.fleet == Fleet::Listed => {
+            StartDecision::Replace | StartDecision::Refuse(_)
+                if self.declaration == Declaration::Listed =>
+            {
                 StartDecision::SeekReadmission
             }
             decision => decision,
@@ -190,7 +192,7 @@ impl StartEvidence {
                 StartDecision::Refuse(Refusal::OnlyCertificates)
             }
             Certificates::Cluster | Certificates::Pending => StartDecision::Bootstrap,
-            _ if self.fleet != Fleet::None => StartDecision::WaitForFleet,
+            _ if self.declaration != Declaration::None => StartDecision::WaitForHosts,
             Certificates::Joining => StartDecision::Refuse(Refusal::InterruptedJoin),
             Certificates::Missing if self.requires_existing => {
                 StartDecision::Refuse(Refusal::Uninitialized)
@@ -227,7 +229,8 @@ mod tests {
                 state: files[choose(3)],
                 log: files[choose(3)],
                 certificates: certificates[choose(5)],
-                fleet: [Fleet::None, Fleet::Alone, Fleet::Listed][choose(3)],
+                declaration: [Declaration::None, Declaration::Alone, Declaration::Listed]
+                    [choose(3)],
                 has_irrecoverable_entries: choose(2) == 1,
                 is_fenced: choose(2) == 1,
                 is_marked_unusable: choose(2) == 1,
@@ -255,8 +258,8 @@ mod tests {
             let holds = match found.decide() {
                 // One history: nothing that remains of a member becomes a new cluster, or consents to one.
                 StartDecision::Bootstrap => {
-                    let is_requested = match found.fleet {
-                        Fleet::None => {
+                    let is_requested = match found.declaration {
+                        Declaration::None => {
                             !found.requires_existing || found.certificates != Certificates::Missing
                         }
                         _ => was_member || found.certificates == Certificates::Pending,
@@ -266,8 +269,11 @@ mod tests {
                         && !found.is_restoring
                         && (found.is_join_requested || !was_member)
                 }
-                StartDecision::WaitForFleet => {
-                    is_empty && !was_member && !found.is_restoring && found.fleet != Fleet::None
+                StartDecision::WaitForHosts => {
+                    is_empty
+                        && !was_member
+                        && !found.is_restoring
+                        && found.declaration != Declaration::None
                 }
                 StartDecision::WriteInitialState => {
                     found.identity == IdentityFile::Creating && !has_data && !found.is_fenced
@@ -281,13 +287,13 @@ mod tests {
                     (!is_intact || found.is_marked_unusable) && found.has_peers && !found.is_fenced
                 }
                 StartDecision::SeekReadmission => {
-                    found.fleet == Fleet::Listed
+                    found.declaration == Declaration::Listed
                         && (!is_intact || is_rejected || found.has_irrecoverable_entries)
                 }
-                // Progress: a member gives up only if neither it nor a peer can continue, and a fleet host only during
+                // Progress: a member gives up only if neither it nor a peer can continue, and a declared host only during
                 // an administrator's restore.
                 StartDecision::Refuse(Refusal::InterruptedRestore) => found.is_restoring,
-                StartDecision::Refuse(_) if found.fleet == Fleet::Listed => false,
+                StartDecision::Refuse(_) if found.declaration == Declaration::Listed => false,
                 StartDecision::Refuse(Refusal::Corrupt) => !is_intact && !found.has_peers,
                 StartDecision::Refuse(Refusal::LostEntries) => found.has_irrecoverable_entries,
                 StartDecision::Refuse(Refusal::OnlyCertificates) => is_empty && was_member,

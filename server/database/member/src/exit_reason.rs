@@ -33,7 +33,7 @@ pub enum ExitReason {
     Removed,
     /// The data directory was wiped, is an older copy, or is in use by another process elsewhere. It is unchanged.
     Fenced(String),
-    /// A majority of the fleet's hosts serve a cluster with another CA. The files are intact and unchanged.
+    /// A majority of the declared hosts serve a cluster with another CA. The files are intact and unchanged.
     Outvoted,
     /// The log is corrupt. The next start repairs it.
     LogCorrupt(String),

@@ -8,7 +8,7 @@ use kvorum_admin_api::settings::LocalSetting;
 pub use kvorum_core::compactor::CompactionPolicy;
 use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::HostList;
-use kvorum_core::start_decision::Fleet;
+use kvorum_core::start_decision::Declaration;
 
 use crate::auth_tokens::AuthOptions;
 
@@ -49,7 +49,7 @@ pub struct MemberOptions {
     /// Behavior with an empty data directory.
     pub cluster_state: ClusterState,
     /// Hosts that form the cluster with a bootstrap secret, if this host is one of them.
-    pub fleet: Option<HostList>,
+    pub declared_hosts: Option<HostList>,
     /// Rejects membership changes that could cause a loss of quorum.
     pub strict_reconfig_check: bool,
     /// Maximum number of learners in the cluster.
@@ -118,7 +118,7 @@ impl Default for MemberOptions {
             client_urls: vec!["http://localhost:2379".into()],
             cluster_token: "kvorum-cluster".into(),
             initial_cluster: Vec::new(),
-            fleet: None,
+            declared_hosts: None,
             cluster_state: ClusterState::New,
             strict_reconfig_check: true,
             learners_max: 1,
@@ -156,9 +156,11 @@ impl Default for MemberOptions {
 pub(crate) const DEFAULT_QUOTA_BYTES: u64 = 2 << 30;
 
 impl MemberOptions {
-    /// Returns the part of this host in a fleet.
-    pub(crate) fn fleet(&self) -> Fleet {
-        self.fleet.as_ref().map_or(Fleet::None, HostList::fleet)
+    /// Returns the part of this host in a declared cluster.
+    pub(crate) fn declaration(&self) -> Declaration {
+        self.declared_hosts
+            .as_ref()
+            .map_or(Declaration::None, HostList::declaration)
     }
 
     /// Returns the configured quota, in bytes. A cluster setting may replace it.

@@ -24,10 +24,10 @@ pub enum StartError {
     /// The files are corrupt, for this reason, and the member must be replaced under a new ID.
     #[error("{0}")]
     NeedsReplacement(String),
-    /// This fleet host cannot run on its files, for this reason, and must be readmitted to its cluster.
+    /// This declared host cannot run on its files, for this reason, and must be readmitted to its cluster.
     #[error("{0}")]
     Unusable(String),
-    /// The files of this fleet host may be intact, but it has been another host of this or another site. It must be readmitted.
+    /// The files of this declared host may be intact, but it has been another host of this or another site. It must be readmitted.
     #[error("they belong to a member with another name or address")]
     OtherHost,
     /// The system denied a required resource.

@@ -293,7 +293,7 @@ impl Peers {
         let _set = self.state.joins.set(joins);
     }
 
-    /// Returns the fleet's hosts and their secret.
+    /// Returns the declared hosts and their secret.
     pub fn formation(&self) -> Option<Arc<FormationOptions>> {
         self.state.tls.formation()
     }
@@ -311,7 +311,7 @@ impl Peers {
         self.state.host_names.failures_among(&urls)
     }
 
-    /// Sends a request to the fleet host at `url`, from the current runtime. Only the handshake has a timeout.
+    /// Sends a request to the declared host at `url`, from the current runtime. Only the handshake has a timeout.
     pub async fn request_formation(
         &self,
         url: &str,
@@ -321,7 +321,7 @@ impl Peers {
         response.result.ok_or(TransportError::EmptyResponse)
     }
 
-    /// Records whether the fleet host of the peer `id` has another bootstrap secret. A connection clears that.
+    /// Records whether the declared host of the peer `id` has another bootstrap secret. A connection clears that.
     pub fn record_other_secret(&self, id: MemberId, has_other_secret: bool) {
         if let Some(peer) = self.state.peer(id) {
             let mut status = peer.status.lock();

@@ -140,7 +140,7 @@ impl PeerTls {
         self.move_streams();
     }
 
-    /// Sets or replaces the fleet's hosts and their secret, for new connections.
+    /// Sets or replaces the declared hosts and their secret, for new connections.
     pub fn set_formation(&self, options: Option<Arc<FormationOptions>>) {
         *self.formation.lock() = options;
     }

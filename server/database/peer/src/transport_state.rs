@@ -142,7 +142,7 @@ pub struct PeerStatus {
     pub(crate) apart_since: Option<Instant>,
     /// True if the last attempt to connect failed because one side rejected the other's certificate.
     pub is_untrusted: bool,
-    /// True if the peer is not connected, and its fleet host had another bootstrap secret when it was last queried.
+    /// True if the peer is not connected, and its declared host had another bootstrap secret when it was last queried.
     pub has_other_secret: bool,
     /// Start of the peer's pending log write, if its disk has stalled.
     pub stalled_since: Option<Instant>,

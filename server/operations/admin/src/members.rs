@@ -23,7 +23,9 @@ pub async fn list(admin: &Admin) -> Membership {
         admin.member.transport().formation(),
         admin.member.ca_state(),
     );
-    let listed = formation.iter().flat_map(|fleet| fleet.hosts.iter());
+    let listed = formation
+        .iter()
+        .flat_map(|formation| formation.hosts.iter());
     let barred = listed.filter(|host| ca_state.is_barred(&host.name));
 
     Membership {
@@ -116,7 +118,7 @@ pub async fn update(
         .await
 }
 
-/// Lets a fleet host join again after its member was removed.
+/// Lets a declared host join again after its member was removed.
 pub async fn admit(admin: Admin, actor: Actor, name: String) -> Result<(), AdminError> {
     let detail = name.clone();
     let admit = async move |admin: Admin, _| Ok(admin.member.ca().admit_host(&name).await?);

@@ -48,7 +48,7 @@ impl OverviewReader {
                 .or_else(|| self.cluster_name.clone())
                 .or_else(|| self.handle.ca().default_cluster_name())
                 .unwrap_or_else(|| format!("cluster-{:.4}", identity.cluster_id)),
-            is_in_fleet: self.handle.ca().is_in_fleet(),
+            is_declared: self.handle.ca().is_declared(),
             cluster_id: identity.cluster_id,
             member_id: identity.member_id,
             member_name: identity.name.clone(),

@@ -1,4 +1,4 @@
-//! Who may be a member or a client: the cluster CA, joining, fleets, and the replacement of a member.
+//! Who may be a member or a client: the cluster CA, joining, declared clusters, and the replacement of a member.
 //!
 //! The CA state is replicated (`kvorum_core::ca`); this crate acts on it through a [`MemberHandle`](kvorum_member::MemberHandle).
 //! Start reading at [`CertificateManager`]. It opens the files in `pki/` before any listener starts and provides every
@@ -10,7 +10,7 @@
 //! certificates, and only while it is in the member list.
 
 mod certificates;
-mod fleet;
+mod formation;
 mod handle;
 mod join;
 mod key_store;
@@ -27,7 +27,7 @@ pub use certificates::listener_tls::ListenerTlsConfigs;
 pub use certificates::member_certificate::has_certificate_for;
 pub use certificates::new_member::{create_ca, migrate_ca, saved_cluster_key};
 pub use certificates::options::CaOptions;
-pub use fleet::{FormationProgress, OldFiles, WaitingHost, reinstate};
+pub use formation::{FormationProgress, OldFiles, WaitingHost, reinstate};
 pub use handle::{CaHandle, MemberCa};
 pub use join::client::{JoinError, JoinOptions, JoinedMember, enroll, join, rejoin, renew};
 pub use key_store::{CaRequestError, CertificateLifetimes, MemberCertError};

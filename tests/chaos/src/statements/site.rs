@@ -1,4 +1,4 @@
-//! The fleet of one scenario. Each action on it is recorded in the ledger.
+//! The cluster of one scenario. Each action on it is recorded in the ledger.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_core::backend::{BackendError, MetadataWrite, Record, RecordReader, RecoveredState};
-use kvorum_core::formation::FleetHost;
+use kvorum_core::formation::DeclaredHost;
 use kvorum_core::membership::{
     ClusterMembership, ReconfigContext, check, check_connections, next_promotion,
 };
@@ -41,7 +41,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(creator: &FleetHost, id: MemberId, founders: u8) -> Self {
+    pub(super) fn new(creator: &DeclaredHost, id: MemberId, founders: u8) -> Self {
         let first = pb::Member {
             id: id.0,
             name: creator.name.clone(),

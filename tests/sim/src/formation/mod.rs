@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use std::num::NonZeroU64;
 
 use kvorum_core::MemberId;
-use kvorum_core::formation::{Applicant, FleetHost, HostList, HostState, Step, plan_admission};
+use kvorum_core::formation::{Applicant, DeclaredHost, HostList, HostState, Step, plan_admission};
 use kvorum_core::membership::Role;
 use kvorum_oracle::generate::SeededRandom;
 use kvorum_proto::kvorumpb::{HostAdmission, MemberChange, MemberHost, MemberOp, member_op};
@@ -49,7 +49,7 @@ enum Process {
 }
 
 struct Host {
-    entry: FleetHost,
+    entry: DeclaredHost,
     data: Option<Identity>,
     /// Whether a managed directory has certificates.
     has_evidence: bool,
@@ -85,7 +85,7 @@ impl Site {
         let mut rng = SeededRandom::new(seed);
         let (size, has_arbiter) = rng.pick(&[(1, false), (3, false), (5, false), (3, true)]);
         let arbiter = has_arbiter.then(|| rng.index(size));
-        let entry = |index| FleetHost {
+        let entry = |index| DeclaredHost {
             name: format!("h{index}"),
             host: format!("h{index}.site"),
             port: 2380,
@@ -93,7 +93,7 @@ impl Site {
         };
         let list = HostList::new((0..size).map(entry).collect()).expect("the names are distinct");
 
-        let host = |entry: &FleetHost| Host {
+        let host = |entry: &DeclaredHost| Host {
             entry: entry.clone(),
             data: None,
             has_evidence: false,

@@ -93,7 +93,7 @@ pub(crate) fn BackupsPage() -> impl IntoView {
 
 /// Renders the steps that restore this cluster from its backups.
 fn restore_steps(overview: Overview) -> AnyView {
-    let is_in_fleet = use_live().select(|overview| overview.identity.is_in_fleet);
+    let is_declared = use_live().select(|overview| overview.identity.is_declared);
     let source = select(overview, |overview| {
         let report = overview.state.as_ref().map(|state| &state.report);
         let reported = report.map(|report| report.folder.as_ref().unwrap_or(&report.target));
@@ -111,7 +111,7 @@ fn restore_steps(overview: Overview) -> AnyView {
                 "the kvorum package; the "<a href="/manual/backup/restore-cluster" rel="external">"manual"</a>" covers other cases. "
                 "If only some keys are wrong, "<a href="/keys/changes">"roll them back"</a>" instead."
             </p>
-            {move || step_list(&restore_guide::steps(&source.get(), is_in_fleet.get()))}
+            {move || step_list(&restore_guide::steps(&source.get(), is_declared.get()))}
         </section>
     }
     .into_any()

@@ -1,4 +1,4 @@
-//! The hosts of a fleet that cannot join until an administrator admits them.
+//! The hosts of a declared cluster that cannot join until an administrator admits them.
 
 use kvorum_admin_api::endpoints;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};

@@ -1,4 +1,4 @@
-//! Adding a member: a line of a fleet's configuration, a join command with a token, or etcd's manual steps if the cluster has
+//! Adding a member: a line of a declared cluster's configuration, a join command with a token, or etcd's manual steps if the cluster has
 //! no CA of its own.
 
 use kvorum_admin_api::members::describe_addition;
@@ -7,7 +7,7 @@ use kvorum_admin_api::{
     endpoints,
 };
 use kvorum_settings::{ARBITERS, MEMBERS};
-use kvorum_ui_logic::pages::members::join::{fleet_lines, manual_commands, peer_addresses};
+use kvorum_ui_logic::pages::members::join::{declaration_lines, manual_commands, peer_addresses};
 use leptos::ev::SubmitEvent;
 use leptos::prelude::*;
 use leptos::task::spawn_local;
@@ -31,9 +31,9 @@ pub(super) fn NewMemberEffect() -> impl IntoView {
 #[component]
 pub(super) fn JoinSteps(#[prop(optional)] is_arbiter: bool) -> impl IntoView {
     let is_arbiter = RwSignal::new(is_arbiter);
-    let is_in_fleet = use_live().select(|overview| overview.identity.is_in_fleet);
-    if is_in_fleet.get_untracked() {
-        return view! { <FleetSteps is_arbiter/> }.into_any();
+    let is_declared = use_live().select(|overview| overview.identity.is_declared);
+    if is_declared.get_untracked() {
+        return view! { <DeclaredSteps is_arbiter/> }.into_any();
     }
 
     let refresh = RwSignal::new(0);
@@ -82,9 +82,9 @@ fn use_members() -> Memo<Vec<MemberStatus>> {
     })
 }
 
-/// Shows the line of a fleet's configuration that lists another host.
+/// Shows the line of a declared cluster's configuration that lists another host.
 #[component]
-fn FleetSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
+fn DeclaredSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
     let refresh = RwSignal::new(0);
     let state = use_async_value(Memo::new(|_| ()), refresh, |()| {
         api::get(endpoints::ListSettings)
@@ -110,7 +110,7 @@ fn FleetSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
 
         let arbiters = setting(ARBITERS).and_then(|arbiters| arbiters.value);
         let host = host.get();
-        let text = fleet_lines(
+        let text = declaration_lines(
             &members.value.unwrap_or_default(),
             &arbiters.unwrap_or_default(),
             Some(host.trim())
@@ -131,7 +131,7 @@ fn FleetSteps(is_arbiter: RwSignal<bool>) -> impl IntoView {
         </div>
         <ArbiterChoice is_arbiter/>
         <ol class="guide-steps">
-            <li><p>"This cluster is a fleet, so it needs no token. Change the configuration on all hosts and spares:"</p>{lines}</li>
+            <li><p>"This cluster is declared in kvorum.toml, so it needs no token. Change the configuration on all hosts and spares:"</p>{lines}</li>
             <li><p>"Run this on each member's host:"</p><CommandLine text="sudo systemctl reload kvorum"/></li>
             <li><p>"Start the new host with the same configuration and bootstrap secret. It appears here automatically."</p></li>
         </ol>

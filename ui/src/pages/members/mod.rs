@@ -48,7 +48,7 @@ pub(crate) fn MembersPage() -> impl IntoView {
     let is_loaded = Memo::new(move |_| context.live.with(|live| live.overview.is_some()));
     // The table is fetched again when a member joins or leaves.
     let member_count = context.select(|overview| overview.members.len().to_string());
-    let is_in_fleet = context.select(|overview| overview.identity.is_in_fleet);
+    let is_declared = context.select(|overview| overview.identity.is_declared);
     let open_guide = move || {
         guide
             .get()
@@ -65,7 +65,7 @@ pub(crate) fn MembersPage() -> impl IntoView {
             <ReadOnlyNotice/>
             <Show when=move || is_loaded.get() fallback=|| view! { <Skeleton lines=9/> }>
                 {open_guide}
-                <Show when=move || is_root.get() && is_in_fleet.get()>
+                <Show when=move || is_root.get() && is_declared.get()>
                     <DataTables params=member_count fetch=admit::fetch refresh_ms=REFRESH_MS refresh confirm/>
                 </Show>
                 <MemberList refresh confirm/>

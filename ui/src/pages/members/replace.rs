@@ -1,4 +1,4 @@
-//! Guide for replacing a failed member. In a fleet, an empty host does that by itself; elsewhere, the member is removed
+//! Guide for replacing a failed member. In a declared cluster, an empty host does that by itself; elsewhere, the member is removed
 //! and a new one is added.
 
 use kvorum_admin_api::members::describe_replacement;
@@ -15,9 +15,9 @@ use crate::live_context::use_live;
 #[component]
 pub(super) fn ReplaceSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoView {
     let context = use_live();
-    let is_in_fleet = context.select(|overview| overview.identity.is_in_fleet);
-    if is_in_fleet.get_untracked() {
-        return view! { <FleetSteps id/> }.into_any();
+    let is_declared = context.select(|overview| overview.identity.is_declared);
+    if is_declared.get_untracked() {
+        return view! { <DeclaredSteps id/> }.into_any();
     }
 
     let is_member = Memo::new(move |_| context.live.with(|live| find_member(live, id).is_some()));
@@ -46,9 +46,9 @@ pub(super) fn ReplaceSteps(id: MemberId, confirm: ConfirmContext) -> impl IntoVi
     .into_any()
 }
 
-/// Steps for a host of a fleet, none of which is done in the console.
+/// Steps for a host of a declared cluster, none of which is done in the console.
 #[component]
-fn FleetSteps(id: MemberId) -> impl IntoView {
+fn DeclaredSteps(id: MemberId) -> impl IntoView {
     let context = use_live();
     let name = context
         .live
@@ -57,7 +57,7 @@ fn FleetSteps(id: MemberId) -> impl IntoView {
 
     view! {
         <p>
-            "This cluster is a fleet, so the replacement is automatic. "<b>"Do not remove the member:"</b>
+            "This cluster is declared in kvorum.toml, so the replacement is automatic. "<b>"Do not remove the member:"</b>
             " a host with the name of a removed member cannot join until you admit it."
         </p>
         <ol class="guide-steps">

@@ -1,4 +1,4 @@
-//! The process of a fleet host until it has a usable member. It serves only the peer port and the admin socket. Once it has
+//! The process of a declared host until it has a usable member. It serves only the peer port and the admin socket. Once it has
 //! joined or created a cluster, it restarts as that member. `kvorum_core::formation` makes the decisions.
 
 mod earlier_cluster;
@@ -87,9 +87,9 @@ async fn form(
 ) -> Result<(), ProcessExit> {
     let dir = &settings.data_dir;
     let cause = process::readmission_cause();
-    let fleet = settings.formation.clone().filter(|_| unusable.is_some());
-    let old_files = fleet
-        .map(|fleet| OldFiles::open(dir, cause, fleet))
+    let formation = settings.formation.clone().filter(|_| unusable.is_some());
+    let old_files = formation
+        .map(|formation| OldFiles::open(dir, cause, formation))
         .transpose()
         .map_err(|error| failure::inaccessible(settings, &error, error.is_permission_denied()))?;
     let mut host = listen(settings, old_files)?;
@@ -135,7 +135,7 @@ async fn form(
                     .await;
                 match round.map_err(|error| failure::inaccessible(settings, &error, false))? {
                     FormationProgress::Joined => {
-                        info!("joined the cluster of the fleet's hosts");
+                        info!("joined the cluster of the declared hosts");
                         return Ok(());
                     }
                     FormationProgress::Create if is_restoring() || !must_wait(settings) => continue,
@@ -176,7 +176,7 @@ fn listen(
     settings: &HostSettings,
     old_files: Option<OldFiles>,
 ) -> Result<Option<WaitingHost>, ProcessExit> {
-    let Some(hosts) = settings.fleet_hosts() else {
+    let Some(hosts) = settings.declared_hosts() else {
         return Ok(None);
     };
     if !settings.trust.peers {
@@ -203,7 +203,7 @@ fn listen(
 
 /// Creates the CA. From then on this host has data, and its next start creates the cluster.
 fn create(settings: &HostSettings) -> Result<(), ProcessExit> {
-    info!("all fleet hosts are empty; creating the cluster");
+    info!("all declared hosts are empty; creating the cluster");
 
     // An interrupted join may have left files. The joining key is what marks the trust domain file as incomplete, so
     // remove it last, in case this process crashes in between.

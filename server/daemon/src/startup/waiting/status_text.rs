@@ -2,12 +2,12 @@
 //!
 //! A status has a headline, a line for each other host with its last response, and advice that follows from those.
 
-use kvorum_core::formation::{FleetHost, HostState, ReadmissionCause, WaitReason};
+use kvorum_core::formation::{DeclaredHost, HostState, ReadmissionCause, WaitReason};
 
 use crate::config::HostSettings;
 
 /// Every other listed host, with its last response.
-type Responses = [(FleetHost, HostState)];
+type Responses = [(DeclaredHost, HostState)];
 
 const AFTER_RECOVERY: &str = "After that, stop kvorum on each host that still waits, and run `kvorum recover set-aside` there.";
 
@@ -60,7 +60,7 @@ fn headline(reason: &WaitReason) -> String {
             format!("{name} has the files of an earlier cluster, which cannot run")
         }
         WaitReason::NoMajority => {
-            "waits until it sees a majority of the fleet's hosts serve one cluster".to_owned()
+            "waits until it sees a majority of the declared hosts serve one cluster".to_owned()
         }
         WaitReason::NoConsent(names) => format!(
             "waits for {} to reach all hosts and check the backup target",
@@ -70,7 +70,7 @@ fn headline(reason: &WaitReason) -> String {
     }
 }
 
-fn host_line((host, state): &(FleetHost, HostState)) -> String {
+fn host_line((host, state): &(DeclaredHost, HostState)) -> String {
     let response = match state {
         HostState::Unknown(error) => error.as_str(),
         HostState::OtherSecret => "its bootstrap secret differs from this host's",
@@ -88,7 +88,7 @@ fn advice(reason: &WaitReason, responses: &Responses, own_list: &str) -> Vec<Str
         WaitReason::Unknown(_) => {
             let mut lines = contact_advice(responses);
             lines.push(
-                "It joins as soon as a member responds. A new cluster needs all fleet hosts, because any of them may \
+                "It joins as soon as a member responds. A new cluster needs all declared hosts, because any of them may \
                  have data."
                     .to_owned(),
             );
@@ -242,7 +242,7 @@ mod tests {
 
     /// Returns the status of a host with unusable files, to which `a` and `b` have given these responses.
     fn rejoining(a: HostState, b: HostState) -> String {
-        let host = |name: &str| FleetHost {
+        let host = |name: &str| DeclaredHost {
             name: name.to_owned(),
             host: format!("{name}.site"),
             port: 2380,

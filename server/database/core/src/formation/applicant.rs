@@ -1,4 +1,4 @@
-//! What a fleet host without data does: join, create the cluster, or wait.
+//! What a declared host without data does: join, create the cluster, or wait.
 //!
 //! The host queries all others in rounds. One round in which all are empty proves nothing, because the responses are from
 //! different moments: B responds, then joins C, and C is wiped before it responds. So each host publishes a random number
@@ -13,7 +13,7 @@ use std::num::NonZeroU64;
 
 use kvorum_proto::kvorumpb::EmptyHost;
 
-use super::host_list::{FleetHost, HostList};
+use super::host_list::{DeclaredHost, HostList};
 use super::host_state::{HostState, is_same_cluster};
 use super::readmission::OldMember;
 use crate::mutants::{self, Mutant};
@@ -22,7 +22,7 @@ use crate::mutants::{self, Mutant};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
     /// Request admission from these hosts, one after the other.
-    Join(Vec<FleetHost>),
+    Join(Vec<DeclaredHost>),
     /// Search this host for evidence of an earlier cluster, and call [`Applicant::consent`].
     Inspect,
     /// Create the cluster.
@@ -54,7 +54,7 @@ pub enum WaitReason {
     Creator(String),
 }
 
-/// A fleet host without data. Lives as long as its process.
+/// A declared host without data. Lives as long as its process.
 #[derive(Clone, Debug)]
 pub struct Applicant {
     hosts: HostList,
@@ -108,7 +108,7 @@ impl Applicant {
     }
 
     /// Returns the hosts to query in each round.
-    pub fn others(&self) -> impl Iterator<Item = &FleetHost> {
+    pub fn others(&self) -> impl Iterator<Item = &DeclaredHost> {
         self.hosts.iter().filter(|host| host.name != self.own.name)
     }
 
@@ -273,8 +273,8 @@ mod tests {
 
     /// The simulator covers boots, wipes and partitions. These are the inputs that it does not produce, or too rarely.
     #[test]
-    fn creates_only_after_two_equal_rounds_with_the_fleet() {
-        let host = |name: &str| FleetHost {
+    fn creates_only_after_two_equal_rounds_with_all_hosts() {
+        let host = |name: &str| DeclaredHost {
             name: name.into(),
             host: name.into(),
             port: 1,

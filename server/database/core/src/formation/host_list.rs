@@ -2,13 +2,13 @@
 
 use std::fmt;
 
-use crate::start_decision::Fleet;
+use crate::start_decision::Declaration;
 
 const HOSTS_MAX: usize = 64;
 
 /// Entry of a [`HostList`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct FleetHost {
+pub struct DeclaredHost {
     /// Name of its member.
     pub name: String,
     /// DNS name or IP address as used in URLs: an IPv6 address has brackets.
@@ -19,7 +19,7 @@ pub struct FleetHost {
     pub is_arbiter: bool,
 }
 
-impl FleetHost {
+impl DeclaredHost {
     /// Returns `HOST:PORT`.
     #[must_use]
     pub fn address(&self) -> String {
@@ -52,7 +52,7 @@ pub enum HostListError {
 
 /// Hosts with distinct names and addresses, sorted by name so that the order in the configuration does not matter.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HostList(Vec<FleetHost>);
+pub struct HostList(Vec<DeclaredHost>);
 
 impl HostList {
     /// Validates and sorts a list.
@@ -60,7 +60,7 @@ impl HostList {
     /// # Errors
     /// Returns an error if there are too many hosts, if no host would serve clients because the list is empty or has
     /// only arbiters, or if two hosts have the same name or address.
-    pub fn new(mut hosts: Vec<FleetHost>) -> Result<Self, HostListError> {
+    pub fn new(mut hosts: Vec<DeclaredHost>) -> Result<Self, HostListError> {
         if hosts.len() > HOSTS_MAX {
             return Err(HostListError::TooMany);
         }
@@ -85,31 +85,31 @@ impl HostList {
     }
 
     /// Returns the hosts, sorted by name.
-    pub fn iter(&self) -> impl Iterator<Item = &FleetHost> {
+    pub fn iter(&self) -> impl Iterator<Item = &DeclaredHost> {
         self.0.iter()
     }
 
     /// Looks up a host by its name.
     #[must_use]
-    pub fn get(&self, name: &str) -> Option<&FleetHost> {
+    pub fn get(&self, name: &str) -> Option<&DeclaredHost> {
         self.iter().find(|host| host.name == name)
     }
 
     /// Returns the only host that may create the cluster.
     #[must_use]
-    pub fn creator(&self) -> &FleetHost {
+    pub fn creator(&self) -> &DeclaredHost {
         self.iter()
             .find(|host| !host.is_arbiter)
             .expect("checked by `new`")
     }
 
-    /// Returns the fleet role of a host in this list: `Alone` if it is the only one, otherwise `Listed`.
+    /// Returns the role of a host in this list: `Alone` if it is the only one, otherwise `Listed`.
     #[must_use]
-    pub fn fleet(&self) -> Fleet {
+    pub fn declaration(&self) -> Declaration {
         if self.iter().count() > 1 {
-            Fleet::Listed
+            Declaration::Listed
         } else {
-            Fleet::Alone
+            Declaration::Alone
         }
     }
 

@@ -1,4 +1,4 @@
-//! What one fleet host learns of another.
+//! What one declared host learns of another.
 
 use kvorum_proto::kvorumpb::{EmptyHost, MemberHost};
 

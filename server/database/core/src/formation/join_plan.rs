@@ -1,4 +1,4 @@
-//! What a cluster does when a fleet host without data requests to join.
+//! What a cluster does when a declared host without data requests to join.
 
 use kvorum_proto::AuditOperation;
 use kvorum_proto::etcdserverpb as pb;
@@ -7,7 +7,7 @@ use kvorum_proto::kvorumpb::{
     member_op::Op,
 };
 
-use super::host_list::FleetHost;
+use super::host_list::DeclaredHost;
 use crate::membership::ClusterMembership;
 use crate::types::MemberId;
 
@@ -21,7 +21,7 @@ pub const ADMISSION_ACTOR: &str = "bootstrap secret";
 #[must_use]
 pub fn plan_admission(
     members: &ClusterMembership,
-    host: &FleetHost,
+    host: &DeclaredHost,
     id: MemberId,
     admission: HostAdmission,
 ) -> Option<MemberChange> {

@@ -1,6 +1,6 @@
 //! Formation of a cluster from identically configured hosts, which share a [`HostList`] and a secret.
 //!
-//! **Invariant: a cluster is created only at a moment when no fleet host has data, or is about to receive any.** So with
+//! **Invariant: a cluster is created only at a moment when no declared host has data, or is about to receive any.** So with
 //! the same list on all hosts, no sequence of boots, wipes and partitions gives two clusters.
 //!
 //! Start reading at [`Applicant`], which decides for a host without data. [`plan_admission`] decides for the member that
@@ -15,7 +15,7 @@ mod readmission;
 mod split_brain;
 
 pub use applicant::{Applicant, Step, WaitReason};
-pub use host_list::{FleetHost, HostList, HostListError};
+pub use host_list::{DeclaredHost, HostList, HostListError};
 pub use host_state::HostState;
 pub(crate) use join_plan::audit_op;
 pub use join_plan::{ADMISSION_ACTOR, plan_admission};

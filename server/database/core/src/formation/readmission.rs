@@ -1,4 +1,4 @@
-//! What a fleet host does with the files of a member that cannot run: stale, corrupt, fenced, or another site's.
+//! What a declared host does with the files of a member that cannot run: stale, corrupt, fenced, or another site's.
 //!
 //! **Invariant: the files stay in place until an authoritative cluster has admitted the host, and only those of a corrupt
 //! member that was not ahead of that cluster are ever deleted.** A cluster is authoritative if a majority of the hosts serve
@@ -8,7 +8,7 @@
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::JoinAccepted;
 
-use super::host_list::FleetHost;
+use super::host_list::DeclaredHost;
 use super::host_state::{HostState, is_same_cluster};
 
 /// Why a member cannot run.
@@ -44,7 +44,7 @@ pub struct OldMember {
     pub was_alone: bool,
     /// True if it has reported lost writes, which no one has dismissed.
     pub has_reported_loss: bool,
-    /// True if its cluster had none of this fleet's addresses, and has no record of this fleet's bootstrap secret.
+    /// True if its cluster had none of the declared addresses, and has no record of this host's bootstrap secret.
     pub is_from_other_site: bool,
 }
 
@@ -71,12 +71,12 @@ pub enum SuspectedLoss {
 }
 
 impl OldMember {
-    /// Returns the hosts of the cluster to join, or `None` if no cluster is authoritative. `others` has every fleet host but
+    /// Returns the hosts of the cluster to join, or `None` if no cluster is authoritative. `others` has every declared host but
     /// this one.
     pub(super) fn choose_cluster(
         &self,
-        others: &[(&FleetHost, &HostState)],
-    ) -> Option<Vec<FleetHost>> {
+        others: &[(&DeclaredHost, &HostState)],
+    ) -> Option<Vec<DeclaredHost>> {
         let serving = others
             .iter()
             .filter_map(|(host, state)| Some((*host, state.serving()?)));
@@ -88,7 +88,7 @@ impl OldMember {
         };
         let mut clusters = serving.clone().map(|(_, cluster)| cluster);
 
-        // Require a majority of all hosts. This host cannot be part of it, so in a fleet of two, the other one is
+        // Require a majority of all hosts. This host cannot be part of it, so with two hosts, the other one is
         // enough.
         let needed = others.len().min(others.len().div_ceil(2) + 1);
         let majority = clusters
@@ -100,7 +100,7 @@ impl OldMember {
             return other_ca.map(hosts_of);
         }
 
-        // A cluster may have fewer voters than the fleet has hosts, and then serves without a majority of the hosts.
+        // A cluster may have fewer voters than there are declared hosts, and then serves without a majority of the hosts.
         // Accept such a cluster if it is the member's own.
         let own =
             || clusters.find(|cluster| self.was_follower_of(cluster.cluster_id, &cluster.domain));
@@ -111,7 +111,7 @@ impl OldMember {
 
     /// Returns the hosts of the cluster that a restore or a recovery has created with this site's CA, if all other hosts
     /// are known to have no cluster. It need not serve yet, because a restored cluster waits for a second voter.
-    fn successor(&self, others: &[(&FleetHost, &HostState)]) -> Option<Vec<FleetHost>> {
+    fn successor(&self, others: &[(&DeclaredHost, &HostState)]) -> Option<Vec<DeclaredHost>> {
         let mut members = Vec::new();
         for (host, state) in others {
             match state {
@@ -246,7 +246,7 @@ mod tests {
         }
     }
 
-    /// Every combination of what the files show, with every state of two to five fleet hosts.
+    /// Every combination of what the files show, with every state of two to five declared hosts.
     #[test]
     fn files_move_only_for_a_better_right() {
         for old in old_members() {
@@ -258,7 +258,7 @@ mod tests {
                     .map(|host| states / 5_u64.pow(host) % 5)
                     .collect();
                 let entry = |kind: &u64| {
-                    let host = FleetHost {
+                    let host = DeclaredHost {
                         name: kind.to_string(),
                         host: String::new(),
                         port: 1,

@@ -1,6 +1,6 @@
-//! What a member does when other fleet hosts run a second cluster with its CA, or a cluster that rejects it.
+//! What a member does when other declared hosts run a second cluster with its CA, or a cluster that rejects it.
 //!
-//! Fleet hosts never create a second cluster, but an administrator can: by restoring on two hosts, or by a restore or a
+//! Declared hosts never create a second cluster, but an administrator can: by restoring on two hosts, or by a restore or a
 //! recovery whose old members return. Both clusters have the same CA, so clients cannot tell them apart. Their cluster
 //! IDs differ, so their members never meet as Raft peers.
 //!
@@ -13,7 +13,7 @@ use super::host_state::{HostState, is_same_cluster};
 
 /// Returns the ID of the cluster for which the member `own` must be fenced, if there is one.
 ///
-/// `hosts` has the state of every fleet host, including this one.
+/// `hosts` has the state of every declared host, including this one.
 #[must_use]
 pub fn split_brain_winner(own: &MemberHost, hosts: &[HostState]) -> Option<u64> {
     let members = hosts.iter().filter_map(|state| match state {
@@ -37,7 +37,7 @@ pub fn split_brain_winner(own: &MemberHost, hosts: &[HostState]) -> Option<u64> 
     serving.map(|member| member.cluster_id).find(is_superior)
 }
 
-/// Why a member's files are rejected by the cluster that a majority of the fleet's hosts serves.
+/// Why a member's files are rejected by the cluster that a majority of the declared hosts serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum MajorityRejection {
     /// The files are from another site or from before this one was reset, or the addresses lead to another site.
@@ -50,7 +50,7 @@ pub enum MajorityRejection {
 
 /// Returns why the member `own` must make way for a new one on its host, if it must.
 ///
-/// `hosts` has the state of every fleet host. `is_untrusted` means that the member has no connection to any peer, and
+/// `hosts` has the state of every declared host. `is_untrusted` means that the member has no connection to any peer, and
 /// that certificates are the lasting cause.
 #[must_use]
 pub fn rejection_by_majority(

@@ -13,7 +13,7 @@ use kvorum_test_support::{Rng, seeds};
 use super::*;
 use crate::backend::RecoveredState;
 use crate::ca::{CaError, KeyStep, LockoutStep, key_fingerprint, revocation};
-use crate::formation::{FleetHost, plan_admission};
+use crate::formation::{DeclaredHost, plan_admission};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
 use crate::{ApplyContext, Index, MemberId, StateMachine, StateMachineOptions, Term};
@@ -130,10 +130,10 @@ impl Cluster {
         self.ca(ca_op::Op::ClusterKeyUpdate(self.key_update()));
     }
 
-    /// Returns `true` if a fleet host is admitted with this bootstrap secret.
+    /// Returns `true` if a declared host is admitted with this bootstrap secret.
     fn join_with_secret(&mut self, id: u64, secret: &'static str) -> bool {
         let name = format!("host{id}");
-        let host = FleetHost {
+        let host = DeclaredHost {
             name: name.clone(),
             host: name.clone(),
             port: 1,

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_core::formation::SuspectedLoss;
-use kvorum_core::start_decision::Fleet;
+use kvorum_core::start_decision::Declaration;
 use kvorum_pki::secret_files::DOMAIN;
 use kvorum_storage::data_dir::{IDENTITY, LOG, Marker, PKI, REPLACED, STATE, kept_directories};
 use kvorum_telemetry::Condition;
@@ -78,10 +78,10 @@ pub(crate) fn report_divergence(options: &MemberOptions) {
 
 /// Reports that this member has committed entries that its cluster lacks. Call it before fencing the member.
 ///
-/// Only a fleet host needs the report, because it replaces fenced files by itself. Elsewhere, an administrator reads the
+/// Only a declared host needs the report, because it replaces fenced files by itself. Elsewhere, an administrator reads the
 /// reason of the fence, and may decide to keep this history.
 pub(crate) fn report_other_history(options: &MemberOptions) {
-    if options.fleet() == Fleet::Listed {
+    if options.declaration() == Declaration::Listed {
         let report = "This member has acknowledged writes that its cluster lacks, as happens after members were \
                       reverted to a snapshot.";
         save(&options.data_dir, report);

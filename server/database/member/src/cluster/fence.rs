@@ -4,7 +4,7 @@
 //! The fence is a file, because the evidence does not last: a leader forgets this member's log position at the next
 //! election, and a peer may be unreachable at the next start.
 
-use kvorum_core::start_decision::Fleet;
+use kvorum_core::start_decision::Declaration;
 use kvorum_storage::data_dir::{Marker, PKI};
 use kvorum_types::shell_quote;
 
@@ -15,7 +15,7 @@ use crate::options::MemberOptions;
 pub fn set(member: &str, options: &MemberOptions, reason: &str) -> String {
     let dir = &options.data_dir;
     let rejoin = rejoin_steps(member, options);
-    let text = if options.fleet() == Fleet::Listed {
+    let text = if options.declaration() == Declaration::Listed {
         format!("{reason}. This member is fenced")
     } else {
         format!(
@@ -50,7 +50,7 @@ fn rejoin_steps(member: &str, options: &MemberOptions) -> String {
 
 /// Like [`rejoin_steps`], for a member of a cluster with its own CA that is known by its name or ID.
 pub(crate) fn join_again(member: &str, options: &MemberOptions) -> String {
-    if options.fleet.is_some() {
+    if options.declared_hosts.is_some() {
         return "add them to the members setting, and start kvorum again, which then joins by itself"
             .to_owned();
     }

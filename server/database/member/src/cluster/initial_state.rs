@@ -59,7 +59,10 @@ pub(crate) fn write(
     ids.sort_unstable();
     let voters = encode_conf_state(&ids);
     let mut writes = vec![MetadataWrite::MetaPut(META_CONF_STATE.into(), voters)];
-    let founders = options.fleet.as_ref().map_or(1, HostList::majority);
+    let founders = options
+        .declared_hosts
+        .as_ref()
+        .map_or(1, HostList::majority);
     let members = ClusterMembership::initial(members.iter().map(member_of)).with_founders(founders);
     writes.extend(members.to_metadata_writes());
 

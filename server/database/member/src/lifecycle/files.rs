@@ -4,7 +4,7 @@ use std::path::Path;
 
 use kvorum_core::raft_node::RaftStart;
 use kvorum_core::start_decision::{
-    Certificates, FileState, Fleet, IdentityFile, Refusal, StartDecision, StartEvidence,
+    Certificates, Declaration, FileState, IdentityFile, Refusal, StartDecision, StartEvidence,
 };
 use kvorum_peer::{Peers, supported_levels};
 use kvorum_pki::secret_files;
@@ -70,7 +70,7 @@ pub fn inspect(data_dir: &Path) -> Result<(StartEvidence, Option<StoredIdentity>
 /// Opens the data directory, after creating the member if necessary.
 pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStorage, StartError> {
     let (found, _) = inspect(&options.data_dir)?;
-    let fleet = options.fleet();
+    let declaration = options.declaration();
     if found.is_fenced {
         return Err(StartError::Recovery(
             Marker::Fenced
@@ -87,7 +87,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         let mut files = MemberFiles::default();
         let corruption = match examine(&mut locked, &mut files, options) {
             Err(error) if error.is_corruption() => Some(error),
-            Err(StartError::Bootstrap(_)) if fleet == Fleet::Listed => {
+            Err(StartError::Bootstrap(_)) if declaration == Declaration::Listed => {
                 return Err(StartError::OtherHost);
             }
             examined => examined.map(|()| None)?,
@@ -96,7 +96,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
         let identity = locked.as_ref().and_then(DataDir::identity);
         let evidence = StartEvidence {
             certificates: found.certificates,
-            fleet,
+            declaration,
             has_peers: has_peers(options, peers, identity),
             is_join_requested: options.cluster_state == ClusterState::Existing,
             ..files.evidence
@@ -126,7 +126,7 @@ pub(crate) fn open(options: &MemberOptions, peers: &Peers) -> Result<OpenedStora
             (StartDecision::Refuse(Refusal::OnlyCertificates), ..) => {
                 return Err(only_certificates_error(options));
             }
-            (StartDecision::WaitForFleet | StartDecision::Refuse(Refusal::InterruptedJoin), ..) => {
+            (StartDecision::WaitForHosts | StartDecision::Refuse(Refusal::InterruptedJoin), ..) => {
                 return Err(StartError::Recovery(
                     "this host has not completed its join".to_owned(),
                 ));

@@ -52,15 +52,17 @@ pub async fn create_token(
     })
 }
 
-/// Rejects a token that would give a fleet a voter that is not in its list, because no spare could ever replace that host.
+/// Rejects a token that would give a declared cluster a voter that is not in its list, because no spare could ever replace that host.
 fn check_listed(admin: &Admin, request: &CreateJoinTokenRequest) -> Result<(), AdminError> {
     let is_for_voter = matches!(request.role, JoinTokenRole::Voter | JoinTokenRole::Arbiter);
     let formation = admin.member.transport().formation();
-    if !is_for_voter || formation.is_none_or(|fleet| fleet.hosts.get(&request.name).is_some()) {
+    if !is_for_voter
+        || formation.is_none_or(|formation| formation.hosts.get(&request.name).is_some())
+    {
         return Ok(());
     }
 
-    let message = "this cluster is a fleet, whose hosts join without a token: add the host to `members` on all hosts, \
+    let message = "this cluster is declared in kvorum.toml, so its hosts join without a token: add the host to `members` on all hosts, \
         run `systemctl reload kvorum` on the members, and start it with the same configuration and bootstrap secret";
     Err(AdminError::conflict(message))
 }

@@ -25,8 +25,8 @@ const UPGRADE_MS: u64 = 24 * 3600 * 1000;
 const SILENCE_MAX: Duration = Duration::from_secs(20);
 /// Time by which the failure of a member shows in the reports of all others.
 const REPORT_DELAY_MAX: Duration = Duration::from_secs(15);
-/// What to do about an unreachable member of a fleet. Removing it would disable its automatic replacement.
-const FLEET_ADVICE: &str =
+/// What to do about an unreachable member of a declared cluster. Removing it would disable its automatic replacement.
+const DECLARED_ADVICE: &str =
     " If the host is lost, boot an empty one with the same name and configuration.";
 
 /// Describes why this member is not part of a quorum.
@@ -104,7 +104,7 @@ pub(super) fn member_down(
                     link_advice(&overview.identity.member_name, &subject)
                 ),
             ),
-            None if overview.identity.is_in_fleet => ("Member down", FLEET_ADVICE.to_owned()),
+            None if overview.identity.is_declared => ("Member down", DECLARED_ADVICE.to_owned()),
             None => ("Member down", String::new()),
         },
         OfflineCause::CutOff => match leader_without_link(input, member) {

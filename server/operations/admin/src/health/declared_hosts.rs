@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use kvorum_core::formation::FleetHost;
+use kvorum_core::formation::DeclaredHost;
 use kvorum_member::MemberHandle;
 use kvorum_trust::MemberCa as _;
 use tokio::sync::watch;
@@ -23,7 +23,7 @@ pub(super) async fn explain_absences(handle: &MemberHandle, absences: watch::Sen
 
     loop {
         let members = handle.members();
-        let mut absent = fleet_hosts(handle);
+        let mut absent = declared_hosts(handle);
         absent.retain(|host| members.iter().all(|member| member.name != host.name));
 
         let queries = absent.into_iter().map(|host| async move {
@@ -36,17 +36,17 @@ pub(super) async fn explain_absences(handle: &MemberHandle, absences: watch::Sen
     }
 }
 
-/// Returns the hosts in the `members` setting; none outside of a fleet.
+/// Returns the hosts in the `members` setting; none outside of a declared cluster.
 pub(super) fn listed_hosts(handle: &MemberHandle, absences: &Absences) -> Vec<ListedHost> {
-    let listed = |host: FleetHost| ListedHost {
+    let listed = |host: DeclaredHost| ListedHost {
         peer_url: host.peer_url(),
         absence: absences.get(&host.name).cloned(),
         name: host.name,
     };
-    fleet_hosts(handle).into_iter().map(listed).collect()
+    declared_hosts(handle).into_iter().map(listed).collect()
 }
 
-fn fleet_hosts(handle: &MemberHandle) -> Vec<FleetHost> {
+fn declared_hosts(handle: &MemberHandle) -> Vec<DeclaredHost> {
     let formation = handle.transport().formation();
     formation.map_or_else(Vec::new, |options| options.hosts.iter().cloned().collect())
 }

@@ -15,7 +15,7 @@ pub(super) struct ClusterView {
     /// Members join with tokens of the cluster CA.
     pub(super) has_ca: bool,
     /// Empty hosts join by themselves, with the bootstrap secret.
-    pub(super) is_in_fleet: bool,
+    pub(super) is_declared: bool,
     pub(super) backup_target: Option<String>,
     pub(super) members: Vec<Participant>,
 }

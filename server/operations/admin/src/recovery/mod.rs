@@ -34,7 +34,7 @@ pub async fn plan(admin: &Admin) -> RecoveryPlan {
         cluster_id: overview.identity.cluster_id,
         now: Timestamp::from_unsigned_ms(overview.now.unix_ms),
         has_ca: admin.member.ca_state().is_initialized(),
-        is_in_fleet: admin.member.ca().is_in_fleet(),
+        is_declared: admin.member.ca().is_declared(),
         backup_target: admin.member.settings().get(BACKUP_TARGET),
         members: members.collect(),
     })

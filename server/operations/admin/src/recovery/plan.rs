@@ -202,7 +202,7 @@ fn warnings(cluster: &ClusterView) -> Vec<String> {
         names(cluster.missing())
     )];
 
-    if cluster.is_in_fleet {
+    if cluster.is_declared {
         warnings.push(
             "A host that has lost its data counts as unreachable, and cannot join without a quorum. If `kvorum status` on \
              the missing hosts says that they have no data, waiting does not help."

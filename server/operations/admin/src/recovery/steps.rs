@@ -185,8 +185,8 @@ fn start_and_grow(cluster: &ClusterView, first: Survivor<'_>) -> Vec<RecoverySte
     ));
     let wait = format!("until {health}; do sleep 1; done");
 
-    // A restored cluster of fleet hosts serves no client until they have joined.
-    if cluster.is_in_fleet {
+    // A restored cluster of declared hosts serves no client until they have joined.
+    if cluster.is_declared {
         let others = cluster
             .members
             .iter()

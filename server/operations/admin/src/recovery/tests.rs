@@ -69,7 +69,7 @@ fn plan_for(members: Vec<Participant>) -> RecoveryPlan {
         cluster_id: ClusterId(0xc1),
         now: Timestamp::from_unsigned_ms(HOUR_MS),
         has_ca: true,
-        is_in_fleet: false,
+        is_declared: false,
         backup_target: None,
         members,
     })
@@ -186,10 +186,10 @@ fn offers_no_recovery_while_a_running_host_rejects_this_one() {
 }
 
 #[test]
-fn fleet_hosts_rejoin_without_tokens() {
+fn declared_hosts_join_without_tokens() {
     let cluster = ClusterView {
         has_ca: true,
-        is_in_fleet: true,
+        is_declared: true,
         members: vec![alive("a", 2, 50), lost("b", 0), lost("c", 0)],
         ..ClusterView::default()
     };

@@ -44,7 +44,7 @@ pub struct SiteOptions {
     pub recovery_key: Option<RecoveryKey>,
     /// Pause backups, retention and notifications, because the original may still be running.
     pub is_drill: bool,
-    /// Number of voters that the cluster must reach before it serves clients. With a majority of the fleet's hosts, at most
+    /// Number of voters that the cluster must reach before it serves clients. With a majority of the declared hosts, at most
     /// one of several restores becomes writable.
     pub founders: u8,
 }

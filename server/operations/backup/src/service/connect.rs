@@ -90,7 +90,7 @@ impl BackupTask {
 
         // If the site was restored twice, only the cluster that serves clients may continue its backups.
         if self.handle.cluster().awaited_founders().is_some() {
-            return debug!("backups are waiting for the fleet's hosts");
+            return debug!("backups are waiting for the declared hosts");
         }
 
         let started = Instant::now();
@@ -270,7 +270,7 @@ impl BackupTask {
         }
     }
 
-    /// Warns if the fleet's hosts have created this cluster while the backups of an earlier one were unreadable.
+    /// Warns if the declared hosts have created this cluster while the backups of an earlier one were unreadable.
     ///
     /// Many sites may share the target, so it is searched only before the first backup, and while the warning lasts.
     async fn report_earlier_cluster(&mut self) -> Result<(), BackupError> {
@@ -283,7 +283,7 @@ impl BackupTask {
             .failures()
             .iter()
             .any(|failure| failure.name == MEMBERS);
-        if !(self.handle.ca().is_in_fleet() && (is_new || is_reported)) {
+        if !(self.handle.ca().is_declared() && (is_new || is_reported)) {
             return Ok(());
         }
 

@@ -35,7 +35,7 @@ use crate::certificates::renewal::{ClusterView, MemberCerts, RenewalContext, is_
 use crate::certificates::rotation::Leader;
 use crate::handle::MemberCa as _;
 use crate::key_store::{CaKeyStore, CaRequestError, MemberCertError, der, key_digest};
-use crate::{fleet, join};
+use crate::{formation, join};
 
 /// Maximum number of queued join requests.
 const JOIN_QUEUE_LEN: usize = 16;
@@ -153,7 +153,7 @@ impl CertificateManager {
         ));
         // Separate from the loop below, in which each reconciliation waits for a quorum.
         tokio::spawn(serve_hosts(handle.clone(), join_requests));
-        tokio::spawn(fleet::watch_for_split_brain(handle.clone()));
+        tokio::spawn(formation::watch_for_split_brain(handle.clone()));
 
         let mut member_task = tokio::spawn(handle.run());
         let mut changes = handle.watch_ca_state();
@@ -427,7 +427,7 @@ async fn serve_hosts(handle: MemberHandle, mut requests: mpsc::Receiver<HostRequ
         let handle = handle.clone();
         match request {
             HostRequest::Join(request) => tokio::spawn(join::server::handle_join(handle, request)),
-            HostRequest::Formation(request) => tokio::spawn(fleet::respond(handle, request)),
+            HostRequest::Formation(request) => tokio::spawn(formation::respond(handle, request)),
         };
     }
 }

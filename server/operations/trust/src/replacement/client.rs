@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use kvorum_core::formation::{Disposal, OldMember};
 use kvorum_core::membership::peer_urls;
-use kvorum_core::start_decision::Fleet;
+use kvorum_core::start_decision::Declaration;
 use kvorum_core::{ClusterId, MemberId};
 use kvorum_member::internals::{known_member, other_peer_urls, random};
 use kvorum_member::{MemberOptions, StartError};
@@ -165,10 +165,10 @@ pub fn reason(data_dir: &Path) -> Option<String> {
 }
 
 /// Returns a notice for as long as the corrupt files from before a replacement are in `last`. Kept files have a notice of
-/// their own, and a fleet reports its replacements from the audit log.
+/// their own, and a declared cluster reports its replacements from the audit log.
 #[must_use]
-pub fn notice(data_dir: &Path, fleet: Fleet) -> Option<String> {
-    let last = last_directory(data_dir).filter(|_| fleet != Fleet::Listed)?;
+pub fn notice(data_dir: &Path, declaration: Declaration) -> Option<String> {
+    let last = last_directory(data_dir).filter(|_| declaration != Declaration::Listed)?;
     let certificates = if data_dir.join(PKI).exists() {
         " Its previous pki/admin.crt is revoked, so replace any copies of it."
     } else {
@@ -349,7 +349,7 @@ fn set_data_aside(
     Ok(())
 }
 
-/// Decides on the data by the same rule as a fleet host that is readmitted.
+/// Decides on the data by the same rule as a declared host that is readmitted.
 fn disposal(dir: &DataDir, response: &PeerReplaceResponse) -> Disposal {
     let cluster = JoinAccepted {
         cluster_id: response.cluster_id,

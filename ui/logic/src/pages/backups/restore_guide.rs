@@ -8,7 +8,7 @@ use crate::text::bytes::shell_word;
 pub const KEY_FILE: &str = "recovery.key";
 
 /// Returns the steps for hosts with the kvorum package. `source` is the folder or bucket that has this cluster's backups.
-pub fn steps(source: &str, is_in_fleet: bool) -> Vec<RecoveryStep> {
+pub fn steps(source: &str, is_declared: bool) -> Vec<RecoveryStep> {
     let step = |host: &str, text: &str, commands: &[&str]| RecoveryStep {
         host: host.to_owned(),
         text: text.to_owned(),
@@ -39,7 +39,7 @@ pub fn steps(source: &str, is_in_fleet: bool) -> Vec<RecoveryStep> {
             &[&restore],
         ),
     ];
-    steps.push(if is_in_fleet {
+    steps.push(if is_declared {
         step(
             "each other host",
             "The host joins by itself. The cluster serves clients once a majority has joined.",

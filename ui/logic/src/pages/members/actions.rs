@@ -8,7 +8,7 @@ use kvorum_admin_api::{MemberAction, MemberId, MemberRole, Overview};
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
 use crate::text::bytes::shell_word;
 
-const FLEET_WARNING: &str = "To swap a host of this fleet, do not remove its member: an empty host with the same name replaces it \
+const DECLARED_WARNING: &str = "To swap a declared host, do not remove its member: an empty host with the same name replaces it \
      automatically.";
 
 /// Returns the label of an action's button.
@@ -46,8 +46,8 @@ pub fn confirm_action(
                  directory and add it as a new member. Its disk keeps the key of the cluster CA: if the host was \
                  stolen, choose Lock out instead."
             );
-            let text = if overview.identity.is_in_fleet {
-                format!("{text} {FLEET_WARNING}")
+            let text = if overview.identity.is_declared {
+                format!("{text} {DECLARED_WARNING}")
             } else {
                 text
             };

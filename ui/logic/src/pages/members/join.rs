@@ -1,4 +1,4 @@
-//! What adding a member takes: peer addresses, the lines of a fleet's configuration, or etcd's manual commands.
+//! What adding a member takes: peer addresses, the lines of a declared cluster's configuration, or etcd's manual commands.
 
 use kvorum_admin_api::MemberStatus;
 
@@ -14,9 +14,9 @@ pub fn peer_addresses(members: &[MemberStatus]) -> String {
     addresses.collect::<Vec<_>>().join(", ")
 }
 
-/// Returns the lines of `kvorum.toml` that add the entry `host` to a fleet. `members` and `arbiters` are the present values
+/// Returns the lines of `kvorum.toml` that add the entry `host` to a declared cluster. `members` and `arbiters` are the present values
 /// of those settings, separated by commas.
-pub fn fleet_lines(members: &str, arbiters: &str, host: &str, is_arbiter: bool) -> String {
+pub fn declaration_lines(members: &str, arbiters: &str, host: &str, is_arbiter: bool) -> String {
     let line = |name: &str, present: &str| {
         let entries = present
             .split(',')
@@ -75,14 +75,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn fleet_lines_keep_the_present_entries() {
+    fn declaration_lines_keep_the_present_entries() {
         assert_eq!(
-            fleet_lines("kv1.site, b=10.0.0.2:7000", "", "kv3.site", false),
+            declaration_lines("kv1.site, b=10.0.0.2:7000", "", "kv3.site", false),
             r#"members = ["kv1.site", "b=10.0.0.2:7000", "kv3.site"]"#
         );
 
         assert_eq!(
-            fleet_lines("a,b", "", "c=10.0.0.3", true),
+            declaration_lines("a,b", "", "c=10.0.0.3", true),
             "members = [\"a\", \"b\", \"c=10.0.0.3\"]\narbiters = [\"c=10.0.0.3\"]"
         );
     }

@@ -1,6 +1,6 @@
-// Administers a fleet without a shell, and then leaves the Overview on a wall until the session times out.
+// Administers a declared cluster without a shell, and then leaves the Overview on a wall until the session times out.
 //
-//   node tests/browser/fleet.mjs path/to/kvorum target/browser
+//   node tests/browser/declared-cluster.mjs path/to/kvorum target/browser
 //
 // Starts the members on their own loopback addresses. Requires `npm ci` in this directory, Chromium, etcdctl and faketime.
 
@@ -15,7 +15,7 @@ import { tile } from "./overview.mjs";
 
 const [binary, out] = process.argv.slice(2);
 if (!binary || !out) {
-  console.error("usage: node fleet.mjs KVORUM OUT_DIR");
+  console.error("usage: node declared-cluster.mjs KVORUM OUT_DIR");
   process.exit(2);
 }
 mkdirSync(out, { recursive: true });
@@ -64,7 +64,7 @@ async function capture(name) {
     await page.setViewportSize({ width, height: 900 });
     for (const theme of ["dark", "light"]) {
       await page.evaluate((theme) => (document.documentElement.dataset.theme = theme), theme);
-      await page.screenshot({ path: join(out, `fleet-${name}-${width}-${theme}.png`) });
+      await page.screenshot({ path: join(out, `declared-${name}-${width}-${theme}.png`) });
     }
     const overflow = await page.evaluate(() => document.documentElement.scrollWidth - window.innerWidth);
     expect(overflow <= 0, `${overflow} px too wide at ${width} px`);
@@ -188,4 +188,4 @@ await check("no browser errors", async () => {
 });
 
 await browser.close();
-finish("fleet", out);
+finish("declared-cluster", out);

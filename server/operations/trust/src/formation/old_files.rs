@@ -1,4 +1,4 @@
-//! The files of a member that cannot run, on a fleet host that waits for its readmission.
+//! The files of a member that cannot run, on a declared host that waits for its readmission.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -23,7 +23,7 @@ use crate::join::client::{JoinError, install};
 #[derive(Debug)]
 pub struct OldFiles {
     dir: DataDir,
-    fleet: Arc<FormationOptions>,
+    formation: Arc<FormationOptions>,
     pub(super) member: OldMember,
 }
 
@@ -35,7 +35,7 @@ impl OldFiles {
     pub fn open(
         data_dir: &Path,
         cause: ReadmissionCause,
-        fleet: Arc<FormationOptions>,
+        formation: Arc<FormationOptions>,
     ) -> Result<Self, DataDirError> {
         let dir = DataDir::open_without_identity(data_dir)?;
         let (evidence, identity) = DataDir::inspect(data_dir)?;
@@ -52,7 +52,11 @@ impl OldFiles {
             was_alone: identity.is_some_and(|identity| identity.is_alone()),
             has_reported_loss: Marker::DataLoss.is_set(data_dir),
         };
-        Ok(Self { dir, fleet, member })
+        Ok(Self {
+            dir,
+            formation,
+            member,
+        })
     }
 
     /// Sets the files aside, and writes those of the member that the cluster has accepted in their place.
@@ -61,7 +65,7 @@ impl OldFiles {
         let mut member = self.member;
         // This opens the state store, so it waits until the result matters.
         if member.domain.as_ref() != Some(&accepted.domain) {
-            member.is_from_other_site = is_from_other_site(&self.dir, &self.fleet);
+            member.is_from_other_site = is_from_other_site(&self.dir, &self.formation);
         }
 
         let disposal = member.disposal(&accepted);
@@ -79,11 +83,11 @@ impl OldFiles {
     }
 }
 
-/// Returns `true` if the member's cluster had neither an address nor the secret of this fleet. One difference proves nothing,
+/// Returns `true` if the member's cluster had neither an address nor the secret of this host's declaration. One difference proves nothing,
 /// because a site can be renumbered or get a new secret while its volumes are missing.
-fn is_from_other_site(dir: &DataDir, fleet: &FormationOptions) -> bool {
+fn is_from_other_site(dir: &DataDir, formation: &FormationOptions) -> bool {
     // The last flush usually precedes this boot. The identity file does not: the only member of a cluster commits its new
-    // address before it notices the fleet.
+    // address before it notices the other hosts.
     let Ok(tables) = read_tables(dir.state_disk()) else {
         return false;
     };
@@ -100,13 +104,13 @@ fn is_from_other_site(dir: &DataDir, fleet: &FormationOptions) -> bool {
         .iter()
         .flat_map(|member| &member.peer_urls)
         .collect();
-    let has_listed_address = fleet
+    let has_listed_address = formation
         .hosts
         .iter()
         .any(|host| urls.contains(&&host.peer_url()));
     !urls.is_empty()
         && !has_listed_address
-        && fleet
+        && formation
             .secret_id()
             .is_some_and(|id| !ca_state.knows_secret(&id))
 }

@@ -1,4 +1,4 @@
-//! Boxes that are swapped in a fleet. Each must become a voter without the operator, and must displace no intact member.
+//! Boxes that are swapped in a declared cluster. Each must become a voter without the operator, and must displace no intact member.
 
 use std::mem;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use crate::model::{Damage, HostId};
 use crate::site::Site;
 use crate::{files, operator};
 
-/// Swaps a fleet host for an empty one.
+/// Swaps a declared host for an empty one.
 pub(crate) fn swap(site: &mut Site, host: HostId) -> Outcome {
     site.model.record_damage(host, Damage::Evident);
     operator::start_empty(site, host);
@@ -38,14 +38,14 @@ pub(crate) fn foreign_box(site: &mut Site, host: HostId) -> Outcome {
     files::remove(&site.data_dir(host));
     files::remove(&site.image(host));
 
-    let fleet_flags = mem::take(&mut site.flags);
+    let declared_flags = mem::take(&mut site.flags);
     site.start_with(host, &[]);
-    site.flags = fleet_flags;
+    site.flags = declared_flags;
     operator::run(site, host, "kvorum put foreign yes")?;
     site.stop(host)?;
     site.start(host);
 
-    // Until it notices the fleet, it is a healthy cluster of one.
+    // Until it notices the other hosts, it is a healthy cluster of one.
     let kept = site.data_dir(host).join("replaced/kept-1");
     wait_for_status(site, host, &kept.display().to_string())?;
     if !kept.join("state.redb").exists() {

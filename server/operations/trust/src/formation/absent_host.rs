@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kvorum_core::formation::FleetHost;
+use kvorum_core::formation::DeclaredHost;
 use kvorum_peer::TransportError;
 use kvorum_proto::kvorumpb::FormationRequest;
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
@@ -16,7 +16,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(12);
 
 impl CaHandle<'_> {
     /// Queries a listed host that is not a member. Returns what was observed and what to do, as full sentences.
-    pub async fn explain_absence(self, host: &FleetHost) -> String {
+    pub async fn explain_absence(self, host: &DeclaredHost) -> String {
         if self.state().is_barred(&host.name) {
             return format!(
                 "An administrator has removed it. Take it out of members on all hosts and reload them, or run `kvorum \

@@ -1,4 +1,4 @@
-# What the scenarios for a fleet share: the hosts kv1 to kv3, the commands of the manual, and an S3 server.
+# What the scenarios for a declared cluster share: the hosts kv1 to kv3, the commands of the manual, and an S3 server.
 
 manual=assets/manual hosts='kv1 kv2 kv3' clients=/var/lib/kvorum-clients config=/etc/kvorum/kvorum.toml
 # What the administrator copies to each host.

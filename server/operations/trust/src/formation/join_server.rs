@@ -1,7 +1,7 @@
 //! A member's responses to the hosts that have its bootstrap secret.
 
 use kvorum_core::ca::CaError;
-use kvorum_core::formation::{FleetHost, HostState, plan_admission};
+use kvorum_core::formation::{DeclaredHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberHandle;
 use kvorum_peer::{IncomingFormation, supported_levels};
@@ -38,7 +38,7 @@ pub(crate) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
     let remote = incoming.from;
     let result = match admit(&handle, &incoming).await {
         Ok(accepted) => {
-            tracing::info!(%remote, name = accepted.name, "admitted a fleet host");
+            tracing::info!(%remote, name = accepted.name, "admitted a declared host");
             JoinResult::Accepted(accepted)
         }
         Err(error) => {
@@ -49,9 +49,9 @@ pub(crate) async fn respond(handle: MemberHandle, incoming: IncomingFormation) {
             {
                 // The host retries. If that lasts, it and the health checks warn.
                 if reason(&error) == JoinErrorCode::Unavailable {
-                    tracing::info!(%remote, reason = text, "deferred a fleet host");
+                    tracing::info!(%remote, reason = text, "deferred a declared host");
                 } else {
-                    tracing::warn!(%remote, reason = text, "rejected a fleet host");
+                    tracing::warn!(%remote, reason = text, "rejected a declared host");
                 }
             }
             JoinResult::Rejected(JoinFailure {
@@ -142,7 +142,7 @@ async fn admit(
 async fn add(
     handle: &MemberHandle,
     incoming: &IncomingFormation,
-    host: &FleetHost,
+    host: &DeclaredHost,
     id: MemberId,
 ) -> Result<u64, CaRequestError> {
     let explain = |error| explain(handle, host, error);
@@ -195,7 +195,7 @@ async fn add(
 /// could never get a vote.
 async fn check_address(
     handle: &MemberHandle,
-    host: &FleetHost,
+    host: &DeclaredHost,
     instance: u64,
 ) -> Result<(), CaRequestError> {
     let request = FormationRequest {
@@ -234,7 +234,7 @@ async fn check_address(
 }
 
 /// Adds the recommended action to the error of an admission.
-fn explain(handle: &MemberHandle, host: &FleetHost, error: Error) -> CaRequestError {
+fn explain(handle: &MemberHandle, host: &DeclaredHost, error: Error) -> CaRequestError {
     let name = shell_quote(&host.name);
     let unreachable = handle.cluster().unreachable_members();
     let mut connected = handle.members();
@@ -262,7 +262,7 @@ fn explain(handle: &MemberHandle, host: &FleetHost, error: Error) -> CaRequestEr
 }
 
 impl CaHandle<'_> {
-    /// Lets the fleet host `name` join again after its removal, or at once after repeated replacements.
+    /// Lets the declared host `name` join again after its removal, or at once after repeated replacements.
     pub async fn admit_host(self, name: &str) -> Result<(), CaRequestError> {
         let formation = self.handle.transport().formation();
         let is_listed = formation.is_some_and(|options| options.hosts.get(name).is_some());
@@ -279,7 +279,7 @@ impl CaHandle<'_> {
 
     /// Returns `true` if `members` is set, so that empty hosts join by themselves.
     #[must_use]
-    pub fn is_in_fleet(self) -> bool {
+    pub fn is_declared(self) -> bool {
         self.handle.transport().formation().is_some()
     }
 

@@ -1,4 +1,4 @@
-//! A fleet host without a member: queries the other hosts, responds to them, and joins their cluster.
+//! A declared host without a member: queries the other hosts, responds to them, and joins their cluster.
 
 use std::num::NonZeroU64;
 use std::path::Path;
@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use kvorum_core::feature_level::FeatureLevel;
-use kvorum_core::formation::{Applicant, FleetHost, HostList, HostState, Step, WaitReason};
+use kvorum_core::formation::{Applicant, DeclaredHost, HostList, HostState, Step, WaitReason};
 use kvorum_peer::{HostRequest, Peers, TransportError, supported_levels};
 use kvorum_pki::{KeyPair, PkiError, csr};
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
@@ -39,7 +39,7 @@ pub enum FormationProgress {
     Rejected(String, String),
 }
 
-/// A fleet host without data, or with files that are unusable.
+/// A declared host without data, or with files that are unusable.
 pub struct WaitingHost {
     peers: Peers,
     name: String,
@@ -47,7 +47,7 @@ pub struct WaitingHost {
     /// Key of a request whose outcome is unknown. A retry with it does not replace the member that it may have added.
     key: Option<KeyPair>,
     old_files: Option<OldFiles>,
-    responses: Vec<(FleetHost, HostState)>,
+    responses: Vec<(DeclaredHost, HostState)>,
 }
 
 impl WaitingHost {
@@ -88,7 +88,7 @@ impl WaitingHost {
 
     /// Returns every other listed host, with its response in the last round.
     #[must_use]
-    pub fn responses(&self) -> &[(FleetHost, HostState)] {
+    pub fn responses(&self) -> &[(DeclaredHost, HostState)] {
         &self.responses
     }
 
@@ -155,7 +155,7 @@ impl WaitingHost {
     async fn join(
         &mut self,
         data_dir: &Path,
-        members: &[FleetHost],
+        members: &[DeclaredHost],
     ) -> Result<FormationProgress, JoinError> {
         let key = self
             .key
@@ -221,7 +221,7 @@ fn find_unsupported_level(states: &[HostState]) -> Option<String> {
 async fn send(
     peers: &Peers,
     request: FormationRequest,
-    to: &FleetHost,
+    to: &DeclaredHost,
     limit: Duration,
 ) -> Result<FormationResult, TransportError> {
     let response = timeout(limit, peers.request_formation(&to.peer_url(), request)).await;
@@ -229,7 +229,11 @@ async fn send(
 }
 
 /// Requests the state of `host`. `request` describes this host, and has no signing request.
-pub(super) async fn query(peers: &Peers, request: FormationRequest, host: &FleetHost) -> HostState {
+pub(super) async fn query(
+    peers: &Peers,
+    request: FormationRequest,
+    host: &DeclaredHost,
+) -> HostState {
     match send(peers, request, host, QUERY_TIMEOUT).await {
         Ok(FormationResult::Empty(state)) => HostState::Empty(state),
         Ok(FormationResult::Member(cluster)) => HostState::Member(cluster),

@@ -1,4 +1,4 @@
-//! Queries the fleet's hosts that are not connected as peers, and stops this member if they run a superior cluster, or one
+//! Queries the declared hosts that are not connected as peers, and stops this member if they run a superior cluster, or one
 //! that rejects it.
 
 use std::time::Duration;
@@ -19,7 +19,7 @@ const QUERY_INTERVAL: Duration = Duration::from_secs(3);
 /// Number of consecutive rounds after which rejected certificates are more than a peer that is catching up.
 const UNTRUSTED_ROUNDS_MIN: u32 = 3;
 
-/// Runs until this member must stop. Sends nothing while all fleet hosts are connected.
+/// Runs until this member must stop. Sends nothing while all declared hosts are connected.
 pub(crate) async fn watch_for_split_brain(handle: MemberHandle) {
     let mut untrusted_rounds = 0;
     loop {
