@@ -59,7 +59,7 @@ pub enum Scope {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[expect(missing_docs, reason = "described by `title`")]
 pub enum SettingTopic {
-    Member,
+    Site,
     Addresses,
     Cluster,
     Certificates,
@@ -70,6 +70,8 @@ pub enum SettingTopic {
     Limits,
     Serving,
     Notifications,
+    WithoutCa,
+    Migration,
 }
 
 impl SettingTopic {
@@ -77,7 +79,7 @@ impl SettingTopic {
     #[must_use]
     pub const fn title(self) -> &'static str {
         match self {
-            Self::Member => "Member and data",
+            Self::Site => "New site",
             Self::Addresses => "Addresses",
             Self::Cluster => "Cluster",
             Self::Certificates => "Certificates",
@@ -88,6 +90,8 @@ impl SettingTopic {
             Self::Limits => "Limits",
             Self::Serving => "HTTP, gRPC and logging",
             Self::Notifications => "Notifications",
+            Self::WithoutCa => "Without the cluster CA",
+            Self::Migration => "Migration from etcd",
         }
     }
 }
