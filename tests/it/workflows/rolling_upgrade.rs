@@ -179,6 +179,12 @@ fn wait_for_status(cluster: &Cluster, expected: &str) {
 async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     const PENDING: &str = "Feature level 3; will be raised to 4 in";
 
+    let wait_until_settled = |cluster: &Cluster, level: u64| {
+        cluster.wait_output(0, &["status"], |status| !status.contains("Feature level"));
+        let overview = cluster.members[0].admin("GET /admin/v1/overview", None);
+        assert_eq!(overview.body["feature_level"]["level"], level);
+    };
+
     let dir = TestDir::new("rollback-binary");
     let binary = dir.path().join("kvorum");
     let marker = binary.with_extension("test-level");
@@ -194,17 +200,21 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
         install(&kvorum_bin(), &binary);
     };
 
-    let steps: [(&dyn Fn(), &str); 3] = [
-        (&install_next, PENDING),
-        (&install_previous, "Feature level 3\n"),
-        (&install_next, PENDING),
+    let steps: [(&dyn Fn(), bool); 3] = [
+        (&install_next, true),
+        (&install_previous, false),
+        (&install_next, true),
     ];
-    for (install_version, status) in steps {
+    for (install_version, is_pending) in steps {
         install_version();
         cluster.wait_converged().await;
         let (succeeded, output) = upgrade(&cluster, 0).await;
         assert!(succeeded, "{output}");
-        wait_for_status(&cluster, status);
+        if is_pending {
+            wait_for_status(&cluster, PENDING);
+        } else {
+            wait_until_settled(&cluster, 3);
+        }
     }
 
     let finalize = ["upgrade", "finalize"];
@@ -240,7 +250,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     install_next();
     cluster.restart(0);
-    wait_for_status(&cluster, "Feature level 4\n");
+    wait_until_settled(&cluster, 4);
 }
 
 #[test]

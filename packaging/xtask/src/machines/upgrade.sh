@@ -217,7 +217,7 @@ check_site "$old" "$old" "$old" 'rolled back'
 for name in $hosts; do install_release $name "$package"; done
 admin kv1 "$upgrade"
 admin kv1 "$finalize"
-admin kv1 'kvorum status | grep -x "Feature level [0-9]*"'
+admin kv1 '! kvorum status | grep "Feature level"'
 check_site "$new" "$new" "$new" 'upgraded again, and finalized'
 
 for name in $hosts; do on $name 'touch /root/pause'; done

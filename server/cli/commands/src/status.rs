@@ -178,7 +178,7 @@ fn describe(report: &StatusReport) -> String {
     );
 
     let details = format!(
-        "Cluster name {}\n{}{}\n{}{}{}\n{}",
+        "Cluster name {}\n{}{}\n{}{}{}{}",
         escape_for_terminal(&report.overview.identity.cluster_name),
         report
             .availability
@@ -293,20 +293,23 @@ fn describe_history(store: &StoreStatus) -> String {
         .unwrap_or_default()
 }
 
+/// Returns a line if a slow disk or link has lengthened the election timeout.
 fn describe_election_timeout(raft: &RaftStatus) -> String {
-    let configured_ms = raft.configured_election_timeout_ms;
-    match raft.election_timeout_ms {
-        // A single voter holds no elections.
-        _ if raft.voters < 2 => String::new(),
-        ms if ms > configured_ms => {
-            format!(
-                "Election timeout {ms} ms, raised from {configured_ms} ms because of a slow disk or link\n"
-            )
-        }
-        ms => format!("Election timeout {ms} ms\n"),
+    let (ms, configured_ms) = (
+        raft.election_timeout_ms,
+        raft.configured_election_timeout_ms,
+    );
+
+    // A single voter holds no elections.
+    if raft.voters < 2 || ms <= configured_ms {
+        return String::new();
     }
+    format!(
+        "Election timeout {ms} ms, raised from {configured_ms} ms because of a slow disk or link\n"
+    )
 }
 
+/// Returns a line while an upgrade has not raised the feature level yet.
 fn describe_feature_level(overview: &Overview) -> String {
     let status = overview.feature_level;
     let level = status.level;
@@ -314,7 +317,7 @@ fn describe_feature_level(overview: &Overview) -> String {
         let notice = status.notice().map(|notice| format!("\n{notice}"));
         return format!(
             "Feature level {level}; will be raised to {next} in {}, or by `kvorum upgrade finalize`. A downgrade \
-             is possible until then.{}",
+             is possible until then.{}\n",
             format::duration(remaining_ms),
             notice.unwrap_or_default()
         );
@@ -327,9 +330,9 @@ fn describe_feature_level(overview: &Overview) -> String {
     match levels.max().filter(|highest| *highest > level) {
         Some(highest) => format!(
             "Feature level {level}; level {highest} requires that all members are upgraded and connected, and \
-             that their max-feature-level allows it."
+             that their max-feature-level allows it.\n"
         ),
-        None => format!("Feature level {level}"),
+        None => String::new(),
     }
 }
 
