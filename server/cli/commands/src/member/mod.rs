@@ -38,6 +38,9 @@ Run against any one member while the members are running. Not needed if at least
 is still at its old address, or if the members use DNS names.";
 
 #[derive(Debug, Subcommand)]
+#[command(
+    after_help = "To add a member, list it in `members`, or use `kvorum token create`. As in etcdctl, there are also `add`, `promote` and `update`."
+)]
 pub(crate) enum MemberCommand {
     #[command(flatten)]
     Membership(Box<MembershipCommand>),
@@ -60,6 +63,7 @@ pub(crate) enum MembershipCommand {
         cluster: EndpointArgs,
     },
     /// Add a member by its peer URLs, as in etcd; with the cluster CA, use `kvorum token create`
+    #[command(hide = true)]
     Add(AddArgs),
     /// Atomically replace a member that has lost its data
     #[command(after_help = REPLACE_HELP)]
@@ -82,8 +86,10 @@ pub(crate) enum MembershipCommand {
         cluster: EndpointArgs,
     },
     /// Promote a caught-up learner to a voter
+    #[command(hide = true)]
     Promote(Target),
     /// Update a member's peer URLs
+    #[command(hide = true)]
     Update {
         /// Comma-separated peer URLs of the member
         #[arg(long, value_name = "URLS")]
