@@ -24,7 +24,7 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 27] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
     "backup/lost-majority.md",
     "commands.md",
     "console-tour.md",
@@ -49,7 +49,6 @@ const PAGES_WITHOUT_COMMANDS: [&str; 27] = [
     "project/testing.md",
     "security.md",
     "security/stolen-host.md",
-    "small-hardware.md",
     "unattended-operation.md",
     "upgrade.md",
 ];
