@@ -24,14 +24,13 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 26] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 25] = [
     "backup/lost-majority.md",
     "commands.md",
     "console-tour.md",
     "contributing.md",
+    "declared-cluster.md",
     "differences-from-etcd.md",
-    "fleet-reference.md",
-    "fleets.md",
     "guarantees.md",
     "guides/containers.md",
     "guides/disk-encryption.md",

@@ -16,12 +16,12 @@ block() {
 }
 
 install_package=$(block $manual/install.md '2. Install the package' console)
-create_secret=$(block $manual/fleets.md 'Set up a site' console)
-start_member=$(block $manual/fleets.md 'Set up a site' console 2)
+create_secret=$(block $manual/declared-cluster.md 'Set up a site' console)
+start_member=$(block $manual/declared-cluster.md 'Set up a site' console 2)
 create_backup_keys=$(grep -o 'kvorum backup setup --recovery-key [^`]*' $manual/backup/set-up.md)
 install_credentials=$(block $manual/backup/set-up.md 'S3 credentials in a file' console)
 upgrade=$(block $manual/upgrade.md 'Upgrade the members' console)
-restore=$(block $manual/fleets.md 'After all hosts have lost their data' console | grep restore)
+restore=$(block $manual/declared-cluster.md 'After all hosts have lost their data' console | grep restore)
 package_name=${install_package##* }
 healthy='kvorum status | tee /dev/stderr | grep "Healthy.*3 of 3 voters"'
 

@@ -3,9 +3,9 @@
 # repeated. `retry_on` only waits for a result that the manual tells its reader to wait for.
 
 start_from_readme=$(block README.md 'A site from one file' console)
-start_shop=$(block $manual/fleets.md 'Start an application' console)
-reload=$(block $manual/fleets.md 'Start an application' console 2)
-open_console=$(block $manual/security/console.md 'Open the console from the LAN' console 2)
+start_shop=$(block $manual/declared-cluster.md 'Start an application' console)
+reload=$(block $manual/declared-cluster.md 'Start an application' console 2)
+open_console=$(block $manual/security/console.md 'Open the console from the LAN' console)
 uninstall=$(block $manual/install.md Uninstall console)
 delete_remains=$(block $manual/install.md Uninstall console 2)
 
@@ -57,7 +57,7 @@ sed -i '$d' "$dir/earlier/usr/share/kvorum/kvorum.toml"
 dpkg-deb -Znone --build "$dir/earlier" "$files/$package_name"
 
 block README.md 'A site from one file' toml >"$files/kvorum.toml"
-block $manual/fleets.md 'Start an application' ini >"$files/shop.service"
+block $manual/declared-cluster.md 'Start an application' ini >"$files/shop.service"
 for_till "$(cat "$files/shop.service")" >"$files/till.service"
 (cd "$files" && eval "$create_secret")
 cat >"$files/application" <<'END'
@@ -116,7 +116,7 @@ on kv1 "cd $clients; mv till till.saved; mkdir -m 700 /root/private; touch /root
 admin kv1 "$create_backup_keys"
 cp "$dir/kv1/root/recovery.key" "$dir/kv1/root/backup.key" "$files"
 {
-    block $manual/fleets.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups|s3://backups/site|' -e '/^backup/p'
+    block $manual/declared-cluster.md 'Applications, backups and notifications' toml | sed -n -e 's|/mnt/backups|s3://backups/site|' -e '/^backup/p'
     cat "$files/kvorum.toml"
 } >"$dir/kvorum.toml"
 mv "$dir/kvorum.toml" "$files"

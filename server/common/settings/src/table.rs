@@ -40,7 +40,7 @@ settings! {
     Site {
         MEMBERS "members" text("HOSTS")
             "Hosts that form the cluster automatically, as `[NAME=]HOST[:PORT],...`. Give all of them the same list"
-            .example("kv1.example,kv2.example,kv3.example").see("[Declared clusters](fleets.md)").reload(Reload::Always).common();
+            .example("kv1.example,kv2.example,kv3.example").see("[A cluster from one file](declared-cluster.md)").reload(Reload::Always).common();
         BOOTSTRAP_SECRET_FILE "bootstrap-secret-file" text("FILE")
             "File with the secret that all hosts in `members` share. Generate it with `openssl rand -hex 32`"
             .example("/etc/kvorum/bootstrap-secret").reload(Reload::Always).common();
