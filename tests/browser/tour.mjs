@@ -224,7 +224,7 @@ await check("manual is searchable by keyboard", async () => {
   await page.keyboard.type("production checklist");
   await page.getByRole("search").getByRole("link", { name: "Production checklist" }).first().waitFor();
   await page.keyboard.press("Enter");
-  await heading("Production checklist").waitFor();
+  await heading("Unattended operation").waitFor();
 });
 
 await check("manual search understands everyday phrasings", async () => {

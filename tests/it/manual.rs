@@ -24,7 +24,7 @@ use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use crate::client_libraries::{build_go, python_with};
 
 /// Pages without a command to run.
-const PAGES_WITHOUT_COMMANDS: [&str; 25] = [
+const PAGES_WITHOUT_COMMANDS: [&str; 24] = [
     "backup/lost-majority.md",
     "commands.md",
     "console-tour.md",
@@ -35,7 +35,6 @@ const PAGES_WITHOUT_COMMANDS: [&str; 25] = [
     "guides/containers.md",
     "guides/disk-encryption.md",
     "guides/kubernetes.md",
-    "guides/production-checklist.md",
     "guides/sizing.md",
     "health-checks.md",
     "index.md",
