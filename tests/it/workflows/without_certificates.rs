@@ -19,7 +19,7 @@ fn etcdctl(flags: &[String], args: &[&str]) -> Result<String, String> {
 
 /// Returns the manual's configuration for stunnel, with the addresses of a test.
 fn stunnel_config(members: &[Member], port: u16) -> String {
-    let page = fs::read_to_string(repo_path("assets/manual/clients.md")).expect("it exists");
+    let page = fs::read_to_string(repo_path("assets/manual/applications.md")).expect("it exists");
     let (_, rest) = page.split_once("```ini stunnel.conf\n").expect("a recipe");
     let (start, _) = rest.split_once("connect = 127").expect("a member");
 
