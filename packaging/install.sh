@@ -39,7 +39,8 @@ case "${1:-}" in
     if systemctl --quiet is-active kvorum 2>/dev/null; then
         echo 'The previous kvorum version is still running. Install this version on every member, then run on one of them: kvorum upgrade'
     else
-        echo 'kvorum is installed. To create a cluster, run: sudo kvorum init. To join one, run "sudo kvorum token create" on a member, then run the printed command here with sudo.'
+        echo 'kvorum is installed. To form a cluster, set members and bootstrap-secret-file in /etc/kvorum/kvorum.toml on each host, then run: sudo systemctl enable --now kvorum'
+        echo 'For a single host, or to join hosts by hand, run: sudo kvorum init'
     fi
     ;;
 --uninstall)
