@@ -70,7 +70,7 @@ fn box_rejoins_with_its_applications_once_a_majority_serves() {
     wait_status(
         &c,
         &[
-            "must rejoin",
+            "must join its cluster again",
             "Start kvorum on a",
             "`kvorum recover plan` on b",
             "state.redb",
@@ -169,7 +169,7 @@ fn rejoining_box_reports_its_wrong_secret() {
     wait_status(
         &c,
         &[
-            "must rejoin",
+            "must join its cluster again",
             "its bootstrap secret differs",
             "probably this one",
         ],

@@ -53,7 +53,7 @@ pub(crate) fn readmission_cause() -> ReadmissionCause {
 pub(crate) fn restart_for_readmission(cause: ReadmissionCause, reason: &str) {
     warn!(
         reason,
-        "the files of this member are unusable; restarting to rejoin"
+        "the files of this member are unusable; restarting to join the cluster again"
     );
     exec(
         current_command()

@@ -217,7 +217,7 @@ pub(crate) fn describe(
     }
 
     format!(
-        "this host must rejoin its cluster, and {progress}\nIts files in {} are unusable: {reason}. They are moved aside \
+        "this host must join its cluster again, and {progress}\nIts files in {} are unusable: {reason}. They are moved aside \
          once a cluster has admitted it.",
         settings.data_dir.display()
     )
@@ -241,7 +241,7 @@ mod tests {
     }
 
     /// Returns the status of a host with unusable files, to which `a` and `b` have given these responses.
-    fn rejoining(a: HostState, b: HostState) -> String {
+    fn with_unusable_files(a: HostState, b: HostState) -> String {
         let host = |name: &str| DeclaredHost {
             name: name.to_owned(),
             host: format!("{name}.site"),
@@ -257,7 +257,7 @@ mod tests {
 
     #[test]
     fn lists_each_host_with_its_response() {
-        let status = on_one_line(&rejoining(member(true), silent()));
+        let status = on_one_line(&with_unusable_files(member(true), silent()));
 
         let hosts = " | a (a.site:2380): serves clients | b (b.site:2380): timed out | ";
         assert!(status.contains(hosts), "{status}");
@@ -289,7 +289,7 @@ mod tests {
             (empty(), silent(), vec![start, restore]),
             (empty(), empty(), vec![restore]),
         ] {
-            let status = rejoining(a, b);
+            let status = with_unusable_files(a, b);
             let given: Vec<_> = all
                 .into_iter()
                 .filter(|part| status.contains(part))

@@ -105,7 +105,7 @@ pub fn report_kept_writes(data_dir: &Path, kept: &Path, loss: SuspectedLoss) {
              disk. Writes that it had acknowledged may exist only in {kept}."
         ),
         SuspectedLoss::LongerLog => format!(
-            "This host had a longer log than the cluster that it has rejoined, and no other voter has its entries. If the \
+            "This host had a longer log than the cluster that it has joined again, and no other voter has its entries. If the \
              other members were reverted to a snapshot, acknowledged writes exist only in {kept}."
         ),
     };

@@ -101,7 +101,7 @@ pub(super) fn recover(cluster: &ClusterView, best: Survivor<'_>) -> Vec<Recovery
         "Make this member the only member of a new cluster. This cannot be undone.".to_owned();
     if best.member.status.is_arbiter {
         text += " This arbiter becomes a member that serves clients, at an address that they do not know yet and with \
-                 this host's resources. Once the servers have rejoined, remove it and join it again as an arbiter.";
+                 this host's resources. Once the servers have joined, remove it and join it again as an arbiter.";
     }
     let shell = best.shell();
     let command = shell.kvorum(&format!(

@@ -42,7 +42,7 @@ pub fn confirm_action(
         }
         MemberAction::Remove => {
             let text = format!(
-                "{effect} The removed member shuts down and cannot rejoin. To reuse its host, delete its data \
+                "{effect} The removed member shuts down and cannot return. To reuse its host, delete its data \
                  directory and add it as a new member. Its disk keeps the key of the cluster CA: if the host was \
                  stolen, choose Lock out instead."
             );
