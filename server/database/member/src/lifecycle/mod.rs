@@ -115,7 +115,6 @@ impl Member {
 
         let flushed = restored.applied;
         let replica = ReplicaThread::new(shared.clone(), replica);
-        peer_bridge::start(&shared, &opened.members);
         let dir = Arc::new(Mutex::new(opened.dir));
         let store = StoreThread::new(
             shared.clone(),
@@ -124,6 +123,9 @@ impl Member {
             dir.clone(),
             history_writer,
         );
+
+        // The store thread has measured the disk. An earlier pong would have reported it as full.
+        peer_bridge::start(&shared, &opened.members);
 
         Ok(Self {
             replica: shared.peers.run_replica(replica.run(received)),

@@ -3,6 +3,7 @@
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{BackupReport, MemberId};
 use kvorum_member::MemoryUsage;
+use kvorum_proto::kvorumpb::PeerResources;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Report of one member. Sent between members as JSON, so field names must stay stable.
@@ -39,7 +40,7 @@ pub(crate) struct MemberHealth {
     pub(crate) transfers: Vec<TransferReport>,
     /// Memory pool.
     pub(crate) memory: MemoryReport,
-    /// Disk space that is left for puts, in bytes. Only 0.4.0 reads it; later members get it from the pongs.
+    /// Disk space that is left for puts, in bytes. Later members than 0.4.0 also send it in their pongs.
     pub(crate) put_bytes: u64,
     /// True if this member has not caught up with a leader since its start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -52,6 +53,20 @@ pub(crate) struct MemberHealth {
     /// True if this member has recently compacted history that an explicit retention asks for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_retention_shortened: bool,
+}
+
+impl MemberHealth {
+    /// Returns what the member can still store.
+    pub(crate) const fn resources(&self) -> PeerResources {
+        let MemoryReport(memory_capacity_bytes, memory_stored_bytes, memory_standing_bytes) =
+            self.memory;
+        PeerResources {
+            put_bytes: self.put_bytes,
+            memory_capacity_bytes,
+            memory_stored_bytes,
+            memory_standing_bytes,
+        }
+    }
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle
