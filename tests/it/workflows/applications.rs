@@ -95,7 +95,10 @@ fn certificate_of_existing_user_has_its_roles() {
         member.run_ok(&Vec::from_iter(command.split(' ')));
     }
 
-    assert_prints(&app(&member, dir.path(), "add report"), &["Wrote"]);
+    assert_prints(
+        &app(&member, dir.path(), "add report"),
+        &["Wrote", "has its roles: [\"readers\"]"],
+    );
     let files = Files::in_dir(dir.path(), "report");
     assert_prints(&member.etcdctl(&files, &["get", "/shared/a"]), &["hello"]);
     let denied = member.etcdctl(&files, &["put", "/shared/a", "x"]);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, Result, ensure};
 use clap::{ArgGroup, Args};
 use kvorum_admin_api::applications::{
-    GrantAccessRequest, KeyScope, Prefixes, UpdateAccessRequest, describe_keys,
+    GrantAccessRequest, KeyScope, Prefixes, ROLE_PREFIX, UpdateAccessRequest, describe_keys,
 };
 use kvorum_admin_api::{Empty, GrantedAccess, JoinTokenRole, UsersResponse, endpoints};
 use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
@@ -13,6 +13,7 @@ use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
 use super::{find, warn_if_unenforced};
 use crate::client::{AdminClient, EndpointArgs};
 use crate::credentials::Holder;
+use crate::output::escape::escape_for_terminal;
 
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("keys").args(["prefix", "all_keys"]).conflicts_with("token")))]
@@ -125,6 +126,11 @@ fn require_user(client: &AdminClient, name: &str) -> Result<()> {
 
     if name == ROOT_USER || user.roles.iter().any(|role| role == ROOT_ROLE) {
         eprintln!("warning: through the root role, this certificate has an administrator's rights");
+    } else if !user.roles.contains(&format!("{ROLE_PREFIX}{name}")) {
+        let roles = escape_for_terminal(&format!("{:?}", user.roles));
+        eprintln!(
+            "note: {name} is a user and not an application, so this certificate has its roles: {roles}"
+        );
     }
     Ok(())
 }
@@ -153,6 +159,6 @@ impl Holder for AccessArgs {
     }
 
     fn suits_kubernetes(&self) -> bool {
-        self.all_keys && !self.read_only
+        self.prefix.is_empty() && !self.read_only
     }
 }

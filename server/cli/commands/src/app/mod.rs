@@ -135,8 +135,11 @@ fn add(args: AddArgs) -> Result<String> {
     }
 
     let response = client.get(endpoints::ListApplications)?;
+    // The certificate of another user may be meant for a client port that is still being moved to the cluster CA.
+    let mut known = response.applications.iter();
+    let is_application = args.access.keys().is_some() || known.any(|known| known.name == *name);
     ensure!(
-        response.uses_certificates || args.access.keys().is_none(),
+        response.uses_certificates || !is_application,
         "the client port does not use the cluster CA, so it accepts none of its certificates\nAdd --password"
     );
     let file = password_files::password_file(&args.issue.out_dir(), name);

@@ -67,7 +67,7 @@ pub(crate) trait Holder {
     /// Fails with the first difference between the requested access and the one that the holder has.
     fn check(&self, client: &AdminClient, name: &str) -> Result<()>;
 
-    /// Returns `true` if the requested access is what kube-apiserver needs.
+    /// Returns `false` if the access is known to be too narrow for kube-apiserver.
     fn suits_kubernetes(&self) -> bool;
 }
 

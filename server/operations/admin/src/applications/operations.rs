@@ -21,6 +21,7 @@ use crate::context::Admin;
 
 /// Smallest number of voters that tolerates a failure.
 const FAULT_TOLERANT_VOTERS: usize = 3;
+const PASSWORD_WITH_LIFETIME: &str = "a password does not expire: omit the lifetime";
 
 /// Returns which steps of setting up the cluster are done.
 #[must_use]
@@ -91,7 +92,12 @@ pub async fn grant(
         let wanted = wanted?;
         admin.require_quorum().await?;
 
+        // The first check may have had no quorum.
         let accounts = accounts(&admin, &actor);
+        if accounts.exists_with(&name, &wanted) {
+            return Ok(());
+        }
+
         accounts.check_no_user(&name)?;
         accounts.check_no_credentials(&name)?;
         accounts.create(&name, wanted, None, async { Ok(()) }).await
@@ -269,9 +275,7 @@ fn check_credential_type(
     endpoints: &Endpoints,
 ) -> Result<(), AdminError> {
     if request.password && request.ttl_s.is_some() {
-        return Err(AdminError::unprocessable(
-            "a password does not expire: omit the lifetime",
-        ));
+        return Err(AdminError::unprocessable(PASSWORD_WITH_LIFETIME));
     }
     if !request.password && !endpoints.accept_certificates() {
         let text = "the client port does not use the cluster CA, so it accepts none of its certificates: choose a password";
@@ -299,6 +303,10 @@ async fn reissue_credentials(
             "application {name} has no usable user or permission: remove it and add it again"
         );
         return Err(AdminError::conflict(text));
+    }
+
+    if application.has_password && request.ttl_s.is_some() {
+        return Err(AdminError::unprocessable(PASSWORD_WITH_LIFETIME));
     }
 
     let issued = if application.has_password {
