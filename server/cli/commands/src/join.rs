@@ -309,7 +309,7 @@ mod tests {
 
         assert_eq!(
             line(false),
-            "kvorum --data-dir '/var/lib/my kvorum' --advertise 10.0.0.1"
+            "kvorum --advertise 10.0.0.1 --data-dir '/var/lib/my kvorum'"
         );
     }
 }
