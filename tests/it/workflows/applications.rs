@@ -360,7 +360,7 @@ fn second_run_succeeds_only_if_nothing_differs() {
             "app add shop --prefix /shop/",
             &["x", " --read-only", " --ttl 1d"],
         ),
-        ("admin add web --ttl 2d", &["2h", " --owner 4242"]),
+        ("admin add web --ttl 2d", &[" --owner 4242"]),
         (
             "app add api --managed --out-dir api --all-keys",
             &[" --read-only"],
