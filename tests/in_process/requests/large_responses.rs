@@ -80,6 +80,10 @@ async fn keys_and_leases_must_fit_into_the_other_members() {
     for result in join_all((0..256).map(|_| grant(3600))).await {
         assert_eq!(result, None, "the first leases of a user always fit");
     }
+    // The number of leases is published just after their responses.
+    while handle.status().leases < 256 {
+        tokio::task::yield_now().await;
+    }
     assert_eq!(grant(3600).await, Some(Error::TooManyLeases));
     assert_eq!(grant(60).await, None, "locks keep working");
 
