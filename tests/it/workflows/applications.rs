@@ -106,6 +106,21 @@ fn certificate_of_existing_user_has_its_roles() {
 }
 
 #[test]
+fn no_certificate_is_issued_for_a_directory_that_the_member_cannot_write() {
+    let dir = TestDir::new("app-unwritable");
+    let member = Member::with_ca(&dir, "a").started();
+
+    // Not even root can replace a directory by a file.
+    let files = dir.path().join("shop");
+    fs::create_dir_all(files.join("ca.crt/blocked")).expect("the test directory is writable");
+    let added = app(&member, &files, "add shop --prefix /shop/ --managed");
+    assert_prints(&added, &["failed to write to the directory"]);
+
+    let certificates = member.run_ok(&["cert", "list"]);
+    assert!(!certificates.contains("shop"), "{certificates}");
+}
+
+#[test]
 fn lifetime_ends_access_for_every_holder() {
     let dir = TestDir::new("app-ttl");
     let member = Member::with_ca(&dir, "a").started();

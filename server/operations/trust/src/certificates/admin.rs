@@ -370,22 +370,27 @@ impl CaHandle<'_> {
             ..ManagedCertificate::default()
         });
 
+        // The roots come first, so that no certificate is issued for a directory that the member cannot write to.
+        let unwritable = |error| {
+            CaRequestError::Precondition(format!(
+                "failed to write to the directory ({error})\nWith --out-dir, choose a new directory below /etc/kvorum or /srv, which the service may write to."
+            ))
+        };
+        let (probe, state) = (managed.clone(), ca_state.clone());
+        blocking(move || probe.install_roots(&state))
+            .await
+            .map_err(unwritable)?;
+
         let chain = self.issue_to_client(keys, ca_state, order).await?;
         managed.observe(&self.state())?;
 
         let installed = chain.clone();
-        let ca_state = ca_state.clone();
         let files = PkiDir::open(&self.handle.options().data_dir.join(PKI))?;
         let saved = blocking(move || {
-            managed.install_roots(&ca_state)?;
             managed.install(&installed)?;
             managed.save(&files)
         });
-        saved.await.map_err(|error| {
-            CaRequestError::Precondition(format!(
-                "failed to write to the directory ({error})\nUse a new directory below /etc/kvorum or /srv, which the service may write to."
-            ))
-        })?;
+        saved.await.map_err(unwritable)?;
         Ok(chain)
     }
 
