@@ -15,6 +15,8 @@ fn errors_name_the_right_command() {
         ("del a --force", "unknown flag"),
         ("keys revert /shop/", "kvorum keys changes"),
         ("restore /shop/ --at 10m", "kvorum keys rollback"),
+        ("top", "kvorum status"),
+        ("app add web --no-renewal", "use --ttl"),
         ("app create web", "named 'add'"),
         ("user rm ada", "named 'delete'"),
         ("--data-dir d status", "options after the command"),

@@ -159,6 +159,6 @@ impl Holder for AccessArgs {
     }
 
     fn suits_kubernetes(&self) -> bool {
-        self.prefix.is_empty() && !self.read_only
+        self.all_keys && !self.read_only
     }
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail, ensure};
+use kvorum_admin_api::JoinTokenRole;
 use kvorum_pki::secret_files::SECRET_MODE;
 use kvorum_pki::{JoinToken, KeyPair, safe_path};
 
@@ -18,7 +19,6 @@ pub(super) fn enroll<H: Holder>(
     out_dir: &Path,
     user: &str,
     endpoints: &[String],
-    holder: &H,
 ) -> Result<String> {
     let _cleanup = output_files::CreatedDirs::before(out_dir);
     let output = OutputFiles::new(out_dir, user)?;
@@ -53,9 +53,11 @@ pub(super) fn enroll<H: Holder>(
     output.write_endpoints(&addresses)?;
     let profile = write_profile::<H>(&output, &addresses)?;
 
+    // The token does not say which keys its user may access.
+    let may_be_kubernetes = H::ROLE == JoinTokenRole::Client;
     let renewal = renew::enable_timer(&output.dir, H::COMMAND);
     Ok(
-        usage_hint::usage_hint(&output, &bundle, &addresses, holder.suits_kubernetes())
+        usage_hint::usage_hint(&output, &bundle, &addresses, may_be_kubernetes)
             + &profile
             + &renewal,
     )

@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result, bail, ensure};
 use kvorum_admin_api::{CertificateKind, CertificateState, JoinTokenRole};
 use kvorum_pki::{JoinToken, RootPin, safe_path};
 
@@ -38,15 +38,16 @@ pub(super) fn check<H: Holder>(
         ("its type", is_admin == (H::ROLE == JoinTokenRole::Admin)),
         ("--managed", args.managed == found.is_managed),
         (
-            "whether it can be renewed, which --ttl forbids",
-            args.ttl.is_some() == found.no_renewal,
-        ),
-        (
             "--ttl",
             args.ttl.is_none_or(|ttl_s| ttl_s == found.lifetime_s),
         ),
     ] {
         ensure!(is_same, "its certificate differs in {property}");
+    }
+    match (args.ttl, found.no_renewal) {
+        (Some(_), false) => bail!("its certificate can be renewed, whereas one with --ttl cannot"),
+        (None, true) => bail!("its certificate was issued with --ttl"),
+        _ => {}
     }
     holder.check(client, user)?;
 

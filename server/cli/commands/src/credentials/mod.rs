@@ -67,7 +67,7 @@ pub(crate) trait Holder {
     /// Fails with the first difference between the requested access and the one that the holder has.
     fn check(&self, client: &AdminClient, name: &str) -> Result<()>;
 
-    /// Returns `false` if the access is known to be too narrow for kube-apiserver.
+    /// Returns `true` if the requested access is what kube-apiserver needs.
     fn suits_kubernetes(&self) -> bool;
 }
 
@@ -109,7 +109,7 @@ impl IssueArgs {
         check_file_name(&self.name)?;
 
         match &self.token {
-            Some(token) => self.redeem(token, holder),
+            Some(token) => self.redeem::<H>(token),
             None if self.remote => self.create_token(holder),
             None => self.create(holder),
         }
@@ -125,10 +125,14 @@ impl IssueArgs {
             ttl_s: 0,
             member_id: None,
         };
-        join_token::create(&client, &request, JsonFlag { is_set: false })
+        let command = join_token::create(&client, &request, JsonFlag { is_set: false })?;
+        eprintln!(
+            "Run this once on the other host, with sudo. It writes the files to a new directory, or to --out-dir DIR:"
+        );
+        Ok(command)
     }
 
-    fn redeem(&self, token: &str, holder: &impl Holder) -> Result<String> {
+    fn redeem<H: Holder>(&self, token: &str) -> Result<String> {
         let mut token = read_token(token)?;
 
         // This host may reach the members only through a tunnel. The token still pins their CA.
@@ -139,7 +143,7 @@ impl IssueArgs {
         let dir = self.out_dir();
         match existing::enrolled(&token, &dir, &self.name) {
             Some(output) => existing::confirm_enrolled(&self.cluster, &output),
-            None => enroll::enroll(&token, &dir, &self.name, &endpoints, holder),
+            None => enroll::enroll::<H>(&token, &dir, &self.name, &endpoints),
         }
     }
 
@@ -189,7 +193,7 @@ impl IssueArgs {
 
         let addresses = addresses(&client, &self.cluster)?;
         let renewal = if self.managed {
-            "\nThe local member renews the certificate until it is revoked or its key is deleted.\n"
+            "\nThe local member renews the certificate before that date, until it is revoked or its key is deleted.\n"
                 .to_owned()
         } else if no_renewal {
             String::new()

@@ -19,7 +19,7 @@ pub(super) fn parse(text: &str) -> Result<Owner> {
     let (uid, gid) = by_name
         .or_else(|| Some((user.parse().ok()?, None)))
         .with_context(|| {
-            format!("--owner: user {user:?} not found in /etc/passwd; specify a numeric ID")
+            format!("--owner: user {user:?} not found in /etc/passwd; create it, or specify a numeric ID")
         })?;
     if group.is_empty() {
         return Ok((uid, gid));

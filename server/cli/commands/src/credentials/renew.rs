@@ -118,8 +118,8 @@ fn renew(renewal: &Renewal, output: &OutputFiles) -> Result<String> {
     let addresses: Vec<String> = known.iter().map(|url| address(url)).collect();
     if addresses.is_empty() {
         bail!(
-            "no member addresses are saved, as for a certificate with --managed, which the member renews, or with \
-             --ttl, which cannot be renewed. For any other, specify --endpoints"
+            "no member addresses are saved with this certificate\nIf it was issued with --ttl, it cannot be renewed: issue a new \
+             one. With --managed, the member renews it. For any other, specify --endpoints"
         );
     }
 
