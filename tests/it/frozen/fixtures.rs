@@ -1,5 +1,7 @@
 //! The data directory, snapshot and backup that `tests/fixtures/write.sh` wrote at each feature level.
 
+use std::fs;
+
 use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::member::Member;
 use kvorum_tests::until::until;
@@ -16,7 +18,7 @@ fn assert_prints(member: &Member, command: &str, expected: &str) {
 }
 
 fn check_content(member: &Member) {
-    let keys = member.run_ok(&["get", "", "--prefix"]);
+    let keys = member.run_ok(&["get", "a", "z"]);
     assert_eq!(keys, "compacted\nnew\nlast\nunflushed\nleased\nv\n");
 
     let leases = member.run_ok(&["ctl", "lease", "list"]);
@@ -37,16 +39,31 @@ fn check_content(member: &Member) {
     member.run_ok(&["put", "written", "v"]);
 }
 
-fn check_restore(fixture: &str, args: &[&str]) {
+/// Checks the values that level 3 stores compressed or split, in the state store and in the log.
+fn check_large_values(member: &Member) {
+    for (key, file) in [
+        ("~compressible", "compressible"),
+        ("~incompressible", "incompressible"),
+        ("~unflushed", "compressible"),
+    ] {
+        let expected = fs::read(member.dir().path().join(file)).expect("it is in the fixture");
+        let printed = member.run_cli(&["get", key, "--print-value-only"]).stdout;
+        assert!(printed.strip_suffix(b"\n") == Some(&expected), "{key}");
+    }
+}
+
+fn check_restore(fixture: &str, args: &[&str]) -> Member {
     let dir = unpack_fixture(fixture);
     let member = Member::with_ca(&dir, "restored");
     let mut restore = member.cli_with_settings(args);
     succeeded(&output(restore.current_dir(dir.path()))).expect("restores");
 
-    check_content(&member.started());
+    let member = member.started();
+    check_content(&member);
+    member
 }
 
-fn check_data_directory(fixture: &str) {
+fn check_data_directory(fixture: &str) -> Member {
     let dir = unpack_fixture(fixture);
     let mut member = Member::with_ca(&dir, "data");
     member.run_ok(&["member", "verify"]);
@@ -60,6 +77,7 @@ fn check_data_directory(fixture: &str) {
             .status
             .success()
     );
+    member
 }
 
 #[test]
@@ -75,4 +93,19 @@ fn level_2_snapshot_restores() {
 #[test]
 fn level_2_backup_restores() {
     check_restore("level-2", FROM_BACKUPS);
+}
+
+#[test]
+fn level_3_data_directory_opens() {
+    check_large_values(&check_data_directory("level-3"));
+}
+
+#[test]
+fn level_3_snapshot_restores() {
+    check_large_values(&check_restore("level-3", FROM_SNAPSHOT));
+}
+
+#[test]
+fn level_3_backup_restores() {
+    check_large_values(&check_restore("level-3", FROM_BACKUPS));
 }
