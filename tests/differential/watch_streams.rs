@@ -42,6 +42,8 @@ struct WatchSide {
     term: u64,
     /// Number of repeated progress requests that may still get a response.
     repeated: usize,
+    /// True from a progress request until its response is collected. At other times, any such response is a late one.
+    awaits_progress: bool,
     /// For each watcher, the latest revision received and whether more fragments of it may follow.
     latest: BTreeMap<i64, (i64, bool)>,
 }
@@ -53,6 +55,7 @@ impl WatchSide {
             log: WatchLog::default(),
             term: side.term,
             repeated: 0,
+            awaits_progress: false,
             latest: BTreeMap::new(),
         }
     }
@@ -120,9 +123,6 @@ impl WatchSide {
 
     /// Discards late responses to repeated progress requests.
     fn discard_repeated(&mut self, due: usize) {
-        let is_progress = |response: &pb::WatchResponse| {
-            response.watch_id == -1 && !response.created && !response.canceled
-        };
         while self.repeated > 0 && self.log.control.len() > due {
             let Some(late) = self.log.control.iter().position(is_progress) else {
                 return;
@@ -132,10 +132,25 @@ impl WatchSide {
         }
     }
 
+    /// Returns the number of responses without events, except late ones, which must not stand in for an expected one.
+    fn control_count(&self) -> usize {
+        let progress = self
+            .log
+            .control
+            .iter()
+            .filter(|response| is_progress(response));
+        let late = if self.awaits_progress {
+            0
+        } else {
+            progress.count().min(self.repeated)
+        };
+        self.log.control.len() - late
+    }
+
     fn has(&self, control: usize, events: &BTreeMap<i64, usize>) -> bool {
         let received = |id| self.log.events.get(id).map_or(0, Vec::len);
         let all = events.iter().all(|(id, due)| received(id) >= *due);
-        self.log.end.is_some() || (all && self.log.control.len() >= control)
+        self.log.end.is_some() || (all && self.control_count() >= control)
     }
 
     async fn wait(
@@ -248,6 +263,7 @@ impl WatchPair {
     /// which the client cannot observe.
     pub(crate) async fn progress(&mut self, bytes: &Bytes) -> Result<(), String> {
         for (watch_side, due) in self.sides.iter_mut().zip(self.control_due) {
+            watch_side.awaits_progress = true;
             for round in 0..30 {
                 watch_side.repeated += usize::from(round > 0);
                 watch_side.duplex.send(bytes);
@@ -283,6 +299,7 @@ impl WatchPair {
             .map_err(|error| format!("watch stream: {error}"))?;
         for (watch_side, due) in self.sides.iter_mut().zip(self.control_due) {
             watch_side.discard_repeated(due);
+            watch_side.awaits_progress = false;
         }
 
         self.control_due = [0; 2];
@@ -301,4 +318,8 @@ impl WatchPair {
         let [kvorum, etcd] = &self.sides;
         Ok([kvorum.log.end.clone(), etcd.log.end.clone()])
     }
+}
+
+fn is_progress(response: &pb::WatchResponse) -> bool {
+    response.watch_id == -1 && !response.created && !response.canceled
 }
