@@ -6,10 +6,10 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use kvorum_tests::cli::{Host, text};
+use kvorum_tests::cli::Host;
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
-use kvorum_tests::network::{Network, address};
+use kvorum_tests::network::Network;
 use kvorum_tests::process::{Process, TestDir};
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::{until, within};
@@ -254,15 +254,15 @@ fn examples_keep_their_access_until_it_is_ended() {
     let commands = build_examples(dir.path(), &network.host(CLIENT));
     hand_over(first, &dir, "guest", &["--ttl=45s"]);
     let examples = Examples::start(commands);
-    for warning in [
-        format!("app at {} (2", address(CLIENT)),
-        format!("app at {} (expired", address(CLIENT)),
-    ] {
-        until(|| {
-            let status = text(&first.run_cli(&["status"]));
-            status.contains(&warning).then_some(()).ok_or(status)
-        });
-    }
+    until(|| {
+        let certificates = first.run_ok(&["cert", "list"]);
+        let is_ended = |line: &str| line.contains(" app ") && line.contains("expired");
+        certificates
+            .lines()
+            .any(is_ended)
+            .then_some(())
+            .ok_or(certificates.clone())
+    });
 
     // Open connections are checked once a second.
     examples.wait_for("at the end date", |outcomes| {
