@@ -46,7 +46,7 @@ export async function checkSettings(browser, base, capture) {
     await button("Edit: Cluster name").click();
     await field("Cluster name").fill("");
     await button("Save").click();
-    await row.getByText("Default").waitFor();
+    await row.getByText("Default", { exact: true }).waitFor();
     return notes.join("; ");
   });
 
