@@ -31,7 +31,9 @@ pub(crate) fn run(bytes: &[u8]) {
     let written = &logs()[usize::from(input.u8()) % logs().len()];
     let options = RaftLogOptions {
         segment_bytes: SEGMENT_BYTES,
-        seed: 7,
+        // Each start has its own seed. With the writer's, a segment that takes the ID of a deleted one would get its
+        // salt too, and a stray copy of the deleted segment's frames would be valid again.
+        seed: 8,
         applied: Some(u64::from(input.u8())).filter(|index| *index < 200),
         base: None,
     };
