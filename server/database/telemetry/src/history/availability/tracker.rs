@@ -8,7 +8,7 @@
 //! | start | running | its last good observation, or the loss of the majority if that was earlier |
 //! | start | frozen | its last observation, because it has seen nothing since |
 //! | start | stopped | the status that its previous run has saved; after a crash, the last trace of that run |
-//! | end | told of an election | the time of that election |
+//! | end | notified of an election | the time of that election |
 //! | end | leader throughout | two good observations in a row; a follower records no such pause, because only it may have been away |
 //!
 //! A new leader reports how long it was without one. If that is shorter, the cluster has worked without this member, so the
