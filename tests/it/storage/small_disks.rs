@@ -190,20 +190,23 @@ impl Site {
         .await;
     }
 
+    /// Returns the status on a member's host, as an error unless it contains a text.
+    fn status_with(&self, index: usize, part: &str) -> Result<String, String> {
+        let member = &self.cluster.members[index];
+        let mut status = member.host.kvorum(&["status", "--data-dir"]);
+        let output = status.arg(self.disks[index].join("data")).output();
+
+        let status = text(&output.expect("kvorum starts"));
+        if status.contains(part) {
+            Ok(status)
+        } else {
+            Err(status)
+        }
+    }
+
     /// Waits until the status on a member's host contains a text, and returns it.
     async fn wait_status(&self, index: usize, part: &str) -> String {
-        until_async(async || {
-            let member = &self.cluster.members[index];
-            let mut status = member.host.kvorum(&["status", "--data-dir"]);
-            let output = status.arg(self.disks[index].join("data")).output();
-            let status = text(&output.expect("kvorum starts"));
-            if status.contains(part) {
-                Ok(status)
-            } else {
-                Err(status)
-            }
-        })
-        .await
+        until_async(async || self.status_with(index, part)).await
     }
 
     async fn wait_quota(&self, index: usize, expected_bytes: usize) {
@@ -324,8 +327,15 @@ async fn backups_pause_before_the_store_lacks_space() {
     site.start();
     site.wait_quota(0, 40 * MIB).await;
 
+    // No fixed amount fills the disk: backups that fall behind leave out the changes that were compacted meanwhile, and
+    // they resume whenever the log or a flush releases space.
     assert!(site.has_space_for(0, 0..4, 200).await);
-    site.wait_status(0, "Backups paused").await;
+    until_async(async || {
+        assert!(site.has_space_for(0, 0..4, 8).await);
+        site.status_with(0, "Backups paused")
+    })
+    .await;
+
     assert!(site.has_space_for(0, 0..60, 32).await);
 }
 
