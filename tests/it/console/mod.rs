@@ -295,4 +295,5 @@ fn admin_commands_print_login_link() {
     let message = String::from_utf8_lossy(&no_member.stderr);
     assert_eq!(no_member.status.code(), Some(7), "{message}");
     assert!(message.contains("no member is running on"), "{message}");
+    assert!(!message.contains("os error"), "{message}");
 }

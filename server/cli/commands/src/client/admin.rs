@@ -32,13 +32,14 @@ use crate::output::escape::escape_for_terminal;
 pub(crate) enum ClientError {
     #[error(
         "no member is running on {}: start it, pass the data directory of the running member with --data-dir, or \
-         specify --endpoints ({})",
+         specify --endpoints{}",
         data_dir.display(),
-        if data_dir.exists() { source.to_string() } else { "no such directory".into() }
+        if data_dir.exists() { "" } else { " (no such directory)" }
     )]
     NotRunning {
         data_dir: PathBuf,
-        source: io::Error,
+        /// `None` if the socket is missing or refuses connections, as that of any stopped member does.
+        source: Option<io::Error>,
     },
     #[error(
         "the member on {} belongs to another user: run this as that user or as root, or specify --endpoints",
@@ -345,7 +346,14 @@ impl AdminClient {
                                 None => ClientError::NoSocket { data_dir },
                             }
                         }
-                        _ => ClientError::NotRunning { data_dir, source },
+                        _ => {
+                            let is_stopped = matches!(
+                                source.kind(),
+                                io::ErrorKind::NotFound | io::ErrorKind::ConnectionRefused
+                            );
+                            let source = (!is_stopped).then_some(source);
+                            ClientError::NotRunning { data_dir, source }
+                        }
                     });
                 }
             }
