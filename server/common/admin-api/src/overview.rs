@@ -146,7 +146,7 @@ impl FeatureLevelStatus {
         Some(
             "From feature level 3 on, the default retention keeps about 64 MiB of history, or as much as the live data, \
              and older history is compacted. To keep more, set a retention first, such as with `kvorum config set \
-             auto-compaction-retention=720h`.",
+             auto-compaction-retention=720h`. That immediately compacts the history that is older than the period.",
         )
     }
 }
