@@ -50,7 +50,7 @@ const README: &[(&str, &str, Key)] = &[
     ("Failover after the leader's process crashes, s", "3 members, no TLS, longest of 5 crashes", (Everyday, FAILOVER.1)),
     ("Written to disk per day, GB", "1 member, no TLS, 7 writes per second, full history, backups", FLASH),
     ("Memory, MiB", "1 member, no TLS, one million keys", (Footprint, "RSS after load, MiB")),
-    ("Written to disk per write, bytes", "1 member, no TLS, 1 client at full speed", (OneMember, "put 1: written, B")),
+    ("Anonymous memory, MiB", "1 member, no TLS, 7 writes per second, full history, backups", (Edge, "Edge load: anonymous memory at the end, MiB")),
 ];
 
 #[rustfmt::skip]
