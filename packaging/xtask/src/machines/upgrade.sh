@@ -12,6 +12,9 @@ if [ "$old" = "$new" ]; then
 fi
 # Keys whose puts have succeeded on hosts that were swapped since.
 acknowledged=$dir/acknowledged
+# `check_access` keeps connecting with the revoked certificate of `stolen`, so a warning about that user is correct.
+healthy='kvorum status | tee /dev/stderr >/root/status
+    grep "3 of 3 voters online" /root/status && ! grep -E "\((warning|critical)" /root/status | grep -v stolen'
 
 cat >"$files/application" <<'END'
 #!/bin/sh -e
