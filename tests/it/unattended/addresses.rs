@@ -5,7 +5,7 @@ use std::fs;
 use kvorum_tests::cli::{Host, output, succeeded, text, token_of};
 use kvorum_tests::network::address;
 use kvorum_tests::process::kvorum_bin;
-use kvorum_tests::skip::can_unshare_or_skip;
+use kvorum_tests::skip::{can_unshare_or_skip, program_or_skip};
 use kvorum_tests::until::until;
 
 use super::site::{APP, CLIENT, MEMBERS, Site};
@@ -308,7 +308,9 @@ fn init_accepts_a_forwarded_address() {
         kill $!
     "#;
 
-    if !can_unshare_or_skip("mount and network namespaces", "-rmn") {
+    if program_or_skip("ip").is_none()
+        || !can_unshare_or_skip("mount and network namespaces", "-rmn")
+    {
         return;
     }
     let mut command = Host::LOCAL.command("unshare");
