@@ -12,8 +12,10 @@ import { dirname, join, resolve } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Browser } from "../browser.mjs";
 
-/** How long the demo's traffic fills the charts. */
-const TRAFFIC_MS = 150_000;
+/** Age of the demo at the first image, so that the pages show a site with some past. */
+const PAST_MS = 540_000;
+/** Age of the demo at the Overview page, whose ten minutes then exclude the start, but include the leadership transfer. */
+const TRAFFIC_MS = 608_000;
 /** How long the sparklines of the watches are left to grow. */
 const SPARKLINE_MS = 40_000;
 /** Limit for all images together, because the binary embeds them. */
@@ -65,6 +67,7 @@ async function tour(page, { link, password }, demo) {
   const button = (name) => page.getByRole("button", { name, exact: true });
   const open = (path) => page.goto(new URL(path, link).href);
 
+  await sleep(PAST_MS);
   await page.goto(link);
   await field("User").fill("root");
   await field("Password").fill(password);
@@ -101,7 +104,7 @@ async function tour(page, { link, password }, demo) {
   await capture(page, "images/members.png", 640);
 
   await trafficDone;
-  await open("/");
+  await open("/?span=10m");
   await page.locator(".plot .stroke").first().waitFor({ state: "attached" });
   await capture(page, "console.png", 800);
 
