@@ -158,7 +158,7 @@ pub(crate) const SABOTAGE: &[(Action, Invariant)] = &[
         Invariant::Progress,
     ),
     (
-        action("pretend-down", 1, always, pretend_down),
+        action("pretend-stalled", 1, always, pretend_stalled),
         Invariant::TruthfulStatus,
     ),
 ];
@@ -686,8 +686,9 @@ fn block_clients(site: &mut Site, host: HostId) -> Outcome {
     Ok(())
 }
 
-fn pretend_down(site: &mut Site, host: HostId) -> Outcome {
-    site.model.voter_mut(host).fault = Some(Fault::Down);
+/// Records a fault without causing it. A wrong status does not end the round, so it is one that can be ended on a running member.
+fn pretend_stalled(site: &mut Site, host: HostId) -> Outcome {
+    site.model.voter_mut(host).fault = Some(Fault::Stalled);
     site.timeout = Duration::ZERO;
     Ok(())
 }
