@@ -72,8 +72,9 @@ async fn keys_and_leases_must_fit_into_the_other_members() {
         stored_bytes: 0,
         standing_bytes: capacity_bytes,
     };
+    // Less than the headroom is left, but enough for the leases below. Without that, the index would be full too.
     let nearly_full = MemoryUsage {
-        standing_bytes: capacity_bytes - 4096,
+        standing_bytes: capacity_bytes - (1 << 20),
         ..full
     };
     handle.set_peer_memory(&[(2, Some(nearly_full))]);
