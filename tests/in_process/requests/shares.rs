@@ -156,6 +156,12 @@ async fn leak_of_keys_stops_only_its_author_until_it_shrinks() {
         if value_bytes == VALUE_BYTES {
             let grown = site.put("a", "a/state", 4 * VALUE_BYTES).await;
             assert_eq!(grown, Err(Error::StorageShareReached));
+        } else {
+            // A lease would keep a copy of the key in the index's memory.
+            let lease = site.grant("a", 600).await.expect("a gets a lease");
+            let put = pb::PutRequest::new(&*first, vec![0; value_bytes]).with_lease(lease);
+            let leased = handle.put(&caller("a"), put).await;
+            assert_eq!(leased.err(), Some(Error::StorageShareReached));
         }
 
         let all = pb::DeleteRangeRequest {
