@@ -1,12 +1,12 @@
 //! Permissions of every request of a running member with authentication enabled.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
 use bytes::Buf as _;
 use kvorum_core::MemberId;
 use kvorum_member::{
-    AuthEvent, AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission,
-    SnapshotError, WatchStream,
+    AuthInfo, Error, MemberHandle, MembershipError, Replacement, RequiredPermission, SnapshotError,
+    WatchStream,
 };
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_proto::{etcdserverpb as pb, kvorumpb};
@@ -464,31 +464,13 @@ async fn auth_state_survives_restart() {
 }
 
 #[tokio::test]
-async fn token_events_arrive_in_order() {
+async fn token_is_not_issued_for_an_old_auth_revision() {
     let running = Running::with_users().await;
-    let handle = &running.handle;
-    let events: Arc<Mutex<Vec<AuthEvent>>> = Arc::default();
-    let listener = events.clone();
-    handle.auth().on_event(Box::new(move |event| {
-        listener.lock().expect("not poisoned").push(event.clone());
-    }));
+    let auth = running.handle.auth();
 
-    let now = handle.auth().store().revision();
-    let issued = handle.auth().issue_token("u", [3; 32], now).await;
-    let index = issued.expect("it is a user").index;
-    let old = handle.auth().issue_token("u", [3; 32], now - 1).await;
+    let now = auth.store().revision();
+    let issued = auth.issue_token("u", [3; 32], now).await;
+    issued.expect("it is a user");
+    let old = auth.issue_token("u", [3; 32], now - 1).await;
     assert_eq!(old.err(), Some(Error::AuthOldRevision));
-
-    running.change(Op::UserDelete("u".into())).await;
-    running.change(Op::Disable(kvorumpb::AuthDisable {})).await;
-    let expected = [
-        AuthEvent::TokenIssued {
-            user: "u".into(),
-            token_sha256: [3; 32],
-            index,
-        },
-        AuthEvent::UserTokensRevoked("u".into()),
-        AuthEvent::AllTokensRevoked,
-    ];
-    assert_eq!(*events.lock().expect("not poisoned"), expected);
 }

@@ -59,7 +59,7 @@ pub use kv::watch_stream::WatchStream;
 pub use kv::write_room::WriteRoom;
 pub use kvorum_admin_api::STATUS_CODE_NAMES;
 pub use kvorum_core::Error;
-pub use kvorum_core::auth::{AuthEvent, AuthInfo, AuthStore as AuthView, RequiredPermission};
+pub use kvorum_core::auth::{AuthInfo, AuthStore as AuthView, RequiredPermission};
 pub use kvorum_core::command_result::AuthResult;
 pub use kvorum_core::watch::WatchFrame;
 pub use kvorum_pki::local_socket::is_trusted as is_local_admin;
@@ -76,7 +76,6 @@ pub use snapshot::download::{SnapshotChunk, SnapshotError, SnapshotStream};
 pub use snapshot::site_state::{SITE_RECORD, SiteState, StateRows};
 pub use start_error::{BootstrapError, StartError};
 pub use state::auth::password_hasher::PasswordError;
-pub use state::auth::shared_store::AuthListener;
 pub use state::console_query::ConsoleQuery;
 pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,

@@ -7,7 +7,6 @@ use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use tokio::sync::watch;
 
 use crate::handle::{AuthHandle, MemberHandle};
-use crate::state::auth::shared_store::AuthListener;
 
 /// Auth revision at the start of a read; `None` if no permission was checked.
 #[derive(Clone, Copy, Debug)]
@@ -138,10 +137,5 @@ impl AuthHandle<'_> {
     #[must_use]
     pub fn subscribe(self) -> watch::Receiver<u64> {
         self.handle.shared.auth.subscribe()
-    }
-
-    /// Adds a listener for issued and revoked tokens.
-    pub fn on_event(self, listener: AuthListener) {
-        self.handle.shared.auth.listen(listener);
     }
 }

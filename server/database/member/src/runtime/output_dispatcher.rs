@@ -53,7 +53,6 @@ impl ApplyObserver for ApplyMetricsObserver {
     fn auth_event(&mut self, event: &AuthEvent) {
         let now_ms = self.shared.clock.now_ms();
         self.shared.authentication.on_auth_event(event, now_ms);
-        self.shared.auth.notify(event);
     }
 
     fn audit_event(&mut self, event: &AuditEvent) {

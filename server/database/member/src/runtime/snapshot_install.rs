@@ -51,7 +51,6 @@ pub(crate) fn install(shared: &MemberState, staged: StagedDatabase) -> Result<In
     shared
         .authentication
         .on_auth_event(&revoked, shared.clock.now_ms());
-    shared.auth.notify(&revoked);
     shared.store.set_flushed(restored.applied);
     tracing::info!(
         applied = restored.applied.0,

@@ -4,12 +4,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kvorum_core::auth::{AuthEvent, AuthStore};
+use kvorum_core::auth::AuthStore;
 use kvorum_host::rw_lock::RwLock;
 use tokio::sync::watch;
-
-/// Callback for issued and revoked tokens, in log order. Runs on the replica thread.
-pub type AuthListener = Box<dyn Fn(&AuthEvent) + Send + Sync>;
 
 /// Current auth store, shared by all threads.
 pub(crate) struct SharedAuthStore {
@@ -18,7 +15,6 @@ pub(crate) struct SharedAuthStore {
     store: RwLock<Arc<AuthStore>>,
     generation: AtomicU64,
     changed: watch::Sender<u64>,
-    listeners: RwLock<Vec<AuthListener>>,
 }
 
 impl fmt::Debug for SharedAuthStore {
@@ -38,7 +34,6 @@ impl SharedAuthStore {
             store: RwLock::new(store),
             generation: AtomicU64::new(0),
             changed: watch::channel(0).0,
-            listeners: RwLock::default(),
         }
     }
 
@@ -50,13 +45,6 @@ impl SharedAuthStore {
         self.enabled.store(enabled, Ordering::SeqCst);
         let generation = self.generation.fetch_add(1, Ordering::SeqCst) + 1;
         self.changed.send_replace(generation);
-    }
-
-    pub(crate) fn notify(&self, event: &AuthEvent) {
-        self.listeners
-            .read()
-            .iter()
-            .for_each(|listener| listener(event));
     }
 
     pub(crate) fn is_enabled(&self) -> bool {
@@ -75,10 +63,5 @@ impl SharedAuthStore {
     /// Returns a receiver for the generation counter.
     pub(crate) fn subscribe(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
-    }
-
-    /// Adds a listener for auth events.
-    pub(crate) fn listen(&self, listener: AuthListener) {
-        self.listeners.write().push(listener);
     }
 }
