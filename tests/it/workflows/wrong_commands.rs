@@ -17,6 +17,8 @@ fn errors_name_the_right_command() {
         ("restore /shop/ --at 10m", "kvorum keys rollback"),
         ("top", "kvorum status"),
         ("app add web --no-renewal", "use --ttl"),
+        ("app add web --no-timer", "files to copy"),
+        ("keys rollback --include a", "had no effect"),
         ("app create web", "named 'add'"),
         ("user rm ada", "named 'delete'"),
         ("--data-dir d status", "options after the command"),
