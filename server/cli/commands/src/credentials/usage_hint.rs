@@ -29,7 +29,7 @@ pub(super) fn usage_hint(
     );
     if suits_kubernetes {
         text += &format!(
-            "\nkube-apiserver, which needs access to all keys:\n  \
+            "\nkube-apiserver, if this user has access to all keys:\n  \
              --etcd-servers={urls} --etcd-cafile={ca} --etcd-certfile={cert} --etcd-keyfile={key}\n"
         );
     }
