@@ -171,6 +171,7 @@ fn members_table(plan: &UpgradePlan) -> DataTable {
     let row = |member: &UpgradeMember| {
         let role = match member.role {
             MemberRole::Leader => "Leader",
+            MemberRole::Follower if member.binary == BinaryState::Unknown => "Voter",
             MemberRole::Follower => "Follower",
             MemberRole::Learner => "Learner",
         };
