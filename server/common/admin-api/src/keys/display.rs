@@ -110,7 +110,14 @@ pub(super) fn difference_from(first_line: u64, before: &[u8], after: &[u8], arro
     });
     let tail = &before[before.len() - suffix..];
     let unchanged = suffix - tail.iter().position(ends_word).unwrap_or(suffix);
-    let [old, new] = [before, after].map(|value| excerpt(&value[start..value.len() - unchanged]));
+    let changed = [before, after].map(|value| &value[start..value.len() - unchanged]);
+
+    // If both sides continue in another field or line, they would repeat all that lies between two changes.
+    let first_fields = changed.map(|part| first_field(part, prefix - start));
+    let ([old, new], more) = match first_fields {
+        [Some(old), Some(new)] if old != new => ([old, new].map(excerpt), ", …"),
+        _ => (changed.map(excerpt), ""),
+    };
 
     let line = first_line
         + before[..start]
@@ -147,7 +154,13 @@ pub(super) fn difference_from(first_line: u64, before: &[u8], after: &[u8], arro
             u32::from(new)
         );
     }
-    text
+    text + more
+}
+
+/// Returns `part` up to the first comma or line feed from the position `from`, or `None` if it has neither there.
+fn first_field(part: &[u8], from: usize) -> Option<&[u8]> {
+    let length = part[from..].iter().position(|byte| b",\n".contains(byte))?;
+    Some(&part[..from + length])
 }
 
 /// Returns the position after the last separator before `end`, or else about `distance` bytes before it.
@@ -270,6 +283,13 @@ mod tests {
                 "a:\n  db: live\nb: 1\n",
                 "line 2: db: test → live",
             ),
+            (
+                r#"{"a":30,"b":3,"c":1}"#,
+                r#"{"a":45,"b":3,"c":2}"#,
+                "a: 30 → 45, …",
+            ),
+            ("a: 1\nb: 1\n", "a: 10\nb: 2\n", "a: 1 → 10, …"),
+            ("a,b", "a\nb", "a,b → a\\nb"),
             ("o", "\u{43e}", "o → \u{43e} (U+006F, U+043E)"),
         ] {
             assert_eq!(difference(before.as_bytes(), after.as_bytes(), "→"), shown);
