@@ -166,11 +166,12 @@ fn reserve_ports() -> Range<u16> {
     panic!("all test ports are reserved")
 }
 
-/// Keeps the developer's kvorum and etcd variables from a command.
+/// Keeps the developer's kvorum, etcd and S3 variables from a command.
 pub(crate) fn clear_settings(command: &mut Command) {
     for (variable, _) in env::vars_os() {
         let name = variable.to_string_lossy();
-        if name.starts_with("ETCD") || (name.starts_with("KVORUM_") && name != "KVORUM_LOG") {
+        let is_kvorum = name.starts_with("KVORUM_") && name != "KVORUM_LOG";
+        if is_kvorum || name.starts_with("ETCD") || name.starts_with("AWS_") {
             command.env_remove(&variable);
         }
     }
