@@ -9,7 +9,7 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::scaled;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::requests::incompressible;
+use kvorum_tests::requests::{self, incompressible, op, txn};
 use kvorum_tests::rpc::Rpc;
 use kvorum_tests::until::{until, within_async};
 
@@ -189,4 +189,33 @@ async fn state_file_of_compressed_values_shrinks() {
     fill_and_compact(&rpc, 0).await;
 
     member.wait_log(|log| log.contains("defragmented the state file"));
+}
+
+/// Each of these values takes a page of its own, so the first copy is much larger than expected. That surplus goes away with
+/// the values, and must not prevent a second copy.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier"]
+async fn state_file_of_half_empty_pages_shrinks_again() {
+    let dir = TestDir::new("half-empty-pages");
+    let member = Member::plain(&dir).started();
+    let rpc = member.rpc().await;
+    let value = incompressible(1, 2100);
+    for _ in 0..550 {
+        let puts = (0..100).map(|key| op(requests::put(&key.to_string(), &value)));
+        rpc.call(txn(puts.collect())).await.expect("txn");
+    }
+
+    // These revisions have about 64 MiB and 20 MiB.
+    for (copies, kept_revisions) in [(1, 310), (2, 95)] {
+        let request = pb::CompactionRequest {
+            revision: current(&rpc).await - kept_revisions,
+            physical: true,
+        };
+        rpc.call(request).await.expect("compaction");
+        until(|| {
+            let done = member.log().matches("defragmented the state file").count();
+            (done == copies).then_some(()).ok_or(done)
+        });
+    }
+    assert!(mib(&member.data_dir.join("state.redb")) < 80);
 }

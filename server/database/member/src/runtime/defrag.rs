@@ -22,13 +22,34 @@ const STEP_PAUSE: Duration = Duration::from_millis(20);
 /// Delay after a failed copy.
 const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 
+/// Amount by which the last copy was larger than expected, as happens with records that fill their pages badly. That much
+/// of a file only appears to be free.
+#[derive(Clone, Copy, Debug, Default)]
+struct FalseGain {
+    bytes: u64,
+    /// Expected size of that copy.
+    expected_bytes: u64,
+}
+
+impl FalseGain {
+    /// Returns the false gain of a file whose copy is expected to have `needed_bytes`. It shrinks with the records that cause it.
+    fn at(self, needed_bytes: u64) -> u64 {
+        if needed_bytes >= self.expected_bytes {
+            return self.bytes;
+        }
+
+        let scaled =
+            u128::from(self.bytes) * u128::from(needed_bytes) / u128::from(self.expected_bytes);
+        u64::try_from(scaled).expect("it is less than `bytes`")
+    }
+}
+
 /// Defragmentation in progress, or the time of the next check. Owned by the store thread.
 #[derive(Debug)]
 pub(crate) struct DefragScheduler {
     copy: Option<(Defragmenter, Instant)>,
     next_check: Instant,
-    /// Apparent gain that remained after the last copy because the live data was underestimated. Ignored from then on.
-    false_gain_bytes: u64,
+    false_gain: FalseGain,
     /// Expected size of the copy at its start. Data deleted during the copy may still be included.
     expected_bytes: u64,
 }
@@ -38,7 +59,7 @@ impl DefragScheduler {
         Self {
             copy: None,
             next_check: Instant::now(),
-            false_gain_bytes: 0,
+            false_gain: FalseGain::default(),
             expected_bytes: 0,
         }
     }
@@ -78,8 +99,11 @@ impl DefragScheduler {
             Ok((DefragStep::Superseded, _)) => self.copy = None,
             Ok((DefragStep::Done { before, after }, elapsed)) => {
                 self.copy = None;
-                let expected = self.expected_bytes.max(needed_bytes(shared).1);
-                self.false_gain_bytes = stored_bytes(shared).saturating_sub(expected);
+                let expected_bytes = self.expected_bytes.max(needed_bytes(shared).1);
+                self.false_gain = FalseGain {
+                    bytes: stored_bytes(shared).saturating_sub(expected_bytes),
+                    expected_bytes,
+                };
                 let metrics = &shared.telemetry.metrics().disk;
                 metrics.defrag.observe(elapsed.as_secs_f64());
 
@@ -120,7 +144,7 @@ impl DefragScheduler {
             // The copy must not cause puts to be rejected.
             (GAIN_BYTES_MIN.max(file / 2), space.fits_file(needed))
         };
-        if !fits || gain < self.false_gain_bytes + gain_min {
+        if !fits || gain < self.false_gain.at(needed) + gain_min {
             return;
         }
 
