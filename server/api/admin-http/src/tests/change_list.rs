@@ -1,10 +1,13 @@
 //! The list of changes under a prefix.
 
+use axum::http::StatusCode;
 use kvorum_admin_api::ByteString;
 use kvorum_admin_api::changes::{
     ChangeCheck, ChangeDetail, ChangeEntry, ChangeList, append_entries,
 };
 use kvorum_admin_api::plan::KeyPlan;
+use kvorum_member::{AuthInfo, MemberOptions};
+use kvorum_proto::etcdserverpb as pb;
 use serde_json::json;
 
 use super::harness::{TestConsole, TestMember, member_options};
@@ -126,6 +129,41 @@ async fn busy_key_hides_no_deletion_author_or_single_change_and_is_rolled_back()
     let rollback = json!({"key": ByteString::new(b"job/"), "is_prefix": true, "source": {"revision": 61}, "overwrite": true});
     let plan: KeyPlan = browser.post("/admin/v1/keys/plan", rollback).await.json();
     assert_eq!((plan.overwrite, plan.keys[0].obstacle), (1, None));
+}
+
+#[tokio::test]
+async fn changes_are_charged_to_the_memory_pool() {
+    const KEYS: u64 = 3000;
+
+    let options = MemberOptions {
+        pool_bytes: 16 << 20,
+        ..member_options()
+    };
+    let console = TestConsole::with_login(TestMember::start(options).await);
+    let (member, browser) = (&console.member, console.sign_up_ada().await);
+    for folder in 0..KEYS / 1000 {
+        member.put_many(&format!("app/{folder}/"), 1000).await;
+    }
+    let all = pb::DeleteRangeRequest {
+        key: "app/".into(),
+        range_end: "app0".into(),
+        ..Default::default()
+    };
+    let deletion = member.handle.delete_range(&AuthInfo::internal(), all).await;
+    let revision = deletion.expect("it fits").header.expect("header").revision;
+    let entry_path = format!("/admin/v1/keys/changes/entry?prefix=app/&revision={revision}");
+
+    let reserve = || member.handle.memory().client().try_reserve_exact(256 << 10);
+    let held = Vec::from_iter(std::iter::from_fn(reserve));
+    for path in ["/admin/v1/keys/changes?prefix=app/", &entry_path] {
+        let response = browser.get(path).await;
+        assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
+    }
+
+    drop(held);
+    let detail: ChangeDetail = browser.get(&entry_path).await.json();
+    let page = list(&browser, "prefix=app/").await;
+    assert_eq!([detail.entry.deleted, page.entries[0].deleted], [KEYS; 2]);
 }
 
 #[tokio::test]

@@ -155,10 +155,12 @@ pub(super) fn examine(
             Kind::Rewrite => {}
             _ if !is_selected(&change) => {}
             _ if busy.folds(&change) => {
+                examiner.keep(2 * busy.key.len())?;
                 busy.has_folded = true;
                 changes.folded.push(change);
             }
             _ => {
+                examiner.keep(2 * busy.key.len())?;
                 busy.listed += 1;
                 changes.listed.push(change);
             }

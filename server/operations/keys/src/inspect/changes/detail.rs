@@ -40,7 +40,7 @@ impl Inspector {
     /// Returns `None` unless the author made a change there at both revisions.
     ///
     /// # Errors
-    /// Returns an error if the entry is compacted, or the state store has failed.
+    /// Returns an error if the entry is compacted, the memory pool has no room for it, or the state store has failed.
     pub(crate) fn change_entry(
         &self,
         prefix: &[u8],
@@ -57,7 +57,7 @@ impl Inspector {
         let mut examiner = Examiner::new(self, mask);
         let mut entry = Entry::new(examiner.origin(last)?);
         let floor = first.map_or(oldest, |first| first - 1);
-        let walk = Walk::new(self.store(), prefix, last.min(current), floor);
+        let walk = Walk::new(self, prefix, last.min(current), floor);
         let (changes, is_complete) = collect(&mut entry, walk, selected, &mut examiner)?;
 
         let mut revisions = BTreeSet::new();
@@ -121,6 +121,8 @@ fn collect(
         if change.kind == Kind::Rewrite {
             continue;
         }
+
+        examiner.keep(2 * change.key.len())?;
 
         // A heartbeat never pauses, so it would extend the entry to the start of the history.
         if is_bounded || !BusyKey::at(&found, examiner)?.is_some_and(|busy| busy.folds(&change)) {

@@ -6,6 +6,7 @@ use kvorum_admin_api::KeyMask;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::stamp;
 use kvorum_core::{Error, Revision};
+use kvorum_member::MemoryReservation;
 
 use super::entry::{KeySpan, Origin};
 use super::walk::Change;
@@ -15,6 +16,8 @@ use crate::inspect::Inspector;
 const STEPS_MIN: usize = 2000;
 /// Reading this many bytes counts as a step.
 const STEP_BYTES: usize = 16 * 1024;
+/// Memory of a change that a request keeps, apart from the copies of its key, in bytes.
+const CHANGE_BYTES: usize = 256;
 
 /// Limits of the work for a page. Open pages repeat their request whenever keys change.
 pub(super) const PAGE_BUDGET: Budget = Budget {
@@ -65,6 +68,8 @@ pub(super) struct Examiner<'a> {
     mask: &'a KeyMask,
     started: Instant,
     pub(super) steps: usize,
+    /// Memory of the changes that the request keeps.
+    memory: MemoryReservation,
     /// The origin that was read last. All changes of a transaction share it.
     origin: Option<Origin>,
 }
@@ -76,6 +81,7 @@ impl<'a> Examiner<'a> {
             mask,
             started: Instant::now(),
             steps: 0,
+            memory: inspector.handle.memory().client().reserve(),
             origin: None,
         }
     }
@@ -84,6 +90,15 @@ impl<'a> Examiner<'a> {
     pub(super) fn may_step(&mut self, budget: Budget) -> bool {
         self.steps += 1;
         !budget.is_spent(self.steps, self.started)
+    }
+
+    /// Charges the memory pool for a change that is kept until the end of the request, with `key_bytes` for the copies of its key.
+    ///
+    /// Ending the page here would omit the rest of a transaction. Waiting would block the pool's queue, while the application's
+    /// other requests hold memory and wait behind this one. So it fails with `MemoryLimit` if the pool has no room.
+    pub(super) fn keep(&mut self, key_bytes: usize) -> Result<(), Error> {
+        let has_room = self.memory.try_grow(CHANGE_BYTES + key_bytes);
+        has_room.then_some(()).ok_or(Error::MemoryLimit)
     }
 
     pub(super) fn examine(&mut self, Change { revision, key }: Change) -> Result<Examined, Error> {

@@ -79,16 +79,20 @@ impl Page {
                 continue;
             };
             if let Some(busy) = BusyKey::at(&found, examiner)? {
+                // It has the key as bytes, as text and in base64, and the walk has it too.
+                examiner.keep(5 * found.key.len())?;
                 page.busy.push(busy);
                 walk.ignore_key();
                 continue;
             }
 
             let change = examiner.examine(found)?;
-            if change.kind != Kind::Rewrite
-                && request.selects(&change)
-                && !page.add(change, request.limit)
-            {
+            if change.kind == Kind::Rewrite || !request.selects(&change) {
+                continue;
+            }
+
+            examiner.keep(2 * change.key.len())?;
+            if !page.add(change, request.limit) {
                 break;
             }
         }
@@ -148,7 +152,7 @@ impl Inspector {
     /// Returns one page of changes. A put that changes nothing is omitted, unless `mask` covers its key.
     ///
     /// # Errors
-    /// Returns an error if the state store has failed.
+    /// Returns an error if the state store has failed, or the memory pool has no room for the page's changes.
     pub fn list_changes(
         &self,
         request: &ChangesRequest,
@@ -157,7 +161,7 @@ impl Inspector {
         let mut examiner = Examiner::new(self, mask);
         let (current, oldest) = self.history_bounds();
         let walk = Walk::new(
-            self.store(),
+            self,
             &request.prefix,
             current.min(request.before - 1),
             oldest,
@@ -228,7 +232,7 @@ impl Inspector {
             is_shallow && is_update && change.key[prefix.len()..].contains(&b'/')
         };
 
-        let mut walk = Walk::new(self.store(), prefix, revision, after);
+        let mut walk = Walk::new(self, prefix, revision, after);
         let (started, mut steps) = (Instant::now(), 0);
         let has_changed = loop {
             steps += 1;

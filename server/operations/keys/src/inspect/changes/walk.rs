@@ -10,11 +10,15 @@ use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::{Error, Revision};
 use kvorum_member::StoreReader;
 
+use crate::inspect::Inspector;
+
 /// Number of revisions up to which reading their records is cheaper than visiting a folder.
 const FEW_REVISIONS: i64 = 256;
-/// Limits of a folder whose keys are merged: the number of keys, and the total length of those that have changed.
+/// Limits of a folder whose keys are merged: the number of keys, and the memory for those that have changed. A small memory
+/// pool lowers the latter.
 const MERGED_KEYS_MAX: usize = 100_000;
-const MERGED_BYTES_MAX: usize = 4 << 20;
+const MERGED_BYTES_MAX: usize = 8 << 20;
+const MERGED_POOL_DIVISOR: usize = 32;
 
 /// Change of a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,12 +54,13 @@ pub(super) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Starts at revision `newest`, and ends before revision `floor`.
-    pub(super) fn new(store: StoreReader<'a>, prefix: &'a [u8], newest: i64, floor: i64) -> Self {
-        let merged = (newest - floor > FEW_REVISIONS).then(|| merge(store, prefix, newest, floor));
+    pub(super) fn new(inspector: &'a Inspector, prefix: &'a [u8], newest: i64, floor: i64) -> Self {
+        let merged =
+            (newest - floor > FEW_REVISIONS).then(|| merge(inspector, prefix, newest, floor));
         let records = || Order::Records(Revision::first_of(newest), HashSet::new());
 
         Self {
-            store,
+            store: inspector.store(),
             prefix,
             floor,
             order: merged.flatten().map_or_else(records, Order::Merged),
@@ -120,11 +125,14 @@ impl<'a> Walk<'a> {
 
 /// Returns the newest change of each key, or `None` if the folder is too large.
 fn merge(
-    store: StoreReader<'_>,
+    inspector: &Inspector,
     prefix: &[u8],
     newest: i64,
     floor: i64,
 ) -> Option<BinaryHeap<Change>> {
+    let pool_bytes = inspector.handle.memory().capacity_bytes();
+    let bytes_max = MERGED_BYTES_MAX.min(pool_bytes / MERGED_POOL_DIVISOR);
+
     let mut changes = Vec::new();
     let (mut keys, mut bytes) = (0, 0);
 
@@ -133,16 +141,17 @@ fn merge(
         let visit = |key: &[u8], revision: Option<i64>| {
             keys += 1;
             if let Some(revision) = revision.filter(|revision| *revision > floor) {
-                bytes += key.len();
-                let key = (bytes <= MERGED_BYTES_MAX).then(|| key.to_vec());
+                bytes += size_of::<Change>() + key.len();
+                let key = (bytes <= bytes_max).then(|| key.to_vec());
                 changes.extend(key.map(|key| Change { revision, key }));
             }
         };
-        next = store
+        next = inspector
+            .store()
             .index()
             .visit_last_changes(prefix, &from, newest, visit);
 
-        if keys > MERGED_KEYS_MAX || bytes > MERGED_BYTES_MAX {
+        if keys > MERGED_KEYS_MAX || bytes > bytes_max {
             return None;
         }
     }
