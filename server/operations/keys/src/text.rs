@@ -1,5 +1,20 @@
 //! Keys and names in reports and in the audit log.
 
+/// Total length of the keys in one list of a report from which no more are named, in bytes. A key can have megabytes, and
+/// takes up to seven times its length in JSON.
+pub(crate) const NAMED_KEY_BYTES: usize = 128 * 1024;
+
+/// Returns how many of the keys with these lengths a report names. That includes the first one, however long it is.
+pub(crate) fn named_count(key_bytes: impl IntoIterator<Item = usize>) -> usize {
+    let mut total_bytes = 0;
+    let has_room = |bytes: &usize| {
+        let has_room = total_bytes < NAMED_KEY_BYTES;
+        total_bytes += bytes;
+        has_room
+    };
+    key_bytes.into_iter().take_while(has_room).count()
+}
+
 /// Returns at most the first `limit` bytes, without splitting a UTF-8 character.
 #[must_use]
 pub fn truncate_utf8(bytes: &[u8], limit: usize) -> &[u8] {

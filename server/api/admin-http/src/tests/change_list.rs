@@ -1,11 +1,12 @@
 //! The list of changes under a prefix.
 
 use axum::http::StatusCode;
-use kvorum_admin_api::ByteString;
+use futures_util::future::join_all;
 use kvorum_admin_api::changes::{
     ChangeCheck, ChangeDetail, ChangeEntry, ChangeList, append_entries,
 };
 use kvorum_admin_api::plan::KeyPlan;
+use kvorum_admin_api::{ByteString, KeyHistory};
 use kvorum_member::{AuthInfo, MemberOptions};
 use kvorum_proto::etcdserverpb as pb;
 use serde_json::json;
@@ -34,6 +35,17 @@ async fn create(browser: &mut Browser<'_>, key: &str) {
     let key = ByteString::new(key.as_bytes());
     let request = json!({"key": key, "value": ByteString::new(b"1"), "expected_revision": 0});
     browser.post("/admin/v1/key", request).await;
+}
+
+/// Deletes all keys under `app/` in one revision, and returns that.
+async fn delete_folder(member: &TestMember) -> i64 {
+    let all = pb::DeleteRangeRequest {
+        key: "app/".into(),
+        range_end: "app0".into(),
+        ..Default::default()
+    };
+    let deletion = member.handle.delete_range(&AuthInfo::internal(), all).await;
+    deletion.expect("it fits").header.expect("header").revision
 }
 
 #[tokio::test]
@@ -144,13 +156,7 @@ async fn changes_are_charged_to_the_memory_pool() {
     for folder in 0..KEYS / 1000 {
         member.put_many(&format!("app/{folder}/"), 1000).await;
     }
-    let all = pb::DeleteRangeRequest {
-        key: "app/".into(),
-        range_end: "app0".into(),
-        ..Default::default()
-    };
-    let deletion = member.handle.delete_range(&AuthInfo::internal(), all).await;
-    let revision = deletion.expect("it fits").header.expect("header").revision;
+    let revision = delete_folder(member).await;
     let entry_path = format!("/admin/v1/keys/changes/entry?prefix=app/&revision={revision}");
 
     let reserve = || member.handle.memory().client().try_reserve_exact(256 << 10);
@@ -164,6 +170,36 @@ async fn changes_are_charged_to_the_memory_pool() {
     let detail: ChangeDetail = browser.get(&entry_path).await.json();
     let page = list(&browser, "prefix=app/").await;
     assert_eq!([detail.entry.deleted, page.entries[0].deleted], [KEYS; 2]);
+}
+
+#[tokio::test]
+async fn reports_name_fewer_keys_if_they_are_long() {
+    let console = TestConsole::with_login(TestMember::start(member_options()).await);
+    let (member, mut browser) = (&console.member, console.sign_up_ada().await);
+    let key = |number: usize| format!("app/{number:020000}");
+
+    // Keys with a lease that are written constantly, and then deleted at once.
+    member.grant_lease(1, 600).await;
+    for value in 0..20 {
+        let keys = Vec::from_iter((0..30).map(key));
+        let value = [value];
+        join_all(keys.iter().map(|key| member.put_with_lease(key, &value, 1))).await;
+    }
+    let rollback = json!({"key": ByteString::new(b"app/"), "is_prefix": true, "source": {"revision": 1}, "prune": true});
+    let plan: KeyPlan = browser.post("/admin/v1/keys/plan", rollback).await.json();
+    assert_eq!((plan.leased, plan.leased_keys.len()), (30, 5));
+
+    let page = list(&browser, "prefix=app/").await;
+    assert_eq!((page.constant_count, page.constant_keys.len()), (30, 5));
+
+    let path = format!("/admin/v1/key/history?key={}", key(0));
+    let history: KeyHistory = browser.get(&path).await.json();
+    assert_eq!((history.is_truncated, history.versions.len()), (true, 7));
+
+    let revision = delete_folder(member).await;
+    let path = format!("/admin/v1/keys/changes/entry?prefix=app/&revision={revision}");
+    let detail: ChangeDetail = browser.get(&path).await.json();
+    assert_eq!((detail.entry.deleted, detail.diffs.len()), (30, 7));
 }
 
 #[tokio::test]

@@ -242,7 +242,7 @@ impl ConstantKey {
 pub struct ChangeDetail {
     /// The entry.
     pub entry: ChangeEntry,
-    /// Its first 50 keys, in key order.
+    /// Its first 50 keys in key order, or fewer if they are very long.
     pub diffs: Vec<KeyDiff>,
     /// Set if the entry's transactions also wrote outside the prefix.
     #[serde(default, skip_serializing_if = "Option::is_none")]

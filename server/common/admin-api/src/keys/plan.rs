@@ -175,13 +175,13 @@ pub struct KeyPlan {
     /// For a rollback, the state that it restores.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub source: Option<PastState>,
-    /// The first 100 of the keys that `leased` counts.
+    /// Up to the first 100 of the keys that `leased` counts.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leased_keys: Vec<ByteString>,
     /// Number of keys that are not pruned, because a part of their name starts with a dot.
     #[serde(default)]
     pub hidden: u64,
-    /// The first 100 of those.
+    /// Up to the first 100 of those.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub hidden_keys: Vec<ByteString>,
     /// The names in `except` that match no key.

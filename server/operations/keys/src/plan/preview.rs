@@ -8,6 +8,7 @@ use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use crate::inspect::{Inspector, stamps};
 use crate::store::{PREVIEW_BYTES, blocking};
+use crate::text::NAMED_KEY_BYTES;
 use crate::values::difference::key_diff;
 
 /// Maximum number of listed keys for each action, and of those with an obstacle.
@@ -122,7 +123,8 @@ pub(super) async fn describe(
 }
 
 fn name_omitted(named: &mut Vec<ByteString>, key: &[u8]) {
-    if named.len() < OMITTED_KEYS_MAX {
+    let named_bytes = || named.iter().map(|key| key.base64.len()).sum::<usize>();
+    if named.len() < OMITTED_KEYS_MAX && named_bytes() < NAMED_KEY_BYTES {
         named.push(ByteString::new(key));
     }
 }

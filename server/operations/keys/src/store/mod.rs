@@ -34,6 +34,7 @@ use crate::inspect::changes::{EntryKeys, EntryRevisions};
 use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
 use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry};
 use crate::inspect::{Inspector, RevisionAtTime};
+use crate::text::named_count;
 use bulk_status::BulkChanges;
 use key_range::KeyInterval;
 use open_backups::OpenBackups;
@@ -381,7 +382,7 @@ impl KeyStore {
         read.found.map(|kv| kv.value).ok_or(Error::Compacted.into())
     }
 
-    /// Returns the latest `limit` retained changes of a key before a revision.
+    /// Returns up to `limit` of the latest retained changes of a key before a revision.
     pub async fn history(
         &self,
         auth_info: AuthInfo,
@@ -391,6 +392,9 @@ impl KeyStore {
     ) -> Result<KeyRevisions, AdminError> {
         let auth_info = self.current(auth_info);
         let member = self.member.clone();
+
+        // Each version repeats the key.
+        let limit = named_count(std::iter::repeat_n(key.len(), limit));
 
         // Versions that are not cached are read from disk one by one.
         blocking(move || {

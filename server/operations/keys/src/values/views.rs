@@ -16,7 +16,7 @@ use crate::inspect::key_search::KeySearchResult;
 use crate::inspect::prefix_listing::KeyListingEntry;
 use crate::inspect::{prefix_listing, stamps};
 use crate::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES, blocking};
-use crate::text::truncate_utf8;
+use crate::text::{named_count, truncate_utf8};
 use crate::values::difference::key_diff;
 use crate::values::masking::key_mask;
 use crate::values::structured;
@@ -148,7 +148,8 @@ pub async fn change(
     let found = store.entry(auth_info.clone(), prefix, mask.clone(), revisions);
     let EntryKeys { mut detail, keys } = found.await?;
 
-    for (key, span) in keys.into_iter().take(DIFFS_MAX) {
+    let count = named_count(keys.iter().take(DIFFS_MAX).map(|(key, _)| key.len()));
+    for (key, span) in keys.into_iter().take(count) {
         let read = |revision| store.get(auth_info.clone(), key.clone(), revision);
         let versions = [
             read(span.first - 1).await?.found,

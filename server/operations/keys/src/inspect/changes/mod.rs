@@ -18,6 +18,7 @@ use kvorum_admin_api::changes::{ChangeCheck, ChangeList};
 use kvorum_core::Error;
 
 use super::Inspector;
+use crate::text::named_count;
 use busy::{BusyChanges, BusyKey};
 use entry::{Entry, Origin};
 use examine::{ENTRY_BUDGET, Examined, Examiner, Kind, PAGE_BUDGET};
@@ -201,7 +202,8 @@ impl Inspector {
             .collect();
         let constant_count = constant_keys.len() as u64;
         constant_keys.sort_by_cached_key(|row| row.key.bytes());
-        constant_keys.truncate(BUSY_KEYS_MAX);
+        let key_bytes = constant_keys.iter().map(|row| row.key.base64.len());
+        constant_keys.truncate(named_count(key_bytes.take(BUSY_KEYS_MAX)));
 
         Ok(ChangeList {
             revision: current,
