@@ -52,7 +52,6 @@ impl MvccStore {
         }
 
         let after = self.recent.flushed_revision();
-        self.recent.begin_flush();
         let (applied_state, mut writes) = self.take_applied_state();
         for (name, digest) in [
             (META_DIGEST, applied_state.digest),
@@ -66,6 +65,7 @@ impl MvccStore {
 
         let to = Revision::last_of(applied_state.current);
         debug_assert!(after <= to, "only completely applied entries are flushed");
+        self.recent.begin_flush(to.main);
 
         Some(FlushPlan {
             after,
@@ -95,7 +95,7 @@ impl MvccStore {
         self.recent.scan(from, to, limit).cloned().collect()
     }
 
-    /// Returns the number of bytes written since the last flush started.
+    /// Returns the number of written bytes that no flush has started to write.
     #[must_use]
     pub fn bytes_since_flush(&self) -> usize {
         self.recent.bytes_since_flush() + self.metadata_writes.len() * METADATA_WRITE_BYTES

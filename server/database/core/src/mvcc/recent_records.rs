@@ -16,7 +16,7 @@ pub(super) const SLOT_BYTES: usize = size_of::<Record>() + 8;
 pub struct RecentRecords {
     records: VecDeque<Record>,
     bytes: usize,
-    /// Bytes added since the last flush started.
+    /// Memory of the records that no flush has started to write, in bytes.
     bytes_since_flush: usize,
     /// Upper bound on the disk space that those records need, in bytes.
     flush_bytes_max: usize,
@@ -57,9 +57,13 @@ impl RecentRecords {
         );
 
         self.bytes += record.stored_len() + SLOT_BYTES;
-        self.bytes_since_flush += record.stored_len() + SLOT_BYTES;
-        self.flush_bytes_max += stored_bytes_max(record.stored_len());
+        self.count_for_next_flush(record.stored_len());
         self.records.push_back(record);
+    }
+
+    fn count_for_next_flush(&mut self, stored_len: usize) {
+        self.bytes_since_flush += stored_len + SLOT_BYTES;
+        self.flush_bytes_max += stored_bytes_max(stored_len);
     }
 
     /// Returns the record at `revision`, if it is cached.
@@ -152,22 +156,28 @@ impl RecentRecords {
         self.flushed_revision
     }
 
-    /// Returns the number of bytes added since the last call to `begin_flush`.
+    /// Returns the memory of the records that the last `begin_flush` did not include, in bytes.
     #[must_use]
     pub fn bytes_since_flush(&self) -> usize {
         self.bytes_since_flush
     }
 
-    /// Returns an upper bound on the disk space for the records added since the last `begin_flush`, in bytes.
+    /// Returns an upper bound on the disk space for the records that the last `begin_flush` did not include, in bytes.
     #[must_use]
     pub fn flush_bytes_max(&self) -> usize {
         self.flush_bytes_max
     }
 
-    /// Marks the start of a flush of all current records.
-    pub fn begin_flush(&mut self) {
+    /// Marks the start of a flush of the records up to the main revision `last`.
+    pub fn begin_flush(&mut self, last: i64) {
         self.bytes_since_flush = 0;
         self.flush_bytes_max = 0;
+
+        // Later records belong to an entry that is being applied. They can be enough to pause all writes until the next
+        // flush, so they must count toward starting it.
+        for position in self.position(Revision::first_of(last + 1))..self.records.len() {
+            self.count_for_next_flush(self.records[position].stored_len());
+        }
     }
 
     /// Returns the memory budget, in bytes.

@@ -446,3 +446,32 @@ fn long_history_of_one_key_is_compacted_in_steps() {
     }
     assert_eq!(store.history(b"key").len(), 1);
 }
+
+/// The store's lock is released between the commands of an entry and its end, so a flush can begin there.
+#[test]
+fn records_that_a_flush_leaves_out_count_toward_the_next_one() {
+    let mut store = MvccStore::new(Arc::new(EmptyReader), 0);
+    let put = |store: &mut MvccStore, keys: u8| {
+        let mut write = store.begin();
+        for key in 0..keys {
+            store.put(&mut write, &[key], b"value", 0);
+        }
+        store.commit(&write);
+    };
+    put(&mut store, 1);
+    store.set_applied(Index(1), Term(1));
+    let first_entry_bytes_max = store.flush_bytes_max();
+
+    put(&mut store, 100);
+    let second_entry_bytes_max = store.flush_bytes_max() - first_entry_bytes_max;
+    let plan = store.begin_flush(Index(0)).expect("an entry is applied");
+    while store.finish_flush(plan.to) {}
+    store.set_applied(Index(2), Term(1));
+
+    assert!(store.unflushed_bytes() > 0);
+    assert_eq!(store.bytes_since_flush(), store.unflushed_bytes());
+    assert_eq!(store.flush_bytes_max(), second_entry_bytes_max);
+
+    store.begin_flush(Index(1)).expect("another one is applied");
+    assert_eq!((store.bytes_since_flush(), store.flush_bytes_max()), (0, 0));
+}
