@@ -177,7 +177,7 @@ fn wait_for_status(cluster: &Cluster, expected: &str) {
 #[tokio::test]
 #[ignore = "slow tier: long"]
 async fn rollback_is_possible_until_the_upgrade_is_finalized() {
-    const PENDING: &str = "Feature level 3; will be raised to 4 in";
+    const PENDING: &str = "Feature level 4; will be raised to 5 in";
 
     let wait_until_settled = |cluster: &Cluster, level: u64| {
         cluster.wait_output(0, &["status"], |status| !status.contains("Feature level"));
@@ -213,7 +213,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
         if is_pending {
             wait_for_status(&cluster, PENDING);
         } else {
-            wait_until_settled(&cluster, 3);
+            wait_until_settled(&cluster, 4);
         }
     }
 
@@ -221,12 +221,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     // One member's limit cancels the waiting period, and holds the level against requests on any member.
     cluster.stop(1);
-    cluster.members[1].set_flags(["--max-feature-level=3"]);
+    cluster.members[1].set_flags(["--max-feature-level=4"]);
     cluster.restart(1);
     wait_for_status(&cluster, "max-feature-level");
     for member in &cluster.members {
         let held = until(|| kvorum_tests::cli::succeeded(&member.run_cli(&finalize)));
-        assert!(held.contains("already 3"), "{held}");
+        assert!(held.contains("already 4"), "{held}");
     }
 
     cluster.stop(1);
@@ -234,12 +234,12 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
     cluster.restart(1);
     wait_for_status(&cluster, PENDING);
     let finalized = text(&run_cli(&cluster.members[0].data_dir, &finalize));
-    assert!(finalized.contains("from 3 to 4"), "{finalized}");
+    assert!(finalized.contains("from 4 to 5"), "{finalized}");
     cluster.wait_converged().await;
 
     // Neither the command nor a manual restart runs the previous version now.
     install_previous();
-    let too_old = "the cluster is at feature level 4";
+    let too_old = "the cluster is at feature level 5";
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains(too_old), "{output}");
 
@@ -250,7 +250,7 @@ async fn rollback_is_possible_until_the_upgrade_is_finalized() {
 
     install_next();
     cluster.restart(0);
-    wait_until_settled(&cluster, 4);
+    wait_until_settled(&cluster, 5);
 }
 
 #[test]

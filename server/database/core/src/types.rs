@@ -75,8 +75,10 @@ impl FeatureLevel {
     pub const V0_2: Self = Self(2);
     /// Level of release 0.5, at which the history has a budget, and data on disk is compressed.
     pub const V0_5: Self = Self(3);
+    /// Level of release 0.6.
+    pub const V0_6: Self = Self(4);
     /// Exists only in test builds, and enables `TestCommand`. It stays one above the highest released level.
-    pub const TEST: Self = Self(4);
+    pub const TEST: Self = Self(5);
 }
 
 impl fmt::Display for FeatureLevel {

@@ -34,7 +34,7 @@ impl SupportedLevels {
     /// Levels of a packaged binary.
     pub const RELEASE: Self = Self {
         min: FeatureLevel::V0_2,
-        max: FeatureLevel::V0_5,
+        max: FeatureLevel::V0_6,
     };
 
     /// Levels of a binary that stands in for the next release in tests.
