@@ -242,7 +242,8 @@ impl StateMachine {
                         store.set_stamp(context.unix_ms, user, cause);
                     }
 
-                    let result = self.apply_op(store, context, op, &mut effects);
+                    let result =
+                        self.apply_op(store, context, op, command.caller.as_ref(), &mut effects);
                     // As in etcd, a put that exceeds the quota is applied, but the client receives an error. This keeps
                     // members with different quotas from diverging.
                     result
@@ -344,6 +345,7 @@ impl StateMachine {
         store: &mut MvccStore,
         context: ApplyContext,
         op: &Op,
+        caller: Option<&kvorumpb::AuthInfo>,
         effects: &mut CommandEffects,
     ) -> Result<CommandResult, ReadError> {
         match op {
@@ -353,7 +355,7 @@ impl StateMachine {
             }),
             Op::Txn(r) => self.with_write_txn(store, effects, |w| w.txn(r).map(CommandResult::Txn)),
             Op::Compaction(r) => compact(store, r, effects),
-            Op::LeaseGrant(r) => self.grant(store, context, r),
+            Op::LeaseGrant(r) => self.grant(store, context, r, caller),
             Op::LeaseRevoke(r) => self.revoke(store, LeaseId(r.id), effects),
             Op::LeaseExpire(r) => {
                 // A leader blocks renewals of an expiring lease only during its own term. If the entry has another
@@ -393,6 +395,7 @@ impl StateMachine {
             Op::Console(change) => Ok(self.change_console(store, change, effects)),
             Op::FeatureLevel(update) => {
                 self.feature_level.apply(update, store);
+                self.enable_features();
                 Ok(CommandResult::Done)
             }
             Op::Test(_) => {
@@ -410,6 +413,13 @@ impl StateMachine {
                 self.cluster_version = Some(r.version.clone());
                 Ok(CommandResult::Done)
             }
+        }
+    }
+
+    /// Selects the behavior of existing commands by the feature level, which changes at the same entry on all members.
+    fn enable_features(&mut self) {
+        if self.feature_level.level >= FeatureLevel::V0_6 {
+            self.lessor.enable_owners();
         }
     }
 
@@ -458,8 +468,15 @@ impl StateMachine {
         store: &mut MvccStore,
         context: ApplyContext,
         r: &pb::LeaseGrantRequest,
+        caller: Option<&kvorumpb::AuthInfo>,
     ) -> Result<CommandResult, ReadError> {
-        let (ttl, change) = self.lessor.grant(LeaseId(r.id), r.ttl, context.now_ms)?;
+        let owner = caller
+            .filter(|caller| caller.native_rules && self.auth.user(&caller.user).is_some())
+            .map(|caller| caller.user.as_str());
+
+        let (ttl, change) = self
+            .lessor
+            .grant(LeaseId(r.id), r.ttl, owner, context.now_ms)?;
         store.add_metadata_write(change);
         Ok(CommandResult::LeaseGrant(pb::LeaseGrantResponse {
             header: header(store),
@@ -495,6 +512,12 @@ impl StateMachine {
     ) -> Result<CommandResult, ReadError> {
         let mut writes = Vec::new();
         effects.auth = AuthStore::apply(&mut self.auth, op, context.index, &mut writes)?;
+
+        // A user can also disappear in a lockout or a restore, but a new one of that name always appears here.
+        if let Some(kvorumpb::auth_op::Op::UserAdd(user)) = &op.op {
+            writes.extend(self.lessor.disown(&user.name));
+        }
+
         writes
             .into_iter()
             .for_each(|write| store.add_metadata_write(write));
@@ -656,6 +679,7 @@ impl StateMachine {
 
         auth.finish_restore();
         self.auth = Arc::new(auth);
+        self.enable_features();
         self.update_removed_members();
     }
 }

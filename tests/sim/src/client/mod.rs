@@ -21,7 +21,7 @@ use kvorum_proto::kvorumpb::{Command, MemberChange, TestCommand, command::Op};
 
 use crate::check::Checked;
 use crate::config::{Profile, within};
-use crate::member::{LEASE_TTL_MIN_S, request_id};
+use crate::member::{LEASE_OWNER, LEASE_TTL_MIN_S, request_id};
 use crate::simulation::{CallId, Event, Simulation};
 
 /// Request of a client.
@@ -249,6 +249,7 @@ impl Simulation {
                 Outcome::Done(left.map_or(-1, |l| l.remaining_s))
             }
             ReplicaResponse::Leases(_)
+            | ReplicaResponse::LeaseOwners(_)
             | ReplicaResponse::LeaseReport(_)
             | ReplicaResponse::LeaderTransferred => Outcome::Done(0),
             ReplicaResponse::Rejected(e) => Outcome::Rejected(e),
@@ -635,13 +636,16 @@ fn to_replica_request(id: RequestId, client_op: &ClientOp) -> ReplicaRequest {
             };
         }
     };
+
+    let owner =
+        matches!(op, Op::LeaseGrant(_)).then(|| AuthInfo::native_user(LEASE_OWNER, u64::MAX));
     ReplicaRequest::Propose(Command {
         request_id: id.0,
         op: Some(op),
         proposal_id: None,
         access_epoch: 0,
         requester: None,
-        caller: None,
+        caller: owner.and_then(|owner| owner.to_wire()),
     })
 }
 

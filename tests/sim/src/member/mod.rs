@@ -42,6 +42,8 @@ use crate::simulation::CallId;
 pub(crate) const TICK_MS: u64 = 100;
 pub(crate) const ELECTION_TICKS: u64 = 10;
 pub(crate) const LEASE_TTL_MIN_S: i64 = 2;
+/// User who grants the leases, so that their owners pass through crashes, snapshots and upgrades.
+pub(crate) const LEASE_OWNER: &str = "app";
 /// Cluster version that the members report.
 pub(crate) const VERSION: &str = "3.6.0";
 
@@ -324,12 +326,22 @@ impl Member {
         let arbiter = arbiter
             .map(|id| MetadataWrite::MetaPut(format!("arbiter/{id:016x}"), bytes::Bytes::new()));
 
+        let owner = kvorum_proto::authpb::User {
+            name: LEASE_OWNER.into(),
+            ..Default::default()
+        };
+        let owner = MetadataWrite::MetaPut(
+            format!("auth/user/{LEASE_OWNER}"),
+            owner.encode_to_vec().into(),
+        );
+
         let metadata = FlushMetadata {
             applied: Index(1),
             term: Term(1),
             writes: std::iter::once(conf_state)
                 .chain(rows)
                 .chain(arbiter)
+                .chain([owner])
                 .collect(),
         };
         state.flush_base(std::iter::empty(), &metadata)?;

@@ -50,6 +50,16 @@ pub(super) enum Request {
     AnyUser,
 }
 
+/// Who has granted a lease, unless it has no owner or that user was deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Owner {
+    /// The user.
+    User,
+    /// Another user, who has the permissions in `Model::neighbor`.
+    Neighbor,
+    Root,
+}
+
 /// State of the model.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
@@ -59,6 +69,9 @@ pub(super) struct Model {
     pub(super) is_root: bool,
     /// Keys by lease.
     pub(super) leases: BTreeMap<i64, BTreeSet<Vec<u8>>>,
+    pub(super) owners: BTreeMap<i64, Owner>,
+    /// The keys that another user may write.
+    neighbor: Keys,
     readable: Keys,
     writable: Keys,
 }
@@ -81,6 +94,12 @@ impl Model {
 
     pub(super) fn permit(&mut self, kind: Type, key: &[u8], end: &[u8]) {
         self.permissions.push((kind, key.to_vec(), end.to_vec()));
+    }
+
+    pub(super) fn permit_neighbor(&mut self, kind: Type, key: &[u8], end: &[u8]) {
+        if kind != Type::Read {
+            self.neighbor |= self.keys_in(key, end);
+        }
     }
 
     /// Computes the readable and writable keys. Call it after the last `permit`.
@@ -134,10 +153,23 @@ impl Model {
     }
 
     fn allows_put(&self, r: &pb::PutRequest) -> bool {
-        let attached = self.leases.get(&r.lease).into_iter().flatten();
         self.can_write(&r.key, b"")
             && (!r.prev_kv || self.can_read(&r.key, b""))
-            && attached.into_iter().all(|key| self.can_write(key, b""))
+            && self.can_use_lease(r.lease)
+    }
+
+    fn can_use_lease(&self, lease: i64) -> bool {
+        self.owners.get(&lease) == Some(&Owner::User)
+            || self.all_lease_keys(lease, |key| self.can_write(key, b""))
+    }
+
+    fn can_revoke_lease(&self, lease: i64) -> bool {
+        let shares_keys = match self.owners.get(&lease) {
+            None | Some(Owner::User) => true,
+            Some(Owner::Neighbor) => self.writable & self.neighbor != 0,
+            Some(Owner::Root) => self.writable != 0,
+        };
+        shares_keys && self.can_use_lease(lease)
     }
 
     fn allows_delete(&self, r: &pb::DeleteRangeRequest) -> bool {
@@ -181,11 +213,12 @@ impl Model {
         keys.into_iter().all(|key| all(key))
     }
 
-    /// Returns `true` if the request involves keys, directly or through a lease.
+    /// Returns `true` if the request involves keys: directly, through a lease, or those of a lease's owner.
     fn has_keys(&self, request: &Request) -> bool {
         match request {
             Request::Range(_) | Request::Put(_) | Request::Delete(_) | Request::Watch(_) => true,
             Request::Txn(r) => has_operations(r),
+            Request::LeaseRevoke(id) if self.owners.contains_key(id) => true,
             Request::LeaseRevoke(id) | Request::LeaseKeepAlive(id) | Request::LeaseKeys(id) => {
                 self.leases.get(id).is_some_and(|keys| !keys.is_empty())
             }
@@ -223,9 +256,8 @@ impl Model {
             Request::Txn(r) => self.allows_txn(r),
             Request::Watch(r) if r.key.is_empty() => self.can_read(b"\0", &r.range_end),
             Request::Watch(r) => self.can_read(&r.key, &r.range_end),
-            Request::LeaseRevoke(id) | Request::LeaseKeepAlive(id) => {
-                self.all_lease_keys(*id, |key| self.can_write(key, b""))
-            }
+            Request::LeaseRevoke(id) => self.can_revoke_lease(*id),
+            Request::LeaseKeepAlive(id) => self.can_use_lease(*id),
             Request::LeaseKeys(id) => self.all_lease_keys(*id, |key| self.can_read(key, b"")),
             Request::Leases => {
                 let mut all = self.leases.values().flatten();

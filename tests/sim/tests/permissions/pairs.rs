@@ -13,11 +13,12 @@ use kvorum_proto::kvorumpb::{self, auth_op, command::Op};
 use kvorum_test_support::{Rng, scaled, seed};
 use pb::request_op::Request as Operation;
 
-use super::model::{CallerKind, ENDS, Model, Request};
+use super::model::{CallerKind, ENDS, Model, Owner, Request};
 
 const PAIRS: u64 = 1_000_000;
 const REQUESTS_PER_FIXTURE: u64 = 10;
 const USER: &str = "u";
+const NEIGHBOR: &str = "n";
 const LEASES: [i64; 3] = [1, 2, 3];
 /// Lease IDs used in requests. The last one does not exist.
 const NAMED_LEASES: [i64; 4] = [1, 2, 3, 9];
@@ -126,6 +127,12 @@ fn fixture(rng: &mut Generator) -> Fixture {
         }
     }
 
+    add_user(&mut auth, NEIGHBOR);
+    for (kind, key, end) in add_role(&mut auth, rng, NEIGHBOR) {
+        model.permit_neighbor(kind, &key, &end);
+    }
+    grant_role(&mut auth, NEIGHBOR, NEIGHBOR);
+
     if rng.chance(3) {
         grant_role(&mut auth, USER, "root");
         model.is_root = true;
@@ -138,8 +145,19 @@ fn fixture(rng: &mut Generator) -> Fixture {
     ));
 
     let mut lessor = Lessor::new(1);
+    lessor.enable_owners();
     for id in LEASES {
-        lessor.grant(LeaseId(id), 100, 0).expect("the ID is unused");
+        let (name, owner) = *rng.one_of(&[
+            (None, None),
+            (Some("x"), None),
+            (Some(USER), Some(Owner::User)),
+            (Some(NEIGHBOR), Some(Owner::Neighbor)),
+            (Some("root"), Some(Owner::Root)),
+        ]);
+        model.owners.extend(owner.map(|owner| (id, owner)));
+        lessor
+            .grant(LeaseId(id), 100, name, 0)
+            .expect("the ID is unused");
         let keys = model.leases.entry(id).or_default();
         for _ in 0..rng.roll(4) {
             let key = rng.end();

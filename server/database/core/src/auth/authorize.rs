@@ -9,6 +9,7 @@ use super::store::{AuthStore, UserPermissions};
 use crate::error::Error;
 use crate::lease::{LeaseKeys, Lessor};
 use crate::mvcc::interval::Interval;
+use crate::types::LeaseId;
 
 impl AuthStore {
     /// Checks that the caller holds all `required` permissions. Lease permissions are granted to root only, because
@@ -97,15 +98,16 @@ impl Authorizer<'_> {
             // The root role suffices, regardless of the auth revision. (etcd: checkLeasePutsKeys)
             RequiredPermission::LeaseRead(_)
             | RequiredPermission::LeaseWrite(_)
+            | RequiredPermission::LeaseRevoke(_)
             | RequiredPermission::AllLeasesRead
                 if self.check_root().is_ok() =>
             {
                 Ok(())
             }
             RequiredPermission::LeaseRead(id) => self.check_leases(lessor()?.keys(id), |p| &p.read),
-            RequiredPermission::LeaseWrite(id) => {
-                self.check_leases(lessor()?.keys(id), |p| &p.write)
-            }
+            RequiredPermission::LeaseWrite(id) => self.check_lease_write(lessor()?, id),
+            RequiredPermission::LeaseRevoke(id) => self.check_lease_revoke(lessor()?, id),
+            RequiredPermission::LeaseOwner(id) => self.check_lease_owner(lessor()?, id),
             RequiredPermission::AllLeasesRead => {
                 self.check_leases(lessor()?.all_keys(), |p| &p.read)
             }
@@ -136,6 +138,35 @@ impl Authorizer<'_> {
             Some(permissions) if permissions.root || covered(permissions) => Ok(()),
             _ => Err(Error::PermissionDenied),
         }
+    }
+
+    fn check_lease_owner(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
+        let is_owner = lessor.owner(id) == Some(self.user);
+        self.check_keys(|_| is_owner)
+    }
+
+    fn check_lease_write(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
+        self.check_leases(lessor.keys(id), |permissions| &permissions.write)
+            .or_else(|_| self.check_lease_owner(lessor, id))
+    }
+
+    /// Users who may write the same keys are parts of one application, such as the API servers of Kubernetes or the nodes
+    /// of Patroni, and clean up each other's leases. A lease whose owner was deleted has etcd's rules.
+    fn check_lease_revoke(&self, lessor: &Lessor, id: LeaseId) -> Result<(), Error> {
+        self.check_lease_write(lessor, id)?;
+
+        let name = lessor.owner(id);
+        let Some(owner) = name.and_then(|name| self.store.user_permissions(name)) else {
+            return Ok(());
+        };
+        self.check_keys(|own| {
+            let shares_keys = if owner.root {
+                !own.write.is_empty()
+            } else {
+                own.write.overlaps(&owner.write)
+            };
+            name == Some(self.user) || shares_keys
+        })
     }
 
     /// Checks the keys of each lease. A lease without keys needs no permission, whatever the caller's auth revision.

@@ -81,6 +81,16 @@ impl IntervalSet {
         self.0.is_empty()
     }
 
+    /// Returns `true` if the sets have a key in common.
+    pub(super) fn overlaps(&self, other: &Self) -> bool {
+        // Of two intervals that overlap, one contains the first key of the other.
+        let starts_in = |first: &Self, second: &Self| {
+            let mut intervals = first.0.iter();
+            intervals.any(|interval| second.containing(&interval.begin).is_some())
+        };
+        starts_in(self, other) || starts_in(other, self)
+    }
+
     /// Returns `true` if the set covers the whole interval. An empty interval is covered if its first key is.
     pub(super) fn covers(&self, interval: Interval<'_>) -> bool {
         let (Interval::Key(begin) | Interval::FromKey(begin) | Interval::Range(begin, _)) =

@@ -22,8 +22,12 @@ pub enum RequiredPermission<'a> {
     Write(Interval<'a>),
     /// Read access to all keys attached to a lease.
     LeaseRead(LeaseId),
-    /// Write access to all keys attached to a lease.
+    /// The ownership of a lease, or write access to all of its keys.
     LeaseWrite(LeaseId),
+    /// Like `LeaseWrite`. If another user owns the lease, also write access to some key that this owner may write.
+    LeaseRevoke(LeaseId),
+    /// The ownership of a lease.
+    LeaseOwner(LeaseId),
     /// Read access to all keys attached to any lease.
     AllLeasesRead,
     /// The root role or, under kvorum's rules, read and write access to all keys.
@@ -108,7 +112,7 @@ fn add_txn<'a>(r: &'a pb::TxnRequest, required: &mut Vec<RequiredPermission<'a>>
 
 fn add_put<'a>(r: &'a pb::PutRequest, required: &mut Vec<RequiredPermission<'a>>) {
     required.push(RequiredPermission::write(&r.key, &[]));
-    // A client that may not revoke a lease must not attach keys to it either.
+    // Otherwise a client could attach a key to any lease, and so prevent the renewals of those who share it.
     if r.lease != 0 && !mutants::on(Mutant::LeaseAttachUnchecked) {
         required.push(RequiredPermission::LeaseWrite(LeaseId(r.lease)));
     }
@@ -146,7 +150,7 @@ pub fn command(op: &Op) -> Vec<RequiredPermission<'_>> {
         Op::LeaseRevoke(r) => {
             required.extend([
                 RequiredPermission::Authenticated,
-                RequiredPermission::LeaseWrite(LeaseId(r.id)),
+                RequiredPermission::LeaseRevoke(LeaseId(r.id)),
             ]);
         }
         Op::Alarm(r) => required.push(alarm(r)),

@@ -1,6 +1,7 @@
 //! Lease table and, on the leader, lease expiry.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use kvorum_proto::leasepb;
 use prost::Message;
@@ -27,6 +28,8 @@ struct Lease {
     keys: LeaseKeys,
     /// Total length of the keys.
     key_bytes: usize,
+    /// User who granted it under the cluster CA.
+    owner: Option<Arc<str>>,
 }
 
 impl Lease {
@@ -42,6 +45,7 @@ impl Lease {
             id: id.0,
             ttl: self.ttl_s,
             remaining_ttl: self.remaining_s,
+            owner: self.owner.as_deref().unwrap_or_default().to_owned(),
         };
         MetadataWrite::LeasePut(id, lease.encode_to_vec().into())
     }
@@ -123,6 +127,11 @@ pub struct Lessor {
     key_memory: LeaseKeyMemory,
     primary: bool,
     ttl_min_s: i64,
+    /// True from feature level 4 on. Below it, a restored lease can name an owner, but all members must treat it as those
+    /// do that know no owners.
+    has_owners: bool,
+    /// One copy of each owner's name, which all of its leases share.
+    owner_names: BTreeSet<Arc<str>>,
 }
 
 impl Lessor {
@@ -164,6 +173,48 @@ impl Lessor {
         self.leases.values().map(|lease| &lease.keys)
     }
 
+    /// Makes the owners of leases take effect.
+    pub fn enable_owners(&mut self) {
+        self.has_owners = true;
+    }
+
+    /// Returns the name of the user who granted a lease under the cluster CA.
+    #[must_use]
+    pub fn owner(&self, id: LeaseId) -> Option<&str> {
+        let lease = self.leases.get(&id).filter(|_| self.has_owners)?;
+        lease.owner.as_deref()
+    }
+
+    /// Returns the leases that have an owner, by ID.
+    pub fn owners(&self) -> impl Iterator<Item = (LeaseId, Arc<str>)> {
+        let leases = self.leases.iter().filter(|_| self.has_owners);
+        leases.filter_map(|(id, lease)| Some((*id, lease.owner.clone()?)))
+    }
+
+    /// Leaves the leases of `user` without an owner, so that a new user of that name does not inherit them. Returns the
+    /// metadata writes to persist.
+    pub fn disown(&mut self, user: &str) -> Vec<MetadataWrite> {
+        if !self.has_owners || !self.owner_names.remove(user) {
+            return Vec::new();
+        }
+
+        let mut writes = Vec::new();
+        for (id, lease) in &mut self.leases {
+            if lease.owner.take_if(|owner| **owner == *user).is_some() {
+                writes.push(lease.to_metadata_write(*id));
+            }
+        }
+        writes
+    }
+
+    fn shared_name(&mut self, user: &str) -> Arc<str> {
+        self.owner_names.get(user).cloned().unwrap_or_else(|| {
+            let name = Arc::from(user);
+            self.owner_names.insert(Arc::clone(&name));
+            name
+        })
+    }
+
     /// Returns the memory for the keys of all leases.
     #[must_use]
     pub const fn key_memory(&self) -> &LeaseKeyMemory {
@@ -185,6 +236,7 @@ impl Lessor {
         &mut self,
         id: LeaseId,
         ttl_s: i64,
+        owner: Option<&str>,
         now_ms: u64,
     ) -> Result<(i64, MetadataWrite), Error> {
         if id.0 == 0 {
@@ -197,8 +249,10 @@ impl Lessor {
             return Err(Error::LeaseExists);
         }
 
+        let owner = owner.filter(|_| self.has_owners);
         let lease = Lease {
             ttl_s: ttl_s.max(self.ttl_min_s),
+            owner: owner.map(|owner| self.shared_name(owner)),
             ..Lease::default()
         };
         let ttl_s = lease.ttl_s;
@@ -254,6 +308,9 @@ impl Lessor {
     pub fn checkpoint(&mut self, id: LeaseId, remaining_s: i64) -> Option<MetadataWrite> {
         let lease = self.leases.get_mut(&id)?;
         lease.remaining_s = remaining_s.clamp(0, lease.ttl_s);
+        if !self.has_owners {
+            lease.owner = None;
+        }
         Some(lease.to_metadata_write(id))
     }
 
@@ -426,6 +483,7 @@ impl Lessor {
             let lease = Lease {
                 ttl_s: stored.ttl,
                 remaining_s: stored.remaining_ttl,
+                owner: (!stored.owner.is_empty()).then(|| self.shared_name(&stored.owner)),
                 ..Lease::default()
             };
             self.leases.insert(id, lease);

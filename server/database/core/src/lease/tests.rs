@@ -15,19 +15,22 @@ fn leader() -> Lessor {
 #[test]
 fn grant_validates_id_and_ttl() {
     let mut l = leader();
-    assert_eq!(l.grant(LeaseId(0), 10, 0).err(), Some(Error::LeaseNotFound));
     assert_eq!(
-        l.grant(ID, 9_000_000_001, 0).err(),
+        l.grant(LeaseId(0), 10, None, 0).err(),
+        Some(Error::LeaseNotFound)
+    );
+    assert_eq!(
+        l.grant(ID, 9_000_000_001, None, 0).err(),
         Some(Error::LeaseTtlTooLarge)
     );
-    assert_eq!(l.grant(ID, -5, 0).map(|(ttl, _)| ttl), Ok(2));
-    assert_eq!(l.grant(ID, 10, 0).err(), Some(Error::LeaseExists));
+    assert_eq!(l.grant(ID, -5, None, 0).map(|(ttl, _)| ttl), Ok(2));
+    assert_eq!(l.grant(ID, 10, None, 0).err(), Some(Error::LeaseExists));
 }
 
 #[test]
 fn expired_lease_is_proposed_once() {
     let mut l = leader();
-    l.grant(ID, 10, 1000).expect("fresh id");
+    l.grant(ID, 10, None, 1000).expect("fresh id");
     assert!(l.take_expired(10_999, 10).is_empty());
     assert_eq!(l.take_expired(11_000, 10), [ID]);
     assert!(l.take_expired(12_000, 10).is_empty());
@@ -39,7 +42,7 @@ fn expired_lease_is_proposed_once() {
 #[test]
 fn renewal_counts_from_now() {
     let mut l = leader();
-    l.grant(ID, 10, 0).expect("fresh id");
+    l.grant(ID, 10, None, 0).expect("fresh id");
     let renewed = RenewResult::Renewed {
         ttl_s: 10,
         clear_checkpoint: false,
@@ -56,7 +59,7 @@ fn renewal_counts_from_now() {
 #[test]
 fn new_leader_resumes_from_checkpoint() {
     let mut l = leader();
-    l.grant(ID, 600, 0).expect("fresh id");
+    l.grant(ID, 600, None, 0).expect("fresh id");
     assert_eq!(l.due_checkpoints(100_000, 60, 10), [(ID, 500)]);
     assert!(l.checkpoint(ID, 500).is_some());
     assert!(
@@ -86,7 +89,7 @@ fn new_leader_resumes_from_checkpoint() {
 fn abandoned_lease_expires_despite_leader_changes() {
     for (renews, leaders) in [(true, 20), (false, 3)] {
         let mut l = leader();
-        l.grant(ID, 30, 0).expect("fresh id");
+        l.grant(ID, 30, None, 0).expect("fresh id");
         let mut now_ms = 0;
         let mut count = 1;
         while l.take_expired(now_ms, 10).is_empty() && count < 20 {
@@ -114,7 +117,7 @@ fn abandoned_lease_expires_despite_leader_changes() {
 fn report_lists_leases_by_deadline() {
     let mut l = leader();
     for number in 1..=300 {
-        l.grant(LeaseId(number), 1000 - number, 0)
+        l.grant(LeaseId(number), 1000 - number, None, 0)
             .expect("fresh id");
     }
 
@@ -153,7 +156,7 @@ fn key_memory_follows_the_largest_lease() {
     let key = |byte| vec![byte; SMALL_REVOCATION_BYTES / 5];
     let other = LeaseId(8);
     for (id, keys) in [(ID, 0..4), (other, 4..7)] {
-        lessor.grant(id, 10, 0).expect("fresh id");
+        lessor.grant(id, 10, None, 0).expect("fresh id");
         keys.for_each(|byte| lessor.attach(id, &key(byte)));
     }
     let largest = |lessor: &Lessor| lessor.key_memory().largest_revocation_bytes();
@@ -165,4 +168,29 @@ fn key_memory_follows_the_largest_lease() {
     (0..7).for_each(|byte| lessor.detach(other, &key(byte)));
     assert_eq!(largest(&lessor), SMALL_REVOCATION_BYTES);
     assert_eq!(lessor.key_memory().attached_bytes(), 0);
+}
+
+/// A restore can put such a lease into a cluster that members of 0.5.0 join, whose rows and decisions must be the same.
+#[test]
+fn stored_owner_has_no_effect_below_level_4() {
+    let mut owning = Lessor::new(1);
+    owning.enable_owners();
+    let (_, granted) = owning.grant(ID, 10, Some("shop"), 0).expect("fresh id");
+    let crate::backend::MetadataWrite::LeasePut(_, row) = granted else {
+        panic!("{granted:?}");
+    };
+
+    let mut restored = Lessor::new(1);
+    restored.restore(ID, &row);
+    assert_eq!(restored.owner(ID), None);
+    assert_eq!(restored.disown("shop"), []);
+
+    let mut unowned = Lessor::new(1);
+    unowned.grant(ID, 10, None, 0).expect("fresh id");
+    assert_eq!(restored.checkpoint(ID, 5), unowned.checkpoint(ID, 5));
+    assert_ne!(owning.checkpoint(ID, 5), unowned.checkpoint(ID, 5));
+
+    restored.restore(ID, &row);
+    restored.enable_owners();
+    assert_eq!(restored.owner(ID), Some("shop"));
 }

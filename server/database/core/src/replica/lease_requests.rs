@@ -96,8 +96,7 @@ impl Replica {
         let response = match request.kind {
             LeaseRequestKind::KeepAlive => self.renew(request.lease, now_ms).map(Response::Renewed),
             LeaseRequestKind::TimeToLive { with_keys } => {
-                let lessor = self.state_machine.lessor();
-                let time_to_live = lessor.time_to_live(request.lease, with_keys, now_ms);
+                let time_to_live = self.time_to_live(&request, with_keys, now_ms);
                 Some(Response::TimeToLive(encode_time_to_live(time_to_live)))
             }
         };
@@ -134,16 +133,50 @@ impl Replica {
         }
     }
 
+    /// Returns the TTL of a lease. Its owner gets only the keys that it may read, because others can attach theirs.
+    fn time_to_live(
+        &self,
+        request: &LeaseRequest,
+        with_keys: bool,
+        now_ms: u64,
+    ) -> Option<LeaseTimeToLive> {
+        let machine = &self.state_machine;
+        let mut time_to_live = machine
+            .lessor()
+            .time_to_live(request.lease, with_keys, now_ms)?;
+
+        let caller = &request.caller;
+        let may_read_all = || {
+            machine
+                .authorize(caller, &[RequiredPermission::LeaseRead(request.lease)])
+                .is_ok()
+        };
+        if with_keys && !may_read_all() {
+            let may_read = |key: &[u8]| {
+                machine
+                    .authorize(caller, &[RequiredPermission::read(key, &[])])
+                    .is_ok()
+            };
+            time_to_live.keys.retain(|key| may_read(key));
+        }
+        Some(time_to_live)
+    }
+
     /// Checks the permissions for a lease request. It is not a command, so the state machine does not check it.
     fn authorize_lease(&self, request: &LeaseRequest) -> Result<(), Error> {
-        let required = match request.kind {
-            LeaseRequestKind::KeepAlive => RequiredPermission::LeaseWrite(request.lease),
+        let lease = request.lease;
+        let check = |required| self.state_machine.authorize(&request.caller, &[required]);
+
+        match request.kind {
+            LeaseRequestKind::KeepAlive => check(RequiredPermission::LeaseWrite(lease)),
             LeaseRequestKind::TimeToLive { with_keys: true } => {
-                RequiredPermission::LeaseRead(request.lease)
+                check(RequiredPermission::LeaseRead(lease))
+                    .or_else(|_| check(RequiredPermission::LeaseOwner(lease)))
             }
-            LeaseRequestKind::TimeToLive { with_keys: false } => RequiredPermission::Authenticated,
-        };
-        self.state_machine.authorize(&request.caller, &[required])
+            LeaseRequestKind::TimeToLive { with_keys: false } => {
+                check(RequiredPermission::Authenticated)
+            }
+        }
     }
 
     /// Proposes the revocations and checkpoints that are due.

@@ -437,6 +437,10 @@ impl Replica {
                 leases.retain(|lease| lessor.keys(*lease).is_some_and(LeaseKeys::is_empty));
                 out.respond(id, ReplicaResponse::Leases(leases));
             }
+            ReplicaRequest::LeaseOwners(id) => {
+                let owners = self.state_machine.lessor().owners().collect();
+                out.respond(id, ReplicaResponse::LeaseOwners(owners));
+            }
             ReplicaRequest::LeaseReport(id, leases, auth_info) => {
                 let response = self.report_leases(leases.as_deref(), &auth_info, now_ms);
                 out.respond(id, response);

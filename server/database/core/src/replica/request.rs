@@ -1,5 +1,7 @@
 //! Requests of the local client connections and their responses.
 
+use std::sync::Arc;
+
 use kvorum_proto::kvorumpb::{Command, MemberChange};
 
 use crate::auth::AuthInfo;
@@ -21,6 +23,8 @@ pub enum ReplicaRequest {
     Leases(RequestId, AuthInfo),
     /// Returns those of these leases that have no keys on this member.
     UnusedLeases(RequestId, Vec<LeaseId>),
+    /// Returns the leases that have an owner on this member.
+    LeaseOwners(RequestId),
     /// Returns the leases with these IDs, or those that expire first, limited to leases whose keys the caller may read.
     /// Rejected unless this member is the leader.
     LeaseReport(RequestId, Option<Vec<LeaseId>>, AuthInfo),
@@ -54,6 +58,8 @@ pub enum ReplicaResponse {
     LeaseTimeToLive(Option<LeaseTimeToLive>),
     /// IDs of leases.
     Leases(Vec<LeaseId>),
+    /// Leases and their owners, by ID.
+    LeaseOwners(Vec<(LeaseId, Arc<str>)>),
     /// Overview of the leases.
     LeaseReport(LeaseReport),
     /// Everything acknowledged before the request is visible.

@@ -29,6 +29,18 @@ impl MemberHandle {
         }
     }
 
+    /// Returns the leases that have an owner, as this member has applied them, by ID.
+    ///
+    /// # Errors
+    /// Returns an error if the member is stopping.
+    pub async fn lease_owners(&self) -> Result<Vec<(LeaseId, Arc<str>)>, Error> {
+        match self.call_replica(ReplicaRequest::LeaseOwners).await? {
+            ReplicaResponse::LeaseOwners(owners) => Ok(owners),
+            ReplicaResponse::Rejected(error) => Err(error),
+            _ => mismatched_response(),
+        }
+    }
+
     /// Records which client renewed a lease. A TTL of 0 means that the lease does not exist.
     pub(crate) fn record_renewal(
         &self,

@@ -214,6 +214,8 @@ fn write_database(
 fn without_checkpoint(lease: Bytes) -> Result<Bytes, prost::DecodeError> {
     let lease = Lease {
         remaining_ttl: 0,
+        // etcd would keep the name while its users change.
+        owner: String::new(),
         ..Lease::decode(lease)?
     };
     Ok(lease.encode_to_vec().into())

@@ -180,6 +180,7 @@ impl ChangeLog {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::LeaseTerms;
 
     fn log() -> (ChangeLog, (i64, i64)) {
         let record = |main, sub, kv: &'static [u8]| Record {
@@ -195,10 +196,13 @@ mod tests {
             leases: vec![Lease {
                 id: 7,
                 ttl: 60,
-                remaining_ttl: 0,
+                ..Lease::default()
             }],
             records: vec![record(5, 0, b"a"), record(6, 0, b"b"), record(6, 1, b"c")],
-            lease_update: Some(LeaseUpdate::new(None, &[(7, 60)].into())),
+            lease_update: Some(LeaseUpdate::new(
+                None,
+                &[(7, LeaseTerms::unowned(60))].into(),
+            )),
         };
 
         (log, (5, 6))

@@ -4,6 +4,7 @@
 //! Each state has all leases, and each change log their changes. Both are optional: backups of feature level 1 may lack them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_member::StateRows;
@@ -13,15 +14,37 @@ use prost::Message;
 /// Row of a state with its [`LeaseUpdate`].
 const LEASES_ROW: &str = "backup/leases";
 
-/// Granted TTLs in seconds, by lease ID.
-pub(crate) type LeaseTable = BTreeMap<i64, i64>;
+/// Leases by ID.
+pub(crate) type LeaseTable = BTreeMap<i64, LeaseTerms>;
+
+/// What a backup keeps of a lease.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LeaseTerms {
+    /// Granted TTL, in seconds.
+    pub ttl_s: i64,
+    pub owner: Option<Arc<str>>,
+}
+
+impl LeaseTerms {
+    pub(crate) const fn unowned(ttl_s: i64) -> Self {
+        Self { ttl_s, owner: None }
+    }
+
+    fn of(lease: &Lease) -> Self {
+        Self {
+            ttl_s: lease.ttl,
+            owner: (!lease.owner.is_empty()).then(|| lease.owner.as_str().into()),
+        }
+    }
+}
 
 /// Returns a lease that starts with its full TTL.
-pub(crate) const fn full_lease((id, ttl): (i64, i64)) -> Lease {
+pub(crate) fn full_lease((id, terms): (i64, LeaseTerms)) -> Lease {
     Lease {
         id,
-        ttl,
+        ttl: terms.ttl_s,
         remaining_ttl: 0,
+        owner: terms.owner.as_deref().unwrap_or_default().to_owned(),
     }
 }
 
@@ -44,9 +67,10 @@ pub(crate) struct LeaseUpdate {
 impl LeaseUpdate {
     /// Returns the update from `earlier` to `current`, or a complete one without `earlier`.
     pub(crate) fn new(earlier: Option<&LeaseTable>, current: &LeaseTable) -> Self {
-        let is_new =
-            |(id, ttl): &(i64, i64)| earlier.and_then(|earlier| earlier.get(id)) != Some(ttl);
-        let leases = current.iter().map(|(id, ttl)| (*id, *ttl));
+        let is_new = |(id, terms): &(i64, LeaseTerms)| {
+            earlier.and_then(|earlier| earlier.get(id)) != Some(terms)
+        };
+        let leases = current.iter().map(|(id, terms)| (*id, terms.clone()));
         let earlier_ids = earlier.into_iter().flat_map(LeaseTable::keys).copied();
         Self {
             is_complete: earlier.is_none(),
@@ -64,7 +88,11 @@ impl LeaseUpdate {
         for id in &self.ended {
             table.remove(id);
         }
-        table.extend(self.granted.iter().map(|lease| (lease.id, lease.ttl)));
+        table.extend(
+            self.granted
+                .iter()
+                .map(|lease| (lease.id, LeaseTerms::of(lease))),
+        );
         table
     }
 

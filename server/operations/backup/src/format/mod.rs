@@ -17,5 +17,5 @@ pub use encryption::{DecryptionKeys, EncryptionError, PrivateKey};
 pub(crate) use encryption::{PublicKey, decrypt, encrypt};
 pub use file_name::{BackupFile, Entry, SnapshotFile, TimelineId};
 pub(crate) use file_name::{Digest, EntryKind};
-pub(crate) use lease_update::{LeaseTable, LeaseUpdate, full_lease};
+pub(crate) use lease_update::{LeaseTable, LeaseTerms, LeaseUpdate, full_lease};
 pub(crate) use rows::{decode_rows, encode_rows, is_undated, undated_row};

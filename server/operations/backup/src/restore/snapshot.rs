@@ -38,7 +38,7 @@ use super::access_control::LaterAccess;
 use super::initial_cluster::InitialMembers;
 use super::options::RestoreOptions;
 use super::site_state::{event_writes, restore_site};
-use crate::format::{LeaseTable, full_lease};
+use crate::format::{LeaseTable, LeaseTerms, full_lease};
 use crate::offline::{
     OfflineError, canonical_record, initial_metadata, open, reject_database_copy, rejected,
 };
@@ -402,7 +402,7 @@ impl RestoreJob {
     }
 
     /// Keeps the leases that have keys, and those in `live`. All get their full TTL, because a checkpoint in the
-    /// snapshot may have been renewed since.
+    /// snapshot may have been renewed since. Only `live` has owners, because the user may have been replaced since too.
     fn remove_ended_leases(&mut self, live: LeaseTable) {
         let attached: HashSet<i64> = self.leased_keys.values().copied().collect();
         let with_keys = self
@@ -410,7 +410,9 @@ impl RestoreJob {
             .values()
             .filter(|lease| attached.contains(&lease.id));
 
-        let kept = with_keys.map(|lease| (lease.id, lease.ttl)).chain(live);
+        let kept = with_keys
+            .map(|lease| (lease.id, LeaseTerms::unowned(lease.ttl)))
+            .chain(live);
         self.leases = kept.map(|lease| (lease.0, full_lease(lease))).collect();
     }
 
@@ -433,7 +435,7 @@ impl RestoreJob {
             let lease = decode_meta(&record.kv).map_or(0, |meta| meta.lease);
             if lease != 0 {
                 // If the lease ended before its TTL was archived, its keys were about to be deleted.
-                let expired = full_lease((lease, EXPIRED_LEASE_TTL_S));
+                let expired = full_lease((lease, LeaseTerms::unowned(EXPIRED_LEASE_TTL_S)));
                 self.leases.entry(lease).or_insert(expired);
             }
 

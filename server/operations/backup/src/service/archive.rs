@@ -23,7 +23,7 @@ use tracing::{debug, warn};
 use super::error::BackupError;
 use super::writer::History;
 use crate::backup_target::spool::Spool;
-use crate::format::{ChangeLog, LeaseTable, Mark, full_lease};
+use crate::format::{ChangeLog, LeaseTable, LeaseTerms, Mark, full_lease};
 use crate::keys::MemberKeys;
 
 /// Revision polling interval, and therefore the precision of a point-in-time restore.
@@ -343,6 +343,13 @@ impl History for Archive {
             Err(error) => debug!(%error, "failed to query the TTLs of new leases"),
         }
         self.local.lock().leases.clone_from(&table);
+
+        // Not kept with the TTLs, because a lease can lose its owner.
+        for (id, owner) in self.handle.lease_owners().await.unwrap_or_default() {
+            if let Some(terms) = table.get_mut(&id.0) {
+                terms.owner = Some(owner);
+            }
+        }
         Some(table)
     }
 
@@ -384,7 +391,7 @@ async fn granted_ttls(handle: &MemberHandle, ids: Vec<i64>) -> Result<LeaseTable
 
         for response in try_join_all(queries).await? {
             if response.granted_ttl > 0 {
-                table.insert(response.id, response.granted_ttl);
+                table.insert(response.id, LeaseTerms::unowned(response.granted_ttl));
             }
         }
     }

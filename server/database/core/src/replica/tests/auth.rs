@@ -12,11 +12,11 @@ use crate::error::Error;
 use crate::lease::LeaseTimeToLive;
 use crate::types::LeaseId;
 
-fn auth(op: auth_op::Op) -> Op {
+pub(super) fn auth(op: auth_op::Op) -> Op {
     Op::Auth(kvorumpb::AuthOp { op: Some(op) })
 }
 
-fn user(name: &str, role: &str) -> [Op; 2] {
+pub(super) fn user(name: &str, role: &str) -> [Op; 2] {
     let add = kvorumpb::UserAdd {
         name: name.into(),
         ..Default::default()
@@ -43,7 +43,7 @@ fn grant(kind: Type, prefix: &str, end: &str) -> Op {
     }))
 }
 
-fn put(key: &str, lease: i64) -> Op {
+pub(super) fn put(key: &str, lease: i64) -> Op {
     Op::Put(pb::PutRequest::new(key, "").with_lease(lease))
 }
 
@@ -117,7 +117,12 @@ fn etcd_14571_members_agree_on_permissions() {
 }
 
 /// Renews a lease. Returns its TTL or the error.
-fn renew(cluster: &mut Cluster, member: u64, lease: i64, caller: &AuthInfo) -> Result<i64, Error> {
+pub(super) fn renew(
+    cluster: &mut Cluster,
+    member: u64,
+    lease: i64,
+    caller: &AuthInfo,
+) -> Result<i64, Error> {
     let request = |id| ReplicaRequest::KeepAlive(id, LeaseId(lease), caller.clone());
     let id = cluster.submit(member, request);
     match cluster.response(member, id) {
@@ -127,7 +132,7 @@ fn renew(cluster: &mut Cluster, member: u64, lease: i64, caller: &AuthInfo) -> R
     }
 }
 
-fn time_to_live(
+pub(super) fn time_to_live(
     cluster: &mut Cluster,
     member: u64,
     lease: i64,

@@ -5,6 +5,7 @@ mod auth;
 mod cluster;
 mod failover;
 mod forks;
+mod lease_owners;
 mod leases;
 mod untrusted_peers;
 mod upgrade;

@@ -148,7 +148,7 @@ fn snapshot() -> Vec<u8> {
     let lease = Lease {
         id: 77,
         ttl: 100,
-        remaining_ttl: 0,
+        ..Lease::default()
     };
     let leases = [(LeaseId(77), lease.encode_to_vec().into())];
     writer.leases(&leases).expect("written");

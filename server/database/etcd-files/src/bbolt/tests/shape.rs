@@ -190,7 +190,7 @@ fn snapshot_round_trips() {
         SnapshotItem::Lease(Lease {
             id: 77,
             ttl: 100,
-            remaining_ttl: 0,
+            ..Lease::default()
         }),
     ];
     assert_eq!(items, expected);

@@ -53,7 +53,7 @@ fn lease(id: i64, encoded_id: i64) -> MetadataWrite {
     let lease = Lease {
         id: encoded_id,
         ttl: 60,
-        remaining_ttl: 0,
+        ..Lease::default()
     };
     MetadataWrite::LeasePut(LeaseId(id), lease.encode_to_vec().into())
 }
