@@ -257,25 +257,30 @@ fn attack(
     ]
 }
 
-/// Reviews and confirms the lockout of `c`, as a script would, and returns the output.
-pub(crate) fn lock_out(member: &Member, rejected: &[String]) -> String {
-    let mut args = vec!["member", "remove", "c", "--compromised"];
-    args.extend(rejected.iter().flat_map(|item| ["--reject", item]));
+/// Reviews and confirms the lockout of `c`, as a script would. Returns the review and the report.
+fn review_and_lock_out(member: &Member, flags: &[&str]) -> (String, String) {
+    let args = [&["member", "remove", "c", "--compromised"], flags].concat();
 
     until(|| {
         let review = succeeded(&member.run_cli(&args)).expect_err("a lockout needs a confirmation");
-        assert!(
-            rejected
-                .iter()
-                .all(|item| review.contains(&format!("REJECTED {item}"))),
-            "{review}"
-        );
         let code = review
             .split_whitespace()
             .last()
             .expect("ends with the code");
-        succeeded(&member.run_cli(&[&args[..], &["--confirm", code]].concat()))
+        let report = succeeded(&member.run_cli(&[&args[..], &["--confirm", code]].concat()));
+        report.map(|report| (review, report))
     })
+}
+
+/// Locks out `c` and the `rejected` items, and returns the output.
+pub(crate) fn lock_out(member: &Member, rejected: &[String]) -> String {
+    let flags = Vec::from_iter(rejected.iter().flat_map(|item| ["--reject", item]));
+    let (review, report) = review_and_lock_out(member, &flags);
+
+    for item in rejected {
+        assert!(review.contains(&format!("REJECTED {item}")), "{review}");
+    }
+    report
 }
 
 #[test]
@@ -411,6 +416,9 @@ fn wait_for_new_key(member: &Member, managed: &Files, stolen: &Files) {
 #[test]
 #[ignore = "slow tier: long"]
 fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
+    const NEW_FILES: &str =
+        "need new files wherever they use a key from the stolen host: scanner. ";
+
     let dir = TestDir::new("theft-keys");
     let mut cluster = Cluster::joined(["a", "b", "c"].map(|name| Member::with_ca(&dir, name)));
     let issue = |index: usize, user: &str, flags: &[&str]| {
@@ -420,6 +428,9 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let kept = issue(2, "kept", &["--admin"]);
     let root_role = issue(2, "root", &[]);
     let billing = issue(2, "billing", &["--prefix", "/billing/"]);
+    let scanner = issue(2, "scanner", &["--all-keys"]);
+    let of_rejected_user = issue(1, "mallory", &["--admin"]);
+    cluster.members[0].run_ok(&["user", "add", "mallory", "--no-password"]);
     let renewed = issue(0, "till", &["--managed"]);
     let elsewhere = issue(1, "bob", &["--admin"]);
     issue(1, "shop", &["--prefix", "/shop/"]);
@@ -449,34 +460,35 @@ fn keys_from_the_stolen_host_are_rejected_or_listed_until_replaced() {
     let serial =
         |files: &Files| Serial::from_certificate(&certificates(&files.cert)[0]).expect("valid");
     let keep = format!("--keep=certificate/{}", serial(&kept));
+    let keep_application = format!("--keep=certificate/{}", serial(&billing));
     let reject = format!("--reject=certificate/{}", serial(&copied));
-    let args = [
-        "member",
-        "remove",
-        "c",
-        "--compromised",
+    let flags = [
         "--since=1s",
         &keep,
+        &keep_application,
         &reject,
+        "--reject=user/mallory",
     ];
-    let report = until(|| {
-        let review = succeeded(&first.run_cli(&args)).expect_err("needs a confirmation");
-        assert!(
-            review.contains("for billing, key generated on c,"),
-            "{review}"
-        );
-        assert_eq!(review.matches("REJECTED").count(), 4, "{review}");
-        let code = review
-            .split_whitespace()
-            .last()
-            .expect("ends with the code");
-        succeeded(&first.run_cli(&[&args[..], &["--confirm", code]].concat()))
-    });
+    let (review, report) = review_and_lock_out(first, &flags);
+    for part in ["for billing, key generated on c,", NEW_FILES] {
+        assert!(review.contains(part), "{review}");
+    }
+    let (_, choices) = review
+        .split_once("Administrators' keys")
+        .expect("a heading");
+    assert_eq!(choices.matches("REJECTED").count(), 7, "{review}");
+    assert!(report.contains(NEW_FILES), "{report}");
     assert!(!report.contains("shop ("), "{report}");
 
     let served = [&ada, &root_role, &kept, &elsewhere, &billing]
         .map(|files| is_served(first.address(), files, "/version"));
     assert_eq!(served, [false, false, true, true, true]);
+    for files in [&scanner, &of_rejected_user] {
+        assert!(!is_served(first.address(), files, "/version"));
+    }
+
+    let new_scanner = first.issue(&dir.path().join("new-scanner"), "scanner", &[]);
+    assert!(is_served(first.address(), &new_scanner, "/version"));
 
     renew("app", "billing");
     let replacement = first.issue(

@@ -1,5 +1,7 @@
 //! Lockout of a stolen host: the review of all that has access, its confirmation, and the remaining tasks.
 
+use std::collections::BTreeSet;
+
 use kvorum_types::MemberId;
 use serde::{Deserialize, Serialize};
 
@@ -42,6 +44,21 @@ pub struct AccessItem {
     pub group: AccessGroup,
     /// True if it was created or changed in the period.
     pub is_recent: bool,
+    /// User of a certificate. Unless that is root, the certificate is rejected together with its user.
+    pub user: Option<String>,
+}
+
+impl AccessItem {
+    /// Returns `true` if this item loses its access when the items with the `rejected` IDs do. A lockout deletes a rejected
+    /// user, whose certificates would otherwise stay administrators, or open the account of a later user of that name.
+    #[must_use]
+    pub fn is_rejected(&self, rejected: &[String]) -> bool {
+        let deletable = self.user.as_ref().filter(|user| *user != "root");
+
+        self.group == AccessGroup::Stolen
+            || rejected.contains(&self.id)
+            || deletable.is_some_and(|user| rejected.contains(&format!("user/{user}")))
+    }
 }
 
 /// Section of a review.
@@ -53,7 +70,7 @@ pub enum AccessGroup {
     Stolen,
     /// Key with an administrator's rights that was generated on the stolen host. Rejected by default.
     ExposedAdministrator,
-    /// Application's key that was generated on the stolen host. Kept by default, and then a task until it is revoked.
+    /// Application's key that was generated on the stolen host. Rejected by default; if it is kept, it is a task until it is revoked.
     ExposedApplication,
     /// Receives the new keys.
     Member,
@@ -69,6 +86,12 @@ pub enum AccessGroup {
 }
 
 impl AccessGroup {
+    /// Returns `true` if the items of this section are rejected unless an administrator keeps them.
+    #[must_use]
+    pub const fn is_rejected_by_default(self) -> bool {
+        matches!(self, Self::ExposedAdministrator | Self::ExposedApplication)
+    }
+
     /// All sections with their headings, in order.
     pub const ALL: [(Self, &str); 8] = [
         (Self::Stolen, "On the stolen host; always locked out"),
@@ -78,7 +101,7 @@ impl AccessGroup {
         ),
         (
             Self::ExposedApplication,
-            "Applications' keys that were generated on the stolen host; the thief can use them until you replace them",
+            "Applications' keys that were generated on the stolen host; locked out unless you keep them",
         ),
         (Self::Member, "Members that receive the new keys"),
         (Self::Administrator, "Administrators"),
@@ -110,17 +133,33 @@ impl LockoutReview {
 
     /// Returns the IDs of the items that are rejected unless an administrator keeps them.
     pub fn rejected_by_default(&self) -> impl Iterator<Item = &String> {
-        let items = self.section(AccessGroup::ExposedAdministrator);
-        items.map(|item| &item.id)
+        let items = self.items.iter();
+        let exposed = items.filter(|item| item.group.is_rejected_by_default());
+        exposed.map(|item| &item.id)
     }
 
-    /// Returns the request that confirms all items except those with the `rejected` IDs.
+    /// Says which applications stop when the `rejected` items lose their access, and what to do. Returns `None` if none does.
+    #[must_use]
+    pub fn describe_new_files(&self, rejected: &[String]) -> Option<String> {
+        let names: BTreeSet<&str> = self
+            .section(AccessGroup::ExposedApplication)
+            .filter(|item| item.is_rejected(rejected))
+            .filter_map(|item| item.user.as_deref())
+            .collect();
+
+        (!names.is_empty()).then(|| {
+            format!(
+                "These applications need new files wherever they use a key from the stolen host: {}. After the lockout, \
+                 run `kvorum app add NAME --out-dir NEW_DIR` for each, and restart it with those files.",
+                Vec::from_iter(names).join(", ")
+            )
+        })
+    }
+
+    /// Returns the request that confirms all items except those that are [rejected](AccessItem::is_rejected).
     #[must_use]
     pub fn confirm(&self, rejected: &[String]) -> LockoutRequest {
-        let kept = self
-            .items
-            .iter()
-            .filter(|item| item.group != AccessGroup::Stolen && !rejected.contains(&item.id));
+        let kept = self.items.iter().filter(|item| !item.is_rejected(rejected));
         LockoutRequest {
             member: self.member_id.to_string(),
             confirmed: kept.map(|item| item.fingerprint.clone()).collect(),

@@ -66,10 +66,14 @@ fn review_view(
     toggled: RwSignal<Vec<String>>,
     confirm: ConfirmContext,
 ) -> AnyView {
+    let stored = StoredValue::new(review.clone());
+    let rejected =
+        Signal::derive(move || stored.with_value(|review| rejected_ids(review, &toggled.get())));
+
     let section = |(group, heading): (AccessGroup, &'static str)| {
         let items: Vec<_> = review
             .section(group)
-            .map(|item| item_view(item, toggled))
+            .map(|item| item_view(item, toggled, rejected))
             .collect();
         let none = items
             .is_empty()
@@ -81,12 +85,16 @@ fn review_view(
     let label = format!("Lock out {}", review.member_name);
     let sections = AccessGroup::ALL.map(section).collect_view();
 
-    let review = StoredValue::new(review.clone());
+    let new_files = move || {
+        let text = stored.with_value(|review| review.describe_new_files(&rejected.get()));
+        text.map(|text| view! { <p><strong>{text}</strong></p> })
+    };
     let on_click = move |_| {
-        confirm.open(review.with_value(|review| confirmation(review, &toggled.get_untracked())))
+        confirm.open(stored.with_value(|review| confirmation(review, &toggled.get_untracked())))
     };
     view! {
         {sections}
+        {new_files}
         <p class="muted small">
             "Also kept: "{unlisted}". The "<a href="/events">"audit log"</a>" has "{events}" in this period."
         </p>
@@ -95,12 +103,28 @@ fn review_view(
     .into_any()
 }
 
-fn item_view(item: &AccessItem, toggled: RwSignal<Vec<String>>) -> AnyView {
+/// Returns the IDs of the items whose box is cleared.
+fn rejected_ids(review: &LockoutReview, toggled: &[String]) -> Vec<String> {
+    let items = review.items.iter();
+    let cleared =
+        items.filter(|item| item.group.is_rejected_by_default() != toggled.contains(&item.id));
+    cleared.map(|item| item.id.clone()).collect()
+}
+
+fn item_view(
+    item: &AccessItem,
+    toggled: RwSignal<Vec<String>>,
+    rejected: Signal<Vec<String>>,
+) -> AnyView {
+    let stored = StoredValue::new(item.clone());
     let id = StoredValue::new(item.id.clone());
-    let is_stolen = item.group == AccessGroup::Stolen;
-    let is_kept_by_default = !is_stolen && item.group != AccessGroup::ExposedAdministrator;
-    let is_kept = move || {
-        is_kept_by_default != toggled.with(|toggled| id.with_value(|id| toggled.contains(id)))
+    let is_kept_by_default = !item.group.is_rejected_by_default();
+    let is_kept = move || stored.with_value(|item| !item.is_rejected(&rejected.get()));
+    // It is on the stolen host, or its user is rejected.
+    let is_fixed = move || {
+        let mut others = rejected.get();
+        others.retain(|other| *other != id.get_value());
+        stored.with_value(|item| item.is_rejected(&others))
     };
     let toggle = move |event| {
         toggled.update(|toggled| {
@@ -113,7 +137,7 @@ fn item_view(item: &AccessItem, toggled: RwSignal<Vec<String>>) -> AnyView {
 
     view! {
         <label class="option access-item">
-            <input type="checkbox" prop:checked=is_kept disabled=is_stolen on:change=toggle/>
+            <input type="checkbox" prop:checked=is_kept disabled=is_fixed on:change=toggle/>
             <span>
                 <code>{item.id.clone()}</code>" "{item.detail.clone()}" "
                 {item.is_recent.then(|| view! { <strong>"Recent"</strong> })}
@@ -125,20 +149,24 @@ fn item_view(item: &AccessItem, toggled: RwSignal<Vec<String>>) -> AnyView {
 
 fn confirmation(review: &LockoutReview, toggled: &[String]) -> Confirmation {
     let name = &review.member_name;
-    let mut rejected: Vec<String> = review.rejected_by_default().cloned().collect();
+    let rejected = rejected_ids(review, toggled);
     let mut flags = String::new();
     for id in toggled {
-        if rejected.extract_if(.., |other| other == id).count() > 0 {
-            flags += " --keep ";
+        flags += if rejected.contains(id) {
+            " --reject "
         } else {
-            flags += " --reject ";
-            rejected.push(id.clone());
-        }
+            " --keep "
+        };
         flags += &shell_word(id.as_bytes());
     }
 
     let text = "This removes the member, and replaces the CA and the cluster key. Applications on other hosts keep working, \
                 unless their key is locked out. All sessions end, so sign in again afterward; the Overview then lists what remains to be done.";
+
+    let text = match review.describe_new_files(&rejected) {
+        Some(new_files) => format!("{text} {new_files}"),
+        None => text.to_owned(),
+    };
 
     let request = review.confirm(&rejected);
     let run = move || {
@@ -149,11 +177,5 @@ fn confirmation(review: &LockoutReview, toggled: &[String]) -> Confirmation {
         "kvorum member remove {} --compromised{flags}",
         review.member_id
     );
-    Confirmation::new(
-        format!("Lock out {name}?"),
-        text.to_owned(),
-        "Lock out",
-        command,
-        run,
-    )
+    Confirmation::new(format!("Lock out {name}?"), text, "Lock out", command, run)
 }

@@ -19,7 +19,8 @@ With --compromised, the command first shows the members, the administrators, the
 all recent changes. Only what you confirm keeps its access. It then removes the member, replaces the
 CA and the cluster key, and ends all sessions and tokens. Applications on other hosts keep working,
 unless the review rejects their managed key: their member then replaces it, and they need a restart.
-Administrators' keys that were generated on the stolen host are locked out unless you --keep them.";
+Keys that were generated on the stolen host are locked out unless you --keep them. The review names
+the applications that then need new files.";
 
 #[derive(Debug, Args)]
 #[command(next_help_heading = "Stolen host")]
@@ -34,8 +35,8 @@ pub(crate) struct LockoutArgs {
     /// Also lock out this item of the review, such as user/mallory; may be repeated
     #[arg(long, value_name = "ITEM", requires = "compromised")]
     reject: Vec<String>,
-    /// Do not lock out this administrator's key, although it was generated on the stolen host. Use this only if you are
-    /// sure that the key was deleted there before the theft
+    /// Do not lock out this key, although it was generated on the stolen host. Unless it was deleted there before the
+    /// theft, the thief can use it until you revoke it
     #[arg(long, value_name = "ITEM", requires = "compromised")]
     keep: Vec<String>,
     /// Confirm without a prompt, using the code that an earlier run printed with its review
@@ -81,7 +82,7 @@ impl LockoutArgs {
         }
 
         let report = client.call(endpoints::LockOut, &review.confirm(&rejected))?;
-        describe_report(&review, &report)
+        describe_report(&review, &rejected, &report)
     }
 
     /// Returns the IDs of the items that lose their access.
@@ -108,7 +109,7 @@ impl LockoutArgs {
         let by_default: Vec<_> = review.rejected_by_default().collect();
         if let Some(other) = keep.iter().find(|id| !by_default.contains(id)) {
             bail!(
-                "--keep: {other:?} is not an administrator's key from that host; nothing was changed"
+                "--keep: {other:?} is not a key from that host that can be kept; nothing was changed"
             );
         }
 
@@ -135,7 +136,7 @@ fn describe_review(review: &LockoutReview, rejected: &[String]) -> Result<String
     for (group, heading) in AccessGroup::ALL {
         writeln!(text, "\n{heading}:")?;
         for item in review.section(group) {
-            let mark = match (rejected.contains(&item.id), item.is_recent) {
+            let mark = match (item.is_rejected(rejected), item.is_recent) {
                 (true, _) => "REJECTED",
                 (false, true) => "*",
                 (false, false) => " ",
@@ -156,10 +157,17 @@ fn describe_review(review: &LockoutReview, rejected: &[String]) -> Result<String
         text,
         "\n* Created or changed since {since}. Also kept: {unlisted}, which an earlier --since shows."
     )?;
+    if let Some(new_files) = review.describe_new_files(rejected) {
+        writeln!(text, "\n{}", escape_for_terminal(&new_files))?;
+    }
     Ok(text)
 }
 
-fn describe_report(review: &LockoutReview, report: &LockoutReport) -> Result<String> {
+fn describe_report(
+    review: &LockoutReview,
+    rejected: &[String],
+    report: &LockoutReport,
+) -> Result<String> {
     // A replacement may have the same name.
     let (name, id) = (escape_for_terminal(&review.member_name), review.member_id);
     let mut text = format!(
@@ -170,7 +178,8 @@ fn describe_report(review: &LockoutReview, report: &LockoutReport) -> Result<Str
     }
 
     text += "\nWhat remains for you to do:\n";
-    for (number, task) in (1..).zip(&report.tasks) {
+    let new_files = review.describe_new_files(rejected);
+    for (number, task) in (1..).zip(new_files.iter().chain(&report.tasks)) {
         writeln!(text, "{number}. {}", escape_for_terminal(task))?;
     }
     writeln!(

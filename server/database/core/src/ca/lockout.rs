@@ -323,8 +323,7 @@ impl CaState {
         self.update_removal_revocations();
     }
 
-    /// Marks the applications' keys that were generated on the stolen host. They were confirmed, because rejecting them
-    /// would stop applications on other hosts.
+    /// Marks the applications' keys that were generated on the stolen host. An administrator has chosen to keep them.
     fn mark_exposed(&mut self, host: &str, members: &ClusterMembership) {
         for key in self.client_keys.values_mut() {
             let is_exposed = was_on_host(key, host, |id| members.get(id).is_some());

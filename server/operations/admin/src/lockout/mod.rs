@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use data_encoding::HEXLOWER;
 use kvorum_admin_api::health::{CheckName, CheckRemedy, CheckSeverity, HealthCheck, member_label};
-use kvorum_admin_api::lockout::{AccessGroup, LockoutReport, LockoutRequest, LockoutReview};
+use kvorum_admin_api::lockout::{LockoutReport, LockoutRequest, LockoutReview};
 use kvorum_admin_api::quorum::Quorum;
 use kvorum_admin_api::{MemberRole, MemberStatus};
 use kvorum_core::lockout::{ExposedSecrets, exposed_secrets};
@@ -81,13 +81,12 @@ async fn begin(
 ) -> Result<String, AdminError> {
     let current = review(admin, &request.member, Timestamp::MAX).await?;
     let requested: BTreeSet<&String> = request.confirmed.iter().collect();
-    let items = current
-        .items
-        .iter()
-        .filter(|item| item.group != AccessGroup::Stolen);
-    let kept: Vec<_> = items
-        .filter(|item| requested.contains(&item.fingerprint))
-        .collect();
+    let items = current.items.iter();
+    let unconfirmed = items
+        .clone()
+        .filter(|item| !requested.contains(&item.fingerprint));
+    let rejected: Vec<_> = unconfirmed.map(|item| item.id.clone()).collect();
+    let kept: Vec<_> = items.filter(|item| !item.is_rejected(&rejected)).collect();
 
     let mut members = admin.overview().members;
     members.retain(|member| {

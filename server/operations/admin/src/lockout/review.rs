@@ -175,6 +175,7 @@ fn item(
         detail,
         group,
         is_recent,
+        user: None,
     }
 }
 
@@ -215,7 +216,8 @@ fn key_item(
         key.kind() == CertificateKind::Admin || key.user == ROOT_USER || auth.is_root(&key.user);
     let remaining =
         |id: MemberId| id.0 != stolen.id && members.iter().any(|member| member.id == id.0);
-    let is_from_stolen = was_on_host(key, &stolen.name, remaining);
+    let is_from_stolen = was_on_host(key, &stolen.name, remaining)
+        || key.hosts.iter().any(|host| host.member_id == stolen.id);
     let is_managed = key.renewal() == KeyRenewal::Managed;
     let group = match (is_administrator, is_managed) {
         _ if is_lost_with(key, MemberId(stolen.id), remaining) => AccessGroup::Stolen,
@@ -244,13 +246,17 @@ fn key_item(
     } else {
         format!("new key of {created}, chosen by the holder of a key from {origin}")
     };
-    item(
+    let item = item(
         format!("certificate/{:x}", key.id),
         &key_fingerprint(key),
         format!("for {}, {detail}{doubt}", shell_quote(&key.user)),
         group,
         created >= since,
-    )
+    );
+    AccessItem {
+        user: Some(key.user.clone()),
+        ..item
+    }
 }
 
 /// Returns the users and roles. They have no timestamps, so one counts as recent if a recent event has changed it.
