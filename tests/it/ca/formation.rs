@@ -224,6 +224,9 @@ fn secret_admits_only_listed_names_until_a_host_is_stolen() {
     wait_status(&hosts[2], &["`kvorum member admit c`"]);
     hosts[1].run_ok(&["member", "admit", "c"]);
     until(|| as_shop(&hosts[2], &["put", "/back", ""]));
+
+    let removal = until(|| succeeded(&hosts[0].run_cli(&["member", "remove", "c"])));
+    assert!(removal.contains("keeps the bootstrap secret"), "{removal}");
 }
 
 #[test]

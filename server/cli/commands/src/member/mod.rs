@@ -301,6 +301,7 @@ impl Target {
 fn remove(target: &Target, yes: YesFlag) -> Result<String> {
     // Requested first, because the member may be removing itself.
     let ca = target.cluster.client()?.get(endpoints::GetCa)?;
+    let overview = target.cluster.client()?.get(endpoints::GetOverview)?;
     let backups = target.cluster.client()?.get(endpoints::GetBackupOverview)?;
     let backup_member = backups
         .setting(BACKUP_MEMBER)
@@ -320,6 +321,10 @@ fn remove(target: &Target, yes: YesFlag) -> Result<String> {
             "Its disk still holds the key of the cluster CA. Wipe it, or if it is out of your control, run:\n  \
              kvorum member remove {id} --compromised\n"
         );
+    }
+    if overview.identity.is_declared {
+        text += "It also keeps the bootstrap secret, with which it could take the place of any host that is down. Replace \
+                 the secret on all remaining hosts, after the lockout if you run one. To generate one:\n  openssl rand -hex 32\n";
     }
     Ok(text)
 }

@@ -8,8 +8,8 @@ use kvorum_admin_api::{MemberAction, MemberId, MemberRole, Overview};
 use crate::components::dialogs::confirm::{Confirmation, SendChange};
 use crate::text::bytes::shell_word;
 
-const DECLARED_WARNING: &str = "To swap a declared host, do not remove its member: an empty host with the same name replaces it \
-     automatically.";
+const DECLARED_WARNING: &str = "The host also keeps the bootstrap secret, so replace that on all remaining hosts. To swap a \
+     declared host, do not remove its member: an empty host with the same name replaces it automatically.";
 
 /// Returns the label of an action's button.
 pub const fn label(action: MemberAction) -> &'static str {
