@@ -367,13 +367,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "kvorum-ctl",
-        workspace: &[
-            "kvorum-host",
-            "kvorum-net",
-            "kvorum-pki",
-            "kvorum-proto",
-            "kvorum-types",
-        ],
+        workspace: &["kvorum-host", "kvorum-net", "kvorum-pki", "kvorum-proto"],
         only: None,
         deny_direct: &["raft", "redb"],
         deny_transitive: &[],

@@ -15,6 +15,8 @@ use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
 use serde_json::{Value, json};
 
+use crate::support::certificates::issue_without_user;
+
 /// Commands that work on the files of their own host, or that belong to etcdctl and so use etcd's API.
 const NOT_ADMINISTRATIVE: &str = "serve, etcd, init, join, member rejoin, member verify, demo, doctor, restore, migrate, \
     snapshot, ca create, recover inspect, recover force-single, recover reinstate, recover set-aside, app renew, \
@@ -580,8 +582,9 @@ fn token_overrides_certificate_and_needs_root_role() {
     let dir = TestDir::new("admin-tokens");
     let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
-    let [boss, root, ann] = [("boss", &["--admin"][..]), ("root", &[]), ("ann", &[])]
-        .map(|(user, flags)| member.issue(&dir.path().join(user), user, flags));
+    let boss = member.issue(&dir.path().join("boss"), "boss", &["--admin"]);
+    let [root, ann] =
+        ["root", "ann"].map(|user| issue_without_user(&member, &dir.path().join(user), user));
     enable_auth(&member);
 
     let token = |user: &str| {

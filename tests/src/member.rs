@@ -441,24 +441,21 @@ impl Member {
     }
 
     /// Issues a certificate into `dir` with `kvorum app add`, or with `kvorum admin add` if `flags` has `--admin`. Without
-    /// a flag for its access, the users and roles stay as they are.
+    /// a flag for its access, a user that does not exist is added, and has no roles.
     pub fn issue(&self, dir: &Path, user: &str, flags: &[&str]) -> Files {
         let has_flag = |name: &str| flags.iter().any(|flag| flag.starts_with(name));
         let command = if has_flag("--admin") { "admin" } else { "app" };
 
         // `kvorum app add` requires either access flags or an existing user.
         let needs_user = !has_flag("--admin") && !has_flag("--prefix") && !has_flag("--all-keys");
-        let add_user = || self.run_cli(&["user", "add", user, "--no-password"]);
-        let is_temporary_user = needs_user && add_user().status.success();
+        if needs_user {
+            self.run_cli(&["user", "add", user, "--no-password"]);
+        }
 
         let out_dir = format!("--out-dir={}", dir.display());
         let mut args = [&[command, "add", user, &out_dir], flags].concat();
         args.retain(|arg| *arg != "--admin");
         self.run_ok(&args);
-
-        if is_temporary_user {
-            self.run_ok(&["ctl", "user", "delete", user]);
-        }
         Files::in_dir(dir, user)
     }
 

@@ -81,6 +81,7 @@ pub(crate) fn run(started: Started, read: ReadSettings<'_>) -> Result<ProcessExi
 
     let admin_api = AdminApi {
         router: Arc::default(),
+        accounts: Arc::default(),
         user_paths: KEY_COMMAND_ROUTES.map(|route| route.path).into(),
         runtime: runtime.handle().clone(),
     };

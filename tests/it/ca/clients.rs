@@ -8,6 +8,7 @@ use kvorum_tests::process::TestDir;
 use kvorum_tests::reference;
 
 use crate::client_libraries;
+use crate::support::certificates::issue_without_user;
 
 fn assert_success(output: &Output) -> String {
     assert!(output.status.success(), "{}", text(output));
@@ -40,8 +41,8 @@ fn enable_auth(member: &Member) {
 fn etcdctl_authenticates_by_certificate_or_password() {
     let dir = TestDir::new("users");
     let member = Member::with_ca(&dir, "a").started();
-    let app = member.issue(dir.path(), "app", &[]);
-    let unknown_user = member.issue(dir.path(), "unknown", &[]);
+    let app = issue_without_user(&member, dir.path(), "app");
+    let unknown_user = issue_without_user(&member, dir.path(), "unknown");
     enable_auth(&member);
     assert_success(&member.etcdctl(&app, &["put", "/app/a", "1"]));
 

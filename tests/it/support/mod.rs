@@ -1,6 +1,7 @@
 //! Helpers that several features share. The harness itself is the library `kvorum_tests`.
 
 pub(crate) mod background_client;
+pub(crate) mod certificates;
 pub(crate) mod compare;
 pub(crate) mod faketime;
 pub(crate) mod files;

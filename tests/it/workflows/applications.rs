@@ -12,6 +12,8 @@ use kvorum_tests::reference;
 use kvorum_tests::skip::is_root_or_skip;
 use kvorum_tests::tls::Files;
 use kvorum_tests::until::until;
+
+use crate::support::certificates::issue_without_user;
 use serde_json::json;
 
 use crate::support::single_spaced;
@@ -224,7 +226,7 @@ fn rejected_request_changes_nothing() {
     let member = Member::with_ca(&dir, "a").started();
     member.wait_for_ca();
     member.run_ok(&["ctl", "user", "add", "ada", "--no-password"]);
-    member.issue(dir.path(), "legacy", &[]);
+    issue_without_user(&member, dir.path(), "legacy");
     let created = app(
         &member,
         &dir.path().join("shop"),

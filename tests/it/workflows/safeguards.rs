@@ -5,24 +5,6 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 
 #[test]
-fn user_delete_says_when_a_certificate_keeps_working() {
-    let dir = TestDir::new("user-delete");
-    let member = Member::with_ca(&dir, "a").started();
-    member.wait_for_ca();
-    member.issue(&dir.path().join("till"), "till", &["--prefix=/shop/"]);
-    member.run_ok(&["user", "add", "ada", "--no-password"]);
-
-    let delete = |user| text(&member.run_cli(&["user", "delete", user]));
-    assert_eq!(delete("ada"), "User ada deleted\n");
-    let output = delete("till");
-    assert!(
-        output.contains("kvorum cert revoke --user till"),
-        "{output}"
-    );
-    member.run_ok(&["cert", "revoke", "--user", "till"]);
-}
-
-#[test]
 fn import_does_not_print_the_target_of_a_link() {
     let dir = TestDir::new("import-link");
     let member = Member::with_ca(&dir, "a").started();

@@ -10,6 +10,7 @@ use kvorum_tests::process::{Process, TestDir, free_port, repo_path};
 use kvorum_tests::reference;
 use kvorum_tests::skip::program_or_skip;
 use kvorum_tests::until::until;
+use serde_json::json;
 
 fn etcdctl(flags: &[String], args: &[&str]) -> Result<String, String> {
     let mut command = Command::new(reference::client());
@@ -131,8 +132,6 @@ fn commands_say_what_a_password_needs_and_discard_none() {
         command
     };
     change(as_administrator(own()), "rules").expect("it has a password");
-    let error = change(as_administrator(own()), "till").expect_err("it would be discarded");
-    assert!(error.contains("cannot be given one"), "{error}");
 
     let denied = text(&member.etcdctl(&till, &["user", "list"]));
     assert!(
@@ -145,4 +144,51 @@ fn commands_say_what_a_password_needs_and_discard_none() {
         etcdctl.args(["--endpoints", &member.url()]);
         change(as_administrator(etcdctl), "till").expect("the RPC responds as etcd's does");
     }
+
+    member.enable_auth();
+    let log_in =
+        || succeeded(&member.etcdctl(&till, &["--user=till:correct-horse", "get", "/till/a"]));
+    log_in().expect_err("etcdctl's password is discarded");
+    change(as_administrator(own()), "till").expect("it gets its first password");
+    log_in().expect("it has the password and its role");
+    succeeded(&member.etcdctl(&till, &["get", "/till/a"])).expect("its certificate still works");
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn authentication_stays_on_while_any_member_admits_passwords() {
+    let dir = TestDir::new("auth-disable");
+    let open = Member::with_ca(&dir, "b").flag("--client-cert-auth=false");
+    let mut cluster =
+        Cluster::joined([Member::with_ca(&dir, "a"), open, Member::with_ca(&dir, "c")]);
+    let disable = |member: &Member| succeeded(&member.run_cli(&["auth", "disable"]));
+
+    let first = &cluster.members[0];
+    first.enable_auth();
+    first.issue(
+        &dir.path().join("rules"),
+        "rules",
+        &["--prefix=/rules/", "--password"],
+    );
+
+    let error = disable(first).expect_err("b would be open");
+    for part in ["anonymous clients", "rules", "member b admits"] {
+        assert!(error.contains(part), "{part}: {error}");
+    }
+    let change = json!({"set_authentication": {"enabled": false}});
+    let response = first.admin("POST /admin/v1/users/change", Some(&change));
+    assert_eq!(response.status, 409, "{}", response.text);
+
+    cluster.stop(1);
+    until(|| {
+        let error = disable(&cluster.members[0]).expect_err("b would return open");
+        error
+            .contains("member b may admit")
+            .then_some(())
+            .ok_or(error)
+    });
+
+    cluster.members[1].unset_flag("--client-cert-auth");
+    cluster.restart(1);
+    until(|| disable(&cluster.members[0]));
 }

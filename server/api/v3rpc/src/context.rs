@@ -78,7 +78,7 @@ impl IoContext {
                 body_timeout: options.body_timeout,
             },
             routes: Routes::new(&metrics, &history),
-            services: Services::new(&handle, &detached_tasks),
+            services: Services::new(&handle, &detached_tasks, options.admin_api.clone()),
             bytes: Rc::new(ByteMetrics::new(&metrics, history)),
             traffic: handle.telemetry().traffic().new_recorder(),
             cert_connections: Rc::new(CertConnections::new(&handle, &options)),

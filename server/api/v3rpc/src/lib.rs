@@ -33,6 +33,9 @@ pub use kvorum_core::etcd_version::{CLUSTER_VERSION, SERVER_VERSION, STORAGE_VER
 
 pub use crate::{
     error::{Code, Status},
-    options::{Access, AdminApi, Listener, ListenerScope, ListenerTls, SAME_ORIGIN, ServerOptions},
+    options::{
+        Access, AccountFuture, AccountRules, AdminApi, Listener, ListenerScope, ListenerTls,
+        SAME_ORIGIN, ServerOptions,
+    },
     server::{ClientServer, serve_router},
 };

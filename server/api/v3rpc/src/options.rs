@@ -1,10 +1,13 @@
 //! Options of the listeners.
 
+use std::fmt::Debug;
 use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
+use futures_util::future::BoxFuture;
+use kvorum_member::AdminError;
 use kvorum_trust::ClientCertAuthenticator;
 use rustls::ServerConfig;
 use tokio::runtime::Handle;
@@ -75,6 +78,21 @@ pub struct AdminApi {
     pub user_paths: Vec<&'static str>,
     /// Runtime on which the router runs.
     pub runtime: Handle,
+    /// Takes part in the calls of etcd's Auth service, which wait until it is set.
+    pub accounts: Arc<SetOnce<Box<dyn AccountRules>>>,
+}
+
+/// Future of a method of [`AccountRules`].
+pub type AccountFuture<'a, T> = BoxFuture<'a, Result<T, AdminError>>;
+
+/// What the control plane adds to etcd's changes of users. Before each call, the member has caught up with the cluster, and
+/// has checked that the client is an administrator.
+pub trait AccountRules: Debug + Send + Sync {
+    /// Ends all access under a name. Returns `false` if the user is left to etcd's deletion.
+    fn delete_user<'a>(&'a self, name: &'a str) -> AccountFuture<'a, bool>;
+
+    /// Fails if authentication must stay enabled.
+    fn check_auth_disable(&self) -> AccountFuture<'_, ()>;
 }
 
 impl Default for ServerOptions {

@@ -293,8 +293,25 @@ pub struct Revocation {
     pub target: RevocationTarget,
     /// Time of the revocation.
     pub since_unix_s: i64,
-    /// Administrator who revoked it; `None` if the removal of a member has revoked that member's own certificate.
+    /// Administrator who revoked it; `None` if only the removal of its member or the deletion of its user has.
     pub revoked_by: Option<String>,
+    /// User or member whose certificate it is; `None` if the cluster has no record of it.
+    pub subject: Option<String>,
+    /// Why the revocation cannot be undone; `None` if it can.
+    pub permanent: Option<PermanentRevocation>,
+}
+
+/// Reason why a revocation cannot be undone.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum PermanentRevocation {
+    /// The certificate is the own one of a member that was removed.
+    MemberRemoved,
+    /// Its user was deleted, so it would open the account of a later user of that name.
+    UserDeleted,
+    /// One of the two; the cluster has no record of the certificate.
+    HolderRemoved,
 }
 
 /// Single certificate, or all certificates of a user. Request body of `Unrevoke`.

@@ -57,9 +57,9 @@ pub use ca::{
     BrowserCertificate, CaResponse, CertificateIssuer, CertificateKind, CertificateState,
     CertificateSummary, ClusterCaStatus, CreateJoinTokenRequest, CreateJoinTokenResponse,
     IssueCertificateRequest, IssuedCertificate, JoinTokenRole, JoinTokenSummary,
-    PublicCertificateStatus, Revocation, RevocationList, RevocationScopes, RevocationTarget,
-    RevokeJoinTokenRequest, RevokeRequest, RootCertificate, RootState, RotateCaRequest,
-    RotationStage, RotationStatus, TokenState,
+    PermanentRevocation, PublicCertificateStatus, Revocation, RevocationList, RevocationScopes,
+    RevocationTarget, RevokeJoinTokenRequest, RevokeRequest, RootCertificate, RootState,
+    RotateCaRequest, RotationStage, RotationStatus, TokenState,
 };
 pub use endpoint::{Download, Endpoint, Events, Input, Route, STALE_HEADER};
 pub use error::{ErrorBody, ErrorCode};

@@ -68,8 +68,8 @@ pub fn prefix_range_end(prefix: &[u8]) -> Option<Vec<u8>> {
     Some(end)
 }
 
-/// Metadata key with which a client of `UserChangePassword` requests an error if the user cannot have a password. Without it,
-/// the call succeeds and the password is discarded, as in etcd.
+/// Metadata key with which a client of `UserChangePassword` gives a password to a user that was created without one, or gets
+/// an error if the cluster cannot do that yet. Without it, the call succeeds and the password is discarded, as in etcd.
 pub const REJECT_DISCARDED_PASSWORD: &str = "kvorum-reject-discarded-password";
 
 /// Returns the deepest folder that contains both keys.

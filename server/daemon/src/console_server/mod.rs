@@ -1,5 +1,6 @@
 //! Starts the control plane, and serves it on the admin socket, the client port and the console's port.
 
+mod accounts;
 mod certificate;
 
 use std::time::Duration;
@@ -19,6 +20,7 @@ use crate::exit::ProcessExit;
 use crate::exit::system_error;
 use crate::listeners::{AdvertisedUrls, BoundSocket};
 
+use accounts::Accounts;
 pub(crate) use certificate::ConsoleCertificate;
 use certificate::PublicCertificate;
 
@@ -80,9 +82,10 @@ impl ConsoleServer {
             public: public.as_ref().map(|public| public.status.clone()),
             stopping: Some(stop.clone()),
         };
-        let console = Console::new(admin, options);
+        let console = Console::new(admin.clone(), options);
 
-        // Nothing else sets it.
+        // Nothing else sets them.
+        let _ = client_port.accounts.set(Box::new(Accounts(admin)));
         let _ = client_port.router.set(console.administrator_router());
         match socket::serve(&settings.data_dir, console.administrator_router()) {
             Ok(serving) => drop(tokio::spawn(serving)),

@@ -36,6 +36,12 @@ pub enum CaError {
     /// The revocation cannot be undone, as the certificate was issued by a removed member for itself.
     #[error("this certificate is permanently revoked because its member was removed")]
     MemberRemoved,
+    /// The revocation cannot be undone, as the key would open the account of a later user of that name.
+    #[error(
+        "this certificate is permanently revoked because its user was deleted or its member removed; issue a new one \
+         with `kvorum app add` or `kvorum admin add`"
+    )]
+    UserDeleted,
     /// The key, or the one whose holder requests a renewal, was revoked or locked out.
     #[error("this key was revoked; generate a new one")]
     KeyRevoked,

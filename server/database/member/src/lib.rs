@@ -57,6 +57,7 @@ pub use kv::store_reader::StoreReader;
 pub use kv::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::watch_stream::WatchStream;
 pub use kv::write_room::WriteRoom;
+pub use kvorum_admin_api::ErrorCode;
 pub use kvorum_admin_api::STATUS_CODE_NAMES;
 pub use kvorum_core::Error;
 pub use kvorum_core::auth::{AuthInfo, AuthStore as AuthView, RequiredPermission};

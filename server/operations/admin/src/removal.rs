@@ -4,16 +4,24 @@
 //! that name.
 
 use kvorum_core::auth::ROOT_USER;
-use kvorum_member::{Actor, AdminError, Admission, AuthInfo};
+use kvorum_member::{AdminError, Admission, AuthInfo, Error};
 use kvorum_proto::kvorumpb::auth_op::Op;
 use kvorum_trust::MemberCa as _;
 
 use crate::context::Admin;
 use crate::session_epoch;
 
+/// Returns `true` if a name has a user, or credentials that need none, as an administrator's certificate does.
+pub(crate) fn is_in_use(admin: &Admin, name: &str) -> bool {
+    let member = &admin.member;
+    // A token without a name is for anyone.
+    !name.is_empty()
+        && (member.auth().store().user(name).is_some() || member.ca_state().has_credentials(name))
+}
+
 /// Ends the sessions, login links, keys and tokens of a name, and deletes its user if there is one. The caller has caught up
 /// with the cluster. The user goes last, so that this can be repeated after a failure.
-pub(crate) async fn remove(admin: &Admin, actor: &Actor, name: &str) -> Result<(), AdminError> {
+pub(crate) async fn remove(admin: &Admin, name: &str) -> Result<(), AdminError> {
     let member = &admin.member;
     if name == ROOT_USER {
         let message = "the root user cannot be deleted, because the members' own commands use its certificates: change its \
@@ -26,13 +34,12 @@ pub(crate) async fn remove(admin: &Admin, actor: &Actor, name: &str) -> Result<(
 
     // Administrators may remove themselves, so the remaining steps cannot depend on the requester.
     let rest = async {
-        member.ca().end_keys_of(name, &actor.name).await?;
-        if member.auth().store().user(name).is_some() {
-            let deletion = Op::UserDelete(name.to_owned());
-            member
-                .auth()
-                .change(&AuthInfo::internal(), deletion)
-                .await?;
+        member.ca().end_keys_of(name).await?;
+
+        let deletion = Op::UserDelete(name.to_owned());
+        match member.auth().change(&AuthInfo::internal(), deletion).await {
+            Ok(_) | Err(Error::UserNotFound) => {}
+            Err(error) => return Err(error.into()),
         }
 
         // There may be millions, so the caller does not wait for them.

@@ -26,9 +26,16 @@ pub(crate) async fn advance(member: &MemberHandle, user: &str) -> Result<(), Adm
         ..RecordPut::default()
     };
 
-    let mut changes = vec![Op::Record(record)];
-    changes.extend(expiring_links(member, user));
+    apply(member, vec![Op::Record(record)]).await?;
+    end_links(member, user).await
+}
 
+/// Ends the login links of a user.
+pub(crate) async fn end_links(member: &MemberHandle, user: &str) -> Result<(), AdminError> {
+    apply(member, expiring_links(member, user)).await
+}
+
+async fn apply(member: &MemberHandle, changes: Vec<Op>) -> Result<(), AdminError> {
     for change in changes {
         member.console_change(change).await.map_err(|error| {
             let message = format!("failed to end the user's sessions: {error}; try again");

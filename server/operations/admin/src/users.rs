@@ -8,7 +8,7 @@ use kvorum_admin_api::{
     AccessDecision, AccessResponse, ByteString, ErrorCode, GrantedAccess, KeyPermission, KeyRange,
     RolePermission, RoleSummary, Secret, UserChange, UserSummary, UsersResponse, base64,
 };
-use kvorum_core::auth::{self, AuthStore, KeyAccess};
+use kvorum_core::auth::{self, AuthStore, KeyAccess, ROOT_USER};
 use kvorum_core::mvcc::Interval;
 use kvorum_keys::store::input::{decode_bytes, not_empty};
 use kvorum_keys::store::key_range::KeyInterval;
@@ -18,13 +18,14 @@ use kvorum_pki::check_subject_name;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::authpb::{Permission, permission::Type};
 use kvorum_proto::kvorumpb::{
-    AuthDisable, AuthEnable, RoleGrant, RoleInterval, UserAdd, UserPassword, UserRole, auth_op::Op,
+    AuthDisable, AuthEnable, RoleGrant, RoleInterval, UserAdd, UserRole, auth_op::Op,
 };
 use zeroize::Zeroizing;
 
+use crate::applications::check_auth_disable;
 use crate::audit::Actor;
 use crate::context::Admin;
-use crate::{password, removal};
+use crate::{password, removal, session_epoch};
 
 /// Returns all users and roles.
 pub fn list(admin: &Admin, actor: &Actor) -> Result<UsersResponse, AdminError> {
@@ -100,15 +101,35 @@ async fn delete(admin: &Admin, actor: &Actor, name: &str) -> Result<(), AdminErr
         .ok_or_else(|| api_error(Error::UserNotFound))?;
     admin.check_not_declared(name, "remove")?;
 
-    removal::remove(admin, actor, name).await
+    removal::remove(admin, name).await
+}
+
+/// Deletes a user for etcd's API, as *Delete user* does. The caller has caught up with the cluster, and has checked the
+/// permissions. Returns `false` if etcd's deletion is to follow instead, which gives etcd's response: for root, for an unknown
+/// name, and without the cluster CA.
+pub async fn delete_for_etcd_api(admin: &Admin, name: &str) -> Result<bool, AdminError> {
+    if name == ROOT_USER || !removal::is_in_use(admin, name) {
+        return Ok(false);
+    }
+    if !admin.member.ca_state().is_initialized() {
+        // A link would set the password of a later user of that name.
+        session_epoch::end_links(&admin.member, name).await?;
+        return Ok(false);
+    }
+
+    admin.check_not_declared(name, "remove")?;
+    removal::remove(admin, name).await?;
+    Ok(true)
 }
 
 async fn apply(admin: &Admin, actor: &Actor, change: UserChange) -> Result<(), AdminError> {
     let member = &admin.member;
     match &change {
         UserChange::DeleteUser { name } => return delete(admin, actor, name).await,
-        UserChange::SetPassword { name, .. } => {
-            check_can_have_password(&*auth_store(member, actor)?, name)?
+        UserChange::SetAuthentication { enabled: false } => {
+            admin.require_quorum().await?;
+            auth_store(member, actor)?;
+            check_auth_disable(admin).await?;
         }
         _ => {}
     }
@@ -116,18 +137,6 @@ async fn apply(admin: &Admin, actor: &Actor, change: UserChange) -> Result<(), A
     let op = operation(member, change).await?;
     let changed = member.auth().change(&actor.auth_info, op).await;
     changed.map(drop).map_err(api_error)
-}
-
-/// Rejects a user that was created without a password, for whom the store would silently ignore a new one.
-fn check_can_have_password(store: &AuthStore, name: &str) -> Result<(), AdminError> {
-    let options = store.user(name).and_then(|user| user.options.as_ref());
-    if options.is_some_and(|options| options.no_password) {
-        Err(AdminError::conflict(
-            "this user was created without a password and cannot be given one: delete the user and add it again",
-        ))
-    } else {
-        Ok(())
-    }
 }
 
 /// Converts a request to an auth operation. Rejects new names that do not fit in a certificate, which only the etcd API
@@ -146,10 +155,11 @@ async fn operation(member: &MemberHandle, change: UserChange) -> Result<Op, Admi
             name,
         }),
         UserChange::DeleteUser { .. } => unreachable!("a removal has several steps"),
-        UserChange::SetPassword { name, password } => Op::UserChangePassword(UserPassword {
-            password_hash: hash(member, password).await?,
-            name,
-        }),
+        UserChange::SetPassword { name, password } => {
+            let password_hash = hash(member, password).await?;
+            member.read_barrier().await?;
+            member.auth().setting_password(name, password_hash)?
+        }
         UserChange::GrantRole { user, role } => Op::UserGrantRole(UserRole { user, role }),
         UserChange::RevokeRole { user, role } => Op::UserRevokeRole(UserRole { user, role }),
         UserChange::AddRole { name } => Op::RoleAdd(name),

@@ -13,6 +13,7 @@ use tonic::metadata::MetadataMap;
 use super::{AccessOutcome, CallerKind, call, expected};
 use crate::auth::requests::{ExpectedAccess, LEASE, requests};
 use crate::auth::{ROOT, add_user, enable_auth, gateway, log_in, with_token};
+use crate::support::certificates::issue_without_user;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
@@ -164,7 +165,11 @@ impl Fixture {
     fn tls(&self, caller: Caller) -> Option<Arc<ClientConfig>> {
         let (user, flags) = caller.certificate()?;
         let dir = self.member.dir().path().join(format!("{caller:?}"));
-        let files = self.member.issue(&dir, user, flags);
+        let files = if flags.is_empty() {
+            issue_without_user(&self.member, &dir, user)
+        } else {
+            self.member.issue(&dir, user, flags)
+        };
         Some(files.load_config(&PresentedCertificates::default()))
     }
 

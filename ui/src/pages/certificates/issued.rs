@@ -2,8 +2,8 @@
 
 use kvorum_admin_api::applications::CertificateUse;
 use kvorum_admin_api::{
-    CertificateKind, CertificateState, CertificateSummary, Revocation, RevocationScopes,
-    RevocationTarget, endpoints, format,
+    CertificateKind, CertificateState, CertificateSummary, PermanentRevocation, Revocation,
+    RevocationScopes, RevocationTarget, endpoints, format,
 };
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::tables::data_tables::{Cell, DataTable, TableRow};
@@ -51,7 +51,7 @@ pub(super) fn fetch(_: String) -> TablesFuture {
         if !ca.revocations.is_empty() {
             tables.push(DataTable {
                 title: "Revocations".to_owned(),
-                columns: &["Target", "Date", "Revoked by"],
+                columns: &["Subject", "Target", "Date", "Revoked by", "Status"],
                 rows: ca.revocations.iter().map(revocation_row).collect(),
                 ..DataTable::default()
             });
@@ -163,30 +163,41 @@ pub(crate) fn revoke_action(
 }
 
 fn revocation_row(revocation: &Revocation) -> TableRow {
-    let (id, name) = match &revocation.target {
+    let (id, target) = match &revocation.target {
         RevocationTarget::Serial(serial) => (
             format!("certificate {serial}"),
             format!("certificate {}", abbreviate(serial)),
         ),
         RevocationTarget::User(user) => (format!("user {user}"), format!("user {user}")),
     };
+    let name = match (&revocation.target, &revocation.subject) {
+        (RevocationTarget::Serial(_), Some(subject)) => format!("{target} of {subject}"),
+        _ => target.clone(),
+    };
+    let status = match revocation.permanent {
+        Some(PermanentRevocation::MemberRemoved) => "Member removed",
+        Some(PermanentRevocation::UserDeleted) => "User deleted",
+        Some(PermanentRevocation::HolderRemoved) => "Holder removed",
+        None => "Revoked",
+    };
 
+    let reinstate = revocation.permanent.is_none().then(|| {
+        let action = CaAction::Allow(revocation.target.clone(), name);
+        ("Reinstate", Confirmation::from(action).remedy())
+    });
     TableRow {
         id,
         cells: vec![
-            Cell::text(name.clone()),
+            revocation
+                .subject
+                .clone()
+                .map_or_else(|| Cell::text("unknown"), Cell::Code),
+            Cell::text(target),
             Cell::Time(revocation.since_unix_s.saturating_mul(1000).unsigned_abs()),
-            Cell::text(
-                revocation
-                    .revoked_by
-                    .as_deref()
-                    .unwrap_or("removal of its member"),
-            ),
+            Cell::text(revocation.revoked_by.as_deref().unwrap_or("–")),
+            Cell::text(status),
         ],
-        actions: vec![(
-            "Reinstate",
-            Confirmation::from(CaAction::Allow(revocation.target.clone(), name)).remedy(),
-        )],
+        actions: Vec::from_iter(reinstate),
     }
 }
 

@@ -21,6 +21,7 @@ impl From<CaError> for Status {
             CaError::NotInitialized
             | CaError::Exists
             | CaError::MemberRemoved
+            | CaError::UserDeleted
             | CaError::RotationInProgress
             | CaError::NoRotation
             | CaError::SecretDisabled

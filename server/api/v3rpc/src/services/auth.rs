@@ -5,7 +5,10 @@ use std::time::Instant;
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use kvorum_core::Error;
-use kvorum_member::{AuthenticateError, Credential, PasswordError};
+use kvorum_member::{
+    AdminError, AuthInfo, AuthenticateError, Credential, ErrorCode, MemberHandle, PasswordError,
+    RequiredPermission,
+};
 use kvorum_proto::{
     AuditOperation,
     etcdserverpb::*,
@@ -20,11 +23,9 @@ use zeroize::Zeroizing;
 
 use crate::error::{Code, Status};
 use crate::generated::etcdserverpb::auth_server::Auth;
+use crate::options::{AccountRules, AdminApi};
 use crate::services::caller::{Caller, Reply, to_reply, to_status, unpack};
 use crate::services::service_context::ServiceContext;
-
-const NO_PASSWORD_TEXT: &str = "kvorum: this user was created without a password, and cannot be given one: delete the user \
-    and add it again. For an application, use `kvorum app remove` and `kvorum app add --password`";
 
 impl ServiceContext {
     /// Applies a change to users or roles. Returns the header of the response.
@@ -40,16 +41,23 @@ impl ServiceContext {
         .await?;
         Ok(self.header())
     }
+}
 
-    /// Rejects a user that was created without a password. As in etcd, a change of its password succeeds without effect.
-    async fn check_can_have_password(&self, name: &str) -> Result<(), Status> {
-        self.handle.read_barrier().await?;
+/// Returns the control plane's rules, once the member has caught up and the caller is still an administrator. They make
+/// their changes with all rights.
+async fn account_rules<'a>(
+    admin_api: Option<&'a AdminApi>,
+    handle: &MemberHandle,
+    caller: &AuthInfo,
+) -> Result<Option<&'a dyn AccountRules>, Error> {
+    let Some(admin_api) = admin_api else {
+        return Ok(None);
+    };
+    let rules = admin_api.accounts.wait().await;
 
-        if self.handle.auth().store().password_hash(name) == Err(Error::NoPasswordUser) {
-            return Err(Status::new(Code::FailedPrecondition, NO_PASSWORD_TEXT));
-        }
-        Ok(())
-    }
+    handle.read_barrier().await?;
+    handle.authorize(caller, &[RequiredPermission::RootRole])?;
+    Ok(Some(rules.as_ref()))
 }
 
 /// Returns `true` if a login has failed for its name or its password, or for too many such failures.
@@ -77,8 +85,21 @@ impl Auth for ServiceContext {
     ) -> Reply<AuthDisableResponse> {
         let (caller, AuthDisableRequest {}) = unpack(request)?;
         let description = (AuditOperation::AuthenticationDisabled, "");
-        let op = Op::Disable(AuthDisable {});
-        let header = self.change_auth(&caller, description, op).await?;
+        let admin_api = self.admin_api.clone();
+
+        let disable = async move |handle: MemberHandle, by: AuthInfo| {
+            if let Some(rules) = account_rules(admin_api.as_ref(), &handle, &by).await? {
+                rules.check_auth_disable().await?;
+            }
+            handle
+                .auth()
+                .change(&by, Op::Disable(AuthDisable {}))
+                .await?;
+            Ok::<_, Status>(())
+        };
+        self.run_audited(&caller, description, disable).await?;
+
+        let header = self.header();
         Ok(Response::new(AuthDisableResponse { header }))
     }
 
@@ -170,10 +191,22 @@ impl Auth for ServiceContext {
         request: Request<AuthUserDeleteRequest>,
     ) -> Reply<AuthUserDeleteResponse> {
         let (caller, AuthUserDeleteRequest { name }) = unpack(request)?;
-        let op = Op::UserDelete(name.clone());
-        let header = self
-            .change_auth(&caller, (AuditOperation::UserDeleted, name), op)
-            .await?;
+        let description = (AuditOperation::UserDeleted, name.clone());
+        let admin_api = self.admin_api.clone();
+
+        let delete = async move |handle: MemberHandle, by: AuthInfo| {
+            let is_deleted = match account_rules(admin_api.as_ref(), &handle, &by).await? {
+                Some(rules) => rules.delete_user(&name).await?,
+                None => false,
+            };
+            if !is_deleted {
+                handle.auth().change(&by, Op::UserDelete(name)).await?;
+            }
+            Ok::<_, Status>(())
+        };
+        self.run_audited(&caller, description, delete).await?;
+
+        let header = self.header();
         Ok(Response::new(AuthUserDeleteResponse { header }))
     }
 
@@ -185,11 +218,8 @@ impl Auth for ServiceContext {
     ) -> Reply<AuthUserChangePasswordResponse> {
         let (caller, request) = unpack(request)?;
         let password = Zeroizing::new(request.password);
-        if caller.rejects_discarded_password {
-            self.check_can_have_password(&request.name).await?;
-        }
 
-        let password_hash = if password.is_empty() {
+        let password_hash: Bytes = if password.is_empty() {
             STANDARD
                 .decode(&request.hashed_password)
                 .map_err(|_| to_status(Error::NoPasswordUser))?
@@ -202,10 +232,18 @@ impl Auth for ServiceContext {
                 .map_err(to_status)?
         };
 
-        let op = Op::UserChangePassword(UserPassword {
-            name: request.name.clone(),
-            password_hash,
-        });
+        // etcd discards the password of a user that was created without one, and reports success.
+        let name = request.name.clone();
+        let op = if caller.rejects_discarded_password {
+            self.handle.read_barrier().await.map_err(to_status)?;
+            let op = self.handle.auth().setting_password(name, password_hash);
+            op.map_err(to_status)?
+        } else {
+            Op::UserChangePassword(UserPassword {
+                name,
+                password_hash,
+            })
+        };
         let description = (AuditOperation::UserPasswordChanged, request.name);
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthUserChangePasswordResponse { header }))
@@ -306,6 +344,17 @@ impl Auth for ServiceContext {
         });
         let header = self.change_auth(&caller, description, op).await?;
         Ok(Response::new(AuthRoleRevokePermissionResponse { header }))
+    }
+}
+
+impl From<AdminError> for Status {
+    fn from(error: AdminError) -> Self {
+        let code = match error.code {
+            ErrorCode::Forbidden => Code::PermissionDenied,
+            ErrorCode::Unavailable => Code::Unavailable,
+            _ => Code::FailedPrecondition,
+        };
+        Self::new(code, format!("kvorum: {error}"))
     }
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct Caller {
     pub(crate) key: Option<Arc<PresentedKey>>,
     /// Entry of the connection in the table of instances.
     pub(crate) connection: Arc<ClientConnection>,
-    /// True if the client wants an error for a password that would be discarded.
+    /// True if the client wants a password to be stored, or an error, where etcd would discard it.
     pub(crate) rejects_discarded_password: bool,
     /// Counts a blocking call against the client's stream limit.
     pub(crate) stream_guard: Option<Arc<OpenStreamGuard<Arc<ClientLimiter>>>>,

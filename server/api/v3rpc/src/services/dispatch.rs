@@ -21,6 +21,7 @@ use crate::generated::healthpb::health_server::HealthServer;
 use crate::generated::v3electionpb::election_server::ElectionServer;
 use crate::generated::v3lockpb::lock_server::LockServer;
 use crate::grpc::framing;
+use crate::options::AdminApi;
 use crate::services::caller::Caller;
 use crate::services::detached_tasks::DetachedTasks;
 use crate::services::health::HealthService;
@@ -34,10 +35,15 @@ pub(crate) struct Services {
 
 impl Services {
     /// Creates the services. Work that must outlive its call runs in `tasks`.
-    pub(crate) fn new(handle: &MemberHandle, tasks: &DetachedTasks) -> Self {
+    pub(crate) fn new(
+        handle: &MemberHandle,
+        tasks: &DetachedTasks,
+        admin_api: Option<AdminApi>,
+    ) -> Self {
         let shared = Arc::new(ServiceContext {
             handle: handle.clone(),
             tasks: tasks.clone(),
+            admin_api,
         });
         let context = || Arc::clone(&shared);
 

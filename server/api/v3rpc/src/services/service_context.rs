@@ -5,6 +5,7 @@ use kvorum_member::{AuthInfo, MemberHandle};
 use kvorum_proto::{AuditOperation, etcdserverpb::ResponseHeader};
 
 use crate::error::Status;
+use crate::options::AdminApi;
 use crate::services::audit;
 use crate::services::caller::Caller;
 use crate::services::detached_tasks::DetachedTasks;
@@ -13,6 +14,7 @@ use crate::services::detached_tasks::DetachedTasks;
 pub(crate) struct ServiceContext {
     pub(crate) handle: MemberHandle,
     pub(crate) tasks: DetachedTasks,
+    pub(crate) admin_api: Option<AdminApi>,
 }
 
 impl ServiceContext {

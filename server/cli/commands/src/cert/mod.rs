@@ -36,7 +36,7 @@ pub(crate) enum CertCommand {
         #[command(flatten)]
         args: RevokeArgs,
     },
-    /// Undo the revocation of a certificate or a user; a user's earlier certificates stay revoked
+    /// Undo the revocation of a certificate or a user; a user's earlier certificates stay revoked, and so do a deleted user's
     Unrevoke(RevokeArgs),
 }
 

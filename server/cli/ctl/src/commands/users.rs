@@ -1,7 +1,6 @@
 //! `user` and `auth`: manage users and authentication.
 
 use std::io;
-use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kvorum_proto::REJECT_DISCARDED_PASSWORD;
@@ -11,9 +10,6 @@ use kvorum_proto::etcdserverpb::{
     AuthStatusRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserDeleteRequest,
     AuthUserGetRequest, AuthUserGrantRoleRequest, AuthUserListRequest, AuthUserRevokeRoleRequest,
 };
-use kvorum_types::shell_quote;
-use serde_json::Value;
-use tokio::time::timeout;
 use tonic::metadata::MetadataValue;
 use tonic::{Code, Request};
 
@@ -22,14 +18,11 @@ use crate::failure::Failure;
 use crate::output::printer::print;
 use crate::session::{Client, Session, prompt_password};
 
-/// Time for which `user delete` waits for a member's list of certificates.
-const CERTIFICATES_TIMEOUT: Duration = Duration::from_secs(5);
-
 #[derive(Debug, Subcommand)]
 pub(crate) enum User {
     /// Add a user
     Add(Add),
-    /// Delete a user
+    /// Delete a user, and revoke its certificates of the cluster CA
     Delete {
         #[arg(value_name = "NAME")]
         args: Vec<String>,
@@ -47,7 +40,7 @@ pub(crate) enum User {
         #[arg(hide = true)]
         args: Vec<String>,
     },
-    /// Change the password of a user
+    /// Set or change the password of a user
     Passwd {
         #[arg(value_name = "NAME")]
         args: Vec<String>,
@@ -98,16 +91,7 @@ impl User {
                     "user delete command requires user name as its argument",
                 )?;
                 let request = AuthUserDeleteRequest { name: name.clone() };
-                change!(session, user_delete, request, "User {name} deleted\n")?;
-
-                if has_accepted_certificate(session, &name).await {
-                    let word = shell_quote(&name);
-                    eprintln!(
-                        "warning: a certificate of {name} is still accepted. An administrator's keeps all rights, and any \
-                         other gets those of the next user of that name.\nTo end its access, run: kvorum cert revoke --user {word}"
-                    );
-                }
-                Ok(())
+                change!(session, user_delete, request, "User {name} deleted\n")
             }
             Self::Get { args, detail } => {
                 let [name] = exactly(args, "user get command requires user name as its argument")?;
@@ -174,25 +158,6 @@ impl User {
             }
         }
     }
-}
-
-/// Returns `true` if the cluster CA is known to accept a certificate of this user. etcd has no such CA, and a caller who has
-/// logged in with a password cannot list its certificates.
-async fn has_accepted_certificate(session: &Session, user: &str) -> bool {
-    let is_accepted = |certificate: &Value| {
-        certificate["subject"] == user
-            && certificate["kind"] != "member"
-            && matches!(certificate["state"].as_str(), Some("valid" | "replaced"))
-    };
-
-    for endpoint in session.endpoints().unwrap_or_default() {
-        if let Ok(Ok(body)) = timeout(CERTIFICATES_TIMEOUT, endpoint.get("/admin/v1/ca")).await {
-            let response: Value = serde_json::from_str(&body).unwrap_or_default();
-            let certificates = response["cluster_ca"]["certificates"].as_array();
-            return certificates.into_iter().flatten().any(is_accepted);
-        }
-    }
-    false
 }
 
 impl Add {

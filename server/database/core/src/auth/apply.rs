@@ -160,7 +160,8 @@ impl AuthStore {
             Op::Disable(_) => Ok(self.plan_disable()),
             Op::UserAdd(r) => self.plan_user_add(r),
             Op::UserDelete(name) => self.plan_user_delete(name),
-            Op::UserChangePassword(r) => self.plan_password(r),
+            Op::UserChangePassword(r) => self.plan_change_password(r),
+            Op::UserSetPassword(r) => self.plan_set_password(r),
             Op::UserGrantRole(r) => self.plan_grant_role(r),
             Op::UserRevokeRole(r) => self.plan_revoke_role(r),
             Op::RoleAdd(name) => self.plan_role_add(name),
@@ -228,21 +229,28 @@ impl AuthStore {
         })
     }
 
-    fn plan_password(&self, r: &kvorumpb::UserPassword) -> Result<ValidatedAuthChange, Error> {
+    fn plan_change_password(
+        &self,
+        r: &kvorumpb::UserPassword,
+    ) -> Result<ValidatedAuthChange, Error> {
         let user = self.require_user(&r.name)?;
         let password = if has_no_password(user) {
             Bytes::new()
         } else {
             r.password_hash.clone()
         };
-        let user = User {
+        Ok(with_new_password(User {
             password,
             ..user.clone()
-        };
-        Ok(ValidatedAuthChange {
-            mutations: vec![AuthMutation::PutUser(user)],
-            event: Some(AuthEvent::UserTokensRevoked(r.name.clone())),
-        })
+        }))
+    }
+
+    fn plan_set_password(&self, r: &kvorumpb::UserPassword) -> Result<ValidatedAuthChange, Error> {
+        Ok(with_new_password(User {
+            password: r.password_hash.clone(),
+            options: Some(UserAddOptions { no_password: false }),
+            ..self.require_user(&r.name)?.clone()
+        }))
     }
 
     fn plan_grant_role(&self, r: &kvorumpb::UserRole) -> Result<ValidatedAuthChange, Error> {
@@ -372,6 +380,13 @@ impl AuthStore {
 
     fn require_role(&self, name: &str) -> Result<&Role, Error> {
         self.role(name).ok_or(Error::RoleNotFound)
+    }
+}
+
+fn with_new_password(user: User) -> ValidatedAuthChange {
+    ValidatedAuthChange {
+        event: Some(AuthEvent::UserTokensRevoked(name_to_string(&user.name))),
+        mutations: vec![AuthMutation::PutUser(user)],
     }
 }
 

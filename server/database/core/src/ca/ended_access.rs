@@ -7,11 +7,12 @@
 //! accepted by its dates, and no one knows its serial number. A *revocation by date* ends that for the certificates that
 //! were issued before a time. It needs feature level 2, and is stored as a [`KeyCutoff`].
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use kvorum_proto::kvorumpb::{
-    ClientKey, KeyCutoff, PresentedKey, Revocation, TokenRole, ca_op::Op, revocation::Subject,
+    ClientKey, JoinToken, KeyCutoff, PresentedKey, Revocation, TokenRole, ca_op::Op,
+    revocation::Subject,
 };
 
 use super::apply::ROWS_MAX;
@@ -82,7 +83,7 @@ impl CaState {
     #[must_use]
     pub fn revoking_user(&self, user: &str, by: &str) -> Vec<Op> {
         let mut changes = vec![Op::Revoke(revocation(Subject::User(user.to_owned()), by))];
-        changes.extend(self.ending_keys_of(user, by));
+        changes.extend(self.revoking_keys_of(user, by));
         changes
     }
 
@@ -96,33 +97,47 @@ impl CaState {
             return Err(CaError::NotRevoked);
         }
 
-        let mut changes = self.ending_keys_of(user, by);
+        let mut changes = self.revoking_keys_of(user, by);
         changes.push(Op::Unrevoke(revocation(Subject::User(user.to_owned()), by)));
         Ok(changes)
     }
 
+    fn revoking_keys_of(&self, user: &str, by: &str) -> Vec<Op> {
+        self.ending_keys_of(user, |key| {
+            let is_by_administrator = self
+                .revoked_serials
+                .get(&key.series)
+                .is_some_and(|revocation| !revocation.revoked_by.is_empty());
+            let is_revoked = is_by_administrator || self.is_issued_by_removed_member(&key.series);
+            (!is_revoked).then(|| self.serial_revocation(&key.series, by))
+        })
+    }
+
     /// Returns the changes that end the access of all keys and tokens that `user` has now, and leave the name free.
-    #[must_use]
-    pub fn ending_keys_of(&self, user: &str, by: &str) -> Vec<Op> {
-        let tokens = self.tokens.values().filter(|token| {
-            token.name == user && matches!(token.role(), TokenRole::Client | TokenRole::Admin)
-        });
-        let mut changes: Vec<_> = tokens
+    /// `due_revocation` returns the revocation that the series of a key still needs.
+    pub(super) fn ending_keys_of(
+        &self,
+        user: &str,
+        due_revocation: impl Fn(&ClientKey) -> Option<Revocation>,
+    ) -> Vec<Op> {
+        let mut changes: Vec<_> = self
+            .tokens_of(user)
             .map(|token| Op::TokenRevoke(token.id.clone()))
             .collect();
 
         let keys = self.client_keys.values().filter(|key| key.user == user);
-        let series = keys
-            .map(|key| &key.series)
-            .collect::<BTreeSet<_>>()
-            .into_iter()
-            .filter(|series| !self.is_serial_revoked(series));
-        changes.extend(
-            series.map(|series| Op::Revoke(revocation(Subject::Serial(series.clone()), by))),
-        );
+        let by_series: BTreeMap<_, _> = keys.map(|key| (&key.series, key)).collect();
+        let revocations = by_series.into_values().filter_map(due_revocation);
+        changes.extend(revocations.map(Op::Revoke));
 
         changes.push(Op::UserCutoff(user.to_owned()));
         changes
+    }
+
+    pub(super) fn tokens_of(&self, user: &str) -> impl Iterator<Item = &JoinToken> {
+        self.tokens.values().filter(move |token| {
+            token.name == user && matches!(token.role(), TokenRole::Client | TokenRole::Admin)
+        })
     }
 
     pub(super) fn revoke_user_by_date(

@@ -9,6 +9,7 @@
 mod apply;
 mod client_keys;
 mod cluster_key;
+mod deleted_users;
 mod ended_access;
 mod garbage_collection;
 mod join_limits;

@@ -8,6 +8,7 @@ use kvorum_proto::kvorumpb::{Revocation, revocation::Subject};
 
 use super::CaState;
 use super::client_keys::serials;
+use super::removed_members::self_issuer;
 
 /// The CA to restore. Timelines are given by their index.
 #[derive(Clone, Debug)]
@@ -43,8 +44,17 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
         .filter(|other| other.trust_domain() == domain);
     let mut has_added_revocations = false;
     for other in related.clone() {
-        for revocation in other.revoked_serials().chain(other.revoked_users.values()) {
+        let keys = other.client_keys.values();
+        let deleted = keys.filter(|key| other.is_key_of_deleted_user(key));
+        for revocation in deleted.map(|key| &other.revoked_serials[&key.series]) {
             has_added_revocations |= ca.adopt_revocation(revocation.clone());
+        }
+
+        // Every restore removes all members, so the revocation of their own certificates adds nothing.
+        for revocation in other.revoked_serials().chain(other.revoked_users.values()) {
+            let is_by_administrator =
+                !revocation.is_by_removal || !revocation.revoked_by.is_empty();
+            has_added_revocations |= ca.adopt_revocation(revocation.clone()) && is_by_administrator;
         }
         other
             .date_revocations
@@ -61,11 +71,12 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
         };
 
         for serial in serials(key) {
-            has_added_revocations |= ca.adopt_revocation(Revocation {
+            let is_added = ca.adopt_revocation(Revocation {
                 subject: Some(Subject::Serial(serial.clone())),
                 not_after_unix_s: key.certified_until_unix_s,
                 ..series.clone()
             });
+            has_added_revocations |= is_added && self_issuer(key).is_none();
         }
     }
 
@@ -90,19 +101,25 @@ fn lacks_lockout_of(ca: &CaState, other: &CaState) -> bool {
 }
 
 impl CaState {
-    /// Adds a revocation unless it is effective already. Returns `true` if one by an administrator was added.
+    /// Adds a revocation, or its causes to one that is effective already. Returns `true` if it was not effective.
     fn adopt_revocation(&mut self, revocation: Revocation) -> bool {
         let is_new = match &revocation.subject {
             Some(Subject::User(user)) => !self.is_user_revoked(user),
             Some(Subject::Serial(serial)) => !self.is_serial_revoked(serial),
             None => false,
         };
-        let is_manual = !revocation.is_by_removal;
 
         if is_new {
             self.insert_revocation(revocation);
+        } else if let Some(Subject::Serial(serial)) = &revocation.subject
+            && let Some(known) = self.revoked_serials.get_mut(serial)
+        {
+            known.is_by_removal |= revocation.is_by_removal;
+            if known.revoked_by.is_empty() {
+                known.revoked_by = revocation.revoked_by;
+            }
         }
-        is_new && is_manual
+        is_new
     }
 }
 

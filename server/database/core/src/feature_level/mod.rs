@@ -9,7 +9,7 @@
 
 mod decode;
 
-use kvorum_proto::kvorumpb::{Command, FeatureLevelUpdate, command::Op};
+use kvorum_proto::kvorumpb::{AuthOp, Command, FeatureLevelUpdate, auth_op, command::Op};
 use prost::Message as _;
 
 pub use crate::types::FeatureLevel;
@@ -196,6 +196,9 @@ pub(crate) fn required_level(command: &Command) -> FeatureLevel {
     // No wildcard: each new command must name its level.
     match op {
         Op::Test(_) => FeatureLevel::TEST,
+        Op::Auth(AuthOp {
+            op: Some(auth_op::Op::UserSetPassword(_)),
+        }) => FeatureLevel::V0_6,
         Op::Put(_)
         | Op::DeleteRange(_)
         | Op::Txn(_)

@@ -5,13 +5,16 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use kvorum_core::Error;
 use kvorum_core::auth::{AuthInfo, AuthStore, RequiredPermission};
 use kvorum_core::command_result::{AuthResult, CommandResult};
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::command::Op;
-use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, auth_op};
+use kvorum_proto::kvorumpb::{AuthOp, TokenIssued, UserPassword, auth_op};
 
+use crate::console::admin_error::AdminError;
 use crate::handle::AuthHandle;
 use crate::state::replica_channel::mismatched_response;
 
@@ -30,6 +33,35 @@ impl AuthHandle<'_> {
         match self.handle.propose(caller, op).await? {
             CommandResult::Auth(result) => Ok(result),
             _ => mismatched_response(),
+        }
+    }
+
+    /// Returns the change that sets a user's password, also if the user was created without one. Call it after a read barrier.
+    ///
+    /// # Errors
+    /// Fails for such a user if the password is empty, or the cluster's feature level is too low.
+    pub fn setting_password(
+        self,
+        name: String,
+        password_hash: Bytes,
+    ) -> Result<auth_op::Op, AdminError> {
+        let has_none = self.store().password_hash(&name) == Err(Error::NoPasswordUser);
+        let password = UserPassword {
+            name,
+            password_hash,
+        };
+
+        if !has_none {
+            Ok(auth_op::Op::UserChangePassword(password))
+        } else if password.password_hash.is_empty() {
+            Err(AdminError::unprocessable("the password is empty"))
+        } else if self.handle.feature_level().level < FeatureLevel::V0_6 {
+            Err(AdminError::conflict(
+                "this user was created without a password, and can be given one from feature level 4 on: upgrade all \
+                 members, and run `kvorum upgrade finalize`",
+            ))
+        } else {
+            Ok(auth_op::Op::UserSetPassword(password))
         }
     }
 

@@ -78,7 +78,7 @@ const fn auth_index(op: Option<&auth_op::Op>) -> usize {
         Some(auth_op::Op::Disable(_)) => 1,
         Some(auth_op::Op::UserAdd(_)) => 2,
         Some(auth_op::Op::UserDelete(_)) => 3,
-        Some(auth_op::Op::UserChangePassword(_)) => 4,
+        Some(auth_op::Op::UserChangePassword(_) | auth_op::Op::UserSetPassword(_)) => 4,
         Some(auth_op::Op::UserGrantRole(_)) => 5,
         Some(auth_op::Op::UserRevokeRole(_)) => 6,
         Some(auth_op::Op::RoleAdd(_)) => 7,

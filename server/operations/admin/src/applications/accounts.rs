@@ -8,7 +8,7 @@ use kvorum_admin_api::applications::{Application, KeyScope, OtherRole, ROLE_PREF
 use kvorum_core::auth::{AuthStore, ROOT_ROLE, ROOT_USER};
 use kvorum_core::ca::{CaState, access_end};
 use kvorum_keys::text::quote;
-use kvorum_member::{Actor, AdminError, AuthInfo, MemberHandle};
+use kvorum_member::{AdminError, AuthInfo, MemberHandle};
 use kvorum_proto::authpb::Permission;
 use kvorum_proto::authpb::permission::Type;
 use kvorum_proto::kvorumpb::auth_op::Op;
@@ -392,12 +392,7 @@ impl Accounts<'_> {
     }
 
     /// Revokes an application's keys and tokens, and deletes its user and role. Can be repeated after a failure.
-    pub(super) async fn delete(
-        &self,
-        admin: &Admin,
-        actor: &Actor,
-        name: &str,
-    ) -> Result<(), AdminError> {
+    pub(super) async fn delete(&self, admin: &Admin, name: &str) -> Result<(), AdminError> {
         let application = self.find(name)?;
         let store = self.member.auth().store();
         if store.is_root(name) {
@@ -408,7 +403,7 @@ impl Accounts<'_> {
         // A user that has only other roles does not belong to the application.
         let user = store.user(name);
         if application.has_user || user.is_none_or(|user| user.roles.is_empty()) {
-            removal::remove(admin, actor, name).await?;
+            removal::remove(admin, name).await?;
         }
 
         self.change(Op::RoleDelete(role_name(name))).await

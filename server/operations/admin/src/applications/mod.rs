@@ -12,6 +12,7 @@ pub(crate) mod instances;
 pub mod key_group;
 pub(crate) mod list;
 mod operations;
+mod passwords;
 mod snippets;
 
 pub use declared::{check_declared, reconcile_declared};
@@ -19,3 +20,4 @@ pub use dismiss::dismiss;
 pub(crate) use dismiss::expire_dismissals;
 pub use list::list;
 pub use operations::{create, delete, grant, reissue, setup_progress, update_access};
+pub use passwords::check_auth_disable;

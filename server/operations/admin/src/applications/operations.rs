@@ -175,7 +175,7 @@ pub async fn delete(
     let delete = async move |admin: Admin, actor| {
         admin.check_not_declared(&name, "remove")?;
         admin.require_quorum().await?;
-        accounts(&admin, &actor).delete(&admin, &actor, &name).await
+        accounts(&admin, &actor).delete(&admin, &name).await
     };
     admin
         .audited(actor, AuditOperation::ApplicationDeleted, detail, delete)

@@ -1,10 +1,12 @@
 //! Status of the cluster CA.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 use kvorum_admin_api::{
     CertificateIssuer, CertificateKind, CertificateState, CertificateSummary, ClusterCaStatus,
-    JoinTokenRole, JoinTokenSummary, Revocation, RevocationTarget, RootCertificate, RootState,
-    RotationStage, RotationStatus, Timestamp, TokenState,
+    JoinTokenRole, JoinTokenSummary, PermanentRevocation, Revocation, RevocationTarget,
+    RootCertificate, RootState, RotationStage, RotationStatus, Timestamp, TokenState,
 };
 use kvorum_core::ca::CaState;
 use kvorum_core::{MemberId, ca};
@@ -50,23 +52,19 @@ fn describe(handle: &MemberHandle, ca_state: &CaState, is_stale: bool) -> Cluste
     let members = handle.members();
     let mut tokens: Vec<&JoinToken> = ca_state.tokens.values().collect();
     tokens.sort_by_key(|token| std::cmp::Reverse(token.created_unix_s));
-    let mut revocations: Vec<&kvorumpb::Revocation> = ca_state
-        .revoked_serials()
-        .chain(ca_state.revoked_users.values())
-        .collect();
-    revocations.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));
 
     let statuses = ca_state.member_statuses.values();
     let missing_roots =
         statuses.filter(|status| status.bundle_version != ca_state.bundle_version());
     let certificates = certificates(ca_state, &members, handle.time().now);
+    let revocations = revocations(ca_state, &certificates);
     let cross_signed_roots = ca_state.issuer().map_or(0, |issuer| issuer.cross_der.len());
 
     ClusterCaStatus {
         domain: format!("{:x}", ca_state.trust_domain()),
         roots: roots(ca_state),
         tokens: tokens.into_iter().map(token).collect(),
-        revocations: revocations.into_iter().filter_map(revocation).collect(),
+        revocations,
         rotation: rotation(handle, ca_state, &members),
         certificates,
         members_missing_roots: missing_roots
@@ -226,16 +224,53 @@ fn token(token: &JoinToken) -> JoinTokenSummary {
     }
 }
 
-fn revocation(revocation: &kvorumpb::Revocation) -> Option<Revocation> {
-    let target = match revocation.subject.as_ref()? {
-        Subject::Serial(serial) => RevocationTarget::Serial(hex(serial)),
-        Subject::User(user) => RevocationTarget::User(user.clone()),
+/// Returns the revocations, newest first.
+fn revocations(ca_state: &CaState, certificates: &[CertificateSummary]) -> Vec<Revocation> {
+    let by_series: BTreeMap<&str, &CertificateSummary> = certificates
+        .iter()
+        .map(|certificate| (&*certificate.series, certificate))
+        .collect();
+
+    let describe = |revocation: &kvorumpb::Revocation| {
+        let (target, subject, is_member_removed) = match revocation.subject.as_ref()? {
+            Subject::Serial(serial) => {
+                let certificate = by_series.get(&*hex(serial));
+                (
+                    RevocationTarget::Serial(hex(serial)),
+                    certificate.map(|certificate| certificate.subject.clone()),
+                    ca_state.is_issued_by_removed_member(serial),
+                )
+            }
+            Subject::User(user) => (
+                RevocationTarget::User(user.clone()),
+                Some(user.clone()),
+                false,
+            ),
+        };
+
+        // Without a record, the holder is unknown. A lockout deletes that of the member which it removes.
+        let permanent = match (is_member_removed, revocation.is_by_removal, &subject) {
+            (true, ..) => Some(PermanentRevocation::MemberRemoved),
+            (false, true, Some(_)) => Some(PermanentRevocation::UserDeleted),
+            (false, true, None) => Some(PermanentRevocation::HolderRemoved),
+            (false, false, _) => None,
+        };
+
+        Some(Revocation {
+            target,
+            since_unix_s: revocation.since_unix_s,
+            revoked_by: Some(revocation.revoked_by.clone()).filter(|by| !by.is_empty()),
+            subject,
+            permanent,
+        })
     };
-    Some(Revocation {
-        target,
-        since_unix_s: revocation.since_unix_s,
-        revoked_by: (!revocation.is_by_removal).then(|| revocation.revoked_by.clone()),
-    })
+
+    let stored = ca_state
+        .revoked_serials()
+        .chain(ca_state.revoked_users.values());
+    let mut revocations: Vec<_> = stored.filter_map(describe).collect();
+    revocations.sort_by_key(|revocation| std::cmp::Reverse(revocation.since_unix_s));
+    revocations
 }
 
 fn rotation(

@@ -76,6 +76,8 @@ queries! {
         pub(crate) Recovery -> RecoveryReport;
         /// The installed binary and the member's health.
         pub(crate) Upgrade -> UpgradeReport;
+        /// Whether the member admits only clients with a certificate of the cluster CA.
+        pub(crate) IdentifiesAllClients -> bool;
         /// Drains the member and executes the installed binary. The sender has checked the quorum.
         pub Restart -> ();
         /// Like [`Restart`], for a member that already runs the installed binary.
@@ -237,6 +239,9 @@ async fn serve_locally(
         MemberQuery::Recovery => Recovery::reply(RecoveryReport::new(handle, process)),
         MemberQuery::Log(Log { request }) => Log::reply((process.read_log)(&request)),
         MemberQuery::Upgrade => Upgrade::reply(process.executable.report(handle).await),
+        MemberQuery::IdentifiesAllClients => {
+            IdentifiesAllClients::reply(process.host.client_tls.identifies_all_clients())
+        }
         MemberQuery::Restart => {
             process.executable.request_restart(handle).await?;
             Restart::reply(())

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use kvorum_admin_api::BrowserCertificate;
 use kvorum_core::Error;
-use kvorum_core::ca::{CaError, CaState, revocation, serials};
+use kvorum_core::ca::{CaError, CaState, serials};
 use kvorum_core::membership::PeerUrl;
 use kvorum_member::Admission;
 use kvorum_pki::{CertificateChain, JoinToken, RootPin, Serial, Validity, certificates_to_pem};
@@ -57,7 +57,7 @@ pub enum CaChange {
     RevokeToken(String),
     /// Revoke a certificate, or a user with all of its keys.
     Revoke(Subject),
-    /// Undo a revocation. The keys of a user stay revoked.
+    /// Undo a revocation. The keys of a user stay revoked, and those of a deleted user cannot be reinstated.
     Unrevoke(Subject),
     /// Start a root CA rotation, which the leader then drives to completion.
     Rotate,
@@ -139,8 +139,12 @@ impl CaHandle<'_> {
                     .await?;
                 return Ok(None);
             }
-            CaChange::Revoke(subject) => Op::Revoke(revocation(subject, by)),
-            CaChange::Unrevoke(subject) => Op::Unrevoke(revocation(subject, by)),
+            CaChange::Revoke(Subject::Serial(serial)) => {
+                self.latest_state().await?.revoking_serial(&serial, by)
+            }
+            CaChange::Unrevoke(Subject::Serial(serial)) => {
+                self.latest_state().await?.unrevoking_serial(&serial, by)?
+            }
             CaChange::Rotate => {
                 self.replace_exposed_cluster_key().await?;
                 let (keys, ca_state) = self.keys_and_state().await?;
@@ -156,9 +160,9 @@ impl CaHandle<'_> {
         Ok(None)
     }
 
-    /// Ends the access of all keys and tokens that `user` has now, on behalf of the administrator `by`. Can be repeated
-    /// after a failure. Does nothing in a cluster without a CA.
-    pub async fn end_keys_of(self, user: &str, by: &str) -> Result<(), CaRequestError> {
+    /// Permanently ends the access of all keys and tokens that `user` has now, for the deletion of that user. Can be
+    /// repeated after a failure. Does nothing in a cluster without a CA.
+    pub async fn end_keys_of(self, user: &str) -> Result<(), CaRequestError> {
         let ca_state = self.latest_state().await?;
         // etcd's API can create a user whose name fits into no certificate.
         if !ca_state.is_initialized() || kvorum_pki::check_subject_name(user).is_err() {
@@ -167,7 +171,7 @@ impl CaHandle<'_> {
 
         // Until a key is revoked, its holder can obtain another one.
         loop {
-            let changes = self.state().ending_keys_of(user, by);
+            let changes = self.state().deleting_user(user);
             let has_keys = changes
                 .iter()
                 .any(|change| matches!(change, Op::Revoke(_) | Op::TokenRevoke(_)));

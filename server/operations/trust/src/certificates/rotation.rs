@@ -43,8 +43,14 @@ pub(crate) fn at(now: Timestamp, op: Op) -> CaOp {
     // A revocation by date covers the certificates from before its second, and one may have been issued earlier in this second.
     let rounding_s = i64::from(matches!(op, Op::UserCutoff(_)));
 
+    // A deletion repeats an earlier revocation to make it permanent, which must not change its date.
+    let now_unix_s = match &op {
+        Op::Revoke(revocation) if revocation.since_unix_s != 0 => revocation.since_unix_s,
+        _ => now.unix_s() + rounding_s,
+    };
+
     CaOp {
-        now_unix_s: now.unix_s() + rounding_s,
+        now_unix_s,
         op: Some(op),
     }
 }

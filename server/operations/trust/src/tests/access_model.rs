@@ -496,7 +496,7 @@ impl History {
     /// Removes an application or deletes a user, whose name anyone can then add again.
     fn remove(&mut self, user: &str) -> Option<String> {
         self.end_keys(|history, key| history.keys[key].user == user);
-        self.apply_all(self.ca.ending_keys_of(user, BY));
+        self.apply_all(self.ca.deleting_user(user));
         Some(format!("remove {user}"))
     }
 
