@@ -24,6 +24,19 @@ impl MvccStore {
         Some(index.change_revision(position).main)
     }
 
+    /// Returns the latest `limit` retained changes of a key up to revision `at`, newest first.
+    #[must_use]
+    pub fn last_changes(&self, key: &[u8], at: i64, limit: usize) -> Vec<Revision> {
+        let Some(index) = self.index.get(key) else {
+            return Vec::new();
+        };
+
+        let positions = (0..changes_until(index, at)).rev().take(limit);
+        positions
+            .map(|position| index.change_revision(position))
+            .collect()
+    }
+
     /// Returns the last version of a key that is deleted at revision `at`, and its tombstone, if both are retained.
     #[must_use]
     pub fn last_deletion(&self, key: &[u8], at: i64) -> Option<(Revision, Revision)> {

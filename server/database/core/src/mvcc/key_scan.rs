@@ -15,8 +15,10 @@ use crate::types::Revision;
 
 /// Cost of skipping a prefix, in visited keys. A skip searches the tree from its root.
 const SKIP_COST: usize = 8;
+/// Total length of the keys at which a page of a scan or a listing ends, in bytes. A page has at least one key.
+pub const PAGE_KEY_BYTES: usize = 256 * 1024;
 /// Length of a key that costs as much as one more visit. This bounds the memory of a caller that keeps a page of keys.
-const KEY_BYTES_PER_VISIT: usize = 1024;
+const KEY_BYTES_PER_VISIT: usize = PAGE_KEY_BYTES / PAGE_KEYS;
 
 /// Key that exists at the revision of the scan.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -141,11 +143,21 @@ impl KeyScan {
     }
 }
 
+/// Returns the start of a page whose first entry is `key`, and that follows the entry `previous`. That is `key`, but a
+/// long one is cut off where it differs from `previous`, because a cursor has to fit into a URL.
+#[must_use]
+pub fn cursor_between(previous: &[u8], key: &[u8]) -> Vec<u8> {
+    let pairs = previous.iter().zip(key);
+    let common_bytes = pairs.take_while(|(left, right)| left == right).count();
+    let bytes = KEY_BYTES_PER_VISIT.max(common_bytes + 1);
+    key.get(..bytes).unwrap_or(key).to_vec()
+}
+
 /// Resolves the revision of a read. 0 or less means the latest.
 ///
 /// # Errors
 /// Returns an error if it is compacted or in the future.
-pub(super) fn readable_revision(store: &MvccStore, requested: i64) -> Result<i64, Error> {
+pub fn readable_revision(store: &MvccStore, requested: i64) -> Result<i64, Error> {
     match requested {
         ..=0 => Ok(store.current()),
         future if future > store.current() => Err(Error::FutureRevision),

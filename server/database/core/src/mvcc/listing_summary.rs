@@ -1,13 +1,13 @@
 //! Summary of a prefix listing: the number of entries, and evenly spaced entries (*marks*) from which a client can
 //! reach any position with a short skip.
 
-use super::key_scan::{KeyScan, LiveKey, ScanStep};
+use super::key_scan::{KeyScan, LiveKey, PAGE_KEY_BYTES, ScanStep, cursor_between};
 use super::prefix_listing::common_prefix_len;
 use super::store::MvccStore;
 use crate::error::Error;
 
 /// Maximum number of marks, the evenly spaced entries of a [`ListingSummary`]. It must be even, because every second
-/// mark is dropped when there are too many.
+/// mark is dropped when there are too many, or when they are longer than a page together.
 pub const MARKS_MAX: usize = 256;
 /// Number of keys in a group that are visited individually before the rest is skipped.
 const GROUP_KEYS: usize = 32;
@@ -27,7 +27,7 @@ pub struct ListingSummary {
     pub first: Option<Vec<u8>>,
     /// Last entry.
     pub last: Option<Vec<u8>>,
-    /// Entries at the positions 0, `distance`, 2 × `distance` and so on.
+    /// Cursors of the entries at the positions 0, `distance`, 2 × `distance` and so on.
     pub marks: Vec<Vec<u8>>,
     /// Number of entries from one mark to the next.
     pub distance: u64,
@@ -94,7 +94,7 @@ impl SummaryScan {
             let prefix_len = common_prefix_len(live.key, self.prefix_len, &self.delimiter);
             let entry = prefix_len.and_then(|len| live.key.get(..len));
             *group = entry.map(|prefix| (prefix.to_vec(), 1));
-            summary.add(entry, live);
+            summary.add(&live.key[..self.prefix_len], entry, live);
             ScanStep::NextKey
         })
     }
@@ -107,28 +107,37 @@ impl SummaryScan {
 }
 
 impl ListingSummary {
-    /// Adds the next entry, a group with a common prefix or a single key.
-    fn add(&mut self, prefix: Option<&[u8]>, live: LiveKey<'_>) {
+    /// Adds the next entry under the prefix `listed`, a group with a common prefix or a single key.
+    fn add(&mut self, listed: &[u8], prefix: Option<&[u8]>, live: LiveKey<'_>) {
         let entry = prefix.unwrap_or(live.key);
         self.leased += u64::from(prefix.is_none() && live.lease != 0);
         if self.entries == 0 {
             self.first = Some(entry.to_vec());
         }
-        self.last = Some(entry.to_vec());
 
         if self.entries.is_multiple_of(self.distance) {
-            if self.marks.len() == MARKS_MAX {
-                let mut is_kept = false;
-                self.marks.retain(|_| {
-                    is_kept = !is_kept;
-                    is_kept
-                });
-                self.distance *= 2;
-            }
-            // The number of marks was even, so this position is also a multiple of the doubled distance.
-            self.marks.push(entry.to_vec());
+            self.thin_marks();
+            let previous = self.last.as_deref().unwrap_or(listed);
+            self.marks.push(cursor_between(previous, entry));
         }
 
+        self.last = Some(entry.to_vec());
         self.entries += 1;
+    }
+
+    /// Drops every second mark if there is no space for another.
+    fn thin_marks(&mut self) {
+        let bytes: usize = self.marks.iter().map(Vec::len).sum();
+        let is_full = self.marks.len() == MARKS_MAX || bytes >= PAGE_KEY_BYTES;
+
+        // Only after an even number of marks is the next position a multiple of the doubled distance.
+        if is_full && self.marks.len().is_multiple_of(2) {
+            let mut is_kept = false;
+            self.marks.retain(|_| {
+                is_kept = !is_kept;
+                is_kept
+            });
+            self.distance *= 2;
+        }
     }
 }

@@ -11,6 +11,7 @@ use std::io;
 use std::ops::ControlFlow;
 use std::os::unix::fs::FileExt as _;
 
+use kvorum_core::mvcc::key_scan::{PAGE_KEY_BYTES, cursor_between};
 use kvorum_storage::ScratchTable;
 use kvorum_types::Timestamp;
 use prost::Message;
@@ -90,8 +91,8 @@ impl BackupView {
         self.timeline
     }
 
-    /// Lists up to `limit` folders and keys directly under `prefix`, starting at key `from`. Also returns the first key
-    /// of the next page.
+    /// Lists up to `limit` folders and keys directly under `prefix`, starting at key `from`, and fewer if their names
+    /// are long. Also returns the start of the next page.
     pub fn list(
         &self,
         prefix: &[u8],
@@ -100,15 +101,18 @@ impl BackupView {
     ) -> io::Result<(Vec<ViewEntry>, Option<Vec<u8>>)> {
         let mut entries: Vec<ViewEntry> = Vec::new();
         let mut next = None;
+        let mut key_bytes = 0;
 
         self.scan(prefix, from, |key, version| {
             let delimiter = key[prefix.len()..].iter().position(|b| *b == DELIMITER);
             let name = delimiter.map_or(key, |at| &key[..=prefix.len() + at]);
             if entries.last().is_none_or(|last| last.key != name) {
-                if entries.len() == limit {
-                    next = Some(key.to_vec());
+                let is_full = entries.len() == limit || key_bytes >= PAGE_KEY_BYTES;
+                if let Some(last) = entries.last().filter(|_| is_full) {
+                    next = Some(cursor_between(&last.key, key));
                     return ControlFlow::Break(());
                 }
+                key_bytes += name.len();
                 entries.push(ViewEntry {
                     key: name.to_vec(),
                     is_folder: delimiter.is_some(),
@@ -130,19 +134,20 @@ impl BackupView {
         Ok((entries, next))
     }
 
-    /// Returns up to `limit` existing keys with `prefix`, starting at key `from`.
+    /// Returns up to `limit` existing keys with `prefix`, starting at key `from`, and fewer if they are long.
     pub fn keys(
         &self,
         prefix: &[u8],
         from: &[u8],
         limit: usize,
     ) -> io::Result<Vec<(Vec<u8>, BackedUpVersion)>> {
-        let mut keys = Vec::new();
+        let (mut keys, mut key_bytes) = (Vec::new(), 0);
         self.scan(prefix, from, |key, version| {
-            if keys.len() == limit {
+            if keys.len() == limit || key_bytes >= PAGE_KEY_BYTES {
                 return ControlFlow::Break(());
             }
             if version.deleted_revision == 0 {
+                key_bytes += key.len();
                 keys.push((key.to_vec(), version));
             }
             ControlFlow::Continue(())

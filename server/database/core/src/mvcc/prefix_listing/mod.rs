@@ -7,7 +7,7 @@
 
 use kvorum_proto::prefix_range_end;
 
-use super::key_scan::{bounds, readable_revision};
+use super::key_scan::{PAGE_KEY_BYTES, bounds, cursor_between, readable_revision};
 use super::range::PAGE_KEYS;
 use super::store::MvccStore;
 use crate::error::Error;
@@ -15,8 +15,6 @@ use crate::types::Revision;
 
 /// Number of deleted keys after which a page ends.
 const DELETED_KEYS_MAX: usize = 20_000;
-/// Total length of the listed keys at which a page ends, in bytes.
-const KEY_BYTES_MAX: usize = 1 << 20;
 
 /// Parameters of a listing page.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -160,9 +158,18 @@ impl PrefixScan {
 
             let revision = index.revision_at(self.page.revision);
             let is_full = self.page.entries.len() >= self.request.limit.max(1)
-                || self.key_bytes >= KEY_BYTES_MAX;
-            if self.deleted_keys == DELETED_KEYS_MAX || is_full && revision.is_some() {
+                || self.key_bytes >= PAGE_KEY_BYTES;
+            if self.deleted_keys == DELETED_KEYS_MAX {
                 self.page.next = Some(key.to_vec());
+                return None;
+            }
+            if let Some(last) = self.page.entries.last()
+                && is_full
+                && revision.is_some()
+            {
+                let (PrefixEntry::CommonPrefix { prefix: last, .. }
+                | PrefixEntry::Key { key: last, .. }) = last;
+                self.page.next = Some(cursor_between(last, &key.to_vec()));
                 return None;
             }
             let Some(revision) = revision else {
