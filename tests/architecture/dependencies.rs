@@ -21,6 +21,7 @@ const SERVER: &[&str] = &[
     "kvorum-admin",
     "kvorum-admin-api",
     "kvorum-admin-http",
+    "kvorum-allocator",
     "kvorum-backup",
     "kvorum-commands",
     "kvorum-core",
@@ -98,6 +99,13 @@ const RULES: &[Rule] = &[
         krate: "kvorum-host",
         workspace: &[],
         only: Some(&["parking_lot"]),
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
+        krate: "kvorum-allocator",
+        workspace: &[],
+        only: Some(&["mimalloc"]),
         deny_direct: &[],
         deny_transitive: &[],
     },
@@ -249,6 +257,7 @@ const RULES: &[Rule] = &[
         krate: "kvorum-member",
         workspace: &[
             "kvorum-admin-api",
+            "kvorum-allocator",
             "kvorum-core",
             "kvorum-etcd-files",
             "kvorum-host",
@@ -347,6 +356,7 @@ const RULES: &[Rule] = &[
         workspace: &[
             "kvorum-admin",
             "kvorum-admin-api",
+            "kvorum-allocator",
             "kvorum-backup",
             "kvorum-core",
             "kvorum-key-files",

@@ -1,6 +1,7 @@
 //! Structural rules of the workspace that neither clippy nor cargo-deny can check: dependencies between crates
 //! (`dependencies.rs`) and between their folders (`layers.rs`), cargo features (`features.rs`), import cycles
-//! (`module_cycles/`), where files are synced (`durability.rs`), and who uses the Raft library (`raft_library.rs`).
+//! (`module_cycles/`), where files are synced (`durability.rs`), who uses the Raft library (`raft_library.rs`), and where
+//! admin requests run (`request_memory.rs`).
 
 mod dependencies;
 mod durability;
@@ -8,6 +9,7 @@ mod features;
 mod layers;
 mod module_cycles;
 mod raft_library;
+mod request_memory;
 
 use std::fs;
 use std::path::Path;

@@ -1,13 +1,11 @@
 //! Routes that list leases, locks and elections, and that grant and revoke leases. Every attempted change is
 //! recorded in the audit log.
 
-use std::fmt::Write as _;
-
 use kvorum_admin::{Actor, Admin, queries};
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
     ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
-    LockReport, MemberReport, MemberResponse,
+    LockReport, MemberReport, MemberResponse, format,
 };
 use kvorum_keys::inspect::Inspector;
 use kvorum_keys::store::CountedWrite;
@@ -19,9 +17,6 @@ use kvorum_telemetry::history::RequestType;
 
 use crate::call::Call;
 use crate::state::ConsoleState;
-
-/// Maximum number of deleted keys listed in an audit event.
-const RECORDED_KEYS: usize = 5;
 
 /// Returns the leases closest to expiry, or the one with the requested ID.
 pub(crate) async fn list(
@@ -45,10 +40,8 @@ pub(crate) async fn locks(
     let inspector = Inspector::new(&console.member);
     let current = console.store.current(auth_info.clone());
     // The report scans every key.
-    let mut locks = tokio::task::spawn_blocking(move || inspector.lock_report(&current))
-        .await
-        .unwrap_or(Err(Error::Stopped))
-        .map_err(api_error)?;
+    let locks = inspector.run(move |inspector| inspector.lock_report(&current));
+    let mut locks = locks.await.map_err(api_error)?;
 
     let queue = locks.locks.iter().flat_map(|lock| &lock.queue);
     let ids = queue.map(|entry| entry.lease_id.0);
@@ -67,14 +60,13 @@ pub(crate) async fn locks(
     Ok(locks)
 }
 
-/// Queries the leader for the leases, and all members for the clients that renew them.
-async fn report(
-    console: &ConsoleState,
+/// Queries the leader for the leases.
+async fn query_leader(
+    admin: &Admin,
     auth_info: &AuthInfo,
     ids: Option<Vec<i64>>,
 ) -> Result<LeaseReport, AdminError> {
-    let leader = console
-        .admin
+    let leader = admin
         .overview()
         .raft
         .leader_id
@@ -84,8 +76,7 @@ async fn report(
         user: (!auth_info.is_internal()).then(|| user.to_owned()),
         ids,
     };
-    let response = console
-        .admin
+    let response = admin
         .queries
         .query_one(leader, query)
         .await
@@ -93,7 +84,16 @@ async fn report(
             let text = format!("failed to get leases from the leader: {reason}");
             AdminError::unavailable(text)
         })?;
-    let mut report = response.map_err(|code| api_error(Error::from_code(code)))?;
+    response.map_err(|code| api_error(Error::from_code(code)))
+}
+
+/// Returns the leases with the clients that renew them, for which it queries all members.
+async fn report(
+    console: &ConsoleState,
+    auth_info: &AuthInfo,
+    ids: Option<Vec<i64>>,
+) -> Result<LeaseReport, AdminError> {
+    let mut report = query_leader(&console.admin, auth_info, ids).await?;
     let ids = report.leases.iter().map(|lease| lease.id.0).collect();
 
     // Renewals and cluster-wide totals reveal other clients, so they require read access to all keys.
@@ -185,17 +185,17 @@ pub(crate) async fn revoke(
 
     let revoke = async move |admin: Admin, actor: Actor| {
         // The keys are only needed for the audit log. A user who may not read them may still revoke the lease.
-        let auth_info = admin.store.current(actor.auth_info.clone());
-        let lookup = pb::LeaseTimeToLiveRequest { id, keys: true };
-        let lease = admin.member.lease_time_to_live(&auth_info, lookup).await;
+        let report = query_leader(&admin, &actor.auth_info, Some(vec![id])).await;
+        let lease = report.ok().and_then(|mut report| report.leases.pop());
 
+        let auth_info = admin.store.current(actor.auth_info.clone());
         let request = pb::LeaseRevokeRequest { id };
         let revoked = admin.member.lease_revoke(&auth_info, request).await;
         count_write(&admin, &actor, "LeaseRevoke", revoked.is_err());
         revoked.map_err(api_error)?;
-        Ok(describe_keys(
-            &lease.map(|lease| lease.keys).unwrap_or_default(),
-        ))
+        Ok(lease.map_or_else(String::new, |lease| {
+            describe_keys(&lease.keys, lease.key_count)
+        }))
     };
     admin
         .audited_with(actor, AuditOperation::LeaseRevoked, describe, revoke)
@@ -215,28 +215,23 @@ fn count_write(admin: &Admin, actor: &Actor, method: &'static str, has_failed: b
     admin.store.count_write(actor, &write);
 }
 
-/// Describes a revoked lease's keys for the audit log; empty if it had none.
-fn describe_keys(keys: &[impl AsRef<[u8]>]) -> String {
-    let named = keys
-        .iter()
-        .take(RECORDED_KEYS)
-        .map(|key| quote(key.as_ref()));
-    let mut text = named.collect::<Vec<_>>().join(", ");
-    if keys.len() > RECORDED_KEYS {
-        let _ = write!(text, " and {} more", keys.len() - RECORDED_KEYS);
-    }
+/// Describes a revoked lease's keys for the audit log, given the first few and their number; empty if it had none.
+fn describe_keys(first: &[ByteString], count: u64) -> String {
+    let named: Vec<String> = first.iter().map(|key| quote(&key.bytes())).collect();
+    let named = named.join(", ");
 
-    if keys.is_empty() {
-        text
-    } else {
-        format!("with the keys {text}")
+    match (first.len(), count.saturating_sub(first.len() as u64)) {
+        (0, 0) => String::new(),
+        (0, _) => format!("with {}", format::plural(count, "key", "keys")),
+        (_, 0) => format!("with the keys {named}"),
+        (_, more) => format!("with the keys {named} and {more} more"),
     }
 }
 
 /// Converts a lease error to an API error with advice.
 fn api_error(error: Error) -> AdminError {
     let (code, message) = match error {
-        Error::UserEmpty => return error.into(),
+        Error::UserEmpty | Error::MemoryLimit | Error::ResponseTooLarge => return error.into(),
         Error::PermissionDenied | Error::UserNotFound => (
             ErrorCode::Forbidden,
             "permission denied: your roles do not cover this lease's keys",
@@ -268,10 +263,14 @@ mod tests {
 
     #[test]
     fn audit_detail_lists_first_keys() {
-        assert_eq!(describe_keys(&[""; 0]), "");
-        let keys: Vec<Vec<u8>> = (0..7).map(|number| format!("k{number}").into()).collect();
-        assert_eq!(describe_keys(&keys[..1]), "with the keys \"k0\"");
-        let text = describe_keys(&keys);
-        assert!(text.ends_with("\"k4\" and 2 more"), "{text}");
+        let keys = [ByteString::new(b"k0"), ByteString::new(b"k1")];
+
+        assert_eq!(describe_keys(&[], 0), "");
+        assert_eq!(describe_keys(&[], 2), "with 2 keys");
+        assert_eq!(describe_keys(&keys[..1], 1), r#"with the keys "k0""#);
+        assert_eq!(
+            describe_keys(&keys, 7),
+            r#"with the keys "k0", "k1" and 5 more"#
+        );
     }
 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use kvorum_allocator::CountingAllocator;
+
 /// With musl's own allocator, a request takes 1.75 times the CPU time.
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 const RELEASE_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -24,6 +24,7 @@ mod kv;
 mod lifecycle;
 mod options;
 mod random;
+pub mod request_memory;
 mod runtime;
 pub mod settings;
 mod snapshot;
@@ -53,7 +54,7 @@ pub use kv::hash::StoreHash;
 pub use kv::large_range::{EncodedRange, RangeOutput};
 pub use kv::range_stream::{RangeChunk, RangeStream, RangeSummary};
 pub use kv::shares::{Holdings, ShareUse};
-pub use kv::store_reader::StoreReader;
+pub use kv::store_reader::{RetainedChange, StoreReader};
 pub use kv::watch_list::{ClientWatch, WatchClient, WatchList, WatchRef, WatchRefError};
 pub use kv::watch_stream::WatchStream;
 pub use kv::write_room::WriteRoom;
@@ -82,4 +83,3 @@ pub use state::memory::pool::{
     MemoryClient, MemoryPool, MemoryReservation, REPLY_FREE_BYTES, StandingMemory,
 };
 pub use state::memory::usage::MemoryUsage;
-pub use state::store::history::RetainedChange;

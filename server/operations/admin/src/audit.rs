@@ -88,6 +88,7 @@ impl Admin {
 pub async fn run_to_completion<T: Send + 'static>(
     change: impl Future<Output = Result<T, AdminError>> + Send + 'static,
 ) -> Result<T, AdminError> {
-    let finished = tokio::spawn(kvorum_member::Admission::current().scope(change)).await;
+    let change = kvorum_member::Admission::current().scope(change);
+    let finished = tokio::spawn(kvorum_member::request_memory::inherit(Box::pin(change))).await;
     finished.unwrap_or_else(|error| Err(AdminError::new(ErrorCode::Internal, error.to_string())))
 }

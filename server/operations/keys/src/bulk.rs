@@ -12,16 +12,16 @@ use kvorum_admin_api::{
     BulkChange, BulkChangeKind, BulkChangeRequest, BulkChangeState, ByteString, ErrorCode, format,
 };
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
-use kvorum_member::{Actor, AdminError, Admission, Error};
+use kvorum_member::{Actor, AdminError, Admission, Error, request_memory};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, PrefixChange};
 use kvorum_types::Timestamp;
 use parking_lot::Mutex;
 
-use crate::store::bulk_status::Operation;
+use crate::store::bulk_status::{Operation, listed_bytes};
 use crate::store::input::decode_bytes;
 use crate::store::{KeyChange, KeyStore, ListedKey, listed_keys};
-use crate::text::quote;
+use crate::text::{quote, shortened};
 
 /// Longest prefix that is recorded for undo, in bytes. Limited because every member keeps the audit log in memory.
 const RECORDED_PREFIX_BYTES: usize = 1024;
@@ -271,11 +271,15 @@ impl BulkPermit {
     }
 }
 
-/// Adds a key to a list in an operation's status, unless that is full.
+/// Adds a key to a list in an operation's status, unless that is full. A key that is longer than a whole list is cut off.
 fn report(listed: &mut Vec<ByteString>, key: &[u8]) {
-    let bytes = || listed.iter().map(|key| key.base64.len()).sum::<usize>();
-    if listed.len() < REPORTED_KEYS && bytes() < REPORTED_BYTES {
-        listed.push(ByteString::new(key));
+    if listed.len() < REPORTED_KEYS && listed_bytes(listed) < REPORTED_BYTES {
+        let is_whole = key.len() <= REPORTED_BYTES;
+        listed.push(if is_whole {
+            ByteString::new(key)
+        } else {
+            shortened(key)
+        });
     }
 }
 
@@ -367,10 +371,11 @@ pub async fn delete_prefix(
     permit.record_start(detail).await;
 
     let state = permit.status();
-    tokio::spawn(Admission::current().scope(async move {
+    let operation = Admission::current().scope(async move {
         let result = delete_keys(&store, &permit, &prefix, revision).await;
         permit.finish_and_record(&result).await
-    }));
+    });
+    tokio::spawn(request_memory::inherit(Box::pin(operation)));
     Ok(Some(state))
 }
 
@@ -562,10 +567,17 @@ impl<'a> Batch<'a> {
         let BulkPermit {
             store, requester, ..
         } = self.permit;
-        self.permit.operation.lock().has_written = true;
-        let changes = steps.iter().flat_map(Step::changes).cloned().collect();
+        // The transaction is a copy of the steps, and its entry in the log is another.
+        let size: TxnSize = steps.iter().map(Step::size).sum();
+        request_memory::reserve_ahead(2 * size.bytes as usize).await?;
 
-        match store.change(&requester.actor, changes).await {
+        self.permit.operation.lock().has_written = true;
+        let txn = request_memory::unmeasured(async {
+            let changes = steps.iter().flat_map(Step::changes).cloned().collect();
+            store.change(&requester.actor, changes).await
+        });
+
+        match txn.await {
             Ok(revision) => {
                 self.permit.record_revision(revision);
                 steps.iter().for_each(|step| self.permit.count(step));
@@ -577,9 +589,9 @@ impl<'a> Batch<'a> {
     }
 
     fn modified<'s>(&self, step: &'s Step) -> Option<&'s KeyChange> {
-        let index = self.permit.store.member.store().index();
+        let store = self.permit.store.member.store();
         step.changes().find(|change| {
-            let latest = index.latest(&change.key);
+            let latest = store.look_up(|index| index.latest(&change.key));
             latest.map_or(0, |latest| latest.revision.main) != change.expected_revision
         })
     }

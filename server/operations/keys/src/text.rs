@@ -1,5 +1,7 @@
 //! Keys and names in reports and in the audit log.
 
+use kvorum_admin_api::ByteString;
+
 /// Total length of the keys in one list of a report from which no more are named, in bytes. A key can have megabytes, and
 /// takes up to seven times its length in JSON.
 pub(crate) const NAMED_KEY_BYTES: usize = 128 * 1024;
@@ -13,6 +15,19 @@ pub(crate) fn named_count(key_bytes: impl IntoIterator<Item = usize>) -> usize {
         has_room
     };
     key_bytes.into_iter().take_while(has_room).count()
+}
+
+/// Length at which a report cuts off a key that it names only for a reader, in bytes.
+pub(crate) const SHOWN_KEY_BYTES: usize = 512;
+
+/// Returns a key for a reader. A long one is cut off, and ends with an ellipsis.
+pub(crate) fn shortened(key: &[u8]) -> ByteString {
+    let ellipsis = if key.len() > SHOWN_KEY_BYTES {
+        "…"
+    } else {
+        ""
+    };
+    ByteString::new(&[truncate_utf8(key, SHOWN_KEY_BYTES), ellipsis.as_bytes()].concat())
 }
 
 /// Returns at most the first `limit` bytes, without splitting a UTF-8 character.
@@ -34,6 +49,7 @@ const RECORDED_CHARS: usize = 200;
 /// Quotes and escapes a key or name for the audit log.
 #[must_use]
 pub fn quote(key: &[u8]) -> String {
+    let key = truncate_utf8(key, RECORDED_CHARS * char::MAX_LEN_UTF8);
     let escaped = match std::str::from_utf8(key) {
         Ok(text) => format!("{text:?}"),
         Err(_) => key.escape_ascii().to_string(),

@@ -6,7 +6,6 @@ use axum::http::header;
 use axum::response::{IntoResponse, Response};
 use kvorum_admin_api::queries::{KeyQuery, KeysQuery, ValueQuery};
 use kvorum_admin_api::{ErrorCode, KeyDetail, KeyHistory, KeyListing};
-use kvorum_keys::store::blocking;
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::{key_mask, record_disclosure};
 use kvorum_keys::values::views;
@@ -55,7 +54,7 @@ pub(crate) async fn key(
         record_reveal(&console, &caller, &peer, kv).await?;
     }
 
-    let mut view = blocking(move || Ok(views::view(at, &mask, is_revealed))).await?;
+    let mut view = views::render(move || views::view(at, &mask, is_revealed)).await?;
     if let Some(view) = &mut view {
         views::add_stamps(&console.store, slice::from_mut(&mut view.summary)).await?;
     }
@@ -125,6 +124,5 @@ pub(crate) async fn history(
         .await?;
 
     let mask = key_mask(&console.member);
-    let history = blocking(move || Ok(views::history(&key, &revisions, &mask))).await?;
-    Ok(history)
+    views::render(move || views::history(&key, &revisions, &mask)).await
 }

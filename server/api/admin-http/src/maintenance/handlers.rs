@@ -37,11 +37,8 @@ pub(crate) async fn plans(
     let inspector = Inspector::new(&console.member);
 
     // Planning scans all keys and reads some values from disk.
-    let plans = tokio::task::spawn_blocking(move || inspector.plan_compactions(&retention))
-        .await
-        .unwrap_or(Err(Error::Stopped))
-        .map_err(api_error)?;
-    Ok(plans)
+    let plans = inspector.run(move |inspector| inspector.plan_compactions(&retention));
+    plans.await.map_err(api_error)
 }
 
 pub(crate) async fn compact(

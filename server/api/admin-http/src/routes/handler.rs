@@ -1,11 +1,12 @@
 //! The types that a handler may take and return for an endpoint.
 
-use axum::Json;
+use std::io;
+
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::{Actor, Admin};
-use kvorum_admin_api::{Download, Empty, Events};
-use kvorum_member::AdminError;
+use kvorum_admin_api::{Download, Empty, ErrorCode, Events};
+use kvorum_member::{AdminError, request_memory};
 use serde::Serialize;
 
 use crate::call::Call;
@@ -53,36 +54,65 @@ where
 }
 
 /// Result of a handler whose endpoint responds with `T`.
-pub(super) trait Reply<T> {
-    fn reply(self) -> Response;
+pub(super) trait Reply<T>: Send {
+    fn reply(self) -> impl Future<Output = Result<Response, AdminError>> + Send;
 }
 
-impl<T: Serialize> Reply<T> for T {
-    fn reply(self) -> Response {
-        ([(header::CACHE_CONTROL, "no-store")], Json(self)).into_response()
+impl<T: Serialize + Send> Reply<T> for T {
+    /// JSON can take six times the length of a text, so it is measured before it gets its memory.
+    async fn reply(self) -> Result<Response, AdminError> {
+        let internal =
+            |error: serde_json::Error| AdminError::new(ErrorCode::Internal, error.to_string());
+        let mut length = Length(0);
+        serde_json::to_writer(&mut length, &self).map_err(internal)?;
+        request_memory::reserve(length.0).await?;
+
+        let mut json = Vec::with_capacity(length.0);
+        serde_json::to_writer(&mut json, &self).map_err(internal)?;
+        let headers = [
+            (header::CONTENT_TYPE, "application/json"),
+            (header::CACHE_CONTROL, "no-store"),
+        ];
+        Ok((headers, json).into_response())
     }
 }
 
-impl<T: Serialize> Reply<T> for (HeaderMap, T) {
-    fn reply(self) -> Response {
-        (self.0, Reply::<T>::reply(self.1)).into_response()
+impl<T: Serialize + Send> Reply<T> for (HeaderMap, T) {
+    async fn reply(self) -> Result<Response, AdminError> {
+        let (headers, body) = self;
+        let response = Reply::<T>::reply(body).await?;
+        Ok((headers, response).into_response())
     }
 }
 
 impl Reply<Empty> for () {
-    fn reply(self) -> Response {
-        Empty {}.reply()
+    async fn reply(self) -> Result<Response, AdminError> {
+        Reply::<Empty>::reply(Empty {}).await
     }
 }
 
 impl Reply<Download> for Response {
-    fn reply(self) -> Response {
-        self
+    async fn reply(self) -> Result<Response, AdminError> {
+        Ok(self)
     }
 }
 
 impl<T> Reply<Events<T>> for Response {
-    fn reply(self) -> Response {
-        self
+    async fn reply(self) -> Result<Response, AdminError> {
+        Ok(self)
+    }
+}
+
+/// Counts the bytes that are written to it.
+struct Length(usize);
+
+impl io::Write for Length {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.0 += bytes.len();
+        Ok(bytes.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }

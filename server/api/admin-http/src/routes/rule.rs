@@ -3,6 +3,7 @@
 use std::mem;
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{Query, Request};
 use axum::http::{Method, Uri};
 use axum::response::Response;
@@ -10,6 +11,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use kvorum_admin_api::endpoints::KEY_COMMAND_ROUTES;
 use kvorum_admin_api::{Endpoint, ErrorCode, Input, Route};
+use kvorum_member::request_memory::RequestMemory;
 use kvorum_member::{AdminError, Admission, ConnectionInfo};
 use serde::Serialize;
 use utoipa::{IntoParams, ToSchema};
@@ -19,8 +21,8 @@ use crate::login::{ConsoleCaller, Gate};
 use crate::routes::docs::{Described, RouteDocs};
 use crate::routes::handler::{Handler, Reply};
 use crate::state::ConsoleState;
-use crate::web::compression;
-use crate::web::json_body::{FORM_BYTES_MAX, read_json};
+use crate::web::json_body::{FORM_BYTES_MAX, read_body, read_json};
+use crate::web::{charged_body, compression};
 
 /// Clients that a route accepts. An administrator on the admin socket or the client port may use every route, except
 /// those of the console's sessions.
@@ -55,6 +57,8 @@ pub(crate) struct RouteRule {
     pub(crate) access: RouteAccess,
     pub(super) docs: fn(&Route) -> RouteDocs,
     body_bytes_max: fn(&ConsoleState) -> usize,
+    /// True if the handler changes nothing but the audit log, so that it can be dropped and started again.
+    is_read_only: bool,
     serve: Box<Serve>,
 }
 
@@ -70,7 +74,8 @@ where
             Query::try_from_uri(&uri).map_err(|error| AdminError::invalid(error.body_text()));
         async move {
             confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
-            Ok(handler.handle(call, query?.0).await?.reply())
+            let output = handler.handle(call, query?.0).await?;
+            output.reply().await
         }
         .boxed()
     };
@@ -80,6 +85,7 @@ where
         access,
         docs: |route| E::Response::describe(route).query::<E::Request>(),
         body_bytes_max: |_| 0,
+        is_read_only: E::ROUTE.input == Input::Get,
         serve: Box::new(serve),
     }
 }
@@ -95,7 +101,8 @@ where
         async move {
             let request = read_json(&call.headers, mem::take(&mut call.body), bytes_max).await?;
             confirm(&call.console.gate, &call.caller, &call.peer, E::ROUTE.input).await?;
-            Ok(handler.handle(call, request).await?.reply())
+            let output = handler.handle(call, request).await?;
+            output.reply().await
         }
         .boxed()
     };
@@ -105,6 +112,7 @@ where
         access,
         docs: |route| E::Response::describe(route).body::<E::Request>(),
         body_bytes_max: |_| FORM_BYTES_MAX,
+        is_read_only: false,
         serve: Box::new(serve),
     }
 }
@@ -135,6 +143,14 @@ impl RouteRule {
         }
     }
 
+    /// Declares that the handler of a small JSON body changes nothing.
+    pub(super) fn read_only(self) -> Self {
+        Self {
+            is_read_only: true,
+            ..self
+        }
+    }
+
     pub(crate) const fn method(&self) -> Method {
         match self.route.input {
             Input::Get => Method::GET,
@@ -142,7 +158,8 @@ impl RouteRule {
         }
     }
 
-    /// Responds to a request that a guard has admitted.
+    /// Responds to a request that a guard has admitted. All that it allocates is charged to its user until the response
+    /// has been sent.
     pub(super) async fn serve(
         &self,
         console: Arc<ConsoleState>,
@@ -157,36 +174,55 @@ impl RouteRule {
             self.route.is_compressed && compression::accepts(&head.headers, "gzip");
         let bytes_max = (self.body_bytes_max)(&console);
         let admission = Admission::current().relying_on(peer.key.as_deref(), caller.root_user());
-        // Uploads wait in the line of the bulk operations, and are charged for what they buffer.
+
+        let account = console
+            .accounts
+            .of(&console.member, &caller, head.extensions.remove());
+        // Uploads wait in the line of the bulk operations.
         let needs_slot = !caller.is_root()
             && self.route.input != Input::Upload
             && KEY_COMMAND_ROUTES.contains(&self.route);
-        let limited_user = caller.user().filter(|_| needs_slot).map(str::to_owned);
-
-        let call = Call {
-            console: Arc::clone(&console),
-            caller,
-            peer,
-            headers: head.headers,
-            body,
+        let slot = if needs_slot {
+            Some(account.slot().await)
+        } else {
+            None
         };
+
+        let (headers, uri) = (&head.headers, &head.uri);
+        let respond = |body| {
+            let call = Call {
+                console: Arc::clone(&console),
+                caller: caller.clone(),
+                peer: peer.clone(),
+                headers: headers.clone(),
+                body: charged_body::receive(body),
+            };
+            let serving = (self.serve)(call, uri.clone(), bytes_max);
+            async move {
+                let response = serving.await?;
+                if should_compress {
+                    compression::gzip(response).await
+                } else {
+                    Ok(response)
+                }
+            }
+        };
+
         let serving = async {
-            let response = admission
-                .scope((self.serve)(call, head.uri, bytes_max))
-                .await?;
-            if should_compress {
-                compression::gzip(response).await
-            } else {
-                Ok(response)
+            if !self.is_read_only {
+                let memory = RequestMemory::new(&account.memory);
+                let response = memory.scope(memory.measure(|| respond(body))).await;
+                return Ok((response, memory));
             }
-        };
 
-        match limited_user {
-            Some(user) => {
-                let pool = console.member.memory();
-                console.client_slots.serve(pool, &user, serving).await
-            }
-            None => serving.await,
-        }
+            let text = match self.route.input {
+                Input::Post => read_body(headers, body, bytes_max).await?,
+                Input::Get | Input::Upload => Vec::new(),
+            };
+            let attempt = || respond(Body::from(text.clone()));
+            Ok::<_, AdminError>(RequestMemory::repeat(&account.memory, attempt).await?)
+        };
+        let (response, memory) = admission.scope(serving).await?;
+        Ok(charged_body::send(response?, memory, slot))
     }
 }

@@ -43,7 +43,8 @@ pub(super) fn router(console: Arc<ConsoleState>) -> Router {
 }
 
 async fn openapi_document(Call { console, .. }: Call, _: Empty) -> Result<Response, AdminError> {
-    Ok(openapi::document(&RULES, console.gate.cookie_name().as_deref()).reply())
+    let document = openapi::document(&RULES, console.gate.cookie_name().as_deref());
+    document.reply().await
 }
 
 /// The access rule and the handler of every endpoint.
@@ -150,7 +151,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(StopBulkChange, User, bulk::stop),
     with_body(DeletePrefix, User, bulk::delete),
     with_query(ListDeletions, SignedIn, deletions::deletions),
-    with_body(PlanKeys, User, plan::preview),
+    with_body(PlanKeys, User, plan::preview).read_only(),
     with_body(ApplyPlan, User, plan::apply).accepting(writes::body_bytes_max),
     with_query(ImportKeys, User, plan::import),
     with_query(ListChanges, SignedIn, changes::list),

@@ -1,6 +1,6 @@
 //! State that all handlers share.
 
-mod client_slots;
+mod accounts;
 pub(crate) mod overview_stream;
 
 use std::sync::Arc;
@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use crate::login::{ConsoleCaller, Gate};
 use crate::options::ConsoleOptions;
-use client_slots::ClientSlots;
+use accounts::Accounts;
 use overview_stream::OverviewStream;
 
 pub(crate) struct ConsoleState {
@@ -28,7 +28,7 @@ pub(crate) struct ConsoleState {
     pub(crate) store: KeyStore,
     pub(crate) feed: Arc<OverviewStream>,
     pub(crate) gate: Arc<Gate>,
-    pub(crate) client_slots: ClientSlots,
+    pub(crate) accounts: Accounts,
     pub(crate) public: Option<watch::Receiver<AcmeStatus>>,
 }
 
@@ -44,7 +44,7 @@ impl ConsoleState {
                 options.https || options.advertised_origin.is_some(),
                 member.clone(),
             )),
-            client_slots: ClientSlots::default(),
+            accounts: Accounts::default(),
             public: options.public.clone(),
             admin,
             member,

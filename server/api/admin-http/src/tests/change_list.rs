@@ -1,6 +1,5 @@
 //! The list of changes under a prefix.
 
-use axum::http::StatusCode;
 use futures_util::future::join_all;
 use kvorum_admin_api::changes::{
     ChangeCheck, ChangeDetail, ChangeEntry, ChangeList, append_entries,
@@ -11,7 +10,7 @@ use kvorum_member::{AuthInfo, MemberOptions};
 use kvorum_proto::etcdserverpb as pb;
 use serde_json::json;
 
-use super::harness::{TestConsole, TestMember, member_options};
+use super::harness::{TestConsole, TestMember, member_options, wait_until};
 use super::login::Browser;
 
 async fn list(browser: &Browser<'_>, query: &str) -> ChangeList {
@@ -161,14 +160,17 @@ async fn changes_are_charged_to_the_memory_pool() {
 
     let reserve = || member.handle.memory().client().try_reserve_exact(256 << 10);
     let held = Vec::from_iter(std::iter::from_fn(reserve));
-    for path in ["/admin/v1/keys/changes?prefix=app/", &entry_path] {
-        let response = browser.get(path).await;
-        assert_eq!(response.status, StatusCode::SERVICE_UNAVAILABLE, "{path}");
-    }
+    let release = async {
+        wait_until("a request waits", async || held[0].must_give_way(true)).await;
+        drop(held);
+    };
 
-    drop(held);
-    let detail: ChangeDetail = browser.get(&entry_path).await.json();
-    let page = list(&browser, "prefix=app/").await;
+    let (detail, page, ()) = tokio::join!(
+        browser.get(&entry_path),
+        list(&browser, "prefix=app/"),
+        release
+    );
+    let detail: ChangeDetail = detail.json();
     assert_eq!([detail.entry.deleted, page.entries[0].deleted], [KEYS; 2]);
 }
 

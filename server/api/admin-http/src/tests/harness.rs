@@ -352,6 +352,10 @@ impl TestConsole {
         console
     }
 
+    pub(super) fn state(&self) -> Arc<ConsoleState> {
+        Arc::clone(&self.state)
+    }
+
     /// Moves the clock by which sessions and setup links are checked.
     pub(super) fn advance_clock(&self, ms: i64) {
         self.state

@@ -19,6 +19,7 @@ mod malformed_requests;
 mod manual;
 mod masking;
 mod members;
+mod memory;
 mod plans;
 mod process_reports;
 mod settings;
@@ -43,6 +44,10 @@ use tokio::sync::watch;
 use tower::ServiceExt;
 
 use crate::ConsoleOptions;
+
+/// Without it, requests would be charged nothing.
+#[global_allocator]
+static ALLOCATOR: kvorum_allocator::CountingAllocator = kvorum_allocator::CountingAllocator;
 
 /// Starts a console with the sample keys and login disabled.
 async fn console() -> TestConsole {
@@ -614,6 +619,10 @@ async fn lagging_subscriber_receives_full_state() {
     next_event(&mut body, &mut rest).await.expect("the state");
     tokio::time::sleep(std::time::Duration::from_secs(60)).await;
 
+    // One event was waiting for the connection, and one for that one.
+    for _ in 0..2 {
+        next_event(&mut body, &mut rest).await.expect("a sample");
+    }
     let (_, event) = next_event(&mut body, &mut rest)
         .await
         .expect("the stream is open");
@@ -630,6 +639,8 @@ async fn limits_open_streams() {
     let get_error = fetch(&console, "/admin/v1/overview/stream", &[]).await;
     assert_eq!(get_error.status, StatusCode::SERVICE_UNAVAILABLE);
     open.pop();
+    // The task that sends the stream ends it.
+    tokio::task::yield_now().await;
     open.push(stream(&console).await);
 }
 

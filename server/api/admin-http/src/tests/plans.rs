@@ -129,13 +129,15 @@ async fn change_randomly(
             ),
         };
 
-        let before = member.handle.store().index().current();
+        let before = member.handle.store().look_up(|index| index.current());
         match random.u64(..10) {
             0 => member.put_with_lease(&key, value.as_bytes(), LEASE).await,
             1..=3 => member.delete(&key).await,
             _ => member.put(&key, value.as_bytes()).await,
         }
-        changed.extend((member.handle.store().index().current() > before).then_some(key));
+        changed.extend(
+            (member.handle.store().look_up(|index| index.current()) > before).then_some(key),
+        );
     }
     changed
 }
@@ -383,8 +385,7 @@ async fn rename_moves_each_key_in_one_transaction() {
         let deleted = member
             .handle
             .store()
-            .index()
-            .last_change(key.replace("new", "old").as_bytes(), i64::MAX);
+            .look_up(|index| index.last_change(key.replace("new", "old").as_bytes(), i64::MAX));
         assert_eq!(deleted, Some(kv.mod_revision));
     }
 }

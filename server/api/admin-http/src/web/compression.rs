@@ -8,7 +8,7 @@ use axum::response::Response;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use kvorum_admin_api::ErrorCode;
-use kvorum_member::AdminError;
+use kvorum_member::{AdminError, request_memory};
 
 /// Smaller bodies fit into one packet anyway.
 const BODY_BYTES_MIN: usize = 1024;
@@ -24,13 +24,15 @@ pub(crate) async fn gzip(response: Response) -> Result<Response, AdminError> {
         return Ok(Response::from_parts(head, body.into()));
     }
 
-    let compressed = tokio::task::spawn_blocking(move || {
-        let mut encoder = GzEncoder::new(Vec::new(), Compression::new(3));
-        encoder.write_all(&body).and_then(|()| encoder.finish())
-    })
-    .await
-    .map_err(|error| internal(&error))?
-    .map_err(|error| internal(&error))?;
+    // The encoder has large tables, so it is created where the request is charged for it.
+    let output = Vec::with_capacity(body.len());
+    let mut encoder = GzEncoder::new(output, Compression::new(3));
+    request_memory::check()?;
+
+    let compress = move || encoder.write_all(&body).and_then(|()| encoder.finish());
+    let compressed = request_memory::spawn_blocking(compress).await?;
+    let mut compressed = compressed.map_err(|error| internal(&error))?;
+    compressed.shrink_to_fit();
 
     head.headers
         .insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use axum::body::{Body, to_bytes};
+use axum::body::Body;
 use axum::http::{HeaderMap, header};
-use kvorum_member::AdminError;
+use futures_util::StreamExt as _;
+use kvorum_member::{AdminError, request_memory};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 
@@ -14,6 +15,8 @@ pub(crate) const FORM_BYTES_MAX: usize = 16 * 1024;
 const INTEGER_MAX: f64 = 9_007_199_254_740_992.0;
 /// Time limit for receiving a body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
+/// A value in a body is there as text, parsed and decoded at the same time.
+const BODY_COPIES: usize = 3;
 
 /// Parses a body of at most `bytes_max` bytes.
 pub(crate) async fn read_json<T: DeserializeOwned>(
@@ -21,6 +24,25 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
     body: Body,
     bytes_max: usize,
 ) -> Result<T, AdminError> {
+    let text = read_body(headers, body, bytes_max).await?;
+
+    // serde's error is discarded, because it may quote a password from the body.
+    let request = parse(&text);
+    let request =
+        request.ok_or_else(|| AdminError::invalid("the body is not valid JSON for this route"))?;
+
+    // Many small elements take far more than their text, and the request has had no effect yet.
+    drop(text);
+    request_memory::check()?;
+    Ok(request)
+}
+
+/// Receives a body of at most `bytes_max` bytes, once the request has the memory for it.
+pub(crate) async fn read_body(
+    headers: &HeaderMap,
+    body: Body,
+    bytes_max: usize,
+) -> Result<Vec<u8>, AdminError> {
     let too_large = || {
         let text = format!("the body is larger than {} KiB", bytes_max / 1024);
         AdminError::too_large(text)
@@ -32,14 +54,28 @@ pub(crate) async fn read_json<T: DeserializeOwned>(
         return Err(too_large());
     }
 
-    let body = to_bytes(body, bytes_max);
-    let body = tokio::time::timeout(BODY_TIMEOUT, body)
-        .await
-        .map_err(|_| AdminError::invalid("timed out reading the request body"))?
-        .map_err(|_| too_large())?;
+    let declared_bytes = declared.unwrap_or(0);
+    request_memory::reserve(BODY_COPIES * declared_bytes).await?;
 
-    // serde's error is discarded, because it may quote a password from the body.
-    parse(&body).ok_or_else(|| AdminError::invalid("the body is not valid JSON for this route"))
+    let receive = async {
+        let mut text = Vec::with_capacity(declared_bytes);
+        let mut chunks = body.into_data_stream();
+        while let Some(chunk) = chunks.next().await {
+            let chunk =
+                chunk.map_err(|_| AdminError::invalid("failed to read the request body"))?;
+            let bytes = text.len() + chunk.len();
+            if bytes > bytes_max {
+                return Err(too_large());
+            }
+            if bytes > text.capacity() {
+                request_memory::reserve((BODY_COPIES - 1) * bytes).await?;
+            }
+            text.extend_from_slice(&chunk);
+        }
+        Ok(text)
+    };
+    let received = tokio::time::timeout(BODY_TIMEOUT, receive).await;
+    received.map_err(|_| AdminError::invalid("timed out reading the request body"))?
 }
 
 fn parse<T: DeserializeOwned>(body: &[u8]) -> Option<T> {

@@ -95,6 +95,12 @@ impl From<Error> for AdminError {
             Error::Timeout => Self::unavailable(
                 "request timed out and may still be applied: check that the cluster has a leader",
             ),
+            Error::MemoryLimit => Self::unavailable(
+                "memory limit reached: other requests are using the member's memory; try again shortly",
+            ),
+            Error::ResponseTooLarge => Self::unavailable(
+                "the request exceeds the member's memory limit: select fewer keys, or raise memory-limit",
+            ),
             other => Self::unavailable(other.to_string()),
         }
     }

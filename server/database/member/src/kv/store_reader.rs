@@ -1,11 +1,15 @@
 //! Read access to the store for reports, which need more than range requests offer.
+//!
+//! Keys and records leave the store only here, in pages of bounded size. Before each page, the
+//! [request](crate::request_memory) is charged for what it has kept of the earlier ones, so a report that keeps too much fails.
 
 use std::ops::Deref;
-use std::sync::Arc;
 
 use bytes::Bytes;
 use kvorum_core::auth::{AuthInfo, RequiredPermission};
-use kvorum_core::backend::{BackendError, Record, RecordReader};
+use kvorum_core::backend::{BackendError, Record, RecordReader as _};
+use kvorum_core::mvcc::key_scan::PAGE_KEY_BYTES;
+use kvorum_core::mvcc::stamp::{self, ChangeStamp};
 use kvorum_core::mvcc::{MvccStore, ReadError};
 use kvorum_core::{Error, Revision};
 use kvorum_proto::mvccpb::KeyValue;
@@ -13,10 +17,28 @@ use kvorum_types::Timestamp;
 use prost::Message as _;
 
 use crate::handle::MemberHandle;
-use crate::state::store::history::{RetainedChange, StoreHistory};
+use crate::request_memory;
+use crate::state::store::history::StoreHistory;
+
+/// Maximum number of records that are read from the disk together.
+const BATCH_RECORDS: usize = 128;
+
+/// Retained change of a key.
+#[derive(Clone, Debug, PartialEq)]
+pub struct RetainedChange {
+    /// Revision of the change.
+    pub revision: Revision,
+    /// Key-value pair, `None` for a deletion.
+    pub kv: Option<KeyValue>,
+    /// Time and user of the change, `None` for imported data.
+    pub stamp: Option<ChangeStamp>,
+}
 
 /// Reads the key index and the stored records. Except for [`key_history`](Self::key_history), it checks no permissions: see
-/// [`MemberHandle::begin_read`]. Methods that return records may block on the disk, and stop the member if that fails.
+/// [`MemberHandle::begin_read`].
+///
+/// Its methods return `MemoryLimit` if the pool has no room for what the request has allocated. Those that return records
+/// may block on the disk. If that fails, they stop the member and return `Stopped`.
 #[derive(Clone, Copy, Debug)]
 pub struct StoreReader<'a> {
     handle: &'a MemberHandle,
@@ -31,40 +53,113 @@ impl MemberHandle {
 }
 
 impl<'a> StoreReader<'a> {
-    /// Number of key-value pairs read per batch. Small, because each may be large and only its start is kept.
-    pub const READ_BATCH: usize = 4;
+    /// Waits until the request has the memory for its next read: the largest record, and its copy.
+    ///
+    /// # Errors
+    /// Returns the errors of [`request_memory::reserve`].
+    pub async fn reserve_memory(self) -> Result<(), Error> {
+        let record_bytes = self.handle.request_bytes_max().max(PAGE_KEY_BYTES);
+        request_memory::reserve_ahead(record_bytes.saturating_mul(2)).await
+    }
 
     /// Locks the key index. Writes wait until the result is dropped, so read one page of keys per call.
-    #[must_use]
-    pub fn index(self) -> impl Deref<Target = MvccStore> + 'a {
-        self.handle.shared.store.read()
+    pub fn index(self) -> Result<impl Deref<Target = MvccStore> + 'a, Error> {
+        request_memory::check()?;
+        Ok(self.handle.shared.store.read())
+    }
+
+    /// Looks up a revision or a number in the key index. The result can own no key, so this needs no memory.
+    pub fn look_up<T: Copy>(self, find: impl FnOnce(&MvccStore) -> T) -> T {
+        find(&self.handle.shared.store.read())
     }
 
     /// Returns one change of a main revision, or `None` if none is left. All its changes have the same stamp.
-    ///
-    /// # Errors
-    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn any_change(self, main: i64) -> Result<Option<Record>, Error> {
-        let record = StoreHistory(&self.handle.shared.store).any_change(main);
-        record.map_err(|error| self.handle.storage_failed(error))
+        let record = || StoreHistory(&self.handle.shared.store).any_change(main);
+        Ok(self.load(|| Ok(vec![record()?]))?.pop().flatten())
     }
 
     /// Returns the change at a revision, or `None` if there is none or it was compacted.
-    ///
-    /// # Errors
-    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn change(self, revision: Revision) -> Result<Option<Record>, Error> {
-        let record = StoreHistory(&self.handle.shared.store).any_record(revision, revision);
-        record.map_err(|error| self.handle.storage_failed(error))
+        Ok(self.load(|| self.read_batch(&[revision]))?.pop().flatten())
+    }
+
+    /// Like [`Self::change`] for each revision, but faster. It reads ahead by one batch.
+    pub fn changes(
+        self,
+        mut revisions: &'a [Revision],
+    ) -> impl Iterator<Item = Result<Option<Record>, Error>> + 'a {
+        let mut batch = Vec::new().into_iter();
+
+        std::iter::from_fn(move || {
+            if batch.as_slice().is_empty() && !revisions.is_empty() {
+                match self.load(|| self.read_batch(revisions)) {
+                    Ok(records) => batch = records.into_iter(),
+                    Err(error) => return Some(Err(error)),
+                }
+                revisions = &revisions[batch.len()..];
+            }
+            batch.next().map(Ok)
+        })
+    }
+
+    /// Returns the key-value pairs for a read at revision `at`, or `Compacted` if that is compacted during the read.
+    pub fn pairs_at(
+        self,
+        at: i64,
+        revisions: &'a [Revision],
+    ) -> impl Iterator<Item = Result<KeyValue, Error>> + 'a {
+        self.changes(revisions).map(move |record| {
+            let record = record?.ok_or_else(|| self.missing_record(at))?;
+            self.decode_pair(record.kv)
+        })
+    }
+
+    /// Returns copies of the records that `read` finds. The originals and the pages of the file belong to the caches.
+    fn load(
+        self,
+        read: impl FnOnce() -> Result<Vec<Option<Record>>, BackendError>,
+    ) -> Result<Vec<Option<Record>>, Error> {
+        let copy = |record: &Option<Record>| {
+            record.as_ref().map(|record| Record {
+                kv: Bytes::copy_from_slice(&record.kv),
+                stamp: Bytes::copy_from_slice(&record.stamp),
+                ..*record
+            })
+        };
+
+        request_memory::check()?;
+        request_memory::copy_in(
+            || read().map_err(|error| self.handle.storage_failed(error)),
+            |records| match records {
+                Ok(records) => Ok(records.iter().map(copy).collect()),
+                Err(error) => Err(*error),
+            },
+        )
+    }
+
+    /// Reads the record of the first revision, and possibly of those after it. The disk is read without the store's lock.
+    fn read_batch(self, revisions: &[Revision]) -> Result<Vec<Option<Record>>, BackendError> {
+        let index = self.handle.shared.store.read();
+        let recent = |revision: &Revision| index.recent_record(*revision, *revision);
+        if let Some(record) = revisions.first().and_then(recent) {
+            return Ok(vec![Some(record)]);
+        }
+
+        let batch = revisions.iter().take(BATCH_RECORDS);
+        let flushed = batch.take_while(|revision| recent(revision).is_none());
+        let flushed = &revisions[..flushed.count()];
+        drop(index);
+
+        let file = self.handle.shared.store.file();
+        file.get_many(flushed, PAGE_KEY_BYTES)
     }
 
     /// Returns the time of a main revision, or `None` if it has none or no change of it is left.
-    ///
-    /// # Errors
-    /// Stops the member and returns `Stopped` if the state store cannot be read.
     pub fn time_of(self, main: i64) -> Result<Option<Timestamp>, Error> {
-        let time = StoreHistory(&self.handle.shared.store).time_of(main);
-        time.map_err(|error| self.handle.storage_failed(error))
+        let record = self.any_change(main)?;
+        let unix_ms = record.and_then(|record| stamp::unix_ms(&record.stamp));
+        Ok(unix_ms.map(Timestamp::from_unix_ms))
     }
 
     /// Returns the time back to which the history reaches, or `None` if no revision has a time. Never blocks.
@@ -86,44 +181,6 @@ impl<'a> StoreReader<'a> {
         })
     }
 
-    /// Returns the encoded key-value pairs for a read at revision `at`. Those not in memory are read from disk without
-    /// holding the store lock.
-    ///
-    /// # Errors
-    /// Returns `Compacted` if `at` was compacted during the read. Stops the member and returns `Stopped` if the state
-    /// store cannot be read.
-    pub fn pairs_at(self, at: i64, revisions: &[Revision]) -> Result<Vec<Bytes>, Error> {
-        let found: Vec<Option<Bytes>> = {
-            let store = self.handle.shared.store.read();
-            revisions.iter().map(|r| store.recent_kv(*r)).collect()
-        };
-        let missing: Vec<Revision> = revisions
-            .iter()
-            .zip(&found)
-            .filter_map(|(revision, kv)| kv.is_none().then_some(*revision))
-            .collect();
-
-        let records: Arc<dyn RecordReader> = self.handle.shared.store.file().clone();
-        let loaded = match missing.as_slice() {
-            [] => Vec::new(),
-            batch => records
-                .get_many(batch, usize::MAX)
-                .map_err(|error| self.handle.storage_failed(error))?,
-        };
-        let mut stored = loaded.into_iter();
-
-        found
-            .into_iter()
-            .map(|kv| match kv {
-                Some(kv) => Ok(kv),
-                None => match stored.next().flatten() {
-                    Some(record) => Ok(record.kv),
-                    None => Err(self.missing_record(at)),
-                },
-            })
-            .collect()
-    }
-
     /// Returns the error for a record that a read at revision `at` did not find.
     #[must_use]
     pub fn missing_record(self, at: i64) -> Error {
@@ -133,46 +190,11 @@ impl<'a> StoreReader<'a> {
             .unwrap_or_else(|error| error)
     }
 
-    /// Returns the size of each record in bytes; `None` for one that has since been compacted.
-    ///
-    /// # Errors
-    /// Stops the member and returns `Stopped` if the state store cannot be read.
-    pub fn record_sizes(self, revisions: &[Revision]) -> Result<Vec<Option<u64>>, Error> {
-        let mut sizes = Vec::with_capacity(revisions.len());
-        for batch in revisions.chunks(Self::READ_BATCH) {
-            let store = self.handle.shared.store.read();
-            let recent: Vec<_> = batch
-                .iter()
-                .map(|revision| store.recent_kv(*revision))
-                .collect();
-            let records = store.records().clone();
-            drop(store);
-
-            let missing: Vec<Revision> = batch
-                .iter()
-                .zip(&recent)
-                .filter(|(_, kv)| kv.is_none())
-                .map(|(revision, _)| *revision)
-                .collect();
-            let stored = records
-                .get_many(&missing, usize::MAX)
-                .map_err(|error| self.handle.storage_failed(error))?;
-
-            let mut stored = stored.into_iter();
-            for kv in recent {
-                let kv = kv.or_else(|| Some(stored.next()??.kv));
-                sizes.push(kv.map(|kv| kv.len() as u64));
-            }
-        }
-
-        Ok(sizes)
-    }
-
     /// Returns the latest `limit` retained changes of a key before a revision, including deletions, newest first. Returns
-    /// fewer if they would take more than a sixteenth of the memory pool. Also returns `true` if there are older ones.
+    /// fewer if they would take more than a sixteenth of what the request can get. Also returns `true` if there are older ones.
     ///
     /// # Errors
-    /// Returns an error if the caller may not read the key or the state store has failed.
+    /// Also returns an error if the caller may not read the key.
     pub fn key_history(
         self,
         caller: &AuthInfo,
@@ -182,11 +204,29 @@ impl<'a> StoreReader<'a> {
     ) -> Result<(Vec<RetainedChange>, bool), Error> {
         let required = || vec![RequiredPermission::read(key, &[])];
         let permit = self.handle.begin_read(caller, required)?;
-        let bytes_max = self.handle.memory().capacity_bytes() / 16;
-        let versions = StoreHistory(&self.handle.shared.store)
-            .versions(key, before, limit, bytes_max)
-            .map_err(|error| self.handle.storage_failed(error))?;
+        let (newest, with_next) = (before.saturating_sub(1), limit.saturating_add(1));
+        let revisions = self.index()?.last_changes(key, newest, with_next);
+
+        let bytes_max = request_memory::ceiling_bytes() / 16;
+        let (mut versions, mut bytes) = (Vec::new(), 0);
+        let mut unread = revisions.into_iter();
+        while versions.len() < limit
+            && bytes <= bytes_max
+            && let Some(revision) = unread.next()
+        {
+            // Compacted since the index was read: no longer part of the history.
+            let Some(record) = self.change(revision)? else {
+                continue;
+            };
+            bytes += record.kv.len();
+            versions.push(RetainedChange {
+                revision,
+                kv: Some(self.decode_pair(record.kv)?).filter(|_| !record.tombstone),
+                stamp: stamp::decode(&record.stamp),
+            });
+        }
+
         self.handle.finish_read(caller, permit, required)?;
-        Ok(versions)
+        Ok((versions, unread.next().is_some()))
     }
 }

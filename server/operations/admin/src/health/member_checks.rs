@@ -279,10 +279,9 @@ impl MemberChecks {
     /// Returns the revision of the smallest compaction that resolves the `quota` check. Planning scans all keys, so it
     /// runs only near the quota, and only after the store has changed.
     async fn plan_compaction(&mut self, db_size: u64, quota: u64) -> Option<i64> {
-        let (compacted, live_bytes) = {
-            let store = self.handle.store().index();
-            (store.compacted(), store.live_usage().data_bytes)
-        };
+        let store = self.handle.store();
+        let (compacted, live_bytes) =
+            store.look_up(|index| (index.compacted(), index.live_usage().data_bytes));
         if usage(db_size, quota) < QUOTA_CLEAR || usage(live_bytes, quota) >= COMPACTED_USAGE_MAX {
             self.plans = None;
             return None;

@@ -198,10 +198,8 @@ async fn serve_locally(
         }
         MemberQuery::PrefixUsage(PrefixUsage { prefix64 }) => {
             let prefix = base64::decode(&prefix64).ok_or("the prefix is not base64")?;
-            let usage = tokio::task::spawn_blocking(move || inspector.prefix_usage(&prefix))
-                .await
-                .map_err(|error| error.to_string())?;
-            PrefixUsage::reply(usage.map_err(|error| error.to_string())?)
+            let usage = inspector.run(move |inspector| inspector.prefix_usage(&prefix));
+            PrefixUsage::reply(usage.await.map_err(|error| error.to_string())?)
         }
         MemberQuery::Watches => Watches::reply(watches::report(handle)),
         MemberQuery::CancelWatch(CancelWatch { id }) => {

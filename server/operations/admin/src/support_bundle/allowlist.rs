@@ -63,10 +63,11 @@ const LABELS: [&str; 25] = [
 ];
 
 /// Our own crates, which put variable text into log fields. Libraries put it into the message.
-const LOG_COMPONENTS: [&str; 26] = [
+const LOG_COMPONENTS: [&str; 27] = [
     "admin",
     "admin_api",
     "admin_http",
+    "allocator",
     "backup",
     "commands",
     "core",

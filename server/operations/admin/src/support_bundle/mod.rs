@@ -103,7 +103,7 @@ pub async fn create(admin: &Admin) -> Result<Vec<u8>, AdminError> {
         settings: Some(settings),
         log: Some(log),
     };
-    let archived = tokio::task::spawn_blocking(move || bundle.archive()).await;
+    let archived = kvorum_member::request_memory::spawn_blocking(move || bundle.archive()).await;
     let (archive, _) = archived
         .map_err(io::Error::other)
         .flatten()

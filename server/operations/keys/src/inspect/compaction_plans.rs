@@ -22,10 +22,9 @@ impl Inspector {
         &self,
         retention: &[HistoryRetention],
     ) -> Result<Vec<CompactionPlan>, Error> {
-        let (current, compacted) = {
-            let store = self.store().index();
-            (store.current(), store.compacted())
-        };
+        let (current, compacted) = self
+            .store()
+            .look_up(|index| (index.current(), index.compacted()));
         let an_hour_ago = self.revision_an_hour_ago()?;
         let planned: Vec<(HistoryRetention, i64)> = retention
             .iter()
@@ -41,7 +40,7 @@ impl Inspector {
         let revisions: Vec<i64> = planned.iter().map(|(_, at)| *at).collect();
 
         let mut preview = CompactionPreview::new(&revisions);
-        while preview.page(&self.store().index()) {}
+        while preview.page(&*self.store().index()?) {}
         let times = self.revision_times(&revisions)?;
         let mut plans = Vec::new();
         let removed = preview.finish().into_iter().zip(times);

@@ -6,10 +6,9 @@ use bytes::Bytes;
 use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::display::fold_case;
 use kvorum_core::auth::{AuthInfo, required_permissions};
-use kvorum_core::mvcc::key_scan::{KeyScan, ScanStep};
+use kvorum_core::mvcc::key_scan::{KeyScan, PAGE_KEY_BYTES, ScanStep, cursor_between};
 use kvorum_core::mvcc::listing_summary::{ListingSummary, SummaryScan};
 use kvorum_core::{Error, Revision};
-use kvorum_member::StoreReader;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::prefix_range_end;
 use memchr::memmem::Finder;
@@ -70,7 +69,8 @@ pub struct KeySearchResult {
 }
 
 impl Inspector {
-    /// Searches keys, and optionally values, in this member's applied state. Returns after 100 ms or `limit` matches.
+    /// Searches keys, and optionally values, in this member's applied state. Returns after 100 ms, `limit` matches, or a
+    /// page of long keys.
     ///
     /// Blocks the thread on disk reads. Writers wait for at most one page of keys.
     ///
@@ -93,7 +93,7 @@ impl Inspector {
     fn search_page(&self, request: &KeySearchRequest) -> Result<KeySearchResult, Error> {
         let deadline = Instant::now() + PAGE_TIME_LIMIT;
         let KeySearchRequest { prefix, from, .. } = request;
-        let mut scan = KeyScan::new(&self.store().index(), prefix, from, request.revision)?;
+        let mut scan = KeyScan::new(&*self.store().index()?, prefix, from, request.revision)?;
         let mut finder = TextFinder::new(&request.text);
         let mut result = KeySearchResult {
             revision: scan.revision(),
@@ -101,10 +101,11 @@ impl Inspector {
             searched: 0,
             next: None,
         };
+        let mut key_bytes = 0;
+
         loop {
-            let before = result.searched;
             let mut candidates = Vec::new();
-            let more = scan.page(&self.store().index(), |live| {
+            let more = scan.page(&*self.store().index()?, |live| {
                 if request.in_values || finder.find(live.key).is_some() {
                     candidates.push((result.searched, live.key.to_vec(), live.revision));
                 }
@@ -112,23 +113,28 @@ impl Inspector {
                 ScanStep::NextKey
             })?;
 
-            for batch in candidates.chunks(StoreReader::READ_BATCH) {
-                let full = result.matches.len() >= request.limit.max(1);
-                // Always read the first batch, so that every page makes progress.
-                let timed_out = Instant::now() > deadline
-                    && batch.first().is_some_and(|candidate| candidate.0 > before);
-                if let Some((searched, key, _)) = batch.first()
-                    && (full || timed_out)
-                {
+            let revisions: Vec<Revision> =
+                candidates.iter().map(|(.., revision)| *revision).collect();
+            let pairs = self.store().pairs_at(result.revision, &revisions);
+            for (position, ((searched, key, _), pair)) in candidates.iter().zip(pairs).enumerate() {
+                // Always read the first candidate, so that every page makes progress.
+                if position > 0 && Instant::now() > deadline {
                     result.searched = *searched;
                     result.next = Some(key.clone());
                     return Ok(result);
                 }
+                let Some(found) = find_match(request, &mut finder, pair?) else {
+                    continue;
+                };
 
-                self.add_matches(request, &mut finder, batch, &mut result)?;
-                if result.next.is_some() {
+                let is_full = result.matches.len() >= request.limit || key_bytes >= PAGE_KEY_BYTES;
+                if let Some(last) = result.matches.last().filter(|_| is_full) {
+                    result.searched = *searched;
+                    result.next = Some(cursor_between(&last.pair.key, key));
                     return Ok(result);
                 }
+                key_bytes += key.len();
+                result.matches.push(found);
             }
 
             if !more {
@@ -139,46 +145,6 @@ impl Inspector {
                 return Ok(result);
             }
         }
-    }
-
-    /// Adds the matching candidates to `result`. Sets `next` if the limit is exceeded.
-    fn add_matches(
-        &self,
-        request: &KeySearchRequest,
-        finder: &mut TextFinder,
-        candidates: &[(u64, Vec<u8>, Revision)],
-        result: &mut KeySearchResult,
-    ) -> Result<(), Error> {
-        let revisions: Vec<Revision> = candidates.iter().map(|(.., revision)| *revision).collect();
-        let pairs = self.store().pairs_at(result.revision, &revisions)?;
-        for ((searched, key, _), pair) in candidates.iter().zip(pairs) {
-            let pair = self.store().decode_pair(pair)?;
-            let in_value = if request.in_values && !request.mask.is_masked(key) {
-                finder.find(&pair.value)
-            } else {
-                None
-            };
-            if in_value.is_none() && request.in_values && finder.find(key).is_none() {
-                continue;
-            }
-            if result.matches.len() >= request.limit.max(1) {
-                result.searched = *searched;
-                result.next = Some(key.clone());
-                return Ok(());
-            }
-
-            let start = in_value.map_or(0, |at| excerpt_start(&pair.value, at));
-            let value_bytes = pair.value.len();
-            let head = Bytes::copy_from_slice(&pair.value[..value_bytes.min(request.head_bytes)]);
-            let pair = truncate_pair(pair, start, request.value_bytes);
-            result.matches.push(KeyMatch {
-                pair,
-                head,
-                value_bytes,
-            });
-        }
-
-        Ok(())
     }
 
     /// Returns the summary of a listing, as applied by this member. Visits every key, a page at a time.
@@ -195,13 +161,38 @@ impl Inspector {
         let end = prefix_range_end(prefix);
         let required = || required_permissions::prefix_listing(prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
-        let mut summary = SummaryScan::new(&self.store().index(), prefix, delimiter, revision)?;
-        while summary.page(&self.store().index())? {
+        self.store().reserve_memory().await?;
+        let mut summary = SummaryScan::new(&*self.store().index()?, prefix, delimiter, revision)?;
+        while summary.page(&*self.store().index()?)? {
             tokio::task::yield_now().await;
         }
         self.handle.finish_read(caller, permit, required)?;
         Ok(summary.finish())
     }
+}
+
+/// Returns the match in a candidate, whose key has matched already unless values are searched too.
+fn find_match(
+    request: &KeySearchRequest,
+    finder: &mut TextFinder,
+    pair: KeyValue,
+) -> Option<KeyMatch> {
+    let in_value = if request.in_values && !request.mask.is_masked(&pair.key) {
+        finder.find(&pair.value)
+    } else {
+        None
+    };
+    if in_value.is_none() && request.in_values && finder.find(&pair.key).is_none() {
+        return None;
+    }
+
+    let start = in_value.map_or(0, |at| excerpt_start(&pair.value, at));
+    let value_bytes = pair.value.len();
+    Some(KeyMatch {
+        head: Bytes::copy_from_slice(&pair.value[..value_bytes.min(request.head_bytes)]),
+        pair: truncate_pair(pair, start, request.value_bytes),
+        value_bytes,
+    })
 }
 
 /// Returns the start of the excerpt for a match at offset `at`: shortly before it, on a character boundary.

@@ -12,7 +12,7 @@ mod prefix_usage;
 mod revision_times;
 pub mod stamps;
 
-use kvorum_member::{MemberHandle, StoreReader};
+use kvorum_member::{Error, MemberHandle, StoreReader, request_memory};
 
 pub use revision_times::RevisionAtTime;
 
@@ -30,13 +30,25 @@ impl Inspector {
         }
     }
 
+    /// Builds a report on the blocking pool, with the memory of the current request.
+    ///
+    /// # Errors
+    /// Returns the report's error, or one if the request gets no memory.
+    pub async fn run<T: Send + 'static>(
+        self,
+        report: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Error> {
+        self.store().reserve_memory().await?;
+        request_memory::spawn_blocking(move || report(&self)).await?
+    }
+
     fn store(&self) -> StoreReader<'_> {
         self.handle.store()
     }
 
     /// Returns the latest revision, and the oldest one that can be read.
     fn history_bounds(&self) -> (i64, i64) {
-        let index = self.store().index();
-        (index.current(), index.compacted().max(1))
+        self.store()
+            .look_up(|index| (index.current(), index.compacted().max(1)))
     }
 }

@@ -2,11 +2,9 @@
 
 use bytes::Bytes;
 use kvorum_core::auth::{AuthInfo, required_permissions};
-use kvorum_core::mvcc::prefix_listing::{
-    PrefixEntry, PrefixListingPage, PrefixListingRequest, PrefixScan,
-};
+use kvorum_core::mvcc::prefix_listing::{PrefixEntry, PrefixListingRequest, PrefixScan};
 use kvorum_core::{Error, Revision};
-use kvorum_member::StoreReader;
+use kvorum_member::REPLY_FREE_BYTES;
 use kvorum_proto::mvccpb::KeyValue;
 use kvorum_proto::prefix_range_end;
 
@@ -63,16 +61,33 @@ impl Inspector {
         let end = prefix_range_end(&request.prefix);
         let required = || required_permissions::prefix_listing(&prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
-        let mut scan = PrefixScan::new(&self.store().index(), request)?;
-        while scan.page(&self.store().index())? {
+        let store = self.store();
+
+        store.reserve_memory().await?;
+        let mut scan = PrefixScan::new(&*store.index()?, request)?;
+        while scan.page(&*store.index()?)? {
+            store.reserve_memory().await?;
             tokio::task::yield_now().await;
         }
 
         let page = scan.finish();
+        let revisions: Vec<Revision> = page.entries.iter().filter_map(pair_revision).collect();
+        let mut pairs = store.pairs_at(page.revision, &revisions);
         let mut entries = Vec::with_capacity(page.entries.len());
-        for batch in page.entries.chunks(StoreReader::READ_BATCH) {
-            self.add_entries(&page, batch, value_bytes, &mut entries)?;
-            tokio::task::yield_now().await;
+        for entry in page.entries {
+            if let PrefixEntry::CommonPrefix { prefix, count } = entry {
+                entries.push(KeyListingEntry::CommonPrefix { prefix, count });
+                continue;
+            }
+
+            store.reserve_memory().await?;
+            let pair = pairs.next().expect("each key has a revision")?;
+            let full_bytes = pair.value.len();
+            entries.push(KeyListingEntry::Key {
+                pair: truncate_pair(pair, 0, value_bytes),
+                value_bytes: full_bytes,
+            });
+            yield_after(full_bytes).await;
         }
 
         self.handle.finish_read(caller, permit, required)?;
@@ -84,46 +99,14 @@ impl Inspector {
             next: page.next,
         })
     }
+}
 
-    fn add_entries(
-        &self,
-        page: &PrefixListingPage,
-        batch: &[PrefixEntry],
-        value_bytes: usize,
-        entries: &mut Vec<KeyListingEntry>,
-    ) -> Result<(), Error> {
-        let revisions: Vec<Revision> = batch.iter().filter_map(pair_revision).collect();
-        let mut pairs = self
-            .store()
-            .pairs_at(page.revision, &revisions)?
-            .into_iter();
-        for entry in batch {
-            match entry {
-                PrefixEntry::CommonPrefix { prefix, count } => {
-                    entries.push(KeyListingEntry::CommonPrefix {
-                        prefix: prefix.clone(),
-                        count: *count,
-                    })
-                }
-                PrefixEntry::Key { .. } => {
-                    let kv = pairs
-                        .next()
-                        .ok_or_else(|| self.store().missing_record(page.revision))?;
-                    entries.push(self.key_entry(kv, value_bytes)?);
-                }
-            }
-        }
-
-        Ok(())
-    }
-
-    fn key_entry(&self, kv: Bytes, value_bytes: usize) -> Result<KeyListingEntry, Error> {
-        let pair = self.store().decode_pair(kv)?;
-        let full_bytes = pair.value.len();
-        Ok(KeyListingEntry::Key {
-            pair: truncate_pair(pair, 0, value_bytes),
-            value_bytes: full_bytes,
-        })
+/// Lets the thread's other tasks run after a large read, and after many small ones.
+pub(crate) async fn yield_after(read_bytes: usize) {
+    if read_bytes > REPLY_FREE_BYTES {
+        tokio::task::yield_now().await;
+    } else {
+        tokio::task::coop::consume_budget().await;
     }
 }
 

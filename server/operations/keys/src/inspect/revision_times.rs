@@ -1,14 +1,12 @@
 //! Conversion between revisions and times, from the stamps of the stored changes.
 
-use kvorum_core::Error;
+use kvorum_core::mvcc::range::PAGE_KEYS;
 use kvorum_core::mvcc::stamp;
 use kvorum_core::mvcc::time_search::{TimeSearch, UnknownState};
+use kvorum_core::{Error, Revision};
 use kvorum_types::Timestamp;
 
 use super::Inspector;
-
-/// Number of records that are read at a time.
-const PAGE_RECORDS: usize = 1024;
 
 /// Revision that the store had at a time.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -49,20 +47,14 @@ impl Inspector {
             search.add(oldest, Some(start.unix_ms()));
         }
 
-        let mut next = oldest + 1;
-        while next <= current {
-            let page = self.handle.maintenance().changes(next, PAGE_RECORDS)?;
-            if page.complete_to < next {
-                return Err(Error::Compacted);
-            }
-            for record in page
-                .records
-                .iter()
-                .filter(|record| record.revision.sub == 0)
-            {
+        for first in (oldest + 1..=current).step_by(PAGE_KEYS) {
+            let mains = (first..=current).take(PAGE_KEYS);
+            let revisions: Vec<Revision> = mains.map(Revision::first_of).collect();
+
+            for record in self.store().changes(&revisions) {
+                let record = record?.ok_or(Error::Compacted)?;
                 search.add(record.revision.main, stamp::unix_ms(&record.stamp));
             }
-            next = page.complete_to + 1;
         }
 
         Ok(match search.finish(self.handle.time().now.unix_ms()) {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use kvorum_key_files::line::{FileLine, JsonLine, LINE_BYTES_MAX, ParsedLine, is_blank};
-use kvorum_member::{AdminError, MemoryReservation};
+use kvorum_member::{AdminError, request_memory};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -12,7 +12,6 @@ use sha2::{Digest as _, Sha256};
 
 use super::upload::Upload;
 use crate::bulk::BulkPermit;
-use crate::store::blocking;
 use crate::text::quote;
 
 /// Size limit of etcdctl's output, in bytes. It is one JSON object, which is kept in memory.
@@ -21,8 +20,6 @@ const RESPONSE_BYTES_MAX: usize = 32 << 20;
 const START_BYTES: usize = 64;
 /// Number of keys that are remembered, to find repeated ones and those that the file lacks.
 const REMEMBERED_KEYS_MAX: usize = 1_000_000;
-/// Memory for each slot of that table, including its old copy while it grows.
-const REMEMBERED_KEY_BYTES: usize = 30;
 
 /// Output of `etcdctl get -w json`, which omits fields that are empty.
 #[derive(Deserialize)]
@@ -34,6 +31,8 @@ struct RangeResponse<'a> {
     #[serde(default)]
     count: usize,
 }
+
+type KeyDigest = [u8; 16];
 
 enum Format {
     Unknown,
@@ -50,16 +49,12 @@ pub(super) struct KeyFile<'a> {
     /// True if keys will be deleted because the file lacks them.
     must_be_complete: bool,
     format: Format,
-    /// Covers `buffer_bytes`, and `keys`.
-    memory: MemoryReservation,
-    /// Largest size of the buffer so far.
-    buffer_bytes: usize,
     buffer: BytesMut,
     /// Number of leading bytes in the buffer known to contain no newline.
     searched: usize,
     /// Number of the line that was read last.
     number: u64,
-    keys: HashSet<[u8; 16]>,
+    keys: HashSet<KeyDigest>,
     has_values: bool,
     has_unleased_keys: bool,
     /// Number of exports whose first key has been read, but not their last one.
@@ -72,7 +67,6 @@ impl<'a> KeyFile<'a> {
         permit: &'a BulkPermit,
         prefix: Vec<u8>,
         must_be_complete: bool,
-        memory: MemoryReservation,
     ) -> Self {
         Self {
             upload,
@@ -80,8 +74,6 @@ impl<'a> KeyFile<'a> {
             prefix,
             must_be_complete,
             format: Format::Unknown,
-            memory,
-            buffer_bytes: 0,
             buffer: BytesMut::new(),
             searched: 0,
             number: 0,
@@ -110,7 +102,10 @@ impl<'a> KeyFile<'a> {
             Format::Response(pairs) => next_element(pairs),
             _ => self.next_line().await?.map(|line| FileLine::parse(&line)),
         };
-        self.reserve_memory().await?;
+        if self.keys.len() == self.keys.capacity() {
+            // The table doubles, and has spare slots.
+            reserve(3 * self.keys.len() * size_of::<KeyDigest>()).await?;
+        }
 
         match parsed {
             Some(parsed) => self.accept(parsed).map(Some),
@@ -187,6 +182,12 @@ impl<'a> KeyFile<'a> {
             return Ok(Format::Lines);
         }
 
+        let announced_bytes = self.upload.size.and_then(|size| usize::try_from(size).ok());
+        if let Some(bytes) = announced_bytes.filter(|bytes| *bytes <= RESPONSE_BYTES_MAX) {
+            reserve(bytes).await?;
+            self.buffer.reserve(bytes.saturating_sub(self.buffer.len()));
+        }
+
         while self.receive().await? {
             if self.buffer.len() > RESPONSE_BYTES_MAX {
                 return Err(AdminError::too_large(format!(
@@ -196,8 +197,8 @@ impl<'a> KeyFile<'a> {
             }
         }
         let text = std::mem::take(&mut self.buffer);
-        let pairs = blocking(move || parse_response(&text.freeze())).await?;
-        Ok(Format::Response(pairs))
+        let pairs = request_memory::spawn_blocking(move || parse_response(&text.freeze()));
+        Ok(Format::Response(pairs.await??))
     }
 
     /// Returns the next line that is not blank.
@@ -234,18 +235,6 @@ impl<'a> KeyFile<'a> {
         Some(line)
     }
 
-    /// Charges the memory pool. A buffer that grows has its old and its new copy for a moment.
-    async fn reserve_memory(&mut self) -> Result<(), AdminError> {
-        let needed = 2 * self.buffer_bytes + REMEMBERED_KEY_BYTES * self.keys.capacity();
-        let missing = needed.saturating_sub(self.memory.bytes());
-
-        self.memory.grow(missing).await.map_err(|_| {
-let message = "the member has too little free memory for this file; split it, or convert etcdctl's output to lines with \
-                `jq -c '.kvs[]'`";
-AdminError::too_large(message)
-})
-    }
-
     /// Appends the next chunk to the buffer. Returns `false` at the end of the file, or if a stop was requested.
     async fn receive(&mut self) -> Result<bool, AdminError> {
         if !self.permit.should_continue()? {
@@ -255,13 +244,25 @@ AdminError::too_large(message)
             return Ok(false);
         };
 
-        self.buffer_bytes = self.buffer_bytes.max(self.buffer.len() + chunk.len());
-        self.reserve_memory().await?;
+        if !self.buffer.try_reclaim(chunk.len()) {
+            // The buffer doubles.
+            reserve(2 * (self.buffer.len() + chunk.len())).await?;
+        }
         self.buffer.extend_from_slice(&chunk);
         self.permit
             .update(|change| change.done += chunk.len() as u64);
         self.permit.should_continue()
     }
+}
+
+/// Waits for memory that the file is about to take.
+async fn reserve(bytes: usize) -> Result<(), AdminError> {
+    request_memory::reserve(bytes).await.map_err(|_| {
+        AdminError::too_large(
+            "the member has too little free memory for this file; split it, or convert etcdctl's output to lines with \
+             `jq -c '.kvs[]'`",
+        )
+    })
 }
 
 /// Checks that etcdctl's output is complete, and returns the text of its list `kvs`.
@@ -304,7 +305,7 @@ fn next_element(list: &mut Bytes) -> Option<Option<ParsedLine>> {
 }
 
 /// Returns a short form of a key, so that the memory for a file does not depend on the length of its keys.
-fn digest(key: &[u8]) -> [u8; 16] {
+fn digest(key: &[u8]) -> KeyDigest {
     let digest = Sha256::digest(key);
     std::array::from_fn(|position| digest[position])
 }

@@ -24,7 +24,7 @@ use kvorum_admin_api::plan::{
 };
 use kvorum_admin_api::{BulkChange, BulkChangeKind, ByteString, ErrorCode};
 use kvorum_core::auth::KeyAccess;
-use kvorum_member::{AdminError, Admission, Error};
+use kvorum_member::{AdminError, Admission, Error, request_memory};
 use kvorum_types::Timestamp;
 
 use crate::bulk::{BulkPermit, Requester};
@@ -113,14 +113,15 @@ pub async fn apply(
 
     let permit = BulkPermit::acquire(store, requester, kind, key, source_revision, 0).await?;
     let started = permit.status();
-    let task = tokio::spawn(Admission::current().scope(async move {
+    let operation = Admission::current().scope(async move {
         permit.record_start(detail).await;
         let result = async {
             writer.check(rehearsal).await?;
             writer.write(&mut comparison, &permit).await
         };
         permit.finish_and_record(&result.await).await
-    }));
+    });
+    let task = tokio::spawn(request_memory::inherit(Box::pin(operation)));
 
     match tokio::time::timeout(RESULT_WAIT, task).await {
         Ok(ended) => ended.map_err(|error| AdminError::unavailable(error.to_string())),
@@ -168,8 +169,7 @@ async fn receive(
     let revision = comparison_revision(store, confirmed).await?;
     permit.update(|change| change.revision = revision);
 
-    let memory = store.member.memory().client().reserve();
-    let file = Box::new(KeyFile::new(upload, &permit, prefix, prune, memory));
+    let file = Box::new(KeyFile::new(upload, &permit, prefix, prune));
     let options = Options {
         overwrite: true,
         prune,
@@ -218,7 +218,7 @@ fn finish_comparison(permit: &BulkPermit, plan: Result<KeyPlan, AdminError>) -> 
 async fn comparison_revision(store: &KeyStore, seen: Option<i64>) -> Result<i64, AdminError> {
     store.member.read_barrier().await?;
 
-    let current = store.member.store().index().current();
+    let current = store.member.store().look_up(|index| index.current());
     match seen {
         None => Ok(current),
         // With a future revision, no key would ever count as modified since the preview.

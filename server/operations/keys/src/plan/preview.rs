@@ -6,10 +6,11 @@ use kvorum_member::{AdminError, Error};
 
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
-use crate::inspect::{Inspector, stamps};
-use crate::store::{PREVIEW_BYTES, blocking};
+use crate::inspect::stamps;
+use crate::store::PREVIEW_BYTES;
 use crate::text::NAMED_KEY_BYTES;
 use crate::values::difference::key_diff;
+use crate::values::views::render;
 
 /// Maximum number of listed keys for each action, and of those with an obstacle.
 const LISTED_KEYS: u64 = 200;
@@ -146,8 +147,8 @@ fn count(plan: &mut KeyPlan, difference: &Difference) -> u64 {
 
 /// Returns the revision of a key's last put or deletion before the comparison.
 fn last_change(comparison: &Comparison<'_>, key: &[u8]) -> Option<i64> {
-    let member = &comparison.reader.store.member;
-    member.store().index().last_change(key, comparison.revision)
+    let store = comparison.reader.store.member.store();
+    store.look_up(|index| index.last_change(key, comparison.revision))
 }
 
 async fn list(
@@ -165,14 +166,14 @@ async fn list(
         PREVIEW_BYTES
     };
 
-    let inspector = Inspector::new(&comparison.reader.store.member);
-    blocking(move || {
-        let stamp = inspector.stamps(changed.as_slice())?.pop().flatten();
+    let stamps = comparison.reader.store.stamps(Vec::from_iter(changed));
+    let stamp = stamps.await?.pop().flatten();
+    render(move || {
         let change = &difference.step.change;
         let current = difference.current.as_ref().map(|kv| &kv.value[..]);
         let values = [current, change.value.as_deref()];
 
-        Ok(PlannedKey {
+        PlannedKey {
             diff: key_diff(&change.key, values, is_masked, value_bytes),
             action: difference.action,
             obstacle,
@@ -182,7 +183,7 @@ async fn list(
                 author: stamps::author(stamp.as_ref()),
             }),
             size: difference.step.size(),
-        })
+        }
     })
     .await
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use kvorum_core::mvcc::key_scan::PAGE_KEY_BYTES;
 use kvorum_core::mvcc::prefix_usage::UsageScan;
 use kvorum_member::{AdminError, AuthInfo, Error};
 use kvorum_proto::mvccpb::KeyValue;
@@ -12,9 +13,8 @@ use crate::store::KeyStore;
 use crate::store::key_range::KeyInterval;
 use crate::store::open_backups::OpenView;
 
-/// Limits of the keys that are read from a backup at a time.
+/// Maximum number of keys that are read from a backup at a time.
 const PAGE_KEYS: usize = 200;
-const PAGE_BYTES: usize = 1 << 20;
 
 /// One key, or the keys with a prefix.
 #[derive(Clone, Debug)]
@@ -57,22 +57,26 @@ impl Reader {
 
     /// Returns `true` if a scope has a key, or had one since the last compaction. Checks no permissions.
     pub(super) fn has_had(&self, scope: &Scope) -> bool {
-        let index = self.store.member.store().index();
-        if scope.is_prefix {
-            UsageScan::new(&scope.key).extent(&index).is_some()
-        } else {
-            index.last_change(&scope.key, i64::MAX).is_some()
-        }
+        self.store.member.store().look_up(|index| {
+            if scope.is_prefix {
+                UsageScan::new(&scope.key).extent(index).is_some()
+            } else {
+                index.last_change(&scope.key, i64::MAX).is_some()
+            }
+        })
     }
 
     /// Returns the modification revision that a key had at a revision, without reading its value or checking permissions.
     pub(super) fn mod_revision(&self, key: &[u8], at: i64) -> Result<Option<i64>, AdminError> {
-        let index = self.store.member.store().index();
+        let store = self.store.member.store();
+        let (compacted, revision) =
+            store.look_up(|index| (index.compacted(), index.revision_at(key, at)));
+
         // After a compaction, the index would deny that the key existed, and a plan would delete it.
-        if at < index.compacted() {
+        if at < compacted {
             return Err(Error::Compacted.into());
         }
-        Ok(index.revision_at(key, at).map(|revision| revision.main))
+        Ok(revision.map(|revision| revision.main))
     }
 }
 
@@ -112,7 +116,9 @@ impl StoredKeys {
             }
 
             let store = &reader.store;
-            let names = store.names(reader.auth_info.clone(), key, &from, self.revision)?;
+            let names = store
+                .names(reader.auth_info.clone(), key, &from, self.revision)
+                .await?;
             (self.page, self.from) = (names.keys.into_iter(), names.next);
             tokio::task::yield_now().await;
         }
@@ -217,7 +223,7 @@ impl BackupKeys {
                         version: Some(version.mod_revision),
                         origin: None,
                     });
-                    if bytes >= PAGE_BYTES {
+                    if bytes >= PAGE_KEY_BYTES {
                         break;
                     }
                 }
@@ -280,7 +286,8 @@ impl Source<'_> {
                 if reader.mod_revision(&key, keys.revision)?
                     == reader.mod_revision(&key, revision)?
                 {
-                    let latest = reader.store.member.store().index().latest(&key);
+                    let store = reader.store.member.store();
+                    let latest = store.look_up(|index| index.latest(&key));
                     let is_leased = latest.is_some_and(|latest| latest.lease != 0);
                     return Ok(Some(SourceKey::Untouched { key, is_leased }));
                 }

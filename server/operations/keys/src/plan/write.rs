@@ -84,9 +84,9 @@ impl Writer {
 
             // A transaction cannot tell a key that is still missing from one that was created and deleted again.
             let change = &mut difference.step.change;
-            let member = &comparison.reader.store.member;
-            if member.store().index().last_change(&change.key, i64::MAX) > Some(comparison.revision)
-            {
+            let store = comparison.reader.store.member.store();
+            let last_change = store.look_up(|index| index.last_change(&change.key, i64::MAX));
+            if last_change > Some(comparison.revision) {
                 change.expected_revision = NO_REVISION;
             }
             batch.add(difference.step).await?;

@@ -6,7 +6,7 @@ use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState};
+use kvorum_admin_api::{BulkChange, BulkChangeKind, BulkChangeState, ByteString};
 use kvorum_member::AdminError;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout};
@@ -18,6 +18,14 @@ const WAIT_INTERVAL: Duration = Duration::from_millis(10);
 const DISPLACE_AFTER: Duration = Duration::from_secs(20);
 /// Number of a user's operations whose results are kept, because the next may start before a client has polled for its own.
 const RECENT_MAX: usize = 16;
+/// Total length of the keys that the results of all users list, in bytes. They outlive their requests, so
+/// older results with such lists are dropped.
+const RECENT_KEY_BYTES: usize = 1 << 20;
+
+/// Returns the length of a list of keys, as base64.
+pub(crate) fn listed_bytes(keys: &[ByteString]) -> usize {
+    keys.iter().map(|key| key.base64.len()).sum()
+}
 
 /// The running and recent bulk operations of this member.
 #[derive(Debug, Default)]
@@ -113,11 +121,18 @@ impl BulkChanges {
         }
         recent.push_front(Arc::clone(operation));
 
-        let mut own = 0;
+        let (mut own, mut total_bytes) = (0, 0);
         recent.retain(|other| {
-            let is_own = other.lock().author == author;
+            let other = other.lock();
+            let is_own = other.author == author;
             own += usize::from(is_own);
-            !is_own || own <= RECENT_MAX
+            let key_bytes =
+                listed_bytes(&other.change.keys) + listed_bytes(&other.change.conflicts);
+            total_bytes += key_bytes;
+
+            let is_running = other.change.state == BulkChangeState::Running;
+            let fits = key_bytes == 0 || total_bytes <= RECENT_KEY_BYTES;
+            (!is_own || own <= RECENT_MAX) && (is_running || fits)
         });
         true
     }

@@ -15,7 +15,7 @@ use kvorum_admin_api::plan::TxnSize;
 use kvorum_admin_api::{ErrorCode, KeyMask};
 use kvorum_core::auth::{AccessDecision, KeyAccess};
 use kvorum_core::mvcc::Interval;
-use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep};
+use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep, readable_revision};
 use kvorum_core::mvcc::listing_summary::ListingSummary;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_member::{Actor, AdminError, AuthInfo, Error, MemberHandle, RequiredPermission};
@@ -32,7 +32,7 @@ use prost::Message as _;
 
 use crate::inspect::changes::{EntryKeys, EntryRevisions};
 use crate::inspect::key_search::{KeySearchRequest, KeySearchResult};
-use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry};
+use crate::inspect::prefix_listing::{KeyListing, KeyListingEntry, yield_after};
 use crate::inspect::{Inspector, RevisionAtTime};
 use crate::text::named_count;
 use bulk_status::BulkChanges;
@@ -249,8 +249,7 @@ impl KeyStore {
         report: impl FnOnce(&Inspector) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, AdminError> {
         self.check_read(&self.current(auth_info.clone()), range)?;
-        let inspector = Inspector::new(&self.member);
-        let report = blocking(move || Ok(report(&inspector)?)).await?;
+        let report = Inspector::new(&self.member).run(report).await?;
 
         // The report may include changes from after a revocation.
         self.check_read(&self.current(auth_info), range)?;
@@ -258,7 +257,7 @@ impl KeyStore {
     }
 
     /// Returns one page of the keys with `prefix` that existed at `revision`, from the key `from` on. Reads no values.
-    pub fn names(
+    pub async fn names(
         &self,
         auth_info: AuthInfo,
         prefix: &[u8],
@@ -266,7 +265,8 @@ impl KeyStore {
         revision: i64,
     ) -> Result<KeyNames, AdminError> {
         self.check_read(&self.current(auth_info), &KeyInterval::prefix(prefix))?;
-        let index = self.member.store().index();
+        self.member.store().reserve_memory().await?;
+        let index = self.member.store().index()?;
         let mut scan = KeyScan::new(&index, prefix, from, revision)?;
 
         let mut keys = Vec::new();
@@ -326,7 +326,8 @@ impl KeyStore {
     ) -> Result<KeySearchResult, AdminError> {
         let auth_info = self.current(auth_info);
         let inspector = Inspector::new(&self.member);
-        blocking(move || Ok(inspector.search_keys(&auth_info, &request)?)).await
+        let page = inspector.run(move |inspector| inspector.search_keys(&auth_info, &request));
+        Ok(page.await?)
     }
 
     /// Reads one key at `revision`, or at the latest revision if that is 0.
@@ -336,30 +337,23 @@ impl KeyStore {
         key: Vec<u8>,
         revision: i64,
     ) -> Result<KeyAt, AdminError> {
-        let request = pb::RangeRequest {
-            key: key.into(),
-            revision,
-            serializable: true,
-            ..Default::default()
-        };
-        let response = self.member.range(&self.current(auth_info), request).await?;
+        let store = self.member.store();
+        store.reserve_memory().await?;
 
-        let found = response
-            .kvs
-            .first()
-            .cloned()
-            .map(KeyValue::decode)
-            .transpose()
-            .map_err(|error| {
-                AdminError::unavailable(format!("failed to decode stored key-value pair: {error}"))
-            })?;
+        let auth_info = self.current(auth_info);
+        let required = || vec![RequiredPermission::read(&key, &[])];
+        let permit = self.member.begin_read(&auth_info, required)?;
+        let (at, current_revision, stored) = store.look_up(|index| {
+            let at = readable_revision(index, revision)?;
+            Ok::<_, Error>((at, index.current(), index.revision_at(&key, at)))
+        })?;
+        let found = store.pairs_at(at, stored.as_slice()).next().transpose()?;
+        self.member.finish_read(&auth_info, permit, required)?;
+
+        yield_after(found.as_ref().map_or(0, |kv| kv.value.len())).await;
         Ok(KeyAt {
-            revision: if revision > 0 {
-                revision
-            } else {
-                response.revision
-            },
-            current_revision: response.revision,
+            revision: at,
+            current_revision,
             found,
         })
     }
@@ -397,7 +391,7 @@ impl KeyStore {
         let limit = named_count(std::iter::repeat_n(key.len(), limit));
 
         // Versions that are not cached are read from disk one by one.
-        blocking(move || {
+        let revisions = Inspector::new(&self.member).run(move |_| {
             let (changes, is_truncated) = member
                 .store()
                 .key_history(&auth_info, &key, before, limit)?;
@@ -409,8 +403,8 @@ impl KeyStore {
                 compact_revision: status.compact_revision,
                 current_revision: status.revision,
             })
-        })
-        .await
+        });
+        Ok(revisions.await?)
     }
 
     /// Returns the time and user of each revision. Pass only revisions of keys that the user has read.
@@ -419,7 +413,8 @@ impl KeyStore {
         revisions: Vec<i64>,
     ) -> Result<Vec<Option<ChangeStamp>>, AdminError> {
         let inspector = Inspector::new(&self.member);
-        blocking(move || Ok(inspector.stamps(&revisions)?)).await
+        let stamps = inspector.run(move |inspector| inspector.stamps(&revisions));
+        Ok(stamps.await?)
     }
 
     /// Returns the revision that the store had at a time. That reads the whole history, so users other than root take turns.
@@ -434,12 +429,11 @@ impl KeyStore {
             Some(Arc::clone(&self.time_search).lock_owned().await)
         };
 
-        let inspector = Inspector::new(&self.member);
-        blocking(move || {
+        let revision = Inspector::new(&self.member).run(move |inspector| {
             let _permit = permit;
-            Ok(inspector.revision_at_time(time)?)
-        })
-        .await
+            inspector.revision_at_time(time)
+        });
+        Ok(revision.await?)
     }
 
     /// Returns what the author of revision `last` changed under `prefix`, from revision `first` on, or else in the entry
@@ -478,7 +472,8 @@ impl KeyStore {
     /// Returns the time of a revision, if it has one.
     pub async fn revision_time(&self, revision: i64) -> Result<Option<Timestamp>, AdminError> {
         let inspector = Inspector::new(&self.member);
-        blocking(move || Ok(inspector.revision_times(&[revision])?.pop().flatten())).await
+        let times = inspector.run(move |inspector| inspector.revision_times(&[revision]));
+        Ok(times.await?.pop().flatten())
     }
 
     /// Applies all changes atomically and returns their revision. A put keeps the key's lease.
@@ -561,14 +556,6 @@ pub fn listed_keys(entries: Vec<KeyListingEntry>) -> impl Iterator<Item = Listed
         KeyListingEntry::Key { pair, value_bytes } => Some(ListedKey { pair, value_bytes }),
         KeyListingEntry::CommonPrefix { .. } => None,
     })
-}
-
-/// Runs a read that may access the disk on the blocking pool.
-pub async fn blocking<T: Send + 'static>(
-    read: impl FnOnce() -> Result<T, AdminError> + Send + 'static,
-) -> Result<T, AdminError> {
-    let result = tokio::task::spawn_blocking(read).await;
-    result.unwrap_or_else(|error| Err(AdminError::unavailable(error.to_string())))
 }
 
 /// Builds a transaction that applies the changes if every key still has its expected modification revision.

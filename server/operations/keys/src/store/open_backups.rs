@@ -7,7 +7,8 @@ use std::time::{Duration, Instant};
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::backups::BackupViewStatus;
 use kvorum_backup::BackupView;
-use kvorum_member::AdminError;
+use kvorum_key_files::line::LINE_BYTES_MAX;
+use kvorum_member::{AdminError, request_memory};
 
 /// Maximum number of open backups. Opening another one closes the least recently used.
 const VIEWS_MAX: usize = 2;
@@ -43,13 +44,15 @@ impl OpenView {
             AdminError::unavailable(message)
         };
 
+        // A page can end with a key or a value of any size that an import accepts.
+        request_memory::reserve_ahead(LINE_BYTES_MAX / 4 * 3).await?;
         let open = Arc::clone(self);
-        let result = tokio::task::spawn_blocking(move || match open.result.get() {
+        let result = request_memory::spawn_blocking(move || match open.result.get() {
             Some(Ok(view)) => read(view).map_err(failed),
             Some(Err(error)) => Err(AdminError::conflict(error.clone())),
             None => Err(AdminError::conflict("the backup is still being opened")),
         });
-        result.await.map_err(|error| failed(error.into()))?
+        result.await?
     }
 }
 

@@ -7,16 +7,17 @@ use kvorum_admin_api::{
     KeySearchPage, KeySummary, KeyVersion, LeaseId, base64,
 };
 use kvorum_core::mvcc::listing_summary::ListingSummary;
-use kvorum_member::{AdminError, AuthInfo};
+use kvorum_member::{AdminError, AuthInfo, request_memory};
 use kvorum_proto::mvccpb::KeyValue;
+use tokio::sync::Semaphore;
 
 use crate::inspect::changes::EntryKeys;
 use crate::inspect::changes::EntryRevisions;
 use crate::inspect::key_search::KeySearchResult;
 use crate::inspect::prefix_listing::KeyListingEntry;
 use crate::inspect::{prefix_listing, stamps};
-use crate::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES, blocking};
-use crate::text::{named_count, truncate_utf8};
+use crate::store::{KeyAt, KeyRevisions, KeyStore, PREVIEW_BYTES};
+use crate::text::{named_count, shortened, truncate_utf8};
 use crate::values::difference::key_diff;
 use crate::values::masking::key_mask;
 use crate::values::structured;
@@ -28,6 +29,23 @@ const HISTORY_BYTES: usize = 1024;
 /// Number of keys of an entry whose values are sent, and the size limit of each value in bytes.
 const DIFFS_MAX: usize = 50;
 const VALUE_BYTES_MAX: usize = 16 * 1024;
+
+/// Decodes or compares values on the blocking pool.
+///
+/// The tree of a value can take many times its size, and is gone before the request can be charged for it. So the process
+/// builds one at a time, which its reserve covers.
+pub async fn render<T: Send + 'static>(
+    build: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, AdminError> {
+    static TURN: Semaphore = Semaphore::const_new(1);
+
+    let turn = TURN.acquire().await;
+    let view = request_memory::spawn_blocking(move || {
+        let _turn = turn;
+        build()
+    });
+    Ok(view.await?)
+}
 
 pub fn listing(prefix: &[u8], page: prefix_listing::KeyListing, mask: &KeyMask) -> KeyListing {
     let mut listing = KeyListing {
@@ -157,11 +175,11 @@ pub async fn change(
         ];
 
         let is_masked = mask.is_masked(&key);
-        let diff = blocking(move || {
+        let diff = render(move || {
             let values = versions
                 .each_ref()
                 .map(|kv| kv.as_ref().map(|kv| &kv.value[..]));
-            Ok(key_diff(&key, values, is_masked, VALUE_BYTES_MAX))
+            key_diff(&key, values, is_masked, VALUE_BYTES_MAX)
         });
         detail.diffs.push(diff.await?);
     }
@@ -188,7 +206,7 @@ pub fn matches(page: KeySearchResult, total: Option<u64>, mask: &KeyMask) -> Key
 }
 
 pub fn outline(summary: ListingSummary, has_kubernetes: bool) -> KeyOutline {
-    let line = |key: Option<Vec<u8>>| key.as_deref().map(ByteString::new);
+    let line = |key: Option<Vec<u8>>| key.as_deref().map(shortened);
     let cursors = summary.marks.iter().map(|key| base64::encode_url(key));
     KeyOutline {
         revision: summary.revision,

@@ -5,24 +5,11 @@ use kvorum_core::Revision;
 use kvorum_core::backend::{BackendError, Record};
 use kvorum_core::mvcc::Interval;
 use kvorum_core::mvcc::key_index::KeyRevision;
-use kvorum_core::mvcc::stamp::{self, ChangeStamp};
+use kvorum_core::mvcc::stamp;
 use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
-use kvorum_proto::mvccpb::KeyValue;
 use kvorum_types::Timestamp;
-use prost::Message;
 
 use super::SharedStore;
-
-/// Retained change of a key.
-#[derive(Clone, Debug, PartialEq)]
-pub struct RetainedChange {
-    /// Revision of the change.
-    pub revision: Revision,
-    /// Key-value pair, `None` for a deletion.
-    pub kv: Option<KeyValue>,
-    /// Time and user of the change, `None` for imported data.
-    pub stamp: Option<ChangeStamp>,
-}
 
 /// [`HistoryReader`] over the shared store.
 #[derive(Clone, Copy)]
@@ -81,45 +68,6 @@ impl StoreHistory<'_> {
         let record = self.any_change(main)?;
         let unix_ms = record.and_then(|record| stamp::unix_ms(&record.stamp));
         Ok(unix_ms.map(Timestamp::from_unix_ms))
-    }
-
-    /// Returns the latest `limit` retained changes of a key before a revision, newest first, or fewer once they exceed
-    /// `bytes_max`. Also returns `true` if there are older ones.
-    pub(crate) fn versions(
-        &self,
-        key: &[u8],
-        before: i64,
-        limit: usize,
-        bytes_max: usize,
-    ) -> Result<(Vec<RetainedChange>, bool), BackendError> {
-        let changes = self.0.read().history(key);
-        let mut versions = Vec::new();
-        let mut bytes = 0;
-
-        for change in changes
-            .iter()
-            .rev()
-            .skip_while(|change| change.revision.main >= before)
-        {
-            if versions.len() == limit || bytes > bytes_max {
-                return Ok((versions, true));
-            }
-
-            // Compacted since the index was read: no longer part of the history.
-            let Some(record) = self.any_record(change.revision, change.revision)? else {
-                continue;
-            };
-            bytes += record.kv.len();
-            versions.push(RetainedChange {
-                revision: change.revision,
-                kv: KeyValue::decode(record.kv)
-                    .ok()
-                    .filter(|_| !record.tombstone),
-                stamp: stamp::decode(&record.stamp),
-            });
-        }
-
-        Ok((versions, false))
     }
 }
 

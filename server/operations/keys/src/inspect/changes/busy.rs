@@ -42,7 +42,7 @@ impl BusyKey {
         let store = examiner.inspector.store();
         let mut is_rewritten = false;
         for distance in [1, RATES[0].0 - 2] {
-            let sample = store.index().earlier_change(key, *revision, distance);
+            let sample = store.look_up(|index| index.earlier_change(key, *revision, distance));
             if let Some(revision) = sample {
                 is_rewritten |= examiner
                     .examine(Change {
@@ -55,8 +55,7 @@ impl BusyKey {
         }
 
         let latest = store
-            .index()
-            .last_change(key, i64::MAX)
+            .look_up(|index| index.last_change(key, i64::MAX))
             .unwrap_or(*revision);
         let now_ms = examiner.inspector.handle.time().now.unsigned_ms();
         let silence_ms = now_ms.saturating_sub(examiner.origin(latest)?.unix_ms.unwrap_or(0));
@@ -97,9 +96,8 @@ fn interval_ms(change: &Change, examiner: &mut Examiner<'_>) -> Result<Option<u6
     let store = examiner.inspector.store();
 
     for (writes, interval_max_ms) in RATES {
-        let Some(first) = store
-            .index()
-            .earlier_change(&change.key, change.revision, writes - 1)
+        let Some(first) =
+            store.look_up(|index| index.earlier_change(&change.key, change.revision, writes - 1))
         else {
             break;
         };
@@ -155,19 +153,18 @@ pub(super) fn examine(
             Kind::Rewrite => {}
             _ if !is_selected(&change) => {}
             _ if busy.folds(&change) => {
-                examiner.keep(2 * busy.key.len())?;
                 busy.has_folded = true;
                 changes.folded.push(change);
             }
             _ => {
-                examiner.keep(2 * busy.key.len())?;
                 busy.listed += 1;
                 changes.listed.push(change);
             }
         }
 
-        let index = examiner.inspector.store().index();
-        busy.row.unexamined_until = index.last_change(&busy.key, revision - 1);
+        let store = examiner.inspector.store();
+        busy.row.unexamined_until =
+            store.look_up(|index| index.last_change(&busy.key, revision - 1));
         queue.push_back(busy);
     }
     Ok(changes)

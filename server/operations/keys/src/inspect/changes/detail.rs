@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::changes::{ChangeDetail, OutsideWrites, RevisionRange};
-use kvorum_admin_api::{ByteString, KeyMask};
 use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::{Error, Revision};
 
@@ -12,6 +12,7 @@ use super::entry::{Entry, KeySpan};
 use super::examine::{ENTRY_BUDGET, Examined, Examiner, Kind};
 use super::walk::{Step, Walk};
 use crate::inspect::Inspector;
+use crate::text::shortened;
 
 /// Number of keys outside the prefix that are named.
 const OUTSIDE_KEYS: usize = 3;
@@ -57,7 +58,7 @@ impl Inspector {
         let mut examiner = Examiner::new(self, mask);
         let mut entry = Entry::new(examiner.origin(last)?);
         let floor = first.map_or(oldest, |first| first - 1);
-        let walk = Walk::new(self, prefix, last.min(current), floor);
+        let walk = Walk::new(self, prefix, last.min(current), floor)?;
         let (changes, is_complete) = collect(&mut entry, walk, selected, &mut examiner)?;
 
         let mut revisions = BTreeSet::new();
@@ -122,8 +123,6 @@ fn collect(
             continue;
         }
 
-        examiner.keep(2 * change.key.len())?;
-
         // A heartbeat never pauses, so it would extend the entry to the start of the history.
         if is_bounded || !BusyKey::at(&found, examiner)?.is_some_and(|busy| busy.folds(&change)) {
             entry.add(found.key, change.span, origin.unix_ms);
@@ -159,8 +158,8 @@ fn find_outside(
                 has_deletions,
             } = outside.get_or_insert_default();
             *has_deletions |= record.tombstone;
-            if keys.len() < OUTSIDE_KEYS && may_read(key) && !keys.contains(&ByteString::new(key)) {
-                keys.push(ByteString::new(key));
+            if keys.len() < OUTSIDE_KEYS && may_read(key) && !keys.contains(&shortened(key)) {
+                keys.push(shortened(key));
             }
         }
     }

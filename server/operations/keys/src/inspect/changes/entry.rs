@@ -7,12 +7,10 @@ use kvorum_admin_api::{ByteString, ChangeAuthor};
 use kvorum_core::mvcc::stamp::ChangeStamp;
 
 use crate::inspect::stamps;
-use crate::text::truncate_utf8;
+use crate::text::{SHOWN_KEY_BYTES, shortened, truncate_utf8};
 
 /// Number of keys that an entry names.
 const NAMED_KEYS: usize = 3;
-/// Length at which a named key is cut off, in bytes.
-const KEY_BYTES_MAX: usize = 512;
 
 /// Time and author of a revision.
 #[derive(Clone, Debug)]
@@ -93,13 +91,10 @@ impl Entry {
         let count = |is_counted: fn(&&KeySpan) -> bool| {
             self.keys.values().filter(is_counted).count() as u64
         };
-        let name = |key: &Vec<u8>| {
-            let ellipsis = if key.len() > KEY_BYTES_MAX { "…" } else { "" };
-            ByteString::new(&[truncate_utf8(key, KEY_BYTES_MAX), ellipsis.as_bytes()].concat())
-        };
+        let name = |key: &Vec<u8>| shortened(key);
         let ends = self.keys.keys().next().zip(self.keys.keys().next_back());
         let folder = ends.map_or(&[][..], |(first, last)| {
-            common_folder(truncate_utf8(first, KEY_BYTES_MAX), last)
+            common_folder(truncate_utf8(first, SHOWN_KEY_BYTES), last)
         });
 
         ChangeEntry {

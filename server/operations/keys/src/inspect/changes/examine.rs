@@ -6,7 +6,7 @@ use kvorum_admin_api::KeyMask;
 use kvorum_core::backend::Record;
 use kvorum_core::mvcc::stamp;
 use kvorum_core::{Error, Revision};
-use kvorum_member::MemoryReservation;
+use kvorum_member::request_memory;
 
 use super::entry::{KeySpan, Origin};
 use super::walk::Change;
@@ -16,18 +16,18 @@ use crate::inspect::Inspector;
 const STEPS_MIN: usize = 2000;
 /// Reading this many bytes counts as a step.
 const STEP_BYTES: usize = 16 * 1024;
-/// Memory of a change that a request keeps, apart from the copies of its key, in bytes.
-const CHANGE_BYTES: usize = 256;
 
 /// Limits of the work for a page. Open pages repeat their request whenever keys change.
 pub(super) const PAGE_BUDGET: Budget = Budget {
     steps: 20_000,
     time: Duration::from_millis(150),
+    memory_percent: 10,
 };
 /// Limits of the work for one entry. A transaction is split only if it exceeds these.
 pub(super) const ENTRY_BUDGET: Budget = Budget {
     steps: 200_000,
     time: Duration::from_secs(3),
+    memory_percent: 66,
 };
 
 /// Longest pause before an update that can be routine, in milliseconds.
@@ -37,6 +37,8 @@ pub(super) const ROUTINE_PAUSE_MS: u64 = 15 * 60_000;
 pub(super) struct Budget {
     steps: usize,
     time: Duration,
+    /// Part of the most that a request can get. Other requests make it wait, but do not change its result.
+    memory_percent: usize,
 }
 
 impl Budget {
@@ -68,8 +70,9 @@ pub(super) struct Examiner<'a> {
     mask: &'a KeyMask,
     started: Instant,
     pub(super) steps: usize,
-    /// Memory of the changes that the request keeps.
-    memory: MemoryReservation,
+    /// Memory of the request before the first step.
+    start_bytes: usize,
+    ceiling_bytes: usize,
     /// The origin that was read last. All changes of a transaction share it.
     origin: Option<Origin>,
 }
@@ -81,30 +84,29 @@ impl<'a> Examiner<'a> {
             mask,
             started: Instant::now(),
             steps: 0,
-            memory: inspector.handle.memory().client().reserve(),
+            start_bytes: 0,
+            ceiling_bytes: request_memory::ceiling_bytes(),
             origin: None,
         }
     }
 
     /// Counts a step. Returns `false` if the budget has none left.
     pub(super) fn may_step(&mut self, budget: Budget) -> bool {
+        let bytes = request_memory::measured_bytes();
+        if self.steps == 0 {
+            self.start_bytes = bytes;
+        }
         self.steps += 1;
-        !budget.is_spent(self.steps, self.started)
-    }
 
-    /// Charges the memory pool for a change that is kept until the end of the request, with `key_bytes` for the copies of its key.
-    ///
-    /// Ending the page here would omit the rest of a transaction. Waiting would block the pool's queue, while the application's
-    /// other requests hold memory and wait behind this one. So it fails with `MemoryLimit` if the pool has no room.
-    pub(super) fn keep(&mut self, key_bytes: usize) -> Result<(), Error> {
-        let has_room = self.memory.try_grow(CHANGE_BYTES + key_bytes);
-        has_room.then_some(()).ok_or(Error::MemoryLimit)
+        let kept_bytes = bytes.saturating_sub(self.start_bytes);
+        kept_bytes <= self.ceiling_bytes / 100 * budget.memory_percent
+            && !budget.is_spent(self.steps, self.started)
     }
 
     pub(super) fn examine(&mut self, Change { revision, key }: Change) -> Result<Examined, Error> {
         let store = self.inspector.store();
         let [before, after] =
-            [revision - 1, revision].map(|at| store.index().revision_at(&key, at));
+            [revision - 1, revision].map(|at| store.look_up(|index| index.revision_at(&key, at)));
         let span = KeySpan {
             first: revision,
             last: revision,

@@ -80,8 +80,6 @@ impl Page {
                 continue;
             };
             if let Some(busy) = BusyKey::at(&found, examiner)? {
-                // It has the key as bytes, as text and in base64, and the walk has it too.
-                examiner.keep(5 * found.key.len())?;
                 page.busy.push(busy);
                 walk.ignore_key();
                 continue;
@@ -92,7 +90,6 @@ impl Page {
                 continue;
             }
 
-            examiner.keep(2 * change.key.len())?;
             if !page.add(change, request.limit) {
                 break;
             }
@@ -166,7 +163,7 @@ impl Inspector {
             &request.prefix,
             current.min(request.before - 1),
             oldest,
-        );
+        )?;
 
         let mut page = Page::read(walk, request, &mut examiner)?;
         let floor = page
@@ -229,12 +226,13 @@ impl Inspector {
     ) -> Result<ChangeCheck, Error> {
         let (revision, _) = self.history_bounds();
         let is_hidden = |change: &Change| {
-            let exists = |at| self.store().index().revision_at(&change.key, at).is_some();
+            let store = self.store();
+            let exists = |at| store.look_up(|index| index.revision_at(&change.key, at).is_some());
             let is_update = exists(change.revision - 1) && exists(change.revision);
             is_shallow && is_update && change.key[prefix.len()..].contains(&b'/')
         };
 
-        let mut walk = Walk::new(self, prefix, revision, after);
+        let mut walk = Walk::new(self, prefix, revision, after)?;
         let (started, mut steps) = (Instant::now(), 0);
         let has_changed = loop {
             steps += 1;

@@ -8,17 +8,14 @@ use std::collections::{BinaryHeap, HashSet};
 
 use kvorum_core::mvcc::encoding::key_of;
 use kvorum_core::{Error, Revision};
-use kvorum_member::StoreReader;
+use kvorum_member::{StoreReader, request_memory};
 
 use crate::inspect::Inspector;
 
 /// Number of revisions up to which reading their records is cheaper than visiting a folder.
 const FEW_REVISIONS: i64 = 256;
-/// Limits of a folder whose keys are merged: the number of keys, and the memory for those that have changed. A small memory
-/// pool lowers the latter.
+/// Maximum number of keys of a folder that is merged.
 const MERGED_KEYS_MAX: usize = 100_000;
-const MERGED_BYTES_MAX: usize = 8 << 20;
-const MERGED_POOL_DIVISOR: usize = 32;
 
 /// Change of a key.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -54,18 +51,24 @@ pub(super) struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     /// Starts at revision `newest`, and ends before revision `floor`.
-    pub(super) fn new(inspector: &'a Inspector, prefix: &'a [u8], newest: i64, floor: i64) -> Self {
+    pub(super) fn new(
+        inspector: &'a Inspector,
+        prefix: &'a [u8],
+        newest: i64,
+        floor: i64,
+    ) -> Result<Self, Error> {
         let merged =
             (newest - floor > FEW_REVISIONS).then(|| merge(inspector, prefix, newest, floor));
+        let merged = merged.transpose()?.flatten();
         let records = || Order::Records(Revision::first_of(newest), HashSet::new());
 
-        Self {
+        Ok(Self {
             store: inspector.store(),
             prefix,
             floor,
-            order: merged.flatten().map_or_else(records, Order::Merged),
+            order: merged.map_or_else(records, Order::Merged),
             latest: None,
-        }
+        })
     }
 
     /// Returns the newest revision that may have changes left, or `None` at the end.
@@ -74,7 +77,9 @@ impl<'a> Walk<'a> {
             Order::Records(next, _) => Some(next.main).filter(|main| *main > self.floor),
             Order::Merged(heap) => {
                 if let Some(Change { revision, key }) = self.latest.take() {
-                    let last_change = self.store.index().last_change(&key, revision - 1);
+                    let last_change = self
+                        .store
+                        .look_up(|index| index.last_change(&key, revision - 1));
                     let earlier = last_change.filter(|earlier| *earlier > self.floor);
                     heap.extend(earlier.map(|revision| Change { revision, key }));
                 }
@@ -123,15 +128,15 @@ impl<'a> Walk<'a> {
     }
 }
 
-/// Returns the newest change of each key, or `None` if the folder is too large.
+/// Returns the newest change of each key, or `None` if the folder has too many keys, or if they would take more than a
+/// thirty-second of what the request can get.
 fn merge(
     inspector: &Inspector,
     prefix: &[u8],
     newest: i64,
     floor: i64,
-) -> Option<BinaryHeap<Change>> {
-    let pool_bytes = inspector.handle.memory().capacity_bytes();
-    let bytes_max = MERGED_BYTES_MAX.min(pool_bytes / MERGED_POOL_DIVISOR);
+) -> Result<Option<BinaryHeap<Change>>, Error> {
+    let bytes_max = request_memory::ceiling_bytes() / 32;
 
     let mut changes = Vec::new();
     let (mut keys, mut bytes) = (0, 0);
@@ -148,12 +153,12 @@ fn merge(
         };
         next = inspector
             .store()
-            .index()
+            .index()?
             .visit_last_changes(prefix, &from, newest, visit);
 
         if keys > MERGED_KEYS_MAX || bytes > bytes_max {
-            return None;
+            return Ok(None);
         }
     }
-    Some(changes.into())
+    Ok(Some(changes.into()))
 }

@@ -1,0 +1,146 @@
+//! Moves bodies between a request's memory and its connection.
+//!
+//! The connection allocates and frees its buffers outside of the request, so both directions copy.
+
+use std::sync::Arc;
+use std::task::{Poll, ready};
+use std::time::Duration;
+
+use axum::body::{Body, BodyDataStream, HttpBody as _};
+use axum::http::header;
+use axum::response::Response;
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use kvorum_member::AdminError;
+use kvorum_member::request_memory::{self, RequestMemory};
+use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::time::timeout;
+
+/// Size of the parts in which a response is passed to its connection, in bytes.
+const CHUNK_BYTES: usize = 64 * 1024;
+/// Time without progress after which a response is abandoned if other requests wait for its memory.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Returns a request's body in chunks that count as the memory of the request that reads them.
+pub(crate) fn receive(body: Body) -> Body {
+    let mut chunks = body.into_data_stream();
+    let copy = |polled: &Poll<Option<Result<Bytes, axum::Error>>>| match polled {
+        Poll::Pending => Poll::Pending,
+        Poll::Ready(None) => Poll::Ready(None),
+        Poll::Ready(Some(Ok(chunk))) => Poll::Ready(Some(Ok(Bytes::copy_from_slice(chunk)))),
+        Poll::Ready(Some(Err(error))) => Poll::Ready(Some(Err(error.to_string()))),
+    };
+
+    Body::from_stream(stream::poll_fn(move |task| {
+        request_memory::copy_in(|| chunks.poll_next_unpin(task), copy)
+    }))
+}
+
+/// What a response holds until its connection has dropped the last chunk.
+struct Holdings {
+    memory: RequestMemory,
+    _slot: Option<OwnedSemaphorePermit>,
+}
+
+struct Chunk {
+    bytes: Box<[u8]>,
+    _holdings: Arc<Holdings>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// The next chunk, or `None` at the end of a complete response.
+type Next = Result<Option<Bytes>, AdminError>;
+
+/// Returns a response that keeps its memory and its slot until it has been sent. If it is a stream, the work for each part
+/// is charged too.
+pub(crate) fn send(
+    response: Response,
+    memory: RequestMemory,
+    slot: Option<OwnedSemaphorePermit>,
+) -> Response {
+    let (mut head, body) = response.into_parts();
+    if let Some(length) = body.size_hint().exact() {
+        head.headers.insert(header::CONTENT_LENGTH, length.into());
+    }
+
+    // A connection that its client does not read stops polling the body, so a task has to notice that.
+    let (sender, mut receiver) = mpsc::channel(1);
+    let holdings = Arc::new(Holdings {
+        memory,
+        _slot: slot,
+    });
+    tokio::spawn(async move {
+        let mut frames = body.into_data_stream();
+        let result = tokio::select! {
+            result = forward(&mut frames, &holdings, &sender) => result,
+            () = sender.closed() => return,
+        };
+
+        holdings.memory.measure(|| drop(frames));
+        holdings.memory.trim(buffered_bytes(&holdings));
+        drop(holdings);
+        let _ = sender.send(result.map(|()| None)).await;
+    });
+
+    let chunks = stream::poll_fn(move |task| {
+        let next: Option<Next> = ready!(receiver.poll_recv(task));
+        let stopped = || Err(AdminError::unavailable("the member is stopping"));
+        Poll::Ready(next.unwrap_or_else(stopped).transpose())
+    });
+    Response::from_parts(head, Body::from_stream(chunks.fuse()))
+}
+
+/// Returns the most that the chunks in the connection can take, in bytes.
+fn buffered_bytes(holdings: &Arc<Holdings>) -> usize {
+    (Arc::strong_count(holdings) - 1) * CHUNK_BYTES
+}
+
+async fn forward(
+    frames: &mut BodyDataStream,
+    holdings: &Arc<Holdings>,
+    sender: &mpsc::Sender<Next>,
+) -> Result<(), AdminError> {
+    let memory = &holdings.memory;
+
+    while let Some(frame) = memory.scope(frames.next()).await {
+        let frame = frame.map_err(|error| AdminError::unavailable(error.to_string()))?;
+        // The parts of a snapshot come from another thread, and have not been measured.
+        let unmeasured_bytes = frame.len().saturating_sub(memory.measured_bytes());
+        memory.reserve(unmeasured_bytes).await?;
+
+        let result = forward_frame(&frame, unmeasured_bytes, holdings, sender).await;
+        memory.measure(|| drop(frame));
+        result?;
+    }
+    Ok(())
+}
+
+async fn forward_frame(
+    frame: &[u8],
+    unmeasured_bytes: usize,
+    holdings: &Arc<Holdings>,
+    sender: &mpsc::Sender<Next>,
+) -> Result<(), AdminError> {
+    for part in frame.chunks(CHUNK_BYTES) {
+        let memory = &holdings.memory;
+        memory.trim(unmeasured_bytes + buffered_bytes(holdings) + part.len());
+
+        let permit = loop {
+            match timeout(STALL_TIMEOUT, sender.reserve()).await {
+                Ok(Ok(permit)) => break permit,
+                Err(_) if !memory.must_give_way() => {}
+                _ => return Err(AdminError::unavailable("the client has stopped reading")),
+            }
+        };
+        permit.send(Ok(Some(Bytes::from_owner(Chunk {
+            bytes: part.into(),
+            _holdings: Arc::clone(holdings),
+        }))));
+    }
+    Ok(())
+}
