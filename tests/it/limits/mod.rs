@@ -9,6 +9,7 @@ mod large_ranges;
 mod large_values;
 pub(crate) mod memory_usage;
 mod ordinary_mixes;
+mod route_walk;
 mod slow_watchers;
 mod small_cluster;
 mod unauthenticated;
