@@ -74,7 +74,9 @@ async fn history_survives_restart_and_tolerates_corruption() {
         .write(true)
         .open(path)
         .expect("the history file exists");
-    file.write_all_at(b"?", 3).expect("the file is writable");
+    let slot_count = 8;
+    file.write_all_at(b"?", slot_count)
+        .expect("the file is writable");
 
     let server = member_with_login(&dir).started();
     server.wait_log(|line| line.contains("metrics history is corrupt; resetting it"));

@@ -30,7 +30,7 @@ pub use raft_log::{
     AppendStats, LogReader, MayLose, RaftLog, RaftLogOptions, RecoveredLog, SegmentRecycler,
 };
 pub use scratch_table::{ScratchTable, ScratchWriter};
-pub use slot_file::{OpenedSlots, SLOT_DATA_BYTES, SlotData, SlotFile};
+pub use slot_file::{SLOT_DATA_BYTES, SlotConversion, SlotData, SlotFile, SlotFormat, StoredSlots};
 pub use state_store::snapshot::{
     SnapshotChunkError, SnapshotHeader, SnapshotReader, SnapshotWriter, StagedDatabase,
 };

@@ -13,6 +13,10 @@ pub const LOG: &str = "log";
 pub const PKI: &str = "pki";
 /// Directory with the files of this host's earlier members.
 pub const REPLACED: &str = "replaced";
+/// Directory in which the releases before 0.4.0 kept corrupt files. Opening the data directory moves it into [`REPLACED`].
+pub(super) const CORRUPT: &str = "corrupt";
+/// The console's charts, leader changes and outages. The second name is used while the first has an unknown format.
+pub const METRICS_HISTORY: [&str; 2] = ["metrics-history", "metrics-history-2"];
 /// Directory with the account and the certificate from an ACME CA.
 pub const ACME: &str = "acme";
 /// Directory with the changes that wait for the backup target.
@@ -23,10 +27,10 @@ pub const CLOCK: [&str; 2] = ["clock", "clock.new"];
 pub const PEER_ADDRESSES: [&str; 2] = ["peer-addresses", "peer-addresses.new"];
 
 /// Entries that belong to the host rather than to its member, and so stay when the member is set aside.
-const HOST_ENTRIES: [&str; 5] = [ACME, "admin.sock", "client.sock", LOCK, REPLACED];
+const HOST_ENTRIES: [&str; 6] = [ACME, "admin.sock", "client.sock", CORRUPT, LOCK, REPLACED];
 /// Other entries that may exist before the identity does: files left by a crash, and the keys of a member that has not
 /// started yet.
-const EARLY_ENTRIES: [&str; 10] = [
+const EARLY_ENTRIES: [&str; 9] = [
     Marker::Arbiter.name(),
     Marker::Replacement.name(),
     Marker::Restoring.name(),
@@ -34,7 +38,6 @@ const EARLY_ENTRIES: [&str; 10] = [
     CLOCK[1],
     PKI,
     "member.json.new",
-    "metrics-history",
     "notifications.json",
     "state.redb.new",
 ];
@@ -64,6 +67,7 @@ fn is_early_entry(name: &str) -> bool {
     HOST_ENTRIES.contains(&name)
         || EARLY_ENTRIES.contains(&name)
         || PEER_ADDRESSES.contains(&name)
+        || METRICS_HISTORY.contains(&name.strip_suffix(".new").unwrap_or(name))
         || Marker::ALL
             .iter()
             .any(|marker| marker.temporary_name() == name)

@@ -24,8 +24,8 @@ use kvorum_host::durable;
 
 pub use identity::{MemberOrigin, StoredIdentity, StoredMember};
 pub use layout::{
-    ACME, BACKUP_SPOOL, CLOCK, FILE_SYSTEM_ENTRIES, IDENTITY, LOCK, LOG, PEER_ADDRESSES, PKI,
-    REPLACED, STATE, is_host_entry, is_own_entry,
+    ACME, BACKUP_SPOOL, CLOCK, FILE_SYSTEM_ENTRIES, IDENTITY, LOCK, LOG, METRICS_HISTORY,
+    PEER_ADDRESSES, PKI, REPLACED, STATE, is_host_entry, is_own_entry,
 };
 pub use marker::{Marker, may_exist};
 pub use member_files::{
@@ -127,6 +127,13 @@ impl DataDir {
         create_private_dir(&path.join(LOG))?;
         let disk = RealDisk::new(&path);
         crate::temp_file::remove_leftovers(&disk)?;
+        if let Err(error) = replaced::adopt_corrupt_directory(&path) {
+            let corrupt = path.join(layout::CORRUPT);
+            warnings.push(format!(
+                "failed to move {} into {REPLACED}/: {error}",
+                corrupt.display()
+            ));
+        }
         disk.sync_dir()
             .map_err(|e| StorageError::io(&path, "sync", e))?;
 

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 
 use kvorum_host::durable;
 
+use super::layout::CORRUPT;
 use super::marker::{Marker, may_exist};
 use super::{
     DIR_MODE, DataDir, DataDirError, IDENTITY, LOG, REPLACED, STATE, is_host_entry, is_own_entry,
@@ -147,20 +148,39 @@ fn move_member(dir: &Path, is_kept: bool) -> io::Result<PathBuf> {
     move_entries(dir, &member_entries(dir)?, create_kept(dir)?, is_kept)
 }
 
+/// Turns the directory [`CORRUPT`] into a `kept-N`, if it exists.
+pub(super) fn adopt_corrupt_directory(dir: &Path) -> io::Result<()> {
+    let corrupt = dir.join(CORRUPT);
+    if !corrupt.is_dir() {
+        return Ok(());
+    }
+
+    create_dir(&dir.join(REPLACED))?;
+    durable::rename(&corrupt, &next_kept(dir))
+}
+
 /// Creates the first `kept-N` that does not exist.
 fn create_kept(dir: &Path) -> io::Result<PathBuf> {
+    let kept = next_kept(dir);
+    create_dir(&kept)?;
+    durable::sync_dir(dir)?;
+    Ok(kept)
+}
+
+fn next_kept(dir: &Path) -> PathBuf {
     let replaced = dir.join(REPLACED);
     let mut numbered = (1..).map(|number: u64| replaced.join(format!("{KEPT_PREFIX}{number}")));
-    let kept = numbered
+    numbered
         .find(|path| !path.exists())
-        .expect("the sequence has no end");
+        .expect("the sequence has no end")
+}
+
+fn create_dir(path: &Path) -> io::Result<()> {
     DirBuilder::new()
         .recursive(true)
         .mode(DIR_MODE)
-        .create(&kept)?;
-    durable::sync_dir(&replaced)?;
-    durable::sync_dir(dir)?;
-    Ok(kept)
+        .create(path)?;
+    durable::sync_parent(path)
 }
 
 /// Moves entries of `dir` into `kept`, which then becomes `last` unless `is_kept`. Returns where they are.

@@ -309,6 +309,26 @@ fn reinstating_keeps_the_current_member_and_can_be_resumed() {
 }
 
 #[test]
+fn directory_of_corrupt_files_becomes_a_kept_one() {
+    let temp = TempDir::new();
+    let path = temp.path().canonicalize().expect("exists");
+    fill(&path, "rejoined").set_aside(true).expect("move");
+    fs::create_dir(path.join("corrupt")).expect("create");
+    fs::write(path.join("corrupt/state.redb"), "salvage").expect("write");
+
+    for _ in 0..2 {
+        DataDir::open(&path).expect("opens");
+
+        let contents: Vec<_> = replaced_directories(&path)
+            .iter()
+            .map(|dir| fs::read_to_string(dir.join("state.redb")).expect("read"))
+            .collect();
+        assert_eq!(contents, ["rejoined", "salvage"]);
+        assert!(!path.join("corrupt").exists());
+    }
+}
+
+#[test]
 fn setting_data_aside_overwrites_only_last() {
     let temp = TempDir::new();
     let path = temp.path().canonicalize().expect("exists");

@@ -8,6 +8,7 @@
 
 pub mod availability;
 mod election_slot;
+mod file;
 mod interval;
 mod leader_changes;
 mod peer_copies;

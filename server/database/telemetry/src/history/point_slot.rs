@@ -11,7 +11,7 @@ use kvorum_storage::{SLOT_DATA_BYTES, SlotData};
 
 use crate::metrics::latency::{self, DOUBLINGS};
 
-/// Version of this encoding and of the history file. Raise it with any change to either.
+/// Version of this encoding and of the history file. Raise it with any change to either, and add a conversion in `file`.
 pub const FORMAT_VERSION: u8 = 4;
 
 /// Number of status codes and of peers that a point has space for.

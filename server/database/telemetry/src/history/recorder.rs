@@ -4,24 +4,14 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use kvorum_admin_api::{ClusterActivity, ErrorRate, HistoryPoint, RequestRates};
-use kvorum_storage::{Disk, SLOT_DATA_BYTES, SlotData, SlotFile};
+use kvorum_storage::{Disk, SlotData, SlotFile};
 
-use super::availability::JOURNAL_SLOTS;
 use super::election_slot::{self, RecordedElection};
+use super::file::{self, FIRST_ELECTION, FIRST_JOURNAL, election_slot_number};
 use super::interval::{Gauges, IntervalTotals, SecondTotals, merge};
 use super::peer_copies::PeerCopies;
-use super::point_slot::{self, FORMAT_VERSION};
+use super::point_slot;
 use super::tiers::{Selection, TIERS, Tier};
-
-/// Election slots follow the point slots and are indexed by term.
-const FIRST_ELECTION: usize = TIERS[2].end();
-const ELECTIONS: usize = 256;
-/// The availability journal has the last slots.
-const FIRST_JOURNAL: usize = FIRST_ELECTION + ELECTIONS;
-const SLOTS: usize = FIRST_JOURNAL + JOURNAL_SLOTS;
-
-const FILE: &str = "metrics-history";
-const MAGIC: [u8; 8] = [b'K', b'V', b'H', b'I', b'S', b'T', 0, FORMAT_VERSION];
 
 /// Recorded metrics and elections.
 #[derive(Debug)]
@@ -40,28 +30,7 @@ pub(crate) struct Recorder {
 impl Recorder {
     /// Opens the history file. If it is missing or corrupt, starts with an empty history.
     pub(crate) fn open(disk: &Arc<dyn Disk>) -> (Self, Option<SlotFile>) {
-        let (slots, file) = match SlotFile::open(&**disk, FILE, MAGIC, SLOTS) {
-            Ok(opened) => {
-                if opened.is_reset {
-                    tracing::warn!(file = FILE, "metrics history is corrupt; resetting it");
-                }
-
-                if opened.corrupt > 0 {
-                    tracing::warn!(
-                        file = FILE,
-                        corrupt = opened.corrupt,
-                        "skipped corrupt metrics history entries"
-                    );
-                }
-
-                (opened.slots, Some(opened.file))
-            }
-            Err(error) => {
-                tracing::warn!(%error, "failed to open metrics history; keeping it in memory only");
-                (vec![[0; SLOT_DATA_BYTES]; SLOTS], None)
-            }
-        };
-
+        let (slots, file) = file::open(&**disk);
         let mut recorder = Self {
             slots,
             unwritten: BTreeSet::new(),
@@ -142,13 +111,13 @@ impl Recorder {
 
     /// Records a leader election. Returns `false` if it is already recorded.
     pub(crate) fn push_election(&mut self, election: &RecordedElection) -> bool {
-        let number = usize::try_from(election.term % ELECTIONS as u64).unwrap_or(0);
-        if let Some(stored) = self.slots.get_mut(FIRST_ELECTION + number)
+        let number = election_slot_number(election.term);
+        if let Some(stored) = self.slots.get_mut(number)
             // After a restart the leader reports the election again, possibly before the member names are known.
             && election_slot::decode(stored).is_none_or(|known| known.term != election.term)
         {
             *stored = election_slot::encode(election);
-            return self.unwritten.insert(FIRST_ELECTION + number);
+            return self.unwritten.insert(number);
         }
         false
     }

@@ -5,8 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use kvorum_host::durable;
 use kvorum_notify::Entry;
 use kvorum_pki::secret_files;
+use kvorum_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tracing::warn;
@@ -25,7 +27,7 @@ struct Content {
 /// not delay notifications.
 pub(super) async fn open(data_dir: PathBuf, member_id: u64) -> watch::Sender<Vec<Entry>> {
     let path = data_dir.join(NAME);
-    let content = blocking(move || Ok(serde_json::from_slice::<Content>(&std::fs::read(path)?)?));
+    let content = blocking(move || read(&path));
     let entries = match content.await {
         Ok(content) if content.member_id == member_id => content.entries,
         Err(error) if error.kind() != io::ErrorKind::NotFound => {
@@ -38,6 +40,19 @@ pub(super) async fn open(data_dir: PathBuf, member_id: u64) -> watch::Sender<Vec
     let (sender, receiver) = watch::channel(entries);
     tokio::spawn(keep_current(data_dir, member_id, receiver));
     sender
+}
+
+/// Reads the file. One of an unknown format is renamed, because the next write would replace it.
+fn read(path: &Path) -> io::Result<Content> {
+    let json = std::fs::read(path)?;
+    serde_json::from_slice(&json).or_else(|_| {
+        let kept = path.with_added_extension(format!("{}.kept", Timestamp::now().unix_ms()));
+        durable::rename(path, &kept)?;
+        Err(io::Error::other(format!(
+            "unknown format; the file is kept as {}",
+            kept.display()
+        )))
+    })
 }
 
 async fn keep_current(data_dir: PathBuf, member_id: u64, mut entries: watch::Receiver<Vec<Entry>>) {
