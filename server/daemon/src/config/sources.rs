@@ -14,10 +14,6 @@ use super::error::{ConfigError, quote_value};
 /// Set by `cargo xtask run`, whose welcome message shows the console's setup link also in a pipe. It is not a setting.
 pub(crate) const SHOW_LINK_VARIABLE: &str = "KVORUM_SHOW_SETUP_LINK";
 
-/// A removed setting. Old configuration and environment files may still have it, so it is ignored there.
-const REMOVED_KEY: &str = "large-request-memory";
-const REMOVED_VARIABLE: &str = "KVORUM_LARGE_REQUEST_MEMORY";
-
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum ConfigSource {
     Flag(&'static str),
@@ -161,7 +157,6 @@ impl Collected {
                     source: ConfigSource::Variable(variable),
                 },
             ),
-            None if variable == REMOVED_VARIABLE => {}
             None => {
                 let names: Vec<String> = host_settings().map(SettingDefinition::variable).collect();
                 let hint = did_you_mean(&variable, names.iter().map(String::as_str));
@@ -218,10 +213,6 @@ impl Collected {
     }
 
     fn add_file_key(&mut self, name: &str, value: &DeValue<'_>, source: ConfigSource) {
-        if name == REMOVED_KEY {
-            return;
-        }
-
         let Some(key) = catalog::host_setting(name) else {
             let hint = did_you_mean(
                 name,

@@ -556,11 +556,3 @@ fn default_data_dir_must_be_writable() {
         }
     }
 }
-
-#[test]
-fn ignores_removed_setting() {
-    let dir = TempDir::new();
-    let file = dir.write("old.toml", "large-request-memory = \"64MiB\"\n");
-    let environment = [("KVORUM_LARGE_REQUEST_MEMORY", "64MiB")];
-    parse(&[("config", &file)], &environment).expect("valid settings");
-}
