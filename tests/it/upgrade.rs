@@ -1,4 +1,4 @@
-//! Files of later builds, and those of a feature level that is no longer supported, stop the member.
+//! Files of later builds stop the member.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -6,7 +6,7 @@ use std::sync::Arc;
 use kvorum_core::backend::{FlushMetadata, MetadataWrite};
 use kvorum_core::feature_level::{META_FEATURE_LEVEL, SupportedLevels};
 use kvorum_core::raft_log::{Entry, EntryKind, LogBatch};
-use kvorum_proto::kvorumpb::{Command, EntryBatch, FeatureLevelUpdate, command::Op};
+use kvorum_proto::kvorumpb::FeatureLevelUpdate;
 use kvorum_storage::{RaftLog, RaftLogOptions, RealDisk, StateStore, StateStoreOptions};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
@@ -14,7 +14,6 @@ use prost::Message as _;
 use prost::encoding::bytes::encode as add_field;
 
 use crate::support::compare::{get, put};
-use crate::support::files::tree;
 
 fn open_state(data_dir: &Path) -> (StateStore, kvorum_core::backend::RecoveredState) {
     let disk = Arc::new(RealDisk::new(data_dir));
@@ -100,84 +99,4 @@ fn rejects_newer_data_dir_without_changes() {
         "{log}"
     );
     assert!(content() == before);
-}
-
-/// Returns a stopped member with the level `flushed` in its state store, and an entry for each of the levels `logged`.
-fn member_with_levels(dir: &TestDir, flushed: Option<u32>, logged: &[u32]) -> Member {
-    let update = |level| FeatureLevelUpdate {
-        level,
-        ..Default::default()
-    };
-    let mut member = Member::plain(dir).started();
-    member.run_ok(&["put", "k", "v"]);
-    member.stop();
-
-    let (state, recovered) = open_state(&member.data_dir);
-    let write = match flushed {
-        Some(level) => MetadataWrite::MetaPut(
-            META_FEATURE_LEVEL.into(),
-            update(level).encode_to_vec().into(),
-        ),
-        None => MetadataWrite::MetaDelete(META_FEATURE_LEVEL.into()),
-    };
-    let metadata = FlushMetadata {
-        applied: recovered.applied,
-        term: recovered.term,
-        writes: vec![write],
-    };
-    state.flush(std::iter::empty(), &metadata).expect("flush");
-
-    let disk = Arc::new(RealDisk::new(member.data_dir.join("log")));
-    let (mut log, _) = RaftLog::open(disk, RaftLogOptions::default()).expect("the log opens");
-    for level in logged {
-        let batch = EntryBatch {
-            commands: vec![Command {
-                op: Some(Op::FeatureLevel(update(*level))),
-                ..Command::default()
-            }],
-            ..EntryBatch::default()
-        };
-        let entry = Entry {
-            term: recovered.term.0,
-            index: log.last_index() + 1,
-            kind: EntryKind::Normal,
-            data: batch.encode_to_vec().into(),
-        };
-        log.append(&[LogBatch {
-            entries: vec![entry],
-            ..LogBatch::default()
-        }])
-        .expect("append");
-    }
-    member
-}
-
-#[test]
-fn rejects_level_1_without_changes() {
-    // The second member has crashed before its first flush.
-    for (flushed, logged) in [(Some(1), &[][..]), (None, &[1])] {
-        let dir = TestDir::new("level-1");
-        let mut member = member_with_levels(&dir, flushed, logged);
-        let files = |member: &Member| {
-            let mut files = tree(&member.data_dir);
-            files.remove(&member.data_dir.join("lock"));
-            files
-        };
-        let before = files(&member);
-
-        let (status, log) = member.start_failing();
-        assert_eq!(status.code(), Some(3), "{log}");
-        assert!(log.contains("the cluster is at feature level 1"), "{log}");
-        assert!(log.contains("kvorum upgrade finalize"), "{log}");
-        assert!(files(&member) == before, "{flushed:?}");
-    }
-}
-
-#[test]
-fn starts_if_only_the_log_has_left_level_1() {
-    for (flushed, logged) in [(Some(1), &[2][..]), (None, &[1, 2])] {
-        let dir = TestDir::new("left-level-1");
-        let member = member_with_levels(&dir, flushed, logged).started();
-        assert_eq!(member.run_ok(&["get", "k"]), "k\nv\n");
-    }
 }

@@ -1,10 +1,20 @@
-//! The data directory, snapshot and backup that `tests/fixtures/write.sh` wrote at each feature level.
+//! The data directories, snapshots and backups that the scripts in `tests/fixtures` wrote at each feature level.
+//!
+//! A running member overwrites some points of its charts, so those are compared in the telemetry's `history/file/tests.rs`.
 
 use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
 
+use kvorum_storage::{Disk, RealDisk};
+use kvorum_telemetry::history::History;
+use kvorum_telemetry::history::availability::{Moment, lasting_pauses};
 use kvorum_tests::cli::{output, succeeded};
+use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
+use kvorum_tests::process::lock_tool_dir;
 use kvorum_tests::until::until;
+use kvorum_types::Timestamp;
 
 use crate::support::files::unpack_fixture;
 
@@ -31,6 +41,7 @@ fn check_content(member: &Member) {
 
     assert_prints(member, "ctl user get ada", "reader");
     assert_prints(member, "ctl role get reader", "shop/");
+    assert_prints(member, "ctl user get stolen", "stolen");
     assert_prints(member, "config get cluster-name", "fixture");
     assert_prints(member, "cert list", "user stolen: revoked");
 
@@ -63,8 +74,9 @@ fn check_restore(fixture: &str, args: &[&str]) -> Member {
     member
 }
 
-fn check_data_directory(fixture: &str) -> Member {
-    let dir = unpack_fixture(fixture);
+/// Opens the member of a level, which has recorded outages of these durations in milliseconds.
+fn check_data_directory(level: u64, outages_ms: &[u64]) -> Member {
+    let dir = unpack_fixture(&format!("level-{level}"));
     let mut member = Member::with_ca(&dir, "data");
     member.run_ok(&["member", "verify"]);
     member.start();
@@ -77,12 +89,124 @@ fn check_data_directory(fixture: &str) -> Member {
             .status
             .success()
     );
-    member
+    let audit = member.admin("GET /admin/v1/audit/export", None).text;
+    assert!(
+        audit.contains("stolen") && audit.contains("cluster-name"),
+        "{audit}"
+    );
+
+    // The upgrade can still be undone, except to 0.1.0.
+    assert_eq!(feature_level(&member), level.max(2));
+
+    member.stop();
+    assert!(!member.log().contains("corrupt"), "{}", member.log());
+    check_history(&member, outages_ms);
+    member.started()
+}
+
+fn feature_level(member: &Member) -> u64 {
+    let overview = member.admin("GET /admin/v1/overview", None).body;
+    overview["feature_level"]["level"]
+        .as_u64()
+        .expect("a level")
+}
+
+/// Checks that the records of a stopped member begin with those of the fixture.
+fn check_history(member: &Member, outages_ms: &[u64]) {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk::new(&member.data_dir));
+    let (history, _) = History::open(&disk, None);
+
+    let changes = history.leader_changes(&[]);
+    let terms: Vec<_> = changes.iter().map(|change| change.term).collect();
+    assert_eq!(terms, [2, 3, 4]);
+
+    let record = history.availability(Moment {
+        uptime: Duration::ZERO,
+        time: Timestamp::now(),
+        is_time_known: true,
+        clock_offset_ms: 0,
+    });
+    let pauses = lasting_pauses(&[record], false);
+    let earlier = pauses.iter().filter(|pause| pause.term < Some(4));
+    let durations = earlier.filter_map(|pause| pause.outage.duration_ms);
+    assert_eq!(Vec::from_iter(durations), outages_ms);
+}
+
+#[test]
+fn level_1_data_directory_opens() {
+    check_data_directory(1, &[]);
+}
+
+#[test]
+fn level_1_snapshot_restores() {
+    check_restore("level-1", FROM_SNAPSHOT);
+}
+
+#[test]
+fn level_1_backup_restores() {
+    check_restore("level-1", FROM_BACKUPS);
+}
+
+/// The logs end at the indexes 84, 82 and 57, and the state stores at 39, 13 and 57. No majority has the last put.
+#[test]
+fn level_1_members_that_stopped_at_different_indexes_converge() {
+    // Their addresses are in the fixture.
+    let _addresses = lock_tool_dir("level-1-cluster");
+
+    for (quorum, late, has_last_put) in [([0, 2], 1, true), ([1, 2], 0, false)] {
+        let dir = unpack_fixture("level-1-cluster");
+        let mut cluster = Cluster::new((1..=3).map(|number| {
+            Member::with_ca(&dir, &format!("m{number}")).flags([
+                format!("--listen-client-urls=https://127.61.1.{number}:12479"),
+                format!("--listen-peer-urls=https://127.61.1.{number}:12480"),
+            ])
+        }));
+        quorum.into_iter().for_each(|index| cluster.spawn(index));
+        assert_prints(&cluster.members[2], "put written v", "OK");
+        cluster.spawn(late);
+
+        for member in &cluster.members {
+            assert_prints(member, "get written", "written");
+            let keys = member.run_ok(&["get", "", "--prefix", "--keys-only"]);
+            let count = |start| keys.lines().filter(|key| key.starts_with(start)).count();
+            let starts = [
+                "on-three/",
+                "on-two/",
+                "unflushed/",
+                "leased",
+                "uncommitted",
+            ];
+            assert_eq!(
+                starts.map(count),
+                [10, 10, 10, 1, usize::from(has_last_put)]
+            );
+
+            assert_eq!(feature_level(member), 2);
+            assert_prints(member, "notify list", "ops");
+            let notifications = member.admin("GET /admin/v1/notifications", None).text;
+            assert!(
+                notifications.contains("m3 has been unreachable"),
+                "{notifications}"
+            );
+            assert!(!member.log().contains("corrupt"), "{}", member.log());
+        }
+
+        let hash = |member: &Member| {
+            let printed = member.run_ok(&["ctl", "endpoint", "hashkv", "--rev=33"]);
+            printed
+                .split_once(", ")
+                .expect("the hash follows the endpoint")
+                .1
+                .to_owned()
+        };
+        let hashes: Vec<_> = cluster.members.iter().map(hash).collect();
+        assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+    }
 }
 
 #[test]
 fn level_2_data_directory_opens() {
-    check_data_directory("level-2");
+    check_data_directory(2, &[1256]);
 }
 
 #[test]
@@ -97,7 +221,7 @@ fn level_2_backup_restores() {
 
 #[test]
 fn level_3_data_directory_opens() {
-    check_large_values(&check_data_directory("level-3"));
+    check_large_values(&check_data_directory(3, &[1192]));
 }
 
 #[test]

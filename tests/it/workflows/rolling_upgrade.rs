@@ -96,13 +96,14 @@ async fn restarts_one_member_at_a_time_without_losing_writes() {
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(!succeeded && output.contains("would not start"), "{output}");
 
-    let script = dir.path().join("future-version");
-    let build = r#"{"version":"9.0.0","feature_level_min":900,"feature_level_max":901,"checks_settings":true}"#;
+    let script = dir.path().join("outdated-version");
+    let build =
+        r#"{"version":"0.4.0","feature_level_min":1,"feature_level_max":2,"checks_settings":true}"#;
     fs::write(&script, format!("#!/bin/sh\necho '{build}'\n")).expect("write");
     install(&script, &binary);
     let (succeeded, output) = upgrade(&cluster, 0).await;
     assert!(
-        !succeeded && output.contains("requires level 900"),
+        !succeeded && output.contains("the earliest release to downgrade to is 0.5.0"),
         "{output}"
     );
 

@@ -69,10 +69,10 @@ number!(
 pub struct FeatureLevel(pub u32);
 
 impl FeatureLevel {
-    /// Level of a state that records none yet, and of the commands that every supported release knows.
+    /// Level of release 0.1, and of a state that records none yet.
     pub const BASE: Self = Self(1);
-    /// Level of the releases 0.2 to 0.4.
-    pub const V0_2: Self = Self(2);
+    /// Level of the releases 0.2 to 0.4. Members propose its commands at any level, so no cluster stays below it.
+    pub const UNGATED: Self = Self(2);
     /// Level of release 0.5, at which the history has a budget, and data on disk is compressed.
     pub const V0_5: Self = Self(3);
     /// Level of release 0.6.

@@ -8,6 +8,8 @@ use kvorum_pki::CertificateError;
 use kvorum_pki::tls::describe_io_error;
 use tonic::Status;
 
+use crate::releases::OUTDATED_ADVICE;
+
 /// Why a connection to or from a peer failed or was closed.
 #[derive(Debug, thiserror::Error)]
 pub enum TransportError {
@@ -30,6 +32,10 @@ pub enum TransportError {
         "this host has no usable bootstrap secret; check its members and bootstrap-secret-file settings"
     )]
     NoSecret,
+    #[error(
+        "the peer runs kvorum {0:.64}, which cannot run beside this version; {OUTDATED_ADVICE}"
+    )]
+    Outdated(String),
     #[error("failed to resolve {host}: {cause}")]
     Unresolved { host: String, cause: io::Error },
     #[error("invalid peer URL")]

@@ -7,6 +7,7 @@ use kvorum_core::{ClusterId, MemberId};
 use kvorum_proto::kvorumpb::{HandshakeRejection as Reason, HandshakeRequest};
 
 use crate::feature_levels::supported_levels;
+use crate::releases::{OUTDATED_ADVICE, is_outdated};
 
 /// Protocol version of this build, and the oldest one that it supports.
 pub(crate) const PROTOCOL: u32 = 5;
@@ -55,7 +56,7 @@ pub(crate) fn check(
     removed: &BTreeSet<MemberId>,
 ) -> Result<Option<MemberId>, Reason> {
     let is_request = kind == CallKind::Request;
-    if hello.protocol_min > PROTOCOL || hello.protocol < PROTOCOL_MIN {
+    if hello.protocol_min > PROTOCOL || hello.protocol < PROTOCOL_MIN || is_from_outdated(hello) {
         return Err(Reason::Protocol);
     }
     if hello.cluster_id == 0 && is_request {
@@ -80,6 +81,10 @@ pub(crate) fn check(
     }
 }
 
+fn is_from_outdated(hello: &HandshakeRequest) -> bool {
+    is_outdated(PeerBuild::kvorum_version_in(&hello.server_version))
+}
+
 /// Formats a rejection for the sender, naming both sides and what to check.
 pub(crate) fn describe(
     reason: Reason,
@@ -102,6 +107,11 @@ pub(crate) fn describe(
             hello.to
         ),
         Reason::Removed => "the member has been permanently removed from the cluster".into(),
+        Reason::Protocol if is_from_outdated(hello) => format!(
+            "kvorum {:.64} cannot run beside {}; {OUTDATED_ADVICE}",
+            PeerBuild::kvorum_version_in(&hello.server_version),
+            PeerBuild::kvorum_version_in(SERVER_VERSION)
+        ),
         Reason::Protocol => format!(
             "incompatible peer protocol version: the peer ({SERVER_VERSION}) supports {PROTOCOL_MIN} to {PROTOCOL}, this \
              member ({:.64}) {} to {}; update the older one",
@@ -188,6 +198,25 @@ mod tests {
             for (change, reason) in cases {
                 assert_eq!(checked(kind, change), Err(reason));
             }
+        }
+    }
+
+    #[test]
+    fn rejects_releases_before_0_5_0_with_the_upgrade_path() {
+        let from = |release: &str| HandshakeRequest {
+            server_version: format!("3.6.0+kvorum.{release}"),
+            ..hello()
+        };
+        let checked = |hello| check(&hello, CallKind::Control, Some(LOCAL), &BTreeSet::new());
+
+        for release in ["0.5.0", "0.10.0", "1.0.0-rc.1"] {
+            assert_eq!(checked(from(release)), Ok(Some(MemberId(2))), "{release}");
+        }
+        for release in ["0.1.0", "0.4.0"] {
+            assert_eq!(checked(from(release)), Err(Reason::Protocol), "{release}");
+            let text = describe(Reason::Protocol, &from(release), Some(LOCAL));
+            assert!(text.starts_with(&format!("kvorum {release} cannot run")));
+            assert!(text.ends_with(OUTDATED_ADVICE), "{text}");
         }
     }
 

@@ -369,7 +369,6 @@ impl PeerService {
         let pongs = pongs.map(move |mut pong| {
             if let (Ok(pong), Some(run_id)) = (&mut pong, run_id.take()) {
                 pong.server_version = SERVER_VERSION.into();
-                pong.feature_level_min = supported_levels().min.0;
                 pong.feature_level_max = level_max.0;
                 pong.run_id = run_id;
             }

@@ -21,6 +21,7 @@ use crate::connection::{Call, PeerClient, call_peer, is_refused, is_untrusted, r
 use crate::error::{TransportError, describe};
 use crate::history_feed::FeedPosition;
 use crate::metrics::label;
+use crate::releases::is_outdated;
 use crate::repetition::PreviousMessage;
 use crate::send_queue::{QueueInput, QueuedMessages};
 use crate::tls::{wait_renewed, wait_revoked};
@@ -217,6 +218,9 @@ async fn send(
                     let has_ended = next.is_some() || state.is_stopping.load(Ordering::SeqCst);
                     return has_ended.then_some(next).ok_or(TransportError::StreamClosed);
                 };
+                if input.is_some() {
+                    check_release(peer, &pong)?;
+                }
                 idle_ticks = 0;
                 if channel == PeerChannel::Control {
                     let first = input.is_some().then_some(called);
@@ -274,12 +278,29 @@ fn is_prompt(pong: &PeerPong, called: Option<Instant>, pinged: Option<Instant>) 
     requested.is_some_and(|time| time.elapsed() <= READING_DELAY_MAX)
 }
 
+/// Returns the build that the first pong of a stream reports.
+fn reported_build(pong: &PeerPong) -> PeerBuild {
+    PeerBuild {
+        version: pong.server_version.clone(),
+        levels: SupportedLevels::up_to(pong.feature_level_max),
+    }
+}
+
+/// Rejects an outdated peer by its first pong, before any message is sent to it. Its status then shows its version.
+fn check_release(peer: &RemotePeer, pong: &PeerPong) -> Result<(), TransportError> {
+    let build = reported_build(pong);
+    if !is_outdated(build.kvorum_version()) {
+        return Ok(());
+    }
+
+    let error = TransportError::Outdated(build.kvorum_version().to_owned());
+    peer.status.lock().build = Some(build);
+    Err(error)
+}
+
 /// Reports that the control stream to a peer is open, with the build from its first pong.
 fn report_connected(state: &TransportState, peer: &RemotePeer, pong: &PeerPong) {
-    let build = PeerBuild {
-        version: pong.server_version.clone(),
-        levels: SupportedLevels::new(pong.feature_level_min, pong.feature_level_max),
-    };
+    let build = reported_build(pong);
     tracing::info!(
         peer = %peer.id,
         version = build.version,

@@ -16,7 +16,7 @@ impl Simulation {
     pub(crate) fn build_of(&self, id: u64) -> PeerBuild {
         PeerBuild {
             version: VERSION.into(),
-            levels: SupportedLevels::new(1, self.members[&id].level_max),
+            levels: SupportedLevels::up_to(self.members[&id].level_max),
         }
     }
 

@@ -356,7 +356,7 @@ impl Member {
         seed: u64,
         now_ms: u64,
     ) -> Result<Started, StartError> {
-        let supported = SupportedLevels::new(1, self.level_max);
+        let supported = SupportedLevels::up_to(self.level_max);
         let open_options = OpenOptions {
             state: options(),
             index: index_limits(config),

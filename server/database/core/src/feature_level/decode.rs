@@ -33,7 +33,7 @@ pub fn decode_batch(entry: &Entry, supported: SupportedLevels) -> Result<EntryBa
             Some(Op::FeatureLevel(update)) => FeatureLevel(update.level),
             Some(_) => required_level(command),
         };
-        supported.check_not_above(level)?;
+        supported.check(level)?;
     }
 
     Ok(batch)

@@ -1,8 +1,9 @@
 //! Feature level: the replicated number that gates new commands, fields, peer messages and file formats.
 //!
-//! Each build supports a range of levels. The cluster's level rises only when all members support the next one, and
-//! only after a waiting period or on request (`replica/upgrade.rs`). Until then, every member can be rolled back to its
-//! previous binary. A member that encounters unknown data stops instead of skipping it (`decode`).
+//! Each build supports all levels up to its highest, so stored data opens in every later release. The cluster's level
+//! rises only when all members support the next one, and only after a waiting period or on request
+//! (`replica/upgrade.rs`). Until then, every member can be rolled back to its previous binary. A member that encounters
+//! unknown data stops instead of skipping it (`decode`).
 //!
 //! To add a feature: add a constant to [`FeatureLevel`], raise [`SupportedLevels::RELEASE`] and [`FeatureLevel::TEST`],
 //! and return the constant from `required_level` for the new commands.
@@ -21,11 +22,9 @@ use crate::mvcc::MvccStore;
 /// Meta key of the level. The value is an encoded `FeatureLevelUpdate`.
 pub const META_FEATURE_LEVEL: &str = "feature_level";
 
-/// Range of feature levels at which a build can run.
+/// Feature levels at which a build can run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SupportedLevels {
-    /// Lowest level.
-    pub min: FeatureLevel,
     /// Highest level.
     pub max: FeatureLevel,
 }
@@ -33,21 +32,18 @@ pub struct SupportedLevels {
 impl SupportedLevels {
     /// Levels of a packaged binary.
     pub const RELEASE: Self = Self {
-        min: FeatureLevel::V0_2,
         max: FeatureLevel::V0_6,
     };
 
     /// Levels of a binary that stands in for the next release in tests.
     pub const TEST: Self = Self {
-        min: Self::RELEASE.min,
         max: FeatureLevel::TEST,
     };
 
-    /// Creates the range from `min` to `max`, inclusive.
+    /// Creates the levels up to and including `max`.
     #[must_use]
-    pub const fn new(min: u32, max: u32) -> Self {
+    pub const fn up_to(max: u32) -> Self {
         Self {
-            min: FeatureLevel(min),
             max: FeatureLevel(max),
         }
     }
@@ -55,31 +51,20 @@ impl SupportedLevels {
     /// Returns the highest level to which a member with this configured limit lets the cluster rise.
     #[must_use]
     pub fn offered(self, limit: Option<FeatureLevel>) -> FeatureLevel {
-        limit.map_or(self.max, |limit| limit.clamp(self.min, self.max))
+        let limit = limit.unwrap_or(self.max).max(FeatureLevel::UNGATED);
+        limit.min(self.max)
     }
 
-    /// Checks that `level` is not above this range. A lower level passes, because a new state has none yet, and because a
-    /// log can have entries from before its cluster was upgraded.
+    /// Checks that a build with these levels can run at `level`.
     ///
     /// # Errors
     /// Returns an error if the level is too high.
-    pub fn check_not_above(self, level: FeatureLevel) -> Result<(), Unsupported> {
-        self.check(level.max(self.min))
-    }
-
-    /// Checks that a build with this range can run at `level`.
-    ///
-    /// # Errors
-    /// Returns an error if the level is outside the range.
     pub fn check(self, level: FeatureLevel) -> Result<(), Unsupported> {
-        let Self { min, max } = self;
+        let max = self.max;
         if level > max {
-            Err(Unsupported::LevelTooHigh { level, max })
-        } else if level < min {
-            Err(Unsupported::LevelTooLow { level, min })
-        } else {
-            Ok(())
+            return Err(Unsupported::LevelTooHigh { level, max });
         }
+        Ok(())
     }
 }
 
@@ -96,18 +81,6 @@ pub enum Unsupported {
         level: FeatureLevel,
         /// Highest level of this build.
         max: FeatureLevel,
-    },
-    /// The upgrade to this build skipped a required version.
-    #[error(
-        "the cluster is at feature level {level}, but this version of kvorum requires level {min} or higher: install \
-         kvorum 0.4.0 on all hosts, remove the setting max-feature-level if it is set, run `kvorum upgrade finalize`, \
-         and then upgrade again"
-    )]
-    LevelTooLow {
-        /// Level of the cluster.
-        level: FeatureLevel,
-        /// Lowest level of this build.
-        min: FeatureLevel,
     },
     /// A log entry has valid checksums, but unknown content.
     #[error(

@@ -53,18 +53,24 @@ pub struct MembershipOptions {
 /// Version and feature levels reported by a peer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PeerBuild {
-    /// etcd API version, followed by that of kvorum: "3.6.0+kvorum.0.4.0".
+    /// etcd API version, followed by that of kvorum: "3.6.0+kvorum.0.5.0".
     pub version: String,
     /// Supported feature levels.
     pub levels: SupportedLevels,
 }
 
 impl PeerBuild {
-    /// Returns the version of kvorum, such as "0.4.0".
+    /// Returns the version of kvorum, such as "0.5.0".
     #[must_use]
     pub fn kvorum_version(&self) -> &str {
-        let parts = self.version.split_once("+kvorum.");
-        parts.map_or(&self.version, |(_, version)| version)
+        Self::kvorum_version_in(&self.version)
+    }
+
+    /// Returns the version of kvorum in the version that a peer reports.
+    #[must_use]
+    pub fn kvorum_version_in(reported: &str) -> &str {
+        let parts = reported.split_once("+kvorum.");
+        parts.map_or(reported, |(_, version)| version)
     }
 }
 

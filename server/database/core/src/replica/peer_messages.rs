@@ -235,7 +235,7 @@ impl Replica {
             self.options
                 .upgrade
                 .supported
-                .check_not_above(received.feature_level)?;
+                .check(received.feature_level)?;
         }
 
         self.node.step(raft)

@@ -59,11 +59,21 @@ impl Replica {
         (common, is_complete)
     }
 
-    /// Sets the level of a cluster that has its first leader. There is no earlier version to roll back to, and a member
-    /// that has never started is treated like one that is added later: it needs a build that supports the level.
+    /// Proposes the level that needs no waiting period, when this member becomes the leader.
+    ///
+    /// A new cluster has no earlier version to roll back to, and a member that has never started is treated like one that
+    /// is added later: it needs a build that supports the level. Any other cluster rises to [`FeatureLevel::UNGATED`]. That
+    /// goes through the log, so members that have stopped at different indexes reach the same state.
     pub(super) fn set_initial_level(&mut self) {
-        if self.state_machine.cluster_version().is_none() {
-            let (level, _) = self.common_level();
+        let (common, _) = self.common_level();
+        let is_new = self.state_machine.cluster_version().is_none();
+        let level = if is_new {
+            common
+        } else {
+            common.min(FeatureLevel::UNGATED)
+        };
+
+        if is_new || level > self.state_machine.feature_level().level {
             let initial = FeatureLevelState { level, next: None };
             self.commands.push(internal_command(initial.to_op()));
         }

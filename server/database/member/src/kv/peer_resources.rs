@@ -3,7 +3,6 @@
 //! Peers report both in their pongs. This module passes the reports on to [`full_disk`](super::full_disk) and to the memory's
 //! capacity check.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kvorum_core::MemberId;
@@ -29,18 +28,11 @@ impl MemberHandle {
         tokio::join!(apply_reports, self.withdraw_while_full());
     }
 
-    /// Records the resources that peers have reported outside their pongs. 0.4.0 has them only in its health report.
-    pub fn record_resources_of_0_4_0(&self, reports: BTreeMap<MemberId, PeerResources>) {
-        *self.shared.peer_disks.resources_of_0_4_0.lock() = reports;
-    }
-
     fn apply_peer_resources(&self) {
         let peers = self.peers();
-        let of_0_4_0 = self.shared.peer_disks.resources_of_0_4_0.lock().clone();
         let report = |id: MemberId| {
             let peer = peers.iter().find(|peer| peer.id == id)?;
-            let resources = peer.resources.or(of_0_4_0.get(&id).copied());
-            resources.filter(|_| peer.is_connected)
+            peer.resources.filter(|_| peer.is_connected)
         };
         let ids = self.members().into_iter().map(|member| MemberId(member.id));
         let others: Vec<_> = ids.filter(|id| *id != self.identity().member_id).collect();

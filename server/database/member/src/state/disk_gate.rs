@@ -7,7 +7,6 @@ use std::time::Duration;
 use kvorum_core::Error;
 use kvorum_core::MemberId;
 use kvorum_core::backend::stored_bytes_max;
-use kvorum_proto::kvorumpb::PeerResources;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, timeout_at};
@@ -115,8 +114,6 @@ pub(crate) struct SnapshotFailure {
 pub(crate) struct PeerDisks {
     /// Space for puts that each peer has reported in the last round, in bytes.
     pub(crate) put_bytes: Mutex<BTreeMap<MemberId, u64>>,
-    /// Resources of the peers whose pongs have none, because they run 0.4.0.
-    pub(crate) resources_of_0_4_0: Mutex<BTreeMap<MemberId, PeerResources>>,
     /// Limits the puts between two rounds to the space of the peers that a quorum needs.
     pub(crate) gate: DiskGate,
     /// Whether applications are turned away.
@@ -131,7 +128,6 @@ impl Default for PeerDisks {
 
         Self {
             put_bytes: Mutex::default(),
-            resources_of_0_4_0: Mutex::default(),
             gate,
             is_withdrawn: AtomicBool::new(false),
             withdrawal_changed: Notify::new(),

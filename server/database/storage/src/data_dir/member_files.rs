@@ -187,7 +187,7 @@ fn open_state(disk: Arc<dyn Disk>, options: OpenOptions) -> Result<OpenState, Op
     // Before the records and the log are read, whose formats may be unknown to this build.
     options
         .supported
-        .check_not_above(FeatureLevelState::from_meta(&restored.meta).level)?;
+        .check(FeatureLevelState::from_meta(&restored.meta).level)?;
 
     let state = Arc::new(state);
     let opened = run(&*disk, options, move || {

@@ -49,7 +49,7 @@ const PAGE_OVERHEAD: usize = 4 + 4 + KEY_LEN;
 /// How new records are written. The values are the format versions in the file's header.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RecordFormat {
-    /// As they are. Release 0.4.0 reads only this format.
+    /// As they are, up to feature level 2.
     #[default]
     Plain = 2,
     /// Compressed, and split at a page boundary, where that saves space. Requires feature level 3.

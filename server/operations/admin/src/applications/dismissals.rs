@@ -1,6 +1,6 @@
 //! Dismissed warnings about failing instances.
 //!
-//! They are entries of the setting `dismissed-advice`, beside the names of checks. Members of 0.4.0 ignore them.
+//! They are entries of the setting `dismissed-advice`, beside the names of checks.
 
 use std::fmt;
 

@@ -335,8 +335,8 @@ fn unreachable(overview: &Overview) -> impl Iterator<Item = &MemberStatus> {
 
 /// Returns the sentences to append if authentication fails with some of these members, each after a space.
 fn describe_rejection(members: &[&MemberStatus]) -> String {
-    Rejection::among(members).map_or_else(String::new, |Rejection { cause, advice }| {
-        format!(" {cause} {advice}")
+    Rejection::among(members).map_or_else(String::new, |rejection| {
+        format!(" {} {}", rejection.cause, rejection.advice)
     })
 }
 

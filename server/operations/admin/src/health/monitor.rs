@@ -4,7 +4,6 @@
 
 use std::time::{Duration, Instant};
 
-use kvorum_admin_api::MemberReport;
 use kvorum_admin_api::health::{
     CheckName, CheckSeverity, HealthCheck, Severity, alert_severity, needing_attention,
 };
@@ -22,7 +21,6 @@ use super::member_checks::MemberChecks;
 use super::{applications, forced_recovery, formation};
 use crate::context::Admin;
 use crate::process::health_results::Reports;
-use crate::process::member_health::MemberHealth;
 use crate::queries;
 
 /// Interval between evaluations of the cluster's checks, which read only memory.
@@ -67,10 +65,6 @@ async fn collect_reports(
         process.health.local.send_replace(Some(local));
 
         let members = queries.query_all(queries::Health).await;
-        let resources =
-            |peer: &MemberReport<MemberHealth>| Some((peer.member_id, peer.report()?.resources()));
-        member.record_resources_of_0_4_0(members.iter().filter_map(resources).collect());
-
         process
             .health
             .reports

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use kvorum_admin_api::upgrade::BinaryState;
 use kvorum_core::feature_level::{FeatureLevel, SupportedLevels};
 use kvorum_member::MemberHandle;
-use kvorum_peer::supported_levels;
+use kvorum_peer::{EARLIEST_PEER, is_outdated, supported_levels};
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
@@ -38,6 +38,8 @@ pub(crate) const OTHER_BINARY: &str = "another binary is installed on its host, 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct BuildInfo {
     version: String,
+    /// Always 1. 0.5.0 requires the field.
+    #[serde(default)]
     feature_level_min: u32,
     feature_level_max: u32,
     /// Always true. A binary that lacks the field is rejected, because it would ignore [`CHECK_SETTINGS_VARIABLE`].
@@ -50,7 +52,7 @@ impl BuildInfo {
     pub fn this_build() -> Self {
         Self {
             version: env!("CARGO_PKG_VERSION").to_owned(),
-            feature_level_min: supported_levels().min.0,
+            feature_level_min: FeatureLevel::BASE.0,
             feature_level_max: supported_levels().max.0,
             checks_settings: true,
         }
@@ -209,8 +211,13 @@ impl Executable {
 fn check_installed(path: &Path, level: FeatureLevel) -> Result<String, String> {
     let name = path.display();
     let build = describe(path).map_err(|error| format!("failed to run {name}: {error}"))?;
-    let levels = SupportedLevels::new(build.feature_level_min, build.feature_level_max);
-    levels
+    if is_outdated(&build.version) {
+        return Err(format!(
+            "{name} is kvorum {}, but the earliest release to downgrade to is {EARLIEST_PEER}",
+            build.version
+        ));
+    }
+    SupportedLevels::up_to(build.feature_level_max)
         .check(level)
         .map_err(|error| format!("{name}: {error}"))?;
 

@@ -3,7 +3,6 @@
 use kvorum_admin_api::health::{CheckName, HealthCheck};
 use kvorum_admin_api::{BackupReport, MemberId};
 use kvorum_member::MemoryUsage;
-use kvorum_proto::kvorumpb::PeerResources;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// Report of one member. Sent between members as JSON, so field names must stay stable.
@@ -40,7 +39,8 @@ pub(crate) struct MemberHealth {
     pub(crate) transfers: Vec<TransferReport>,
     /// Memory pool.
     pub(crate) memory: MemoryReport,
-    /// Disk space that is left for puts, in bytes. Later members than 0.4.0 also send it in their pongs.
+    /// Disk space that is left for puts, in bytes. Members read it from the pongs, but 0.5.0 requires the field.
+    #[serde(default)]
     pub(crate) put_bytes: u64,
     /// True if this member has not caught up with a leader since its start.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -53,20 +53,6 @@ pub(crate) struct MemberHealth {
     /// True if this member has recently compacted history that an explicit retention asks for.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_retention_shortened: bool,
-}
-
-impl MemberHealth {
-    /// Returns what the member can still store.
-    pub(crate) const fn resources(&self) -> PeerResources {
-        let MemoryReport(memory_capacity_bytes, memory_stored_bytes, memory_standing_bytes) =
-            self.memory;
-        PeerResources {
-            put_bytes: self.put_bytes,
-            memory_capacity_bytes,
-            memory_stored_bytes,
-            memory_standing_bytes,
-        }
-    }
 }
 
 /// A [`MemoryUsage`] as its capacity, stored and standing memory, in bytes. Reports are most of the traffic between idle
@@ -130,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn reads_the_fields_of_0_4_0_with_a_check_of_a_later_release() {
+    fn reads_the_fields_of_0_5_0_with_a_check_of_a_later_release() {
         let known = HealthCheck::unknown(CheckName::SlowDisk);
         let mut later = json!(known);
         later["name"] = json!("not-invented-yet");

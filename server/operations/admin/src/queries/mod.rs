@@ -227,9 +227,7 @@ async fn serve_locally(
             response.map_err(|error| error.to_string())?
         }
         MemberQuery::Health => {
-            // The report is seconds old, and members of 0.4.0 admit puts by the space that it shows.
             let mut report = process.health.local().ok_or("the member is starting")?;
-            report.put_bytes = handle.put_space_bytes();
             report.is_starting = !handle.is_ready();
             Health::reply(report)
         }

@@ -66,7 +66,7 @@ pub(super) fn plan(cluster: &ClusterView) -> RecoveryPlan {
             "Do not recover or restore: other hosts are running, and may be serving this site. {}",
             rejection.cause
         );
-        plan.options.push(authenticate(rejection));
+        plan.options.push(end_rejection(rejection));
         return plan;
     }
 
@@ -246,12 +246,21 @@ fn wait(cluster: &ClusterView) -> RecoveryOption {
     }
 }
 
-fn authenticate(rejection: Rejection) -> RecoveryOption {
+fn end_rejection(rejection: Rejection) -> RecoveryOption {
+    let (title, steps) = if rejection.is_outdated {
+        ("Run matching releases", steps::upgrade(rejection.advice))
+    } else {
+        (
+            "Fix the authentication",
+            steps::authenticate(rejection.advice),
+        )
+    };
+
     RecoveryOption {
         action: RecoveryAction::Wait,
-        title: "Fix the authentication".to_owned(),
+        title: title.to_owned(),
         loss: "Nothing.".to_owned(),
-        steps: steps::authenticate(rejection.advice),
+        steps,
     }
 }
 

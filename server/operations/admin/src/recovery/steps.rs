@@ -79,6 +79,10 @@ pub(super) fn authenticate(advice: String) -> Vec<RecoveryStep> {
     ]
 }
 
+pub(super) fn upgrade(advice: String) -> Vec<RecoveryStep> {
+    vec![manual_step("each host", advice)]
+}
+
 pub(super) fn recover(cluster: &ClusterView, best: Survivor<'_>) -> Vec<RecoveryStep> {
     let others = cluster
         .intact()

@@ -1,10 +1,11 @@
 //! A member's responses to the hosts that have its bootstrap secret.
 
 use kvorum_core::ca::CaError;
+use kvorum_core::feature_level::FeatureLevel;
 use kvorum_core::formation::{DeclaredHost, HostState, plan_admission};
 use kvorum_core::{Error, MemberId};
 use kvorum_member::MemberHandle;
-use kvorum_peer::{IncomingFormation, supported_levels};
+use kvorum_peer::IncomingFormation;
 use kvorum_pki::csr;
 use kvorum_proto::kvorumpb::ca_op::Op;
 use kvorum_proto::kvorumpb::formation_response::Result as FormationResult;
@@ -87,8 +88,8 @@ pub(super) fn own_state(handle: &MemberHandle) -> MemberHost {
             && handle.leader() != 0
             && handle.cluster().awaited_founders().is_none(),
         has_removed_sender: false,
-        // A new cluster has no level for a moment, which the host must not take for one that is too low.
-        feature_level: handle.feature_level().level.max(supported_levels().min).0,
+        // A new cluster has no level for a moment, which a host with 0.5.0 would take for one that is too low.
+        feature_level: handle.feature_level().level.max(FeatureLevel::UNGATED).0,
     }
 }
 

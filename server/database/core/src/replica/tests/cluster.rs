@@ -131,7 +131,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
         },
         upgrade: UpgradeOptions {
             limit: None,
-            supported: SupportedLevels::new(1, level_max),
+            supported: SupportedLevels::up_to(level_max),
             wait_ms: UPGRADE_WAIT_MS,
         },
     };
@@ -166,7 +166,7 @@ fn member(id: u64, ids: &[u64], level_max: u32) -> Member {
 fn build(level_max: u32) -> PeerBuild {
     PeerBuild {
         version: "3.6.0".into(),
-        levels: SupportedLevels::new(1, level_max),
+        levels: SupportedLevels::up_to(level_max),
     }
 }
 

@@ -38,37 +38,51 @@ fn new_cluster_starts_at_highest_common_level() {
 }
 
 #[test]
-fn level_rises_after_waiting_period() {
+fn next_leader_leaves_level_1_without_waiting() {
     let mut cluster = Cluster::at_level(&[1, 2, 3], 1);
+    let leader = cluster.elect();
+    assert_eq!([1, 2, 3].map(|id| level(&cluster, id)), [1; 3]);
+
+    (1..=3).for_each(|id| cluster.install_build(id, 4));
+    cluster.transfer(leader, MemberId(cluster.other_than(leader)));
+    cluster.ticks(2);
+
+    assert_eq!([1, 2, 3].map(|id| level(&cluster, id)), [2; 3]);
+    cluster.assert_equal();
+}
+
+#[test]
+fn level_rises_after_waiting_period() {
+    let mut cluster = Cluster::at_level(&[1, 2, 3], 2);
     let leader = cluster.elect();
     let follower = cluster.other_than(leader);
     for id in (1..=3).filter(|id| *id != follower) {
-        cluster.install_build(id, 2);
+        cluster.install_build(id, 3);
     }
 
     cluster.ticks(2 * WAIT_TICKS);
-    assert_eq!(level(&cluster, leader), 1, "one member is not upgraded");
+    assert_eq!(level(&cluster, leader), 2, "one member is not upgraded");
 
     // A rollback restarts the period.
-    for level_max in [2, 1, 2] {
+    for level_max in [3, 2, 3] {
         cluster.install_build(follower, level_max);
         cluster.ticks(WAIT_TICKS * 3 / 4);
-        assert_eq!(level(&cluster, leader), 1);
+        assert_eq!(level(&cluster, leader), 2);
     }
 
     // The absence of a member suspends it.
     cluster.disconnect(follower);
     cluster.ticks(WAIT_TICKS);
-    assert_eq!(level(&cluster, leader), 1);
+    assert_eq!(level(&cluster, leader), 2);
 
     cluster.heal();
-    (1..=3).for_each(|id| cluster.install_build(id, 2));
+    (1..=3).for_each(|id| cluster.install_build(id, 3));
     cluster.ticks(10);
 
     // The next leader continues it.
     cluster.transfer(leader, MemberId(follower));
     cluster.ticks(WAIT_TICKS / 2);
-    assert_eq!([1, 2, 3].map(|id| level(&cluster, id)), [2; 3]);
+    assert_eq!([1, 2, 3].map(|id| level(&cluster, id)), [3; 3]);
     cluster.assert_equal();
 }
 

@@ -346,7 +346,7 @@ fn history(seed: u64) -> usize {
                 .collect::<Vec<_>>()
         );
 
-        // Release 0.4.0 opens a file exactly as long as it has no packed record.
+        // A build of level 2 opens a file exactly as long as it has no packed record.
         let has_level = model.meta.contains_key(META_FEATURE_LEVEL);
         assert_eq!(packed::has_packed_header(&store), has_level, "seed {seed}");
 

@@ -21,6 +21,21 @@ fn failed_authentication_is_named_as_the_cause() {
 }
 
 #[test]
+fn outdated_release_is_named_as_the_cause() {
+    let mut cluster = Cluster::new();
+    for member in [1, 2] {
+        cluster.set_reachable(member, false);
+        cluster.overview.members[member].version = Some("0.4.0".into());
+    }
+    cluster.evaluate();
+    cluster.evaluate();
+
+    let detail = &cluster.check(CheckName::Quorum).detail;
+    assert!(detail.contains("release of b and c is too old"), "{detail}");
+    assert!(detail.contains("all members to 0.5.0 first"), "{detail}");
+}
+
+#[test]
 fn stalled_disk_or_missing_link_lowers_the_tolerance() {
     let mut cluster = Cluster::new();
     cluster.evaluate();
@@ -92,7 +107,7 @@ fn lack_of_space_is_not_called_a_stall() {
     voter.overview.members[2].is_disk_full = true;
     assert_eq!(voter.evaluate(), ["Disk full"]);
 
-    // A member of 0.4.0 does not say that its disk is full, but the leader has the error.
+    // The member has not reported that its disk is full, but the leader has the error.
     let mut joining = Cluster::new();
     joining.swap_c();
     joining.reports[0].transfers = transfer(3);
