@@ -10,7 +10,9 @@ use kvorum_test_support::scaled;
 use kvorum_tests::backup::BackupKeys;
 use kvorum_tests::cli::{output, succeeded, text};
 use kvorum_tests::member::Member;
-use kvorum_tests::process::{TestDir, allow_downloads, kvorum_bin, lock_tool_dir, repo_path};
+use kvorum_tests::process::{
+    TestDir, allow_downloads, avoid_metadata_service, kvorum_bin, lock_tool_dir, repo_path,
+};
 use kvorum_tests::reference;
 use kvorum_tests::skip::{NOT_INSTALLED, program_or_skip, skip};
 use kvorum_tests::until::until;
@@ -254,7 +256,7 @@ impl Scripts {
     fn command(&self, interpreter: &str, script: &str) -> Command {
         let mut command = Command::new(interpreter);
         command.current_dir(&self.dir).arg(script);
-        command
+        avoid_metadata_service(&mut command)
             .env("CHROMIUM", &self.chromium)
             .env("PATH", reference::search_path());
         for variable in ["XDG_CACHE_HOME", "XDG_CONFIG_HOME"] {

@@ -178,6 +178,12 @@ pub(crate) fn clear_settings(command: &mut Command) {
 
     // The developer's own file may lead to a real cluster.
     command.env("KVORUM_CLIENT_CONFIG", "/dev/null");
+    avoid_metadata_service(command);
+}
+
+/// Makes a kvorum without S3 credentials query a closed port on loopback, instead of a cloud's metadata address.
+pub fn avoid_metadata_service(command: &mut Command) -> &mut Command {
+    command.env("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1")
 }
 
 /// Gives a command that downloads packages the user's proxy variables, which `cargo xtask test` hides from the tests.

@@ -164,12 +164,15 @@ impl Test {
 
         // The user's own file may lead to a real cluster.
         command.env("KVORUM_CLIENT_CONFIG", "/dev/null");
+        // For the members inside a test's process; see `kvorum_tests::process::avoid_metadata_service`.
+        command.env("AWS_METADATA_ENDPOINT", "http://127.0.0.1:1");
         command
     }
 }
 
-/// Returns `true` for a variable that configures kvorum or etcd, as the README's `KVORUM_DATA_DIR` does.
+/// Returns `true` for a variable that configures kvorum, etcd or S3, as the README's `KVORUM_DATA_DIR` does.
 fn is_setting(name: &str) -> bool {
     let is_for_tests = name.starts_with("KVORUM_TEST_") || name == "KVORUM_LOG";
-    name.starts_with("ETCD") || (name.starts_with("KVORUM_") && !is_for_tests)
+    let is_for_others = name.starts_with("ETCD") || name.starts_with("AWS_");
+    is_for_others || (name.starts_with("KVORUM_") && !is_for_tests)
 }
