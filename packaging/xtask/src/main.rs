@@ -41,7 +41,7 @@ enum Task {
     Test(test::Options),
     /// Install the tools that the tests use, with apt-get and micromamba
     Tools(tools::Options),
-    /// Check the formatting, and fail for any warning of rustc or clippy
+    /// Check the formatting, and fail for any warning of rustc, clippy or the linter of another language
     Lint,
     /// Build the console and the server, without starting a member
     Build,
