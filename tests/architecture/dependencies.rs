@@ -354,6 +354,7 @@ const RULES: &[Rule] = &[
     Rule {
         krate: "kvorum-admin-http",
         workspace: &[
+            "console-build",
             "kvorum-admin",
             "kvorum-admin-api",
             "kvorum-allocator",
@@ -510,6 +511,13 @@ const RULES: &[Rule] = &[
         deny_transitive: ASYNC,
     },
     Rule {
+        krate: "console-build",
+        workspace: &[],
+        only: Some(&[]),
+        deny_direct: &[],
+        deny_transitive: &[],
+    },
+    Rule {
         krate: "console-bundler",
         workspace: &[],
         only: None,
@@ -525,7 +533,7 @@ const RULES: &[Rule] = &[
     },
     Rule {
         krate: "xtask",
-        workspace: &[],
+        workspace: &["console-build"],
         only: None,
         deny_direct: &[],
         deny_transitive: &[],

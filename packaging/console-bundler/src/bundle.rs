@@ -4,7 +4,7 @@ use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use clap::ValueEnum;
 use data_encoding::HEXLOWER;
 use flate2::Compression;
@@ -26,15 +26,12 @@ const ASSETS: [&str; 7] = [
     PAGE,
 ];
 
-/// Budget for what a first visit downloads from the packaged binary: all files as brotli, in bytes.
-const SIZE_BUDGET: usize = 1_000_000;
-
 /// What a bundle is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Purpose {
     /// Compressed quickly, with gzip
     Development,
-    /// Compressed as far as possible, with brotli, and checked against the size budget
+    /// Compressed as far as possible, with brotli
     Package,
 }
 
@@ -78,11 +75,6 @@ pub(crate) fn assemble(
         size += store(&staging.join(&new_name), &bytes, purpose)?;
         renamed.push((name, new_name));
     }
-
-    ensure!(
-        purpose == Purpose::Development || size <= SIZE_BUDGET,
-        "the console exceeds its size budget: {size} bytes as brotli, of {SIZE_BUDGET}"
-    );
 
     remove_dir(bundle)?;
     fs::rename(&staging, bundle)

@@ -1,7 +1,7 @@
 //! Turns the console's WebAssembly module and the files in `assets/` into the bundle that the server serves.
 //!
-//! `cargo xtask` runs it. It is a binary of its own, because wasm-bindgen takes a minute to compile, and every task of
-//! xtask would wait for that.
+//! `packaging/console-build` runs it. It is a binary of its own, because wasm-bindgen takes a minute to compile, and every
+//! task of xtask and every build of the server would wait for that.
 
 mod bundle;
 

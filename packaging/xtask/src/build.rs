@@ -63,5 +63,5 @@ pub(crate) fn with_embedded_console(
     );
     libraries?;
 
-    execute(cargo().env("KVORUM_CONSOLE_BUNDLE", bundle?))
+    execute(cargo().env(console_build::BUNDLE_VARIABLE, bundle?))
 }

@@ -3,7 +3,7 @@
 //! The tasks in the README change nothing outside `target/` and rustup, so they only [`check`] for system packages.
 //! `cargo xtask tools` and the maintainers' tasks install them with [`required`] or [`optional`].
 
-use std::fs;
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -130,20 +130,6 @@ pub(crate) fn optional(repo: &Workspace, tools: &[Tool]) {
     }
 }
 
-/// Installs Rust's standard library for a target.
-pub(crate) fn rust_target(repo: &Workspace, target: &str) -> Result<()> {
-    let mut rustc = repo.command(std::env::var_os("RUSTC").unwrap_or("rustc".into()));
-    rustc.args(["--print=target-libdir", "--target", target]);
-    let libdir = rustc.output().context("failed to start rustc")?.stdout;
-    if Path::new(String::from_utf8_lossy(&libdir).trim()).is_dir() {
-        return Ok(());
-    }
-
-    eprintln!("installing the Rust target {target} with rustup");
-    execute(repo.command("rustup").args(["target", "add", target]))
-        .with_context(|| format!("the Rust standard library for {target} is missing"))
-}
-
 /// Returns the path of a cargo subcommand at a pinned version. Builds it in `target/tools` if it is missing.
 pub(crate) fn cargo_tool(repo: &Workspace, (name, version): (&str, &str)) -> Result<PathBuf> {
     let root = repo.target(&format!("tools/{name}-{version}"));
@@ -216,7 +202,17 @@ pub(crate) fn debian_root(
     fs::rename(&partial, root).with_context(|| format!("failed to create {}", root.display()))
 }
 
+/// Waits until no other task installs anything, because apt-get fails while another one runs.
+fn lock(repo: &Workspace) -> std::io::Result<File> {
+    fs::create_dir_all(repo.target("tools"))?;
+    let file = File::create(repo.target("tools/install.lock"))?;
+    file.lock()?;
+    Ok(file)
+}
+
 fn install(repo: &Workspace, tools: &[Tool]) {
+    let _lock = lock(repo).inspect_err(|error| eprintln!("warning: {error}"));
+
     let mut missing = tools.to_vec();
     missing.retain(|tool| !tool.is_installed(repo));
 

@@ -74,7 +74,7 @@ pub(crate) fn run(repo: &Workspace, options: &Options) -> Result<()> {
 fn build_for_development(repo: &Workspace) -> Result<PathBuf> {
     // In the foreground, where the user sees a failure.
     install::check(repo, &[build::C_COMPILER])?;
-    install::rust_target(repo, console::TARGET)?;
+    console_build::add_rust_target(console::TARGET)?;
 
     // A process instead of a thread, because the member replaces this process. Ctrl-C reaches both.
     let xtask = env::current_exe().context("failed to find the path of xtask")?;

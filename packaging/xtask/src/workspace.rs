@@ -8,6 +8,7 @@ use std::thread::ScopedJoinHandle;
 use std::{env, fs, panic, thread};
 
 use anyhow::{Context, Result, ensure};
+use console_build::command_line;
 
 /// Cargo runs the program in this variable instead of rustc, for the crates of the workspace only.
 pub(crate) const COMPILER_WRAPPER: &str = "RUSTC_WORKSPACE_WRAPPER";
@@ -72,17 +73,6 @@ impl Workspace {
         path
     }
 
-    /// Returns the compiler flags that keep the paths of this host out of a shipped binary's panic messages.
-    pub(crate) fn path_remapping(&self) -> Result<[String; 2]> {
-        let cargo_home = env::var_os("CARGO_HOME")
-            .map(PathBuf::from)
-            .or_else(|| Some(env::home_dir()?.join(".cargo")))
-            .context("neither CARGO_HOME nor HOME is set")?;
-
-        let prefixes = [(&self.root, "/kvorum"), (&cargo_home, "/cargo")];
-        Ok(prefixes.map(|(from, to)| format!("--remap-path-prefix={}={to}", from.display())))
-    }
-
     /// Creates a command that runs in the root directory.
     pub(crate) fn command(&self, program: impl AsRef<OsStr>) -> Command {
         let mut command = Command::new(program);
@@ -123,12 +113,7 @@ impl Workspace {
 
 /// Runs a command to completion. Fails unless it exits with status 0.
 pub(crate) fn execute(command: &mut Command) -> Result<()> {
-    let line = command_line(command);
-    let status = command
-        .status()
-        .with_context(|| format!("failed to start `{line}`"))?;
-    ensure!(status.success(), "`{line}` failed ({status})");
-    Ok(())
+    Ok(console_build::execute(command)?)
 }
 
 /// Like [`execute`], but returns the standard output.
@@ -149,16 +134,6 @@ pub(crate) fn stdout(command: &mut Command) -> Result<String> {
 /// Replaces this process with a command. Returns only if that fails.
 pub(crate) fn exec(command: &mut Command) -> Result<()> {
     Err(command.exec()).with_context(|| format!("failed to start `{}`", command_line(command)))
-}
-
-fn command_line(command: &Command) -> String {
-    let program = Path::new(command.get_program()).file_name();
-    let words: Vec<_> = program
-        .into_iter()
-        .chain(command.get_args())
-        .map(OsStr::to_string_lossy)
-        .collect();
-    words.join(" ")
 }
 
 /// Runs two tasks side by side, and returns both results.

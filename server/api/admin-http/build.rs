@@ -1,7 +1,6 @@
-//! In a release build, embeds the manual and the console's files, or a page that explains how to build the console.
+//! In an optimized build, embeds the console and the manual, including their precompressed files.
 //!
-//! Reads the output of `cargo xtask` in `target/bundles/console` (or in `KVORUM_CONSOLE_BUNDLE`), including the
-//! precompressed files. The server also builds without it. The manual is rendered here, so every binary includes it.
+//! `cargo xtask` supplies the console's bundle, which it builds beside the server. For plain cargo, this script builds it.
 
 #[path = "src/routes/static_files/manual.rs"]
 mod manual;
@@ -12,12 +11,41 @@ use std::fs;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
-const PLACEHOLDER: &str = "src/routes/static_files/placeholder.html";
-const WITHOUT_CONSOLE: &str = "THIS BINARY WILL HAVE NO WEB CONSOLE, because cargo alone cannot build it. \
-    Use `cargo xtask run --release` or `cargo xtask dist` instead.";
+use console_build::{BUNDLE_VARIABLE, ConsoleBuild, ConsoleProfile};
 
-fn main() -> io::Result<()> {
+/// What the console is built from, besides `assets`.
+const CONSOLE_SOURCES: [&str; 5] = [
+    "Cargo.lock",
+    "Cargo.toml",
+    "packaging/console-bundler",
+    "server/common",
+    "ui",
+];
+
+/// Starts of the variables with which a user or cargo has configured the server's build, and not the console's.
+const OUTER_VARIABLES: [&str; 11] = [
+    "CARGO_BUILD_RUSTFLAGS",
+    "CARGO_BUILD_TARGET",
+    "CARGO_CFG_",
+    "CARGO_ENCODED_RUSTFLAGS",
+    "CARGO_FEATURE_",
+    "CARGO_MANIFEST_",
+    "CARGO_PKG_",
+    "CARGO_PROFILE_",
+    "CLIPPY_",
+    "RUSTC_WORKSPACE_WRAPPER",
+    "RUSTFLAGS",
+];
+
+fn main() {
+    if let Err(error) = embed() {
+        println!("cargo::error=failed to embed the console and the manual: {error}");
+    }
+}
+
+fn embed() -> io::Result<()> {
     println!("cargo:rustc-check-cfg=cfg(embedded_files)");
     println!("cargo:rerun-if-changed=build.rs");
 
@@ -27,28 +55,31 @@ fn main() -> io::Result<()> {
     }
 
     println!("cargo:rustc-cfg=embedded_files");
-    println!("cargo:rerun-if-env-changed=KVORUM_CONSOLE_BUNDLE");
-    println!("cargo:rerun-if-changed=../../../assets");
-    println!("cargo:rerun-if-changed={PLACEHOLDER}");
+    println!("cargo:rerun-if-env-changed={BUNDLE_VARIABLE}");
 
-    let dist = dist()?;
-    println!("cargo:rerun-if-changed={}", dist.display());
-    let files = if dist.join("index.html").exists() {
-        bundle_files(&dist)?
-    } else {
-        println!("cargo:warning={WITHOUT_CONSOLE}");
-        vec![("index.html".to_owned(), from_manifest(PLACEHOLDER))]
+    let sources = variable("CARGO_MANIFEST_DIR")
+        .join("../../..")
+        .canonicalize()?;
+    let out = variable("OUT_DIR");
+    let assets = sources.join("assets");
+    println!("cargo:rerun-if-changed={}", assets.display());
+
+    let bundle = match env::var_os(BUNDLE_VARIABLE) {
+        Some(supplied) => {
+            println!("cargo:rerun-if-changed={}", supplied.display());
+            PathBuf::from(supplied)
+        }
+        None => build_console(&sources, &out)?,
     };
 
     let mut code = String::from("const ASSETS: &[Asset] = &[\n");
-    for (name, path) in files {
+    for (name, path) in bundle_files(&bundle)? {
         code.push_str(&asset(&name, &path)?);
     }
 
     code.push_str("];\nconst MANUAL: &[Asset] = &[\n");
-    let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo sets OUT_DIR"));
     let manual = out.join("manual");
-    for (name, bytes) in manual::files(&from_manifest("../../../assets"))? {
+    for (name, bytes) in manual::files(&assets)? {
         let path = manual.join(&name);
         fs::create_dir_all(path.parent().unwrap_or(&manual))?;
         fs::write(&path, &bytes)?;
@@ -72,19 +103,54 @@ fn compress(bytes: &[u8], path: &Path) -> io::Result<()> {
     brotli::BrotliCompress(&mut &bytes[..], &mut copy, &parameters).map(|_| ())
 }
 
-fn from_manifest(path: &str) -> PathBuf {
-    Path::new(&env::var_os("CARGO_MANIFEST_DIR").expect("cargo sets CARGO_MANIFEST_DIR")).join(path)
+/// Returns a path that cargo passes to build scripts.
+fn variable(name: &str) -> PathBuf {
+    PathBuf::from(env::var_os(name).expect("cargo sets it"))
 }
 
-/// Returns the directory to embed. It is created if it does not exist, as cargo would otherwise run this script in
-/// every build.
-fn dist() -> io::Result<PathBuf> {
-    if let Some(path) = env::var_os("KVORUM_CONSOLE_BUNDLE") {
-        return Ok(PathBuf::from(path));
+/// Builds the console with a nested cargo, and returns the directory of its bundle.
+///
+/// Everything is written below `out`: the outer cargo has locked its own target directory, and owns the sources during an
+/// installation.
+fn build_console(sources: &Path, out: &Path) -> io::Result<PathBuf> {
+    for source in CONSOLE_SOURCES {
+        println!("cargo:rerun-if-changed={}", sources.join(source).display());
     }
-    let dist = from_manifest("../../../target/bundles/console");
-    fs::create_dir_all(&dist)?;
-    dist.canonicalize()
+
+    let artifacts = out.join("target");
+    let cargo = || {
+        let mut cargo = Command::new(variable("CARGO"));
+        for (name, _) in env::vars_os() {
+            let is_outer = |start: &&str| name.as_encoded_bytes().starts_with(start.as_bytes());
+            if OUTER_VARIABLES.iter().any(is_outer) {
+                cargo.env_remove(&name);
+            }
+        }
+
+        // These override the user's configuration files. The bundler must run on this host.
+        cargo.env("CARGO_TARGET_DIR", &artifacts);
+        cargo.env("CARGO_BUILD_BUILD_DIR", &artifacts);
+        cargo.env("CARGO_BUILD_TARGET", variable("HOST"));
+        cargo.current_dir(sources);
+        cargo
+    };
+
+    // A server that is built for speed of compilation gets such a console.
+    let is_optimized = env::var_os("OPT_LEVEL").is_some_and(|level| level != "0");
+    let build = ConsoleBuild {
+        sources,
+        artifacts: &artifacts,
+        profile: if is_optimized {
+            ConsoleProfile::Dist
+        } else {
+            ConsoleProfile::Dev
+        },
+        cargo: &cargo,
+    };
+
+    let bundle = out.join("console");
+    build.bundle(&bundle)?;
+    Ok(bundle)
 }
 
 /// Returns the names and paths of the uncompressed files, sorted so that the build is reproducible.
@@ -100,6 +166,11 @@ fn bundle_files(dist: &Path) -> io::Result<Vec<(String, PathBuf)>> {
         if !name.ends_with(".br") && !name.ends_with(".gz") {
             files.push((name, path));
         }
+    }
+
+    if !files.iter().any(|(name, _)| name == "index.html") {
+        let dist = dist.display();
+        return Err(io::Error::other(format!("{dist} has no index.html")));
     }
 
     files.sort();

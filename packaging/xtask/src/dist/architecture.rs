@@ -98,7 +98,7 @@ impl Architecture {
     /// Installs the Rust target. Fails with the names of the other [`tools`](Self::tools) if any are missing.
     pub(crate) fn check_toolchain(&self, repo: &Workspace) -> Result<()> {
         match install::check(repo, &self.tools()) {
-            Ok(()) => install::rust_target(repo, self.target),
+            Ok(()) => Ok(console_build::add_rust_target(self.target)?),
             Err(missing) if self.is_native() => Err(missing),
             Err(missing) => bail!(
                 "{missing}\nDebian has the compiler only after `dpkg --add-architecture {}`.",

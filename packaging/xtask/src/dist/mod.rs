@@ -199,7 +199,7 @@ fn build_static(
 ) -> Result<PathBuf> {
     architecture.check_toolchain(repo)?;
 
-    let rustflags = repo.path_remapping()?.join("\x1f");
+    let rustflags = console_build::path_remapping(repo.path()).join("\x1f");
     let protoc = bundled_protoc(repo)?;
     build::with_embedded_console(repo, console, |cargo| {
         cargo.args(["--profile", profile]);

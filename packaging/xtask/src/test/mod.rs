@@ -4,6 +4,7 @@
 //! The fast tier is the default; `slow_tier` has the steps of the other one.
 
 mod binaries;
+mod cargo_install;
 mod report;
 mod runner;
 mod selection;
@@ -51,7 +52,7 @@ This was the fast tier. There are more tests:
 
 #[derive(Debug, Args)]
 pub(crate) struct Options {
-    /// Run the slow tier instead, whose steps are long, seeds, clients, browser, scenarios, soak, chaos, package, dependencies and kernel
+    /// Run the slow tier instead, whose steps are long, seeds, clients, browser, scenarios, soak, chaos, package, install, dependencies and kernel
     #[arg(long)]
     slow: bool,
     /// Run only this step of the slow tier

@@ -7,7 +7,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use anyhow::{Result, bail};
 
 use super::selection::{Scope, Selection};
-use super::{SCALE, SEED, Session};
+use super::{SCALE, SEED, Session, cargo_install};
 use crate::dist::{self, Architecture, Format};
 use crate::install::{self, Tool};
 use crate::tools::{CARGO_DENY, PACKAGE_TOOLS, SLOW_TEST_TOOLS, SYSTEMD_ANALYZE, TEST_TOOLS};
@@ -16,6 +16,12 @@ use crate::{chaos, kernel};
 
 /// Name filter for the tests of the packaged binary.
 const PACKAGED_TESTS: &[&str] = &["packaged::"];
+
+/// Name filters for the tests of the binary from `cargo install`. They write keys, and sign in to the console.
+const INSTALLED_TESTS: &[&str] = &[
+    "browser::pages_are_accessible",
+    "packaged::embeds_console_and_manual",
+];
 
 /// Name filter for the simulations whose seeds differ from run to run. They can fail for a bug that is older than the
 /// commit, so the gate leaves them out.
@@ -63,6 +69,7 @@ const STEPS: &[Step] = &[
     ("soak", soak_tests),
     ("chaos", chaos_run),
     ("package", package),
+    ("install", cargo_install),
     ("dependencies", cargo_deny),
     ("kernel", old_kernel),
 ];
@@ -193,6 +200,15 @@ fn package(session: &mut Session) -> Result<()> {
 
     let variables = [("KVORUM_TEST_BIN", binary.as_os_str())];
     session.run_tests(Selection::new(Scope::Slow, PACKAGED_TESTS), &variables)
+}
+
+/// Installs the last commit with `cargo install`, and tests the binary without its sources.
+fn cargo_install(session: &mut Session) -> Result<()> {
+    prepare(session, TEST_TOOLS)?;
+
+    let binary = cargo_install::from_git(session.repo)?;
+    let variables = [("KVORUM_TEST_BIN", binary.as_os_str())];
+    session.run_tests(Selection::new(Scope::All, INSTALLED_TESTS), &variables)
 }
 
 /// Builds the Debian package, and boots it under an old kernel.
