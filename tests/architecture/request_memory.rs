@@ -13,7 +13,7 @@ const CALLS: [&str; 4] = [
 ];
 
 const ALLOWED_FILES: [&str; 4] = [
-    // Opens a backup into a file. The number of open backups is limited.
+    // Downloads a backup, and reserves the memory for that.
     "server/api/admin-http/src/backups/browse.rs",
     // Replicates a session.
     "server/api/admin-http/src/login/flows.rs",

@@ -21,6 +21,7 @@ use kvorum_keys::store::open_backups::OpenView;
 use kvorum_keys::text::truncate_utf8;
 use kvorum_keys::values::masking::key_mask;
 use kvorum_member::AdminError;
+use kvorum_member::request_memory::{self, RequestMemory};
 use kvorum_proto::AuditOperation;
 use tokio::sync::mpsc;
 
@@ -33,6 +34,8 @@ use crate::state::ConsoleState;
 const PAGE_ENTRIES: usize = 100;
 /// Number of files that are requested concurrently, as most change logs are tiny.
 const FILES_IN_FLIGHT: usize = 4;
+/// Memory for the first parts of those files, the cache of a view's index, and a large record, in bytes.
+const OPENING_BYTES: usize = 12 << 20;
 
 /// Part of a file, or `None` at its end.
 type Part = Result<Option<Bytes>, AdminError>;
@@ -106,8 +109,9 @@ fn start(
 
     let (sender, receiver) = mpsc::channel(1);
     let files = plan.files().collect();
+    let memory = request_memory::current();
     tokio::spawn(async move {
-        if let Err(error) = download(source, files, &sender).await {
+        if let Err(error) = download(source, files, &sender, memory).await {
             let _ = sender.send(Err(error)).await;
         }
     });
@@ -120,7 +124,7 @@ fn start(
         .allowed_paths
         .data_dir
         .clone();
-    tokio::task::spawn_blocking(move || {
+    let build = request_memory::spawn_blocking(move || {
         let mut download = Download { receiver, view };
         let built = BackupView::build(&dir, &plan, &keys, &mut download);
         let _ = download
@@ -128,14 +132,16 @@ fn start(
             .result
             .set(built.map_err(|error| error.to_string()));
     });
+    tokio::spawn(request_memory::inherit(build));
     Ok(id)
 }
 
-/// Sends the parts of all files, until the receiver is dropped.
+/// Sends the parts of all files, until the receiver is dropped. Each waits until the view has the `memory` for it.
 async fn download(
     source: BackupSource,
     files: Vec<BackupFile>,
     sender: &mpsc::Sender<Part>,
+    memory: Option<RequestMemory>,
 ) -> Result<(), AdminError> {
     // Spawned, so that their timeouts do not expire while a large file is being sent.
     let opener = source.clone();
@@ -146,6 +152,12 @@ async fn download(
     while let Some(file) = opened.next().await {
         let mut parts = pin!(source.clone().parts(file?));
         loop {
+            if let Some(memory) = &memory {
+                // A change log is collected, and then decrypted and decoded as a whole.
+                let bytes = OPENING_BYTES + 2 * memory.measured_bytes();
+                memory.reserve_ahead(bytes).await?;
+            }
+
             let part = parts.next().await.transpose()?;
             let is_last = part.is_none();
             if sender.send(Ok(part)).await.is_err() {
@@ -167,9 +179,11 @@ struct Download {
 
 impl ViewSource for Download {
     fn next_part(&mut self) -> io::Result<Option<Bytes>> {
-        let part = self
-            .receiver
-            .blocking_recv()
+        let copy = |received: &Option<Part>| match received {
+            Some(Ok(Some(part))) => Some(Ok(Some(Bytes::copy_from_slice(part)))),
+            other => other.clone(),
+        };
+        let part = request_memory::copy_in(|| self.receiver.blocking_recv(), copy)
             .filter(|_| !self.is_canceled())
             .ok_or_else(|| io::Error::other("canceled"))?
             .map_err(|error| io::Error::other(error.message))?;

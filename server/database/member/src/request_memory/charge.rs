@@ -195,7 +195,11 @@ impl RequestMemory {
         self.hold(self.measured_bytes().saturating_add(bytes)).await
     }
 
-    pub(super) async fn reserve_ahead(&self, bytes: usize) -> Result<(), Error> {
+    /// Like [`Self::reserve`], for a step that allocates at most `bytes`, and usually far less.
+    ///
+    /// # Errors
+    /// Returns the errors of [`Self::reserve`].
+    pub async fn reserve_ahead(&self, bytes: usize) -> Result<(), Error> {
         // A long operation would otherwise queue again for each of its small steps.
         let measured_bytes = self.measured_bytes();
         if self.holds(measured_bytes + bytes - bytes / 4) {

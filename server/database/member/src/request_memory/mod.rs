@@ -17,6 +17,12 @@ use kvorum_core::Error;
 
 pub use charge::{RequestAccount, RequestMemory};
 
+/// Returns the request in whose scope this runs.
+#[must_use]
+pub fn current() -> Option<RequestMemory> {
+    scope::current()
+}
+
 /// Charges what the request has allocated so far, without waiting.
 ///
 /// # Errors
