@@ -538,17 +538,17 @@ async fn next_event(
     }
 }
 
-async fn stream(console: &TestConsole) -> axum::body::BodyDataStream {
+async fn request_stream(console: &TestConsole) -> axum::response::Response {
     let request = Request::get("/admin/v1/overview/stream")
         .header("host", "localhost")
         .body(Body::empty())
         .expect("a valid request");
-    let response = console
-        .router
-        .clone()
-        .oneshot(request)
-        .await
-        .expect("the router cannot fail");
+    let Ok(response) = console.router.clone().oneshot(request).await;
+    response
+}
+
+async fn stream(console: &TestConsole) -> axum::body::BodyDataStream {
+    let response = request_stream(console).await;
     assert_eq!(response.status(), StatusCode::OK);
     assert_eq!(response.headers()["content-type"], "text/event-stream");
     response.into_body().into_data_stream()
@@ -639,9 +639,8 @@ async fn limits_open_streams() {
     let get_error = fetch(&console, "/admin/v1/overview/stream", &[]).await;
     assert_eq!(get_error.status, StatusCode::SERVICE_UNAVAILABLE);
     open.pop();
-    // The task that sends the stream ends it.
-    tokio::task::yield_now().await;
-    open.push(stream(&console).await);
+    let is_accepted = async || request_stream(&console).await.status() == StatusCode::OK;
+    harness::wait_until("another stream is accepted", is_accepted).await;
 }
 
 #[tokio::test]

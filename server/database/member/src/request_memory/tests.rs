@@ -51,7 +51,7 @@ async fn count_does_not_drift_over_many_steps() {
 
     let steps = memory.scope(async {
         for _ in 0..2000 {
-            let input = vec![0_u8; 100];
+            let input = "x".repeat(100);
             let output = spawn_blocking(move || input.repeat(2)).await;
             drop(output);
             yield_now().await;
