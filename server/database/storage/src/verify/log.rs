@@ -105,6 +105,25 @@ pub(super) fn read(
     })
 }
 
+/// Reads the entries after the index `applied`, up to the first defect, without changing a file.
+#[must_use]
+pub fn read_entries(disk: &dyn Disk, applied: u64) -> Vec<Entry> {
+    let Ok(listing) = SegmentListing::read(disk) else {
+        return Vec::new();
+    };
+
+    let options = RaftLogOptions {
+        applied: Some(applied),
+        ..RaftLogOptions::default()
+    };
+    let mut replay = LogReplay::default();
+    // After an error, the replay has the entries before the defect.
+    let _ = replay.open(disk, &listing.segments, &options);
+
+    let entries = replay.entries.into_iter();
+    entries.filter(|entry| entry.index > applied).collect()
+}
+
 fn position_of(error: &StorageError) -> Option<(std::path::PathBuf, Option<u64>)> {
     match error {
         StorageError::Corrupt { file, offset, .. } => Some((file.clone(), *offset)),

@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 use kvorum_core::backend::RecoveredState;
 
-pub use log::LogSummary;
+pub use log::{LogSummary, read_entries};
 pub use scrub::{ScrubStats, ScrubStep, Scrubber};
 pub use state::{StateSummary, read_tables};
 
