@@ -12,14 +12,12 @@ const PEER_URL: &str = "http://localhost:2380";
 
 /// Returns the backup configuration that the cluster settings cannot change.
 pub(crate) fn host_config(settings: &HostSettings) -> HostConfig {
-    let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-
     HostConfig {
         allowed_paths: AllowedPaths {
             roots: settings.backup_allowed_paths.clone(),
             data_dir: settings.data_dir.clone(),
         },
-        has_s3_environment: HostConfig::S3_VARIABLES.iter().any(is_set),
+        has_s3_environment: HostConfig::is_s3_in_environment(),
         key_file: settings.backup.key_file.clone(),
     }
 }

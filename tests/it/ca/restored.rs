@@ -166,7 +166,7 @@ async fn restore_keeps_later_revocations() {
 
     let restored = text(&run_cli(&member.data_dir, &args));
     assert!(
-        restored.contains(r#"user "thief", who was deleted later"#),
+        restored.contains(r#"user "thief" (ended later)"#),
         "{restored}"
     );
 
@@ -188,18 +188,15 @@ async fn restore_keeps_later_revocations() {
             .ok_or(listed)
     });
 
-    // A reverted disk writes the newest backups. It has all keys, but has missed the revocation.
+    // A reverted disk has all keys, but has missed the revocation. It applies that before it writes the newest backups.
     old.data_dir = image;
     old.start();
     until(|| succeeded(&old.run_cli(&["backup", "now"])));
+    assert!(!is_served(&old, &thief).await);
     old.stop();
 
     let mut member = Member::with_ca(&dir, "reverted");
-    let restored = restore_backups(&member, &[]).expect("restores");
-    assert!(
-        restored.contains("revocations of other timelines"),
-        "{restored}"
-    );
+    restore_backups(&member, &[]).expect("restores");
     member.start();
     assert!(is_served(&member, &app).await && !is_served(&member, &thief).await);
 }

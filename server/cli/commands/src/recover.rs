@@ -7,7 +7,7 @@ use clap::{Args, Subcommand, value_parser};
 use kvorum_admin_api::endpoints;
 use kvorum_backup::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, force_new_cluster,
-    inspect,
+    inspect, keep_ended_access,
 };
 use kvorum_daemon::config;
 use kvorum_daemon::data_dir::owner;
@@ -169,9 +169,16 @@ fn reinstate(source: &Path) -> Result<String> {
     let displaced = owner::as_owner(data_dir, || Ok(kvorum_trust::reinstate(data_dir, &source)?))?;
 
     let mut lines = vec![format!("Reinstated the member in {}.", data_dir.display())];
-    lines.extend(
-        displaced.map(|dir| format!("Moved the other member's files to {}.", dir.display())),
-    );
+    if let Some(displaced) = &displaced {
+        let moved = displaced.display();
+        lines.push(format!("Moved the other member's files to {moved}."));
+
+        let kept = owner::as_owner(data_dir, || Ok(keep_ended_access(data_dir, displaced)?));
+        lines.push(match kept {
+            Ok(()) => "Access that has ended in those files stays ended.".to_owned(),
+            Err(error) => format!("warning: the revocations in those files are unknown: {error:#}"),
+        });
+    }
     lines.push(if Marker::Fenced.is_set(data_dir) {
         "It was fenced. To run it, make it a cluster of its own with `kvorum recover force-single`.".to_owned()
     } else {
@@ -261,12 +268,24 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
         String::new()
     } else {
         format!(
-            "not compared with: {}; writes that only these members had are lost, so repeat any recent revocation or lockout\n",
+            "not compared with: {}; writes that only these members had are lost, and so are revocations and lockouts that are not in the backups\n",
             unknown.join(", ")
         )
     };
 
     let lost = describe_losses(recovered);
+    let withheld = recovered
+        .withheld
+        .iter()
+        .map(|item| format!("withheld: {item}"));
+    let warnings = recovered
+        .warnings
+        .iter()
+        .map(|text| format!("warning: {text}"));
+    let access: String = withheld
+        .chain(warnings)
+        .map(|line| escape_for_terminal(&line) + "\n")
+        .collect();
 
     let dir = data_dir.display();
     let start = if data_dir == config::service::data_dir() && service::is_installed() {
@@ -278,7 +297,7 @@ fn describe(recovered: &ForcedCluster, data_dir: &Path, known: &[SurvivorLog]) -
     format!(
         "member {:x} is now the only member of the new cluster {:x} (previously {:x})\n\
          kept: all data up to revision {}, including {} entries not known to be committed\n\
-         {lost}{unknown}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
+         {lost}{unknown}{access}next revision: {}; earlier revisions are marked as compacted, so watches must restart\n\
          removed members: {}\n\
          keep the removed members stopped: if a majority of them runs again, both clusters accept writes\n\
          next steps:\n\

@@ -8,8 +8,9 @@ use anyhow::{Context as _, Result, bail, ensure};
 use clap::{Args, value_parser};
 use kvorum_admin_api::format::plural;
 use kvorum_backup::{
-    PreparedRestore, RestoreOptions, RestorePoint, RestoreStep, RestoredMember, SiteOptions,
-    TimelineId, check_empty, restore_snapshot_file, verify_snapshot_file,
+    AccessOptions, HostConfig, PreparedRestore, RestoreOptions, RestorePoint, RestoreStep,
+    RestoredAccess, RestoredMember, SiteOptions, SnapshotSource, TimelineId, check_empty,
+    restore_snapshot_file,
 };
 use kvorum_core::formation::HostList;
 use kvorum_daemon::backup::first_member;
@@ -17,7 +18,7 @@ use kvorum_daemon::config::{Flags, HostSettings};
 use kvorum_daemon::data_dir::owner;
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_settings::BACKUP_TARGET;
-use kvorum_storage::data_dir::{IDENTITY, PKI};
+use kvorum_storage::data_dir::IDENTITY;
 use kvorum_types::Timestamp;
 
 use crate::backup::setup::read_recovery_key;
@@ -37,7 +38,8 @@ Run this command on one host. As root on a host with the kvorum package, it also
 service; otherwise, pass the settings that the member will use. To add more members, run
 `kvorum token create` on this host and `kvorum join` on the others.
 
-Keys, leases, users and roles are restored as of the restore point. The CA, revocations and settings
+Keys and leases are restored as of the restore point. Access that has ended since stays ended, and
+each user gets only the rights that it has both then and in the latest state. The CA and settings
 are the latest in the backups. For S3, set AWS_ACCESS_KEY_ID and the related variables, in the
 environment or in /etc/kvorum/kvorum.env.";
 
@@ -73,7 +75,11 @@ pub(crate) struct RestoreArgs {
     /// Move the files of the stopped member in the data directory to its folder `replaced`
     #[arg(long)]
     replace_files: bool,
-    /// Only verify the source, and show what would be restored
+    /// Restore users, roles and passwords as they were, and reinstate the certificates that only the deletion of those
+    /// users has revoked
+    #[arg(long)]
+    reinstate_users: bool,
+    /// Only verify the source, and show what would be restored and which access would be withheld
     #[arg(long)]
     dry_run: bool,
     /// Amount to add to the revision so that clients detect the restore; 0 preserves the revision, and a snapshot file's
@@ -86,7 +92,7 @@ pub(crate) struct RestoreArgs {
 }
 
 impl RestoreArgs {
-    pub(crate) fn run(mut self) -> Result<String> {
+    pub(crate) fn run(self) -> Result<String> {
         service::adopt_environment()?;
 
         let flags = &self.settings.flags;
@@ -110,20 +116,16 @@ impl RestoreArgs {
             .transpose()?;
         let prepared = self.prepare(from, recovery_key.as_ref())?;
 
-        // A restore into an empty directory leaves nothing behind if it fails, so it need not read its source twice.
+        // A restore into an empty directory leaves nothing behind if it fails, so it need not read the backups twice.
         if self.dry_run || self.replace_files {
             set_aside::check_empty_after_move(&current.data_dir)?;
 
             let _progress = Progress::of("verifying the source");
-            match &prepared {
-                Some(prepared) => prepared.verify()?,
-                None => verify_snapshot_file(
-                    Path::new(from),
-                    recovery_key.as_ref(),
-                    self.pki_dir.as_deref(),
-                )?,
-            }
+            prepared.as_ref().map(PreparedRestore::verify).transpose()?;
         }
+
+        let access = self.access(from, prepared.as_ref(), recovery_key.as_ref(), &current)?;
+        print(&describe_access(&access));
         if self.dry_run {
             return Ok("The source is intact. Nothing was restored.\n".to_owned());
         }
@@ -147,17 +149,8 @@ impl RestoreArgs {
         let mut flags = flags.clone();
         let mut kept = None;
         if self.replace_files {
-            let own_pki = current.data_dir.join(PKI).canonicalize().ok();
-            let uses_own_pki = self
-                .pki_dir
-                .as_ref()
-                .is_some_and(|dir| dir.canonicalize().ok() == own_pki);
-
             set_aside::add_saved_settings(&current, &mut flags);
             kept = set_aside::move_member(&current.data_dir)?;
-            if let Some(kept) = kept.as_ref().filter(|_| uses_own_pki) {
-                self.pki_dir = Some(kept.join(PKI));
-            }
         }
 
         let created = create_first_member(&flags, |settings| {
@@ -167,6 +160,7 @@ impl RestoreArgs {
                 prepared,
                 SiteOptions {
                     recovery_key,
+                    access,
                     is_drill,
                     founders: settings.declared_hosts().map_or(1, HostList::majority),
                 },
@@ -219,9 +213,36 @@ impl RestoreArgs {
         }
 
         print(&format!(
-            "Snapshot:  {from}\nLost:      all changes and revocations after it was saved\n"
+            "Snapshot:  {from}\nLost:      all changes after it was saved\n"
         ));
         Ok(None)
+    }
+
+    /// Decides which access the restored cluster gets. A snapshot file is verified on the way.
+    fn access(
+        &self,
+        from: &str,
+        prepared: Option<&PreparedRestore>,
+        recovery_key: Option<&RecoveryKey>,
+        settings: &HostSettings,
+    ) -> Result<RestoredAccess> {
+        let _progress = Progress::of("comparing access");
+        let options = AccessOptions {
+            data_dir: &settings.data_dir,
+            reinstates_users: self.reinstate_users,
+        };
+        if let Some((prepared, key)) = prepared.zip(recovery_key) {
+            return Ok(prepared.access(key, options)?);
+        }
+
+        let source = SnapshotSource {
+            file: Path::new(from),
+            recovery_key,
+            pki_dir: self.pki_dir.as_deref(),
+            backup_target: settings.backup.target.as_deref(),
+            has_s3_environment: HostConfig::is_s3_in_environment(),
+        };
+        Ok(source.access(options)?)
     }
 
     fn point(&self) -> RestorePoint {
@@ -249,7 +270,6 @@ impl RestoreArgs {
             token: format!("restored at {:?}", std::time::SystemTime::now()),
             bump_revision: self.bump_revision,
             site: Some(site),
-            pki_dir: self.pki_dir.clone(),
             ..first_member(settings)
         };
 
@@ -356,23 +376,29 @@ fn describe_plan(prepared: &PreparedRestore) -> String {
         .collect()
 }
 
-fn describe_result(member: &RestoredMember, data_dir: &Path) -> String {
-    let access = match member.revived_access.as_slice() {
-        [] => String::new(),
-        revived => format!(
-            "warning: this restore reinstates access that was removed after the restore point; review it \
-             before clients connect:\n  {}\n",
-            revived.join("\n  ")
-        ),
+fn describe_access(access: &RestoredAccess) -> String {
+    let mut lines = Vec::new();
+    let mut add_list = |title: &str, items: &[String]| {
+        lines.extend(items.first().map(|_| title.to_owned()));
+        lines.extend(items.iter().map(|item| format!("  {item}")));
     };
+    add_list("Withheld access:", &access.withheld);
+    add_list("Reinstated access, which had ended:", &access.reinstated);
 
+    let warnings = access.warnings.iter();
+    lines.extend(warnings.map(|warning| format!("warning: {warning}")));
+    let lines = lines.iter().map(|line| escape_for_terminal(line) + "\n");
+    lines.collect()
+}
+
+fn describe_result(member: &RestoredMember, data_dir: &Path) -> String {
     let notes: String = member
         .notes
         .iter()
         .map(|note| format!("note: {note}\n"))
         .collect();
     format!(
-        "Restored {} and {} into {}.\n{access}{notes}Now at revision {} in the new cluster {:x}.\n",
+        "Restored {} and {} into {}.\n{notes}Now at revision {} in the new cluster {:x}.\n",
         plural(member.records, "change", "changes"),
         plural(member.leases, "lease", "leases"),
         data_dir.display(),

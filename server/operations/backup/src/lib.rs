@@ -10,11 +10,13 @@
 //! | `browse` | view of the keys at one point of the backups |
 //! | `etcd` | conversion of a member's files from and to etcd's |
 //! | `offline` | inspection of a stopped member, and recovery from quorum loss |
+//! | `access` | which access remains when a cluster goes back to an earlier state, without I/O |
 //! | `site`, `keys` | the authenticated files of one site, and the keys of its members |
 //! | `backup_target` | access to the directory or bucket, and the local spool |
 //! | `catalog` | timelines, restore planning and retention, without I/O |
 //! | `format` | file names, file formats and encryption |
 
+mod access;
 mod backup_target;
 mod browse;
 mod catalog;
@@ -40,13 +42,13 @@ pub use format::{
 pub use offline::{
     ForceNewClusterOptions, ForcedCluster, LogPosition, MemberFilesSummary, OfflineError,
     PLACEHOLDER, VerifyReport, check_snapshot, file_hash, force_new_cluster, has_cluster_ca,
-    initial_metadata, inspect, is_database_copy, is_placeholder, remove_other_members,
-    snapshot_hash, snapshot_status, temp_file, verify,
+    initial_metadata, inspect, is_database_copy, is_placeholder, keep_ended_access,
+    remove_other_members, snapshot_hash, snapshot_status, temp_file, verify,
 };
 pub use restore::{
-    InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoreStep, RestoredMember,
-    SiteOptions, SnapshotCopy, check_empty, check_not_reinstating, parse_initial_cluster, restore,
-    restore_snapshot_file, verify_snapshot_file,
+    AccessOptions, InitialCluster, PreparedRestore, RestoreError, RestoreOptions, RestoreStep,
+    RestoredAccess, RestoredMember, SiteOptions, SnapshotCopy, SnapshotSource, check_empty,
+    check_not_reinstating, parse_initial_cluster, restore, restore_snapshot_file,
 };
 pub use service::{
     BackupConfig, BackupError, BackupService, Backups, CheckError, HostConfig, InvalidSetting,

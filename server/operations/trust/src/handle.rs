@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use kvorum_core::ca::default_cluster_name;
 use kvorum_member::MemberHandle;
+use kvorum_pki::age_keys::PrivateKey;
 
 use crate::key_store::CaKeyStore;
 
@@ -33,6 +34,12 @@ impl CaHandle<'_> {
         // A new member has the trust domain in its files before it has received the replicated state.
         default_cluster_name(self.handle.ca_state().trust_domain())
             .or_else(|| default_cluster_name(&self.key_store()?.domain.0))
+    }
+
+    /// Returns the key of `pki/member.key`; `None` without a cluster CA.
+    #[must_use]
+    pub fn member_key(self) -> Option<PrivateKey> {
+        Some(self.key_store()?.member_key.clone())
     }
 
     /// Returns the keys that the certificate manager has given to the member; `None` without a cluster CA.

@@ -16,6 +16,7 @@ mod join_limits;
 mod join_tokens;
 mod key_hosts;
 mod lockout;
+mod missed_revocations;
 mod persistence;
 mod removed_members;
 mod rotation;

@@ -90,7 +90,7 @@ pub fn merge_timelines(timelines: &[CaState], chosen: usize) -> MergedCa {
     }
 }
 
-fn lacks_lockout_of(ca: &CaState, other: &CaState) -> bool {
+pub(super) fn lacks_lockout_of(ca: &CaState, other: &CaState) -> bool {
     // Each lockout generates a root, which tells it from a lockout of another host in another timeline.
     let id = other.metadata.first_safe_root;
     let roots = ca.roots.get(&id).zip(other.roots.get(&id));

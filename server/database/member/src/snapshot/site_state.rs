@@ -22,7 +22,7 @@ const ENVELOPE_ROW: &str = "recovery/cluster-key";
 pub type StateRows = Vec<(String, Bytes)>;
 
 /// The decoded rows of a snapshot or a backup.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct SiteState {
     /// Users and roles.
     pub auth: AuthStore,
@@ -46,13 +46,25 @@ impl SiteState {
                 state.envelope = value.clone();
             }
         }
+        state.auth.finish_restore();
         state
     }
 
-    /// Returns the rows of a CA. Appended to others, they replace those with the same keys.
+    /// Copies the tables of a member.
     #[must_use]
-    pub fn ca_rows(ca: &CaState) -> StateRows {
-        rows(ca.to_metadata_writes()).collect()
+    pub fn of(auth: &AuthStore, ca: &CaState, console: &ConsoleStore) -> Self {
+        Self {
+            auth: auth.clone(),
+            ca: ca.clone(),
+            console: console.clone(),
+            envelope: Bytes::new(),
+        }
+    }
+
+    /// Returns the rows that these writes give an empty meta table.
+    #[must_use]
+    pub fn rows_of(writes: Vec<MetadataWrite>) -> StateRows {
+        rows(writes).collect()
     }
 
     /// Returns the cluster key, if the rows were written for this recovery key.

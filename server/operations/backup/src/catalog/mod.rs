@@ -179,8 +179,18 @@ impl Catalog {
             .collect()
     }
 
+    /// Returns the last state of each timeline, the most recent first, and then the hidden states, which have no timeline.
+    pub(crate) fn last_states(&self) -> Vec<(Option<TimelineId>, Entry)> {
+        let last = self.timelines().into_iter().filter_map(|timeline| {
+            let state = timeline.of_kind(EntryKind::State).next_back()?;
+            Some((Some(timeline.id), state))
+        });
+        let hidden = self.hidden_states().into_iter();
+        last.chain(hidden.map(|state| (None, state))).collect()
+    }
+
     /// Returns the states of the short branches that are no timelines. They can have the only record of a revocation.
-    pub(crate) fn hidden_states(&self) -> Vec<Entry> {
+    fn hidden_states(&self) -> Vec<Entry> {
         let timelines = self.timelines();
         let listed: BTreeSet<&Entry> = timelines
             .iter()

@@ -108,6 +108,11 @@ impl Timeline {
 }
 
 impl Catalog {
+    /// Returns `true` for a summary entry, which is not the name of a file.
+    pub(crate) fn is_summary(&self, entry: &Entry) -> bool {
+        self.summarized.contains(&entry.order)
+    }
+
     /// Returns `true` if the catalog has every entry that a restore of the timeline's latest state needs.
     pub(crate) fn has_recent_entries_of(&self, timeline: &Timeline) -> bool {
         timeline.first_recent().order >= self.summarized.end

@@ -7,7 +7,9 @@
 mod ca;
 mod initial_state;
 mod inspect;
+mod old_files;
 mod recover;
+mod recovered_access;
 mod replay;
 mod snapshot_hash;
 mod status;
@@ -22,6 +24,8 @@ pub use initial_state::initial_metadata;
 pub(crate) use inspect::OfflineMember;
 pub use inspect::{MemberFilesSummary, inspect};
 pub use kvorum_core::raft_log::LogPosition;
+pub use old_files::keep_ended_access;
+pub(crate) use old_files::{OldFiles, left_state_path};
 pub use recover::{ForceNewClusterOptions, ForcedCluster, force_new_cluster, remove_other_members};
 pub(crate) use replay::Replay;
 pub(crate) use snapshot_hash::canonical_record;

@@ -32,6 +32,7 @@ use kvorum_types::Timestamp;
 
 use super::initial_state::initial_metadata;
 use super::inspect::OfflineMember;
+use super::recovered_access::RecoveredAccess;
 use super::replay::Replay;
 use super::{OfflineError, random, rejected};
 
@@ -71,6 +72,9 @@ pub struct ForcedCluster {
     pub revision: i64,
     /// Revision at which the member continues.
     pub next_revision: i64,
+    /// Access that the survivor still had, but that has ended in the host's other files.
+    pub withheld: Vec<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Makes a survivor the only member of a new cluster, keeping all its data that is readable. An arbiter becomes a data
@@ -87,7 +91,11 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
     let files = OfflineMember::open_damaged(&options.data_dir, MayLose::Anything)?;
     check_options(options, &files)?;
 
-    let forced = make_sole_member(files, ClusterId(random()?.max(1)), options.bump_revision)?;
+    let replay = replay_log(&files)?;
+    let survivor = files.identity.member_id;
+    let access = RecoveredAccess::new(&options.data_dir, &replay.machine, survivor)?;
+    let cluster_id = ClusterId(random()?.max(1));
+    let forced = make_sole_member(files, replay, access, cluster_id, options.bump_revision)?;
     Marker::Fenced
         .clear(&options.data_dir)
         .and_then(|()| Marker::Replacement.clear(&options.data_dir))
@@ -196,11 +204,22 @@ pub fn remove_other_members(data_dir: &Path) -> Result<Option<ForcedCluster>, Of
     }
 
     let cluster_id = files.identity.cluster_id;
-    make_sole_member(files, cluster_id, 0).map(Some)
+    let replay = replay_log(&files)?;
+    make_sole_member(files, replay, RecoveredAccess::default(), cluster_id, 0).map(Some)
+}
+
+fn replay_log(files: &OfflineMember) -> Result<Replay, OfflineError> {
+    let mut replay = Replay::new(files)?;
+    for entry in &files.entries {
+        replay.apply(entry)?;
+    }
+    Ok(replay)
 }
 
 fn make_sole_member(
     mut files: OfflineMember,
+    mut replay: Replay,
+    access: RecoveredAccess,
     cluster_id: ClusterId,
     bump_revision: i64,
 ) -> Result<ForcedCluster, OfflineError> {
@@ -212,11 +231,6 @@ fn make_sole_member(
         .iter()
         .filter(|entry| entry.index > commit)
         .count();
-
-    let mut replay = Replay::new(&files)?;
-    for entry in &files.entries {
-        replay.apply(entry)?;
-    }
 
     let revision = replay.store.current();
     let next_revision = revision
@@ -246,6 +260,7 @@ fn make_sole_member(
     metadata
         .writes
         .extend(event_writes(&files, &replay.machine, revision)?);
+    metadata.writes.extend(access.writes);
     files.state.flush(records.into_iter(), &metadata)?;
     files.log.clear_loss()?;
 
@@ -269,6 +284,8 @@ fn make_sole_member(
         records_lost: LostRecords::default(),
         revision,
         next_revision,
+        withheld: access.withheld,
+        warnings: access.warnings,
     })
 }
 

@@ -1,6 +1,8 @@
 //! Applies a stopped member's log entries to its state in memory, without modifying any file.
 
-use kvorum_core::backend::{FlushMetadata, Record};
+use std::sync::Arc;
+
+use kvorum_core::backend::{FlushMetadata, Record, RecoveredState};
 use kvorum_core::feature_level::decode_batch;
 use kvorum_core::mvcc::MvccStore;
 use kvorum_core::raft_log::{Entry, EntryKind};
@@ -10,7 +12,8 @@ use kvorum_core::{ApplyContext, Index, StateMachine, Term};
 use kvorum_member::MemberOptions;
 use kvorum_member::internals::{recover_machine, recover_store};
 use kvorum_peer::supported_levels;
-use kvorum_proto::kvorumpb::Command;
+use kvorum_proto::kvorumpb::{Command, command::Op};
+use kvorum_storage::{MemDisk, StateStore, StateStoreOptions};
 
 use super::inspect::OfflineMember;
 use super::{OfflineError, rejected};
@@ -22,6 +25,7 @@ const PAGE_RECORDS: usize = 4096;
 pub(crate) struct Replay {
     pub(crate) store: MvccStore,
     pub(crate) machine: StateMachine,
+    has_keys: bool,
 }
 
 impl Replay {
@@ -35,7 +39,24 @@ impl Replay {
         let store = recover_store(&files.state, &files.restored, &options)?;
         let machine = recover_machine(&store, &files.restored, &options);
 
-        Ok(Self { store, machine })
+        Ok(Self {
+            store,
+            machine,
+            has_keys: true,
+        })
+    }
+
+    /// Loads only the small tables. Commands about keys and leases are then skipped.
+    pub(crate) fn without_keys(tables: &RecoveredState) -> Result<Self, OfflineError> {
+        let (empty, _) = StateStore::open(Arc::new(MemDisk::new()), StateStoreOptions::default())?;
+        let store = MvccStore::new(Arc::new(empty), 0);
+        let machine = recover_machine(&store, tables, &MemberOptions::default());
+
+        Ok(Self {
+            store,
+            machine,
+            has_keys: false,
+        })
     }
 
     /// Applies the next entry, and returns its commands with their results. A configuration change updates the member
@@ -44,7 +65,11 @@ impl Replay {
         &mut self,
         entry: &Entry,
     ) -> Result<Vec<(Command, ApplyResult)>, OfflineError> {
-        let Self { store, machine } = self;
+        let Self {
+            store,
+            machine,
+            has_keys,
+        } = self;
         let mut results = Vec::new();
         if entry.kind == EntryKind::Normal {
             let batch = decode_batch(entry, supported_levels())?;
@@ -56,7 +81,20 @@ impl Replay {
                 response_bytes_max: None,
             };
 
-            for command in batch.commands {
+            let is_applied = |command: &Command| {
+                *has_keys
+                    || matches!(
+                        command.op,
+                        Some(
+                            Op::Auth(_)
+                                | Op::Ca(_)
+                                | Op::Console(_)
+                                | Op::FeatureLevel(_)
+                                | Op::Publish(_)
+                        )
+                    )
+            };
+            for command in batch.commands.into_iter().filter(is_applied) {
                 let applied = machine.apply(store, context, &command);
                 results.push((command, applied.map_err(|e| rejected(e.to_string()))?));
             }

@@ -1,89 +1,215 @@
-//! Users, roles, the CA and the settings in a restore.
+//! Decides on the users, the CA and the settings of a restore, before anything is written.
 //!
-//! Users and roles are restored as of the restore point. The CA and the settings are always the latest known ones: a
-//! certificate revoked later must not become valid again, and backups must go where they went last.
+//! The later states come from the backups and from the host's old files; `crate::access` has the rules.
+
+use std::path::Path;
 
 use kvorum_core::auth::AuthStore;
-use kvorum_member::{SiteState, StateRows};
-use kvorum_proto::authpb::Permission;
+use kvorum_core::backend::MetadataWrite;
+use kvorum_core::ca::{CaState, merge_timelines};
+use kvorum_member::{SITE_RECORD, SiteState};
+use kvorum_pki::seal::ClusterKey;
+use kvorum_storage::data_dir::PKI;
+use kvorum_trust::saved_cluster_key;
+use kvorum_types::Timestamp;
 
-/// State that was backed up separately from the snapshot.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct LaterAccess {
-    /// Last state at or before the restore point, unless the snapshot is newer.
-    pub(super) at_restore_point: Option<StateRows>,
-    pub(super) latest: StateRows,
+use crate::access::{
+    AccessChange, CheckedStates, WayBack, describe_disabled, describe_keys, describe_passwords,
+    describe_users, reinstate_keys, withhold, withhold_ended_in, withhold_keys,
+};
+use crate::offline::OldFiles;
+
+/// The choices that concern access.
+#[derive(Clone, Copy, Debug)]
+pub struct AccessOptions<'a> {
+    /// Data directory of the new member. Its present files and those in `replaced` are read.
+    pub data_dir: &'a Path,
+    /// Restore users and roles as they were, with the keys that only their deletion has ended.
+    pub reinstates_users: bool,
 }
 
-impl LaterAccess {
-    /// Overrides the snapshot's users and roles. Returns a description of each later-removed access right that the
-    /// restore revives.
-    pub(super) fn apply(&self, auth: &mut AuthStore) -> Vec<String> {
-        if let Some(rows) = &self.at_restore_point {
-            *auth = SiteState::decode(rows).auth;
+/// What the backups know about the latest access.
+#[derive(Clone, Debug)]
+pub(super) struct LatestAccess {
+    /// The latest state, with what any other timeline has ended.
+    pub(super) state: SiteState,
+    /// The latest CA without the revocations of the other timelines.
+    pub(super) own_ca: CaState,
+    pub(super) checked: CheckedStates,
+}
+
+/// What a restore starts from.
+pub(super) struct AccessSources {
+    /// The state at the restore point.
+    pub(super) chosen: SiteState,
+    /// The state whose CA and settings are restored, unless the host's old files have a later lockout.
+    pub(super) site: SiteState,
+    /// The key that opens `site`; `None` if the new cluster gets its own CA.
+    pub(super) cluster_key: Option<ClusterKey>,
+    pub(super) backups: Option<LatestAccess>,
+}
+
+/// The users, the CA and the settings with which a restored cluster starts.
+#[derive(Clone, Debug)]
+pub struct RestoredAccess {
+    pub(super) site: SiteState,
+    pub(super) cluster_key: Option<ClusterKey>,
+    /// Rows that record the restore for the backup service.
+    pub(super) record_writes: Vec<MetadataWrite>,
+    /// Access of the chosen or the latest state that the cluster does not get.
+    pub withheld: Vec<String>,
+    /// Ended access that returns because of [`AccessOptions::reinstates_users`].
+    pub reinstated: Vec<String>,
+    pub warnings: Vec<String>,
+}
+
+impl RestoredAccess {
+    pub(super) fn new(sources: AccessSources, options: AccessOptions<'_>) -> Self {
+        let AccessSources {
+            chosen,
+            site,
+            cluster_key,
+            backups,
+        } = sources;
+        let mut warnings = Vec::new();
+        let old_files = OldFiles::of_site(options.data_dir, true, &site, &mut warnings);
+        let mut access = Self {
+            site,
+            cluster_key,
+            record_writes: Vec::new(),
+            withheld: Vec::new(),
+            reinstated: Vec::new(),
+            warnings,
+        };
+        for files in &old_files {
+            access.adopt_lockout(files);
         }
-        removed_later(auth, &SiteState::decode(&self.latest).auth)
-    }
-}
 
-/// Describes the access that `restored` grants and `latest` does not.
-fn removed_later(restored: &AuthStore, latest: &AuthStore) -> Vec<String> {
-    let mut revived = Vec::new();
-    if latest.is_enabled() && !restored.is_enabled() {
-        revived.push("authentication is disabled; it was enabled later".to_owned());
-    }
+        let now = Timestamp::now();
+        let saved = backups.as_ref().map(|backups| &backups.state);
+        let (auth, latest) = remaining_users(&chosen, saved, &old_files, &access.site.ca);
+        let known_revision = latest.auth.revision().max(chosen.auth.revision());
 
-    for user in restored.users() {
-        let name = String::from_utf8_lossy(&user.name);
-        let Some(later) = latest.user(&name) else {
-            revived.push(format!("user {name:?}, who was deleted later"));
-            continue;
+        let mut cas = vec![access.site.ca.clone()];
+        cas.extend(saved.map(|state| state.ca.clone()));
+        cas.extend(old_files.iter().map(|files| files.state.ca.clone()));
+        let merged = merge_timelines(&cas, 0).ca;
+        let later_keys = || {
+            let states = saved.into_iter().chain([latest]);
+            states.flat_map(|state| state.ca.client_keys.values())
+        };
+        let mut ca = merged.clone();
+        withhold_keys(&mut ca, &auth, &chosen.ca, later_keys(), now);
+
+        (access.site.auth, access.site.ca) = if options.reinstates_users {
+            let mut reinstated = merged;
+            reinstate_keys(&mut reinstated, &chosen, now);
+            withhold_keys(&mut reinstated, &chosen.auth, &chosen.ca, later_keys(), now);
+
+            access.reinstated = texts([
+                describe_users(&chosen.auth, &auth),
+                describe_passwords(&chosen.auth, &auth),
+                describe_keys(&reinstated, &ca),
+            ]);
+            (chosen.auth.clone(), reinstated)
+        } else {
+            (auth, ca)
         };
 
-        if later.password != user.password {
-            revived.push(format!(
-                "the password of user {name:?}, which was changed later"
-            ));
+        let mut later_cas = vec![&latest.ca];
+        later_cas.extend(backups.as_ref().map(|backups| &backups.own_ca));
+        access.list_withheld(&chosen, &latest.auth, &later_cas);
+
+        // The snapshot of a cluster without a CA and backups is restored exactly, as etcd does it.
+        let site = &mut access.site;
+        let has_backups = site.console.record(SITE_RECORD).is_some();
+        if site.ca.is_initialized() || has_backups || !old_files.is_empty() {
+            let mut way_back = WayBack::new(site.auth.clone(), known_revision, now);
+            way_back.has_reinstated_users = options.reinstates_users;
+
+            let checked = backups.map(|backups| backups.checked).unwrap_or_default();
+            access.record_writes = way_back.record_writes(checked);
+            site.auth = way_back.auth;
+        }
+        access
+    }
+
+    /// Takes the CA and the settings of old files with a later lockout. The thief has the keys of the earlier CA.
+    fn adopt_lockout(&mut self, files: &OldFiles) {
+        let locked = &files.state;
+        if self.cluster_key.is_none() || !self.site.ca.lacks_lockout_of(&locked.ca) {
+            return;
         }
 
-        for role in user.roles.iter().filter(|role| !later.roles.contains(role)) {
-            revived.push(format!(
-                "role {role:?} of user {name:?}, which was revoked later"
-            ));
+        let dir = files.dir.display();
+        let key = saved_cluster_key(&files.dir.join(PKI), &locked.ca).ok();
+        match key.filter(|_| !locked.ca.lacks_lockout_of(&self.site.ca)) {
+            Some(key) => {
+                self.site = locked.clone();
+                self.cluster_key = Some(key);
+                self.warnings.push(format!(
+                    "the CA and the settings are those in {dir}, where a stolen host was locked out later"
+                ));
+            }
+            None => self.warnings.push(format!(
+                "this undoes the lockout of a stolen host in {dir}. Repeat it before the thief can connect"
+            )),
         }
     }
 
-    for role in restored.roles() {
-        let name = String::from_utf8_lossy(&role.name);
-        let Some(later) = latest.role(&name) else {
-            revived.push(format!("role {name:?}, which was deleted later"));
-            continue;
+    fn list_withheld(&mut self, chosen: &SiteState, latest: &AuthStore, later_cas: &[&CaState]) {
+        let SiteState { auth, ca, .. } = &self.site;
+        let mut ended = describe_users(&chosen.auth, auth);
+        ended.extend(describe_passwords(&chosen.auth, auth));
+        let mut added = describe_users(latest, auth);
+        added.retain(|change| !ended.contains(change));
+
+        if self.cluster_key.is_some() {
+            ended.extend(describe_keys(&chosen.ca, ca));
+            for change in later_cas.iter().flat_map(|later| describe_keys(later, ca)) {
+                if !ended.contains(&change) && !added.contains(&change) {
+                    added.push(change);
+                }
+            }
+        }
+
+        let with_reason = |changes: Vec<AccessChange>, reason: &'static str| {
+            let changes = changes.into_iter();
+            changes.map(move |change| format!("{} ({reason})", change.text))
         };
-
-        for permission in role
-            .key_permission
-            .iter()
-            .filter(|permission| !later.key_permission.contains(permission))
-        {
-            let permission = describe(permission);
-            revived.push(format!(
-                "permission {permission} of role {name:?}, which was revoked or changed later"
-            ));
-        }
+        self.withheld.extend(with_reason(ended, "ended later"));
+        self.withheld
+            .extend(with_reason(added, "only in the latest state"));
+        self.withheld
+            .extend(texts([describe_disabled(&chosen.auth, auth)]));
     }
-
-    revived
 }
 
-fn describe(permission: &Permission) -> String {
-    let kind = permission.perm_type().as_str_name();
-    let key = permission.key.escape_ascii();
-    if permission.range_end.is_empty() {
-        format!("{kind} on \"{key}\"")
-    } else {
-        format!(
-            "{kind} on [\"{key}\", \"{}\")",
-            permission.range_end.escape_ascii()
-        )
+/// Returns the chosen users without what was ended later, and the latest state that was taken into account.
+fn remaining_users<'a>(
+    chosen: &'a SiteState,
+    saved: Option<&'a SiteState>,
+    old_files: &'a [OldFiles],
+    restored_ca: &CaState,
+) -> (AuthStore, &'a SiteState) {
+    let mut auth = chosen.auth.clone();
+    let mut latest = chosen;
+    if let Some(saved) = saved {
+        auth = withhold(&auth, &auth, &saved.auth, saved.ca.is_initialized());
+        latest = saved;
     }
+
+    for state in old_files.iter().map(|files| &files.state) {
+        let is_later = state.auth.revision() >= latest.auth.revision().max(auth.revision());
+        if is_later && !state.ca.lacks_lockout_of(restored_ca) {
+            auth = withhold_ended_in(&auth, state);
+            latest = state;
+        }
+    }
+    (auth, latest)
+}
+
+fn texts<const N: usize>(changes: [Vec<AccessChange>; N]) -> Vec<String> {
+    let changes = changes.into_iter().flatten();
+    changes.map(|change| change.text).collect()
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use kvorum_pki::recovery_key::RecoveryKey;
 
+use super::access_control::RestoredAccess;
 use super::initial_cluster::InitialCluster;
 
 /// Options of a restore.
@@ -25,7 +26,7 @@ pub struct RestoreOptions {
     pub skip_hash_check: bool,
     /// Amount added to the latest revision. If nonzero, all earlier history is marked as compacted.
     pub bump_revision: i64,
-    /// `pki` directory of any member of the old cluster, to keep its CA.
+    /// `pki` directory of any member of the old cluster, to keep its CA. With `site`, its access decides instead.
     pub pki_dir: Option<PathBuf>,
     /// Set to continue the old site, with its settings and its backup folder.
     pub site: Option<SiteOptions>,
@@ -42,6 +43,8 @@ impl RestoreOptions {
 pub struct SiteOptions {
     /// Opens the CA and the stored secrets.
     pub recovery_key: Option<RecoveryKey>,
+    /// The users, the CA and the settings.
+    pub access: RestoredAccess,
     /// Pause backups, retention and notifications, because the original may still be running.
     pub is_drill: bool,
     /// Number of voters that the cluster must reach before it serves clients. With a majority of the declared hosts, at most

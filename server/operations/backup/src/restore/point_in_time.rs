@@ -1,77 +1,24 @@
 //! Point-in-time restore from a backup target. It gives a state that one timeline had, or fails.
 
-use std::io;
-
-use kvorum_core::ca::{default_cluster_name, merge_timelines};
-use kvorum_core::mvcc::time_search::UnknownState;
+use kvorum_core::ca::default_cluster_name;
 use kvorum_member::{SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use tokio::runtime::Runtime;
 
-use super::access_control::LaterAccess;
+use super::access_control::{AccessOptions, AccessSources, LatestAccess, RestoredAccess};
+use super::error::{RestoreError, explain};
 use super::live_leases::{LiveLeases, state_after};
 use super::options::RestoreOptions;
+use super::site_state::{cluster_key, read_site_state};
 use super::snapshot::{LaterChanges, RestoredMember, restore_with};
-use super::snapshot_copy::SnapshotCopy;
-use super::{squashed_root, time_check};
-use crate::backup_target::{BackupTarget, SITE_PREFIX, TargetError};
-use crate::catalog::{PlanError, RestorablePoint, RestorePlan, RestorePoint};
-use crate::format::{DecryptionKeys, EncryptionError, Entry, EntryKind, TimelineId};
+use super::snapshot_copy::{SnapshotCopy, UnlinkedFile};
+use super::{latest_access, squashed_root, time_check};
+use crate::backup_target::{BackupTarget, SITE_PREFIX};
+use crate::catalog::{RestorablePoint, RestorePlan, RestorePoint};
+use crate::format::{DecryptionKeys, TimelineId};
 use crate::offline::OfflineError;
 use crate::site::Site;
-
-/// Error restoring from a backup target.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreError {
-    #[error(transparent)]
-    Io(#[from] io::Error),
-    #[error(transparent)]
-    Target(#[from] TargetError),
-    #[error(transparent)]
-    Offline(#[from] OfflineError),
-    #[error("failed to decrypt the snapshot: {0}")]
-    Encryption(#[from] EncryptionError),
-    #[error("{location}: {cause}")]
-    Plan { location: String, cause: PlanError },
-    #[error(
-        "{cause}\nNothing was restored. Use --timeline {timeline} and --revision instead of --to"
-    )]
-    UncertainTime {
-        timeline: TimelineId,
-        cause: UnknownState,
-    },
-    #[error("{0}: no kvorum backups found; the name of a site's folder must be unchanged")]
-    NoBackups(String),
-    #[error("{0}: none of the backups was written for this recovery key")]
-    WrongKey(String),
-    /// `choices` has one `--from` argument per site.
-    #[error("{location} contains backups of {} sites; choose one:\n  {}", choices.len(), choices.join("\n  "))]
-    MultipleSites {
-        location: String,
-        choices: Vec<String>,
-    },
-    /// `locked` is `None` for a branch that is too short to be a timeline.
-    #[error(
-        "a stolen host was locked out in {}, but not in the newer timeline {newest}, which an old disk has written\n\
-         Nothing was restored. Run `kvorum restore` {}with --timeline {newest} and repeat the lockout",
-        describe_branch(*locked),
-        locked.map(|id| format!("with --timeline {id} to keep it, or ")).unwrap_or_default()
-    )]
-    LockoutUndone {
-        locked: Option<TimelineId>,
-        newest: TimelineId,
-    },
-    /// `last` is the last point that does not need the file.
-    #[error(
-        "{location}: the file is corrupt, or was altered\nNothing was restored. Move the file away. {}",
-        last.map_or("No other backup is complete".to_owned(), RestorablePoint::advice)
-    )]
-    Altered {
-        location: String,
-        last: Option<RestorablePoint>,
-    },
-}
 
 /// A restore whose files are selected and authenticated. Nothing has been written yet.
 #[derive(Debug)]
@@ -79,7 +26,9 @@ pub struct PreparedRestore {
     runtime: Runtime,
     site: Site,
     plan: RestorePlan,
-    access: LaterAccess,
+    /// Rows of the last state at or before the restore point, unless the snapshot is newer.
+    state: Option<StateRows>,
+    latest: LatestAccess,
     /// Rows of the first state after the restore point, if it tells which leases had ended by then.
     next_state: Option<StateRows>,
     /// The point that the restore reaches.
@@ -114,10 +63,7 @@ impl PreparedRestore {
         timeline: Option<TimelineId>,
         point: RestorePoint,
     ) -> Result<Self, RestoreError> {
-        let runtime = squashed_root::runtime_for(location)?;
-        let location = location.to_owned();
-        let opening = runtime.spawn_blocking(move || BackupTarget::open(&location));
-        let target = runtime.block_on(opening).map_err(io::Error::from)??;
+        let (runtime, target) = squashed_root::open_target(location)?;
         let site = runtime.block_on(find_site(&target, key))?;
 
         let no_plan = |cause| RestoreError::Plan {
@@ -132,13 +78,11 @@ impl PreparedRestore {
                 .map_err(|error| explain(&site, entry, error))
         };
         let mut warnings = Vec::new();
-        let access = LaterAccess {
-            at_restore_point: plan.state.map(rows).transpose()?,
-            latest: runtime.block_on(latest_rows(&site, timeline, &mut warnings))?,
-        };
+        let state = plan.state.map(rows).transpose()?;
+        let latest = runtime.block_on(latest_access::read(&site, timeline, &mut warnings))?;
         let reached = runtime.block_on(reached_point(&site, &plan))?;
         if let RestorePoint::Time(time) = point {
-            let state = access.at_restore_point.as_ref();
+            let state = state.as_ref();
             if let Some(cause) =
                 runtime.block_on(time_check::find_doubt(&site, time, reached, state))?
             {
@@ -176,7 +120,8 @@ impl PreparedRestore {
             runtime,
             site,
             plan,
-            access,
+            state,
+            latest,
             next_state,
             reached,
             later,
@@ -194,7 +139,8 @@ impl PreparedRestore {
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<String> {
         match self
-            .latest_state()
+            .latest
+            .state
             .console
             .settings()
             .get(name)?
@@ -209,12 +155,36 @@ impl PreparedRestore {
     /// Returns the name that the restored cluster has, unless its configuration file sets another.
     #[must_use]
     pub fn cluster_name(&self) -> Option<String> {
-        cluster_name(&self.latest_state())
+        cluster_name(&self.latest.state)
     }
 
-    /// Returns the state whose CA and settings will be restored.
-    fn latest_state(&self) -> SiteState {
-        SiteState::decode(&self.access.latest)
+    /// Returns the access that the restore gives. Changes no file.
+    ///
+    /// # Errors
+    /// Fails if the key does not open the CA, or if the users are those of the snapshot and it cannot be read.
+    pub fn access(
+        &self,
+        key: &RecoveryKey,
+        options: AccessOptions<'_>,
+    ) -> Result<RestoredAccess, RestoreError> {
+        let chosen = match &self.state {
+            Some(rows) => SiteState::decode(rows),
+            None => {
+                let (snapshot, copy) = (self.plan.snapshot, UnlinkedFile::near(options.data_dir)?);
+                let path = copy.path();
+                let copied = self.runtime.block_on(self.site.snapshot(snapshot, &path));
+                copied.map_err(|error| explain(&self.site, snapshot, error))?;
+                read_site_state(&path)?
+            }
+        };
+
+        let sources = AccessSources {
+            chosen,
+            site: self.latest.state.clone(),
+            cluster_key: cluster_key(&self.latest.state, Some(key), None)?,
+            backups: Some(self.latest.clone()),
+        };
+        Ok(RestoredAccess::new(sources, options))
     }
 
     /// Reads every file that [`Self::run`] needs, and writes nothing.
@@ -259,7 +229,7 @@ impl PreparedRestore {
 
         on_step(RestoreStep::Snapshot);
         let mut files = plan.changes.iter();
-        let state = self.access.at_restore_point.as_ref();
+        let state = self.state.as_ref();
         let mut leases = Some(LiveLeases::new(plan, reached.revision, state));
         let mut next = || {
             let total = plan.changes.len() as u64;
@@ -268,7 +238,6 @@ impl PreparedRestore {
 
             let Some(file) = files.next() else {
                 return Ok(leases.take().map(|leases| LaterChanges {
-                    access: Some(self.access.clone()),
                     live_leases: leases.finish(self.next_state.as_ref()),
                     ..LaterChanges::default()
                 }));
@@ -301,84 +270,6 @@ impl PreparedRestore {
     }
 }
 
-/// Returns the CA and the settings to restore, as [`merge_timelines`] decides.
-async fn latest_rows(
-    site: &Site,
-    chosen: Option<TimelineId>,
-    warnings: &mut Vec<String>,
-) -> Result<StateRows, RestoreError> {
-    let timelines = site.catalog.timelines();
-    let last_states = timelines.iter().filter_map(|timeline| {
-        let entry = timeline.of_kind(EntryKind::State).next_back()?;
-        Some((Some(timeline.id), entry))
-    });
-    let hidden_states = site.catalog.hidden_states().into_iter();
-    let entries: Vec<_> = last_states
-        .chain(hidden_states.map(|entry| (None, entry)))
-        .collect();
-
-    let Some(&(Some(newest), newest_state)) = entries.first() else {
-        unreachable!("a timeline with a plan has a state");
-    };
-    if newest != timelines[0].id {
-        warnings.push(format!(
-            "later files are incomplete, so certificates, revocations and settings are as of {}",
-            newest_state.time
-        ));
-    }
-
-    let wanted = chosen.unwrap_or(newest);
-    let mut states = Vec::new();
-    for (id, entry) in entries {
-        let is_required = states.is_empty() || id == Some(wanted);
-        match site.rows(entry).await {
-            Ok(rows) => states.push((id, rows)),
-            Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. }))
-                if !is_required =>
-            {
-                warnings.push(format!(
-                    "the revocations of {} are unknown: {error}",
-                    describe_branch(id)
-                ));
-            }
-            Err(error) => return Err(explain(site, entry, error)),
-        }
-    }
-
-    let cas: Vec<_> = states
-        .iter()
-        .map(|(_, rows)| SiteState::decode(rows).ca)
-        .collect();
-    let named = states.iter().position(|(id, _)| *id == Some(wanted));
-    let merged = merge_timelines(&cas, named.unwrap_or(0));
-    if let Some(index) = merged.missed_lockout {
-        let locked = states[index].0;
-        if chosen.is_none() {
-            return Err(RestoreError::LockoutUndone { locked, newest });
-        }
-        warnings.push(format!(
-            "this undoes the lockout of a stolen host in {}. Repeat it before the thief can connect",
-            describe_branch(locked)
-        ));
-    }
-    if merged.has_added_revocations {
-        warnings.push(
-            "the revocations of other timelines apply too; `kvorum cert list` shows them"
-                .to_owned(),
-        );
-    }
-
-    let (_, mut rows) = states.swap_remove(merged.base);
-    rows.extend(SiteState::ca_rows(&merged.ca));
-    Ok(rows)
-}
-
-fn describe_branch(id: Option<TimelineId>) -> String {
-    id.map_or("an abandoned branch".to_owned(), |id| {
-        format!("timeline {id}")
-    })
-}
-
 /// Returns the exact point of a plan. Within a change log, only its content has the times.
 pub(crate) async fn reached_point(
     site: &Site,
@@ -402,20 +293,6 @@ pub(crate) async fn reached_point(
         revision,
         time,
     })
-}
-
-/// Adds to the error of an altered file what can be restored without it.
-fn explain(site: &Site, entry: Entry, error: TargetError) -> RestoreError {
-    let TargetError::Altered(location) = error else {
-        return error.into();
-    };
-
-    let mut catalog = site.catalog.clone();
-    catalog.remove(entry.content());
-    RestoreError::Altered {
-        location,
-        last: catalog.last_restorable(),
-    }
 }
 
 /// Returns the only site in a target that has backups for this key. The target may be the site's folder itself.

@@ -6,8 +6,9 @@ use kvorum_core::auth::AuthStore;
 use kvorum_core::backend::MetadataWrite;
 use kvorum_core::ca::CaState;
 use kvorum_core::console::ConsoleStore;
+use kvorum_etcd_files::bbolt::{ChecksumPolicy, SnapshotItem, read_snapshot};
 use kvorum_member::settings::seal_purpose;
-use kvorum_member::{SITE_RECORD, SiteState};
+use kvorum_member::{SITE_RECORD, SiteState, StateRows};
 use kvorum_pki::recovery_key::RecoveryKey;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::AuditOperation;
@@ -22,21 +23,52 @@ use kvorum_types::Timestamp;
 
 use super::options::{RestoreOptions, SiteOptions};
 use crate::keys::{KEY_RECORD, MemberKeys};
-use crate::offline::{OfflineError, rejected};
+use crate::offline::{OfflineError, open, reject_database_copy, rejected};
 
 const CA_NOT_RESTORED: &str = "the cluster CA and the stored secrets were not restored: the new cluster creates its own \
                                CA, and rejects certificates of the old one. To keep them, use `kvorum restore \
                                --recovery-key`, or --pki-dir with the pki directory of an old member";
 
+/// Reads all of a snapshot file, and returns its users, its CA and its settings.
+pub(super) fn read_site_state(file: &Path) -> Result<SiteState, OfflineError> {
+    let source = open(file)?;
+    reject_database_copy(file)?;
+
+    let mut auth = AuthStore::default();
+    let name = file.display().to_string();
+    let summary = read_snapshot(source, &name, ChecksumPolicy::Required, |item| {
+        match item {
+            SnapshotItem::User(user) => auth.import_user(user),
+            SnapshotItem::Role(role) => auth.import_role(role),
+            _ => {}
+        }
+        Ok(())
+    })?;
+    auth.import_state(summary.tables.auth_enabled, summary.tables.auth_revision);
+    auth.finish_restore();
+
+    let mut state = SiteState::decode(&summary.tables.native_rows);
+    state.auth = auth;
+    Ok(state)
+}
+
 /// Writes the member's `pki/`, and returns the rows of the CA and the settings. Adds to `notes` what is not restored.
 pub(super) fn restore_site(
-    state: &SiteState,
+    snapshot_rows: &StateRows,
     options: &RestoreOptions,
     own: &Member,
     notes: &mut Vec<String>,
 ) -> Result<Vec<MetadataWrite>, OfflineError> {
+    let in_snapshot = SiteState::decode(snapshot_rows);
+    let (state, cluster_key) = match &options.site {
+        Some(site) => (&site.access.site, site.access.cluster_key.clone()),
+        None => (
+            &in_snapshot,
+            cluster_key(&in_snapshot, None, options.pki_dir.as_deref())?,
+        ),
+    };
+
     let ca = state.ca.for_restored_cluster();
-    let cluster_key = cluster_key(state, options.recovery_key(), options.pki_dir.as_deref())?;
     let mut writes = Vec::new();
     match &cluster_key {
         Some(key) => {

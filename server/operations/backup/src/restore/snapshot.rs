@@ -22,7 +22,6 @@ use kvorum_etcd_files::bbolt::{
     ChecksumPolicy, SnapshotItem, SnapshotSummary, SnapshotTables, read_snapshot,
 };
 use kvorum_host::durable;
-use kvorum_member::SiteState;
 use kvorum_member::internals::known_member;
 use kvorum_proto::etcdserverpb::AlarmRequest;
 use kvorum_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -34,7 +33,6 @@ use kvorum_types::shell_quote;
 use prost::Message as _;
 use rustix::fs::{FlockOperation, flock};
 
-use super::access_control::LaterAccess;
 use super::initial_cluster::InitialMembers;
 use super::options::RestoreOptions;
 use super::site_state::{event_writes, restore_site};
@@ -65,8 +63,6 @@ pub struct RestoredMember {
     pub leases: u64,
     /// Notes about data that was not restored.
     pub notes: Vec<String>,
-    /// Restored users, roles and permissions that had been removed after the restore point.
-    pub revived_access: Vec<String>,
 }
 
 /// Changes that were made after a snapshot.
@@ -78,8 +74,6 @@ pub(super) struct LaterChanges {
     pub(super) leases: Vec<Lease>,
     /// Leases that are known to exist after these changes. If set, any other lease without keys has ended.
     pub(super) live_leases: Option<LeaseTable>,
-    /// Users, roles and CA state, if they were backed up after the snapshot.
-    pub(super) access: Option<LaterAccess>,
 }
 
 /// Returns the next batch of changes, or `None` after the last one. An error aborts the restore.
@@ -300,9 +294,7 @@ impl RestoreJob {
             ChecksumPolicy::Required
         };
         let mut summary = read_snapshot(source, &name, checksum, |item| job.add_item(item))?;
-        let mut access = None;
-        while let Some(mut changes) = later().map_err(OfflineError::Changes)? {
-            access = changes.access.take().or(access);
+        while let Some(changes) = later().map_err(OfflineError::Changes)? {
             job.add_changes(changes, &mut summary)?;
         }
 
@@ -327,19 +319,14 @@ impl RestoreJob {
                     .to_metadata_writes(),
             );
         }
-        let revived_access = access.as_ref().map(|access| access.apply(&mut job.auth));
-        let rows = access
-            .as_ref()
-            .map_or(&summary.tables.native_rows, |access| &access.latest);
-        writes.extend(restore_site(
-            &SiteState::decode(rows),
-            options,
-            own,
-            &mut notes,
-        )?);
+        let rows = &summary.tables.native_rows;
+        writes.extend(restore_site(rows, options, own, &mut notes)?);
 
         // Members that are restored separately, as with etcdutl, must get the same state, and an event has a time.
-        if options.site.is_some() {
+        if let Some(site) = &options.site {
+            job.auth = site.access.site.auth.clone();
+            writes.extend(site.access.record_writes.clone());
+
             let restored = summary.revision;
             let detail =
                 format!("to revision {restored} from {origin}; any later changes are lost");
@@ -359,7 +346,6 @@ impl RestoreJob {
             records: summary.records,
             leases: summary.leases,
             notes,
-            revived_access: revived_access.unwrap_or_default(),
         };
         dir.set_identity(StoredIdentity {
             cluster_id: members.cluster_id,

@@ -1,6 +1,9 @@
-//! Temporary file for a snapshot that is downloaded for a restore.
+//! Temporary files for a snapshot that is downloaded for a restore.
 
-use std::fs;
+use std::fs::{self, File};
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use kvorum_storage::data_dir::Marker;
@@ -47,5 +50,34 @@ impl Drop for SnapshotCopy {
         if self.is_new_dir {
             remove_if_empty(&self.dir);
         }
+    }
+}
+
+/// File without a name, for a snapshot that is only read. The kernel frees it however the process exits.
+#[derive(Debug)]
+pub(super) struct UnlinkedFile {
+    pub(super) file: File,
+}
+
+impl UnlinkedFile {
+    /// Prefers the disk of the data directory, which has the space, and which may be the only encrypted one.
+    pub(super) fn near(data_dir: &Path) -> io::Result<Self> {
+        let create = |dir: &Path| {
+            let path = temp_file(dir);
+            let mut options = File::options();
+            options.read(true).write(true).create_new(true).mode(0o600);
+
+            let file = options.open(&path)?;
+            fs::remove_file(path).map(|()| Self { file })
+        };
+
+        let data_dir = std::path::absolute(data_dir)?;
+        let nearest = data_dir.ancestors().find(|dir| dir.is_dir());
+        create(nearest.unwrap_or(&data_dir)).or_else(|_| create(&std::env::temp_dir()))
+    }
+
+    /// Returns a path that opens the file in this process.
+    pub(super) fn path(&self) -> PathBuf {
+        format!("/proc/self/fd/{}", self.file.as_raw_fd()).into()
     }
 }

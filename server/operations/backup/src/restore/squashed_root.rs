@@ -12,11 +12,21 @@ use rustix::process::{Gid, Uid, geteuid};
 use rustix::thread::{set_thread_res_gid, set_thread_res_uid};
 use tokio::runtime::{Builder, Runtime};
 
-use crate::backup_target::SITE_PREFIX;
+use super::error::RestoreError;
+use crate::backup_target::{BackupTarget, SITE_PREFIX};
+
+/// Opens the backups at `location`, and returns them with the runtime that can read them.
+pub(super) fn open_target(location: &str) -> Result<(Runtime, BackupTarget), RestoreError> {
+    let runtime = runtime_for(location)?;
+    let location = location.to_owned();
+    let opening = runtime.spawn_blocking(move || BackupTarget::open(&location));
+    let target = runtime.block_on(opening).map_err(io::Error::from)??;
+    Ok((runtime, target))
+}
 
 /// Returns a runtime whose blocking threads can read the backups at `location`. All reads of a directory target run on
 /// those threads.
-pub(super) fn runtime_for(location: &str) -> io::Result<Runtime> {
+fn runtime_for(location: &str) -> io::Result<Runtime> {
     let mut builder = Builder::new_current_thread();
 
     if geteuid().is_root()

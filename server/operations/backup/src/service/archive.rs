@@ -23,7 +23,7 @@ use tracing::{debug, warn};
 use super::error::BackupError;
 use super::writer::History;
 use crate::backup_target::spool::Spool;
-use crate::format::{ChangeLog, LeaseTable, LeaseTerms, Mark, full_lease};
+use crate::format::{ChangeLog, LeaseTable, LeaseTerms, Mark, PublicKey, full_lease};
 use crate::keys::MemberKeys;
 
 /// Revision polling interval, and therefore the precision of a point-in-time restore.
@@ -355,6 +355,14 @@ impl History for Archive {
 
     fn keys(&self) -> Result<MemberKeys, BackupError> {
         member_keys(&self.handle, &self.backup_key)
+    }
+
+    fn key_holders(&self) -> Vec<PublicKey> {
+        let ca = self.handle.ca_state();
+        let holders = ca.key_holders().iter();
+        holders
+            .filter_map(|holder| holder.public_key.parse().ok())
+            .collect()
     }
 
     fn cluster_id(&self) -> u64 {

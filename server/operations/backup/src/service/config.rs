@@ -60,6 +60,13 @@ impl HostConfig {
         "AWS_ENDPOINT_URL_S3",
     ];
 
+    /// Returns `true` if this process has one of the [`S3_VARIABLES`](Self::S3_VARIABLES).
+    #[must_use]
+    pub fn is_s3_in_environment() -> bool {
+        let is_set = |name: &&str| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        Self::S3_VARIABLES.iter().any(is_set)
+    }
+
     /// Returns the member's data directory.
     #[must_use]
     pub fn data_dir(&self) -> &Path {

@@ -88,6 +88,8 @@ impl BackupTask {
             return debug!(%error, "backups are waiting for quorum");
         }
 
+        self.note_start();
+
         // If the site was restored twice, only the cluster that serves clients may continue its backups.
         if self.handle.cluster().awaited_founders().is_some() {
             return debug!("backups are waiting for the declared hosts");
@@ -193,6 +195,7 @@ impl BackupTask {
             new_timeline,
         )
         .await?;
+        self.check_access(&writer.site).await?;
         if writer.head != self.own_head {
             let ca = self.handle.ca_state();
             writer

@@ -14,6 +14,7 @@ use tracing::{error, info, warn};
 use super::archive::TICK;
 use super::config::{BackupConfig, HostConfig};
 use super::handle::BackupService;
+use super::missed_access::withhold_left_state;
 use super::site_folder::forget_folder;
 use super::{BackupTask, settings};
 
@@ -79,6 +80,9 @@ impl BackupService {
                     result.map(drop).map_err(|error| error.to_string())
                 }
             });
+
+        let data_dir = self.host().data_dir().to_owned();
+        tokio::spawn(withhold_left_state(handle.clone(), data_dir));
 
         tokio::spawn(async move {
             let mut settings = ConfigWatcher::new(&handle, service.host());

@@ -10,6 +10,7 @@
 //! | `connect` | opens the site's folder and timeline |
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
 //! | `summary_record` | replicates what a member needs to list only the recent files |
+//! | `missed_access` | withholds the access that has ended in states that the cluster has missed |
 //! | `paused` | status reporting while no member can save backups |
 //! | `pruning` | deletes expired backups, and keeps track of a failure to do so |
 //! | `saved_snapshot` | uploads a snapshot, reads it back and compares its hash with the store's |
@@ -24,6 +25,7 @@ mod connect;
 mod error;
 mod handle;
 mod lifecycle;
+mod missed_access;
 mod paused;
 mod pruning;
 mod saved_snapshot;
@@ -52,6 +54,7 @@ pub use config::{BackupConfig, HostConfig};
 pub use error::BackupError;
 pub use handle::{BackupService, CheckError};
 pub use lifecycle::Backups;
+use missed_access::AccessCheck;
 pub use settings::InvalidSetting;
 use status::{BackupStatus, BackupStep};
 use writer::{History as _, UploadedSnapshot, Writer};
@@ -116,6 +119,7 @@ struct BackupTask {
     /// Whether the last pruning has stopped at its time limit.
     is_pruning: bool,
     lookup: FolderLookup,
+    access: AccessCheck,
     /// Whether this member was responsible for backups at the last tick.
     was_responsible: bool,
     /// Start of the pause and time of the next listing, while backups are paused.
@@ -157,6 +161,7 @@ impl BackupTask {
             snapshot: SnapshotUpload::default(),
             is_pruning: false,
             lookup: FolderLookup::default(),
+            access: AccessCheck::default(),
             was_responsible: false,
             paused_listing: None,
             next_changes: Instant::now(),
@@ -192,6 +197,10 @@ impl BackupTask {
             if is_responsible {
                 self.report_last_known();
             }
+        }
+
+        if !is_responsible {
+            self.check_access_as_leader().await;
         }
 
         match self.pause_reason() {
@@ -344,7 +353,9 @@ impl BackupTask {
         // A change log also records the leases. If no key has changed, that takes a state.
         let has_lease_changes = writer.head == before && writer.has_lease_changes(archive).await;
         let rows = Self::state_rows(&self.handle);
-        if may_save_state && (has_lease_changes || saved_state.as_ref() != Some(&rows)) {
+        let saves_state =
+            may_save_state && (has_lease_changes || saved_state.as_ref() != Some(&rows));
+        if saves_state {
             let state = Self::with_envelope(&self.handle, rows.clone());
             writer.append_state(archive, state).await?;
             *saved_state = Some(rows);
@@ -356,6 +367,9 @@ impl BackupTask {
             self.target_backoff = Backoff::default();
             self.status.succeeded(BackupStep::Write);
             self.status.extend(head);
+            if saves_state {
+                self.note_saved(head).await;
+            }
         }
         Ok(())
     }
@@ -408,6 +422,9 @@ impl BackupTask {
             .location(BackupFile::Snapshot(snapshot.file));
 
         connect::remove_partial_files(writer.site.folder.clone()).await;
+        if let Some(head) = self.own_head {
+            self.note_saved(head).await;
+        }
         self.prune().await;
         self.publish_files().await;
         info!(

@@ -18,8 +18,8 @@ use super::error::BackupError;
 use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, Timeline};
 use crate::format::{
-    BackupFile, ChangeLog, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, SnapshotFile,
-    TimelineId, encode_rows, encrypt,
+    BackupFile, ChangeLog, Digest, Entry, EntryKind, LeaseTable, LeaseUpdate, PublicKey,
+    SnapshotFile, TimelineId, encode_rows, encrypt,
 };
 use crate::keys::MemberKeys;
 use crate::site::Site;
@@ -40,6 +40,11 @@ pub(super) trait History {
 
     /// Returns the current keys. Called after the data was read, so that they are never older than the data.
     fn keys(&self) -> Result<MemberKeys, BackupError>;
+
+    /// Returns the public keys of the members that hold the cluster key.
+    fn key_holders(&self) -> Vec<PublicKey> {
+        Vec::new()
+    }
 
     /// Restored clusters all start with the same digest, so the ID is part of each position in the target.
     fn cluster_id(&self) -> u64;
@@ -191,7 +196,7 @@ impl Writer {
     }
 
     /// Starts `new_timeline` instead if the opened one has a revocation or a lockout that `ca` lacks. Neither creates a
-    /// revision, so a member with a reverted disk can have missed them and still be at the timeline's position. A
+    /// revision, so a cluster that runs beside a copy of itself can lack them and still be at the timeline's position. A
     /// restore uses the last state of a timeline, so that member's next state would hide them.
     pub(super) async fn leave_unless_covered_by(
         &mut self,
@@ -429,7 +434,15 @@ impl Writer {
         content: &[u8],
     ) -> Result<(), BackupError> {
         let keys = history.keys()?;
-        let content = encrypt(content, &keys.recipients())?;
+        let mut recipients = keys.recipients();
+
+        // A member that has missed a lockout or a removal lacks the new cluster key. If the cluster is recovered from it, it
+        // must still learn what has ended.
+        if entry.kind == EntryKind::State {
+            recipients.extend(history.key_holders());
+        }
+
+        let content = encrypt(content, &recipients)?;
         self.append(
             &keys,
             Entry {

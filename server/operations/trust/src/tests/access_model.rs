@@ -3,6 +3,7 @@
 //! The certificates, the CA state, the changes that a command proposes, the decisions on managed keys and the verification of
 //! a client are real. Members are only IDs on *boxes*, which are hosts with the directory of a declared application.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::PathBuf;
@@ -11,16 +12,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kvorum_core::MemberId;
-use kvorum_core::ca::{
-    CaState, due_host_add, is_lost_with, key_fingerprint, merge_timelines, revocation,
-};
+use kvorum_core::ca::{CaState, due_host_add, is_lost_with, key_fingerprint, merge_timelines};
 use kvorum_core::membership::ClusterMembership;
 use kvorum_peer::WallClock;
 use kvorum_pki::secret_files::PENDING_CA;
 use kvorum_pki::{CertificateChain, KeyPair, csr};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::kvorumpb::ca_op::Op;
-use kvorum_proto::kvorumpb::revocation::Subject;
 use kvorum_proto::kvorumpb::{
     CaInit, CertificateKind, ClientKey, KeyHost, Lockout, LockoutAdvance, ManagedCertificate,
     MemberCaStatus,
@@ -66,6 +64,8 @@ struct Key {
     expected: Expected,
     /// Its access was ended on purpose, so its box need not replace it.
     is_ended: bool,
+    /// Its user was deleted, so no command accepts it again.
+    is_deleted: bool,
 }
 
 struct HostBox {
@@ -233,6 +233,7 @@ impl History {
             chain,
             expected: Expected::Accepted,
             is_ended: false,
+            is_deleted: false,
         });
         self.keys.len() - 1
     }
@@ -422,11 +423,15 @@ impl History {
             !self.is_barred(&record.user) && self.ca.is_key_revoked(&record) != is_revocation;
         is_possible.then_some(())?;
 
-        let named = revocation(Subject::Serial(record.serial), BY);
         let (op, expected) = if is_revocation {
-            (Op::Revoke(named), Expected::Rejected)
+            (
+                self.ca.revoking_serial(&record.serial, BY),
+                Expected::Rejected,
+            )
         } else {
-            (Op::Unrevoke(named), Expected::Accepted)
+            let op = self.ca.unrevoking_serial(&record.serial, BY);
+            assert_eq!(op.is_err(), self.keys[key].is_deleted, "key {key}");
+            (op.ok()?, Expected::Accepted)
         };
         self.apply(op);
 
@@ -493,8 +498,11 @@ impl History {
         Some(format!("{step} {user}"))
     }
 
-    /// Removes an application or deletes a user, whose name anyone can then add again.
+    /// Deletes a user or an application, in the console or through etcd's API. Anyone can then add that name again.
     fn remove(&mut self, user: &str) -> Option<String> {
+        for key in self.keys.iter_mut().filter(|key| key.user == user) {
+            key.is_deleted = true;
+        }
         self.end_keys(|history, key| history.keys[key].user == user);
         self.apply_all(self.ca.deleting_user(user));
         Some(format!("remove {user}"))
@@ -545,14 +553,38 @@ impl History {
         let merged = merge_timelines(&[self.snapshot.clone(), self.ca.clone()], 0);
         self.ca = merged.ca.for_restored_cluster();
 
-        for index in 0..self.boxes.len() {
+        self.join_again(None);
+        Some("restore".to_owned())
+    }
+
+    /// Recovers from a member that has missed all changes since the snapshot, and finds them in the backups.
+    fn recover(&mut self) -> Option<String> {
+        let survivor = self.pick_box(true)?;
+        let id = MemberId(self.boxes[survivor].member.as_ref()?.member_id);
+        self.snapshot.member_statuses.get(&id)?;
+
+        let saved = self.ca.for_restored_cluster();
+        self.ca = self.snapshot.clone();
+        let members = self.membership();
+        for change in self.ca.missed_revocations(&saved, &BTreeSet::from([id])) {
+            let applied = self.ca.apply(&change, &members, &mut Vec::new());
+            applied.expect("a valid change");
+        }
+
+        self.boxes[survivor].has_claimed = false;
+        self.join_again(Some(survivor));
+        Some(format!("recover from box {survivor}"))
+    }
+
+    /// Gives all members but the survivor new IDs.
+    fn join_again(&mut self, survivor: Option<usize>) {
+        for index in (0..self.boxes.len()).filter(|index| Some(*index) != survivor) {
             if let Some(old) = self.boxes[index].member.clone() {
                 self.new_member(index, &old.member_name);
             }
         }
         self.converge();
         self.snapshot = self.ca.clone();
-        Some("restore".to_owned())
     }
 
     /// Locks out a member, and rejects a few more keys in the review.
@@ -645,7 +677,7 @@ impl History {
     fn step(&mut self) {
         self.now = self.now + Duration::from_secs(1);
         let user = USERS[self.pick(USERS.len())];
-        let step = match self.pick(33) {
+        let step = match self.pick(37) {
             0..4 => self.add(user),
             4..8 => self.renew(),
             8..10 => self.change_series(true),
@@ -658,6 +690,10 @@ impl History {
             26..28 => self.restore(),
             28..31 => self.lock_out(),
             31 => self.remove_after_restore(user),
+            32..35 => self.recover(),
+            35 => self
+                .remove(user)
+                .and_then(|step| Some(step + ", " + &self.recover()?)),
             _ => self.purge(),
         };
         self.steps.extend(step);

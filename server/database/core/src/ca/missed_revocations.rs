@@ -1,0 +1,60 @@
+//! The revocations that a cluster has missed because it went back to an earlier state, as changes that it can apply.
+
+use std::collections::BTreeSet;
+
+use kvorum_proto::kvorumpb::{CaOp, Revocation, ca_op::Op, revocation::Subject};
+
+use super::removed_members::self_issuer;
+use super::{CaState, merge_timelines};
+use crate::types::MemberId;
+
+impl CaState {
+    /// Returns the changes that add the revocations of `other`, which is another state of this site. Each change has the time
+    /// of the original one.
+    ///
+    /// A saved state lists the own keys of all members as revoked, because a restore replaces the members. Those of the
+    /// current `members` are left out.
+    #[must_use]
+    pub fn missed_revocations(&self, other: &Self, members: &BTreeSet<MemberId>) -> Vec<CaOp> {
+        let merged = merge_timelines(&[self.clone(), other.clone()], 0).ca;
+        let keys = self.client_keys.values().chain(other.client_keys.values());
+        let member_serials: BTreeSet<_> = keys
+            .filter(|key| self_issuer(key).is_some_and(|id| members.contains(&id)))
+            .flat_map(|key| super::serials(key).chain([&key.series]))
+            .collect();
+
+        let is_missed = |revocation: &&Revocation| match &revocation.subject {
+            Some(Subject::Serial(serial)) => {
+                let is_by_restore = revocation.is_by_removal && member_serials.contains(serial);
+                !is_by_restore && self.revoked_serials.get(serial) != Some(revocation)
+            }
+            Some(Subject::User(user)) => self.revoked_users.get(user) != Some(revocation),
+            None => false,
+        };
+        let all = merged.revoked_serials.values();
+        let all = all.chain(merged.revoked_users.values());
+        let revocations = all.filter(is_missed).map(|revocation| CaOp {
+            now_unix_s: revocation.since_unix_s,
+            op: Some(Op::Revoke(revocation.clone())),
+        });
+
+        let by_date = merged.date_revocations.values();
+        let by_date = by_date
+            .filter(|row| self.date_revocations.get(&row.user) != Some(row))
+            .map(|row| CaOp {
+                now_unix_s: row.issued_before_unix_s,
+                op: Some(match &*row.user {
+                    "" => Op::RejectedKeysPurge(true),
+                    user => Op::UserCutoff(user.to_owned()),
+                }),
+            });
+
+        revocations.chain(by_date).collect()
+    }
+
+    /// Returns `true` if `other` is a state of this site with a lockout that this state lacks.
+    #[must_use]
+    pub fn lacks_lockout_of(&self, other: &Self) -> bool {
+        super::timelines::lacks_lockout_of(self, other)
+    }
+}

@@ -1,0 +1,176 @@
+//! Tells which states of a site are later than the one that a cluster went back to.
+//!
+//! The auth revision orders the states of one history. Every way back raises it above that of all earlier histories, so it
+//! orders those too. Revocations have no such number, so a cluster records which saved states it has taken into account.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use kvorum_core::auth::AuthStore;
+use kvorum_core::backend::MetadataWrite;
+use kvorum_core::console::ConsoleStore;
+use kvorum_member::{SITE_RECORD, SiteState};
+use kvorum_proto::kvorumpb::TaskRecord;
+use kvorum_types::Timestamp;
+use prost::Message;
+
+use super::users::{DISABLED_PASSWORD, name_of, withhold};
+use crate::format::{Entry, decode_rows, encode_rows};
+
+/// Task record with a [`WayBack`].
+pub(crate) const WAY_BACK_RECORD: &str = "way-back";
+/// Task record with the [`CheckedStates`].
+pub(crate) const CHECKED_RECORD: &str = "backup-checked-states";
+/// Number of timelines that are remembered, which keeps the record far below its size limit.
+const TIMELINES_MAX: usize = 1024;
+
+/// Returns `true` if both states belong to one site.
+pub(crate) fn is_same_site(first: &SiteState, second: &SiteState) -> bool {
+    if first.ca.is_initialized() && second.ca.is_initialized() {
+        return first.ca.trust_domain() == second.ca.trust_domain();
+    }
+
+    let folder = |state: &SiteState| Some(state.console.record(SITE_RECORD)?.value.clone());
+    if let (Some(first), Some(second)) = (folder(first), folder(second)) {
+        return first == second;
+    }
+
+    // A hash has a random salt, so an equal one was copied.
+    let mut users = first.auth.users();
+    users.any(|user| {
+        let other = second.auth.user(&name_of(&user.name));
+        user.password.len() > DISABLED_PASSWORD.len()
+            && other.is_some_and(|other| other.password == user.password)
+    })
+}
+
+/// Returns `current` without the access that was ended in `later`, the state of a member's old files.
+///
+/// That member may itself have gone back to a time before `current`, as when a restore is repeated with a better point. It then
+/// lacks some access without having ended it, so only the changes since its way back count.
+pub(crate) fn withhold_ended_in(current: &AuthStore, later: &SiteState) -> AuthStore {
+    let way_back = WayBack::load(&later.console).filter(|way_back| {
+        (way_back.chosen_revision..way_back.auth.revision()).contains(&current.revision())
+    });
+    let base = way_back.as_ref().map_or(current, |way_back| &way_back.auth);
+    withhold(current, base, &later.auth, later.ca.is_initialized())
+}
+
+/// The last restore or recovery of a cluster. It is kept for the later states that could not be read at that time.
+#[derive(Clone, Debug)]
+pub(crate) struct WayBack {
+    /// The users and roles with which the cluster started.
+    pub(crate) auth: AuthStore,
+    /// Auth revision of the state that the cluster went back to.
+    chosen_revision: u64,
+    /// Highest auth revision of the states that were taken into account.
+    pub(crate) known_revision: u64,
+    /// Whether the administrator wanted the users as they were.
+    pub(crate) has_reinstated_users: bool,
+}
+
+#[derive(Message)]
+struct StoredWayBack {
+    #[prost(bytes = "bytes", tag = "1")]
+    auth_rows: Bytes,
+    #[prost(uint64, tag = "2")]
+    chosen_revision: u64,
+    #[prost(uint64, tag = "3")]
+    known_revision: u64,
+    #[prost(bool, tag = "4")]
+    has_reinstated_users: bool,
+}
+
+impl WayBack {
+    /// Starts a history with the users `auth`, which have the revision of the chosen state.
+    pub(crate) fn new(mut auth: AuthStore, known_revision: u64, now: Timestamp) -> Self {
+        // A state that cannot be read may have any higher revision, but not one for each microsecond since it went back.
+        let chosen_revision = auth.revision();
+        let now_us = now.unix_ms().unsigned_abs().saturating_mul(1000);
+        let revision = now_us.max(known_revision.saturating_add(1));
+        auth.import_state(auth.is_enabled(), revision);
+
+        Self {
+            auth,
+            chosen_revision,
+            known_revision,
+            has_reinstated_users: false,
+        }
+    }
+
+    /// Stands in for a way back that has left no record, such as a reverted disk. The cluster has the users `auth`.
+    pub(crate) fn unrecorded(auth: &AuthStore) -> Self {
+        Self {
+            auth: auth.clone(),
+            chosen_revision: auth.revision(),
+            known_revision: auth.revision(),
+            has_reinstated_users: false,
+        }
+    }
+
+    pub(crate) fn load(console: &ConsoleStore) -> Option<Self> {
+        let record = console.record(WAY_BACK_RECORD)?;
+        let stored = StoredWayBack::decode(record.value.clone()).ok()?;
+        Some(Self {
+            auth: SiteState::decode(&decode_rows(stored.auth_rows)?).auth,
+            chosen_revision: stored.chosen_revision,
+            known_revision: stored.known_revision,
+            has_reinstated_users: stored.has_reinstated_users,
+        })
+    }
+
+    /// Returns the writes of this record and of `checked`, whose other states are yet to be checked.
+    pub(crate) fn record_writes(&self, mut checked: CheckedStates) -> Vec<MetadataWrite> {
+        let stored = StoredWayBack {
+            auth_rows: encode_rows(SiteState::rows_of(self.auth.to_metadata_writes())),
+            chosen_revision: self.chosen_revision,
+            known_revision: self.known_revision,
+            has_reinstated_users: self.has_reinstated_users,
+        };
+        checked.has_gone_back = true;
+
+        let records = [
+            (WAY_BACK_RECORD, stored.encode_to_vec()),
+            (CHECKED_RECORD, checked.encode_to_vec()),
+        ];
+        let records = records.map(|(name, value)| TaskRecord {
+            name: name.to_owned(),
+            version: 1,
+            value: value.into(),
+        });
+        ConsoleStore::initial_writes(std::iter::empty(), &records)
+    }
+}
+
+/// The states in the backups that a cluster has written or has taken into account. Their revocations are not applied again,
+/// so one that an administrator has lifted stays lifted.
+#[derive(Clone, PartialEq, Message)]
+pub(crate) struct CheckedStates {
+    /// Order of the last such state of each timeline.
+    #[prost(btree_map = "uint32, int64", tag = "1")]
+    orders: BTreeMap<u32, i64>,
+    /// Whether the cluster has saved no state since a restore or a recovery.
+    #[prost(bool, tag = "2")]
+    pub(crate) has_gone_back: bool,
+}
+
+impl CheckedStates {
+    /// Returns `None` if the cluster has no such record yet.
+    pub(crate) fn load(console: &ConsoleStore) -> Option<Self> {
+        Self::decode(console.record(CHECKED_RECORD)?.value.clone()).ok()
+    }
+
+    pub(crate) fn contains(&self, state: &Entry) -> bool {
+        self.orders.get(&state.timeline.0) >= Some(&state.order)
+    }
+
+    pub(crate) fn add(&mut self, state: &Entry) {
+        let order = self.orders.entry(state.timeline.0).or_insert(state.order);
+        *order = state.order.max(*order);
+
+        if self.orders.len() > TIMELINES_MAX {
+            let oldest = self.orders.values().min().copied();
+            self.orders.retain(|_, order| Some(*order) != oldest);
+        }
+    }
+}

@@ -1,0 +1,120 @@
+//! Reads the users, the CA and the settings from the files of a host's members, without changing them.
+
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use kvorum_core::console::ConsoleStore;
+use kvorum_host::durable;
+use kvorum_member::{SITE_RECORD, SiteState};
+use kvorum_storage::RealDisk;
+use kvorum_storage::data_dir::{BACKUP_SPOOL, LOG, STATE, replaced_directories};
+use kvorum_storage::verify::{read_entries, read_tables};
+
+use super::replay::Replay;
+use super::{OfflineError, rejected};
+use crate::access::{WAY_BACK_RECORD, is_same_site};
+use crate::format::encode_rows;
+
+/// The last state in the files of a member.
+#[derive(Debug)]
+pub(crate) struct OldFiles {
+    pub(crate) dir: PathBuf,
+    /// Its CA is in the form that a backup has.
+    pub(crate) state: SiteState,
+}
+
+impl OldFiles {
+    /// Returns the readable ones of the directories in `replaced`, and of `data_dir` itself if `has_own`, that belong to the site
+    /// of `state`, oldest first. Adds a warning for each directory that cannot be read.
+    pub(crate) fn of_site(
+        data_dir: &Path,
+        has_own: bool,
+        state: &SiteState,
+        warnings: &mut Vec<String>,
+    ) -> Vec<Self> {
+        let mut dirs = replaced_directories(data_dir);
+        dirs.extend(has_own.then(|| data_dir.to_owned()));
+
+        let mut found = Vec::new();
+        for dir in dirs.iter().filter(|dir| dir.join(STATE).exists()) {
+            match Self::read(dir) {
+                Ok(files) if is_same_site(state, &files.state) => found.push(files),
+                Ok(_) => {}
+                Err(error) => {
+                    let error = error.to_string();
+                    warnings.push(format!(
+                        "the revocations in {} are unknown: {}",
+                        dir.display(),
+                        error.lines().next().unwrap_or_default()
+                    ));
+                }
+            }
+        }
+
+        found.sort_by_key(|files| files.state.auth.revision());
+        found
+    }
+
+    /// Reads the state store, and the log up to its first defect.
+    fn read(dir: &Path) -> Result<Self, OfflineError> {
+        let tables = read_tables(Arc::new(RealDisk::new(dir)))?;
+        let entries = read_entries(&RealDisk::new(dir.join(LOG)), tables.applied.0);
+
+        let mut replay = Replay::without_keys(&tables)?;
+        for (entry, index) in entries.iter().zip(tables.applied.0 + 1..) {
+            if entry.index != index || replay.apply(entry).is_err() {
+                break;
+            }
+        }
+
+        let machine = replay.machine;
+        let mut state = SiteState::of(machine.auth(), machine.ca(), machine.console());
+        state.ca = state.ca.for_restored_cluster();
+        Ok(Self {
+            dir: dir.to_owned(),
+            state,
+        })
+    }
+
+    /// Leaves this state for the member in `data_dir`, which withholds what has ended in it as soon as it has a quorum.
+    pub(crate) fn leave_for_next_start(&self, data_dir: &Path) -> Result<(), OfflineError> {
+        let SiteState {
+            auth, ca, console, ..
+        } = &self.state;
+        let names = [SITE_RECORD, WAY_BACK_RECORD];
+        let records = names.iter().filter_map(|name| console.record(name));
+
+        let mut writes = ca.to_metadata_writes();
+        writes.extend(auth.to_metadata_writes());
+        writes.extend(ConsoleStore::initial_writes(std::iter::empty(), records));
+
+        let path = left_state_path(data_dir);
+        let write = || -> io::Result<()> {
+            let mut dir = DirBuilder::new();
+            dir.recursive(true).mode(0o700);
+            dir.create(data_dir.join(BACKUP_SPOOL))?;
+            durable::write(&path, &encode_rows(SiteState::rows_of(writes)))
+        };
+        write().map_err(|error| rejected(format!("failed to write {}: {error}", path.display())))
+    }
+}
+
+/// Returns the file that [`OldFiles::leave_for_next_start`] writes.
+pub(crate) fn left_state_path(data_dir: &Path) -> PathBuf {
+    data_dir.join(BACKUP_SPOOL).join("ended-access")
+}
+
+/// Makes the member in `data_dir` withhold the access that has ended in `displaced`, the files that it has taken the place of.
+/// Its state is replicated, so it does that once it has a quorum.
+///
+/// # Errors
+/// Fails if `displaced` cannot be read, or `data_dir` cannot be written.
+pub fn keep_ended_access(data_dir: &Path, displaced: &Path) -> Result<(), OfflineError> {
+    if !displaced.join(STATE).exists() {
+        return Ok(());
+    }
+    OldFiles::read(displaced)?.leave_for_next_start(data_dir)
+}

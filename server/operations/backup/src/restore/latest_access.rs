@@ -1,0 +1,123 @@
+//! Reads the latest users, CA and settings from the backups of a site, whose timelines may disagree.
+
+use kvorum_core::ca::merge_timelines;
+use kvorum_member::SiteState;
+
+use super::access_control::LatestAccess;
+use super::error::{RestoreError, describe_branch, explain};
+use crate::access::{CheckedStates, withhold};
+use crate::backup_target::TargetError;
+use crate::catalog::Timeline;
+use crate::format::{Entry, EntryKind, TimelineId};
+use crate::site::Site;
+
+/// The last state of a timeline, or a state of a branch that is too short to be one.
+struct LastState {
+    timeline: Option<TimelineId>,
+    entry: Entry,
+    state: SiteState,
+}
+
+/// Returns the latest access, as [`merge_timelines`] decides. The site must have a state.
+pub(super) async fn read(
+    site: &Site,
+    chosen: Option<TimelineId>,
+    warnings: &mut Vec<String>,
+) -> Result<LatestAccess, RestoreError> {
+    let timelines = site.catalog.timelines();
+    let entries = site.catalog.last_states();
+    let Some(&(Some(newest), newest_state)) = entries.first() else {
+        return Err(RestoreError::NoBackups(site.folder.to_string()));
+    };
+    if newest != timelines[0].id {
+        warnings.push(format!(
+            "later files are incomplete, so certificates, revocations and settings are as of {}",
+            newest_state.time
+        ));
+    }
+
+    let wanted = chosen.unwrap_or(newest);
+    let mut checked = CheckedStates::default();
+    let mut states = Vec::new();
+    for (timeline, entry) in entries {
+        checked.add(&entry);
+        let is_required = states.is_empty() || timeline == Some(wanted);
+        match site.rows(entry).await {
+            Ok(rows) => states.push(LastState {
+                timeline,
+                entry,
+                state: SiteState::decode(&rows),
+            }),
+            Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. }))
+                if !is_required =>
+            {
+                warnings.push(format!(
+                    "the revocations of {} are unknown: {error}",
+                    describe_branch(timeline)
+                ));
+            }
+            Err(error) => return Err(explain(site, entry, error)),
+        }
+    }
+
+    let cas: Vec<_> = states.iter().map(|last| last.state.ca.clone()).collect();
+    let named = states.iter().position(|last| last.timeline == Some(wanted));
+    let merged = merge_timelines(&cas, named.unwrap_or(0));
+    if let Some(index) = merged.missed_lockout {
+        let locked = states[index].timeline;
+        if chosen.is_none() {
+            return Err(RestoreError::LockoutUndone { locked, newest });
+        }
+        warnings.push(format!(
+            "this undoes the lockout of a stolen host in {}. Repeat it before the thief can connect",
+            describe_branch(locked)
+        ));
+    }
+    if merged.has_added_revocations {
+        warnings.push(
+            "the revocations of other timelines apply too; `kvorum cert list` shows them"
+                .to_owned(),
+        );
+    }
+
+    let mut latest = states.remove(merged.base);
+    for other in states.iter().rev() {
+        withhold_concurrent(site, &timelines, &mut latest, other).await;
+    }
+
+    let own_ca = std::mem::replace(&mut latest.state.ca, merged.ca);
+    Ok(LatestAccess {
+        state: latest.state,
+        own_ca,
+        checked,
+    })
+}
+
+/// Takes from the users of `latest` what `other` has ended while both were being written, as by a member and a copy of it.
+/// What was saved before a timeline began, its cluster has already taken into account.
+async fn withhold_concurrent(
+    site: &Site,
+    timelines: &[Timeline],
+    latest: &mut LastState,
+    other: &LastState,
+) {
+    let find = |id| timelines.iter().find(|timeline| Some(timeline.id) == id);
+    let (Some(own), Some(others)) = (find(latest.timeline), find(other.timeline)) else {
+        return;
+    };
+
+    let states = || own.of_kind(EntryKind::State);
+    let shared = states().rfind(|entry| others.entries.binary_search(entry).is_ok());
+    let start = shared.or_else(|| states().next());
+    let Some(start) = start.filter(|start| start.order < other.entry.order) else {
+        return;
+    };
+
+    // Without that state, everything that `other` lacks counts as ended.
+    let base = site.rows(start).await.map(|rows| SiteState::decode(&rows));
+    let SiteState { auth, ca, .. } = &latest.state;
+    let base = base.as_ref().map_or(auth, |base| &base.auth);
+    if other.state.auth.revision() > base.revision() && !other.state.ca.lacks_lockout_of(ca) {
+        latest.state.auth = withhold(auth, base, &other.state.auth, ca.is_initialized());
+    }
+}

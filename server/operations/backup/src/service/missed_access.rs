@@ -1,0 +1,308 @@
+//! Withholds the access that a running cluster has missed the end of, because it went back to an earlier state.
+//!
+//! A recovery does not wait for the backup target, and a reverted disk runs no command at all. So before a member saves its
+//! first state, it reads those that its cluster has neither written nor checked.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::io::ErrorKind;
+use std::path::PathBuf;
+
+use kvorum_core::MemberId;
+use kvorum_core::auth::{AuthInfo, AuthStore};
+use kvorum_member::{MemberHandle, SiteState};
+use kvorum_proto::AuditOperation;
+use kvorum_proto::kvorumpb::{AuditEvent, command};
+use kvorum_trust::MemberCa as _;
+use prost::Message as _;
+use tracing::{debug, warn};
+
+use super::BackupTask;
+use super::backoff::Backoff;
+use super::error::BackupError;
+use super::writer::History as _;
+use crate::access::{
+    AccessChange, CHECKED_RECORD, CheckedStates, WayBack, confirmed_by, describe_disabled,
+    describe_keys, describe_passwords, describe_users, is_same_site, steps, withhold,
+    withhold_ended_in,
+};
+use crate::backup_target::TargetError;
+use crate::format::{DecryptionKeys, Entry, decode_rows};
+use crate::offline::left_state_path;
+use crate::site::Site;
+
+/// Name under which the audit log shows the changes.
+const ACTOR: &str = "recovery";
+
+/// Progress of this task's check of the backups.
+#[derive(Default)]
+pub(super) struct AccessCheck {
+    /// What the cluster went back to, if it did. It is known from the first quorum on.
+    start: Option<Start>,
+    /// Whether a listing had states. A running cluster does not go back, so later ones come from a concurrent writer.
+    is_done: bool,
+    /// For a member that does not write to the target.
+    backoff: Backoff,
+}
+
+struct Start {
+    /// A reverted disk leaves no record, so this is then the state of the first quorum.
+    way_back: WayBack,
+    is_recorded: bool,
+}
+
+fn own_state(handle: &MemberHandle) -> SiteState {
+    let (auth, ca) = (handle.auth().store(), handle.ca_state());
+    SiteState::of(&auth, &ca, &handle.console())
+}
+
+fn checked_states(handle: &MemberHandle) -> CheckedStates {
+    CheckedStates::load(&handle.console()).unwrap_or_default()
+}
+
+impl BackupTask {
+    /// Notes the users with which the cluster has started. Call it after a read barrier.
+    pub(super) fn note_start(&mut self) {
+        let handle = &self.handle;
+        self.access.start.get_or_insert_with(|| {
+            let recorded = WayBack::load(&handle.console());
+            let recorded = recorded.filter(|_| checked_states(handle).has_gone_back);
+            Start {
+                is_recorded: recorded.is_some(),
+                way_back: recorded.unwrap_or_else(|| WayBack::unrecorded(&handle.auth().store())),
+            }
+        });
+    }
+
+    /// Checks the backups after a restore or a recovery although no member writes them, as in a drill.
+    pub(super) async fn check_access_as_leader(&mut self) {
+        let is_due = !self.access.is_done
+            && self.access.backoff.has_elapsed()
+            && self.handle.leader() == self.handle.identity().member_id.0
+            && checked_states(&self.handle).has_gone_back;
+        if !is_due || self.handle.read_barrier().await.is_err() {
+            return;
+        }
+
+        self.note_start();
+        let result = match self.list_target().await {
+            Ok(site) => self.check_access(&site).await,
+            Err(error) => Err(error),
+        };
+        if let Err(error) = result {
+            warn!(%error, "failed to check the backups for revocations; retrying");
+        }
+        self.access.backoff.failed();
+    }
+
+    /// Withholds what has ended in the unchecked states of `site`, and records them as checked.
+    pub(super) async fn check_access(&mut self, site: &Site) -> Result<(), BackupError> {
+        let mut site = site.clone();
+        let mut unchecked = self.unchecked_states(&site);
+        if unchecked.iter().any(|state| site.catalog.is_summary(state)) {
+            site = Site::open(site.folder, &self.key, self.archive.keys()?.readers()).await?;
+            unchecked = self.unchecked_states(&site);
+        }
+
+        if let Some(start) = self.access.start.as_ref().filter(|_| !self.access.is_done) {
+            // Until the tasks of a lockout are done, the thief can write backups.
+            let is_trusted = start.is_recorded || self.handle.ca_state().lockout().is_none();
+            let own_key = self.handle.ca().member_key();
+            site.readers
+                .extend(DecryptionKeys::new(Vec::from_iter(own_key)));
+
+            let mut states = Vec::new();
+            for entry in unchecked.iter().filter(|_| is_trusted) {
+                states.extend(self.read_state(&site, *entry).await?);
+            }
+            withhold_missed(&self.handle, states, &start.way_back).await?;
+        }
+
+        let states = site.catalog.last_states();
+        self.access.is_done |= !states.is_empty();
+        let mut checked = checked_states(&self.handle);
+        states.iter().for_each(|(_, state)| checked.add(state));
+        self.save_checked(checked).await;
+        Ok(())
+    }
+
+    /// Records that this member has written the states up to `head`.
+    pub(super) async fn note_saved(&self, head: Entry) {
+        let mut checked = checked_states(&self.handle);
+        checked.add(&head);
+        checked.has_gone_back = false;
+        self.save_checked(checked).await;
+    }
+
+    /// After a failure, the next member that takes over the backups checks those states again.
+    async fn save_checked(&self, checked: CheckedStates) {
+        if self.handle.leader() != 0 && checked != checked_states(&self.handle) {
+            self.replicate(CHECKED_RECORD, checked.encode_to_vec())
+                .await;
+        }
+    }
+
+    fn unchecked_states(&self, site: &Site) -> Vec<Entry> {
+        let states = site.catalog.last_states().into_iter();
+        let states = states.map(|(_, state)| state);
+        match CheckedStates::load(&self.handle.console()) {
+            Some(checked) => states.filter(|state| !checked.contains(state)).collect(),
+            // The earlier timelines may have revocations that were lifted long ago.
+            None => states.take(1).collect(),
+        }
+    }
+
+    /// Returns `None`, and reports it, for a state that no retry can read.
+    async fn read_state(
+        &self,
+        site: &Site,
+        state: Entry,
+    ) -> Result<Option<SiteState>, BackupError> {
+        match site.rows(state).await {
+            Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. })) => {
+                warn!(%error, "failed to read the revocations of a backup");
+                let event = AuditEvent {
+                    actor: ACTOR.to_owned(),
+                    operation: AuditOperation::BackupOpened.into(),
+                    result: "failed".to_owned(),
+                    detail: format!(
+                        "the revocations and lockouts in timeline {} are unknown: repeat them, or restore with the \
+                         recovery key",
+                        state.timeline
+                    ),
+                    ..AuditEvent::default()
+                };
+                audit(&self.handle, event).await;
+                Ok(None)
+            }
+            rows => Ok(Some(SiteState::decode(&rows?))),
+        }
+    }
+}
+
+/// Withholds what has ended in saved `states`, of which the cluster that took the `way_back` knows nothing.
+async fn withhold_missed(
+    handle: &MemberHandle,
+    mut states: Vec<SiteState>,
+    way_back: &WayBack,
+) -> Result<(), BackupError> {
+    // A state without this cluster's lockout comes from an old disk, or from the thief.
+    let own_ca = handle.ca_state();
+    states.retain(|state| !state.ca.lacks_lockout_of(&own_ca));
+    states.sort_by_key(|state| std::cmp::Reverse(state.auth.revision()));
+
+    // The latest state goes first, so that its passwords are the ones that apply.
+    for mut state in states {
+        let is_reinstated =
+            way_back.has_reinstated_users && state.auth.revision() < way_back.auth.revision();
+        if is_reinstated {
+            state
+                .ca
+                .reinstate_deleted_keys(|user| way_back.auth.user(user).is_some());
+        }
+
+        let is_later = state.auth.revision() > way_back.known_revision && !is_reinstated;
+        let remaining = |current: &AuthStore| {
+            let has_ca = own_ca.is_initialized();
+            is_later.then(|| withhold(current, &way_back.auth, &state.auth, has_ca))
+        };
+        adopt(handle, &state, remaining).await?;
+    }
+    Ok(())
+}
+
+/// Withholds what has ended in the files that this member's files have taken the place of, if a command has left their state.
+pub(super) async fn withhold_left_state(handle: MemberHandle, data_dir: PathBuf) {
+    let path = left_state_path(&data_dir);
+    let rows = match fs::read(&path) {
+        Ok(content) => decode_rows(content.into()).unwrap_or_default(),
+        Err(error) if error.kind() == ErrorKind::NotFound => return,
+        Err(error) => return warn!(%error, "failed to read the revocations of earlier files"),
+    };
+    let state = SiteState::decode(&rows);
+
+    let attempt = async || -> Result<(), BackupError> {
+        handle.ready().await;
+        handle.read_barrier().await?;
+        let own = own_state(&handle);
+        if !is_same_site(&own, &state) || state.ca.lacks_lockout_of(&own.ca) {
+            return Ok(());
+        }
+
+        let remaining = |current: &AuthStore| {
+            let is_later = state.auth.revision() > current.revision();
+            is_later.then(|| withhold_ended_in(current, &state))
+        };
+        adopt(&handle, &state, remaining).await
+    };
+    let mut backoff = Backoff::default();
+    while let Err(error) = attempt().await {
+        warn!(%error, "failed to apply the revocations of earlier files; retrying");
+        backoff.failed();
+        tokio::time::sleep(backoff.remaining()).await;
+    }
+
+    if let Err(error) = fs::remove_file(&path) {
+        warn!(%error, path = %path.display(), "failed to remove file; remove it manually");
+    }
+}
+
+/// Applies the revocations and the lockout of `later`, and changes the users to what `remaining` returns. Can be repeated after a
+/// failure.
+async fn adopt(
+    handle: &MemberHandle,
+    later: &SiteState,
+    remaining: impl Fn(&AuthStore) -> Option<AuthStore>,
+) -> Result<(), BackupError> {
+    let caller = AuthInfo::internal();
+    let before = own_state(handle);
+    let members: BTreeSet<_> = handle
+        .members()
+        .iter()
+        .map(|member| MemberId(member.id))
+        .collect();
+
+    for change in before.ca.missed_revocations(&later.ca, &members) {
+        let op = command::Op::Ca(Box::new(change));
+        handle.propose(&caller, op).await?;
+    }
+    let mut changes = describe_keys(&before.ca, &handle.ca_state());
+
+    let users = handle.auth().store();
+    if let Some(next) = remaining(&users) {
+        for step in steps(&users, &next) {
+            handle.auth().change(&caller, step).await?;
+        }
+        changes.extend(describe_users(&users, &next));
+        changes.extend(describe_passwords(&users, &next));
+        changes.extend(describe_disabled(&users, &next));
+    }
+
+    for AccessChange { operation, text } in changes {
+        warn!(access = text, "withheld access that had already ended");
+        let event = AuditEvent {
+            actor: ACTOR.to_owned(),
+            operation: operation.into(),
+            result: "ok".to_owned(),
+            detail: text,
+            ..AuditEvent::default()
+        };
+        audit(handle, event).await;
+    }
+
+    let own = own_state(handle);
+    if own.ca.lacks_lockout_of(&later.ca) && !own.ca.is_locking_out() {
+        let confirmed = confirmed_by(&later.ca, &own, handle.identity().member_id);
+        let lockout = later.ca.lockout();
+        let host = lockout.map_or("unknown", |lockout| &lockout.member_name);
+        handle.ca().begin_lockout(ACTOR, host, confirmed).await?;
+        warn!(host, "repeating a lockout that this cluster had missed");
+    }
+    Ok(())
+}
+
+async fn audit(handle: &MemberHandle, event: AuditEvent) {
+    if let Err(error) = handle.audit(event).await {
+        debug!(%error, "failed to write audit event");
+    }
+}
