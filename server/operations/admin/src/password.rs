@@ -4,7 +4,7 @@ use data_encoding::HEXLOWER;
 use kvorum_admin_api::ErrorCode;
 use kvorum_member::AdminError;
 
-const BYTES_MIN: usize = 12;
+const CHARS_MIN: usize = 12;
 /// bcrypt ignores the rest.
 const BYTES_MAX: usize = 72;
 /// Random bytes in a generated password.
@@ -23,13 +23,12 @@ pub fn generate() -> Result<String, AdminError> {
 
 /// Checks the length of a new password.
 pub fn check(password: &str) -> Result<(), AdminError> {
-    let length = password.len();
-    if length < BYTES_MIN {
+    if password.chars().count() < CHARS_MIN {
         return Err(AdminError::unprocessable(format!(
-            "the password is too short: it must have at least {BYTES_MIN} characters"
+            "the password is too short: it must have at least {CHARS_MIN} characters"
         )));
     }
-    if length > BYTES_MAX {
+    if password.len() > BYTES_MAX {
         return Err(AdminError::unprocessable(format!(
             "the password is too long: the limit is {BYTES_MAX} bytes"
         )));
@@ -47,6 +46,8 @@ mod tests {
         for (password, word) in [
             ("elevenchars", "too short"),
             ("", "too short"),
+            ("пароль", "too short"),
+            (&*"я".repeat(37), "too long"),
             (&*"x7".repeat(37), "too long"),
         ] {
             let message = check(password).expect_err(password).message;
