@@ -121,27 +121,44 @@ async fn masked_values_cannot_be_guessed_or_written_back() {
 }
 
 #[tokio::test]
-async fn copying_a_masked_value_counts_as_revealing_it() {
+async fn masked_value_is_copied_or_renamed_only_to_a_masked_name() {
     let console = TestConsole::before_setup().await;
     let mut browser = with_secrets(&console).await;
     console.member.put("guess", VALUE).await;
-    let [secret, guess] = [SECRET, "guess"].map(|key| ByteString::new(key.as_bytes()));
+    let request = |action: &str, from: &str, to: &str| {
+        let is_prefix = from.ends_with('/');
+        let [from, to] = [from, to].map(|key| ByteString::new(key.as_bytes()));
+        json!({"key": to, "is_prefix": is_prefix, "source": {action: from}, "overwrite": true})
+    };
 
-    // In neither direction does the preview confirm the guess.
-    let copy = |from, to| json!({"key": to, "is_prefix": false, "source": {"copy": from}, "overwrite": true});
-    for request in [copy(&guess, &secret), copy(&secret, &guess)] {
-        let response = browser.post("/admin/v1/keys/plan", request).await;
-        let plan: KeyPlan = response.json();
-        assert_eq!((plan.unchanged, plan.overwrite), (0, 1));
-        assert!(!discloses(&response.body));
+    for action in ["copy", "rename"] {
+        for (from, to) in [(SECRET, "guess"), ("/registry/", "aside/")] {
+            let plan = request(action, from, to);
+            let preview = browser.post("/admin/v1/keys/plan", plan.clone()).await;
+            assert_error(&preview, ErrorCode::Unprocessable, "is masked");
+
+            // A client may skip the preview.
+            let apply = json!({"plan": plan, "expected_revision": 12});
+            browser.post("/admin/v1/keys/apply", apply).await;
+            let error = finished(&browser).await.error;
+            assert!(format!("{error:?}").contains("is masked"), "{error:?}");
+            let store = console.member.handle.store();
+            assert_eq!(store.index().expect("is readable").current(), 12);
+        }
     }
-    assert_eq!(disclosures(&console), [""; 0]);
 
-    let request = json!({"plan": copy(&secret, &guess), "expected_revision": 12});
-    browser.post("/admin/v1/keys/apply", request).await;
-    assert_eq!(finished(&browser).await.replaced, 1);
-    let recorded = r#"ada value revealed: "/registry/secrets/shop/db", copied to "guess""#;
-    assert_eq!(disclosures(&console), [recorded]);
+    // The preview does not confirm the guess.
+    let guess = request("copy", "guess", SECRET);
+    let response = browser.post("/admin/v1/keys/plan", guess).await;
+    let plan: KeyPlan = response.json();
+    assert_eq!((plan.unchanged, plan.overwrite), (0, 1));
+    assert!(!discloses(&response.body));
+
+    let plan = request("rename", SECRET, "/registry/secrets/shop/old");
+    let apply = json!({"plan": plan, "expected_revision": 12});
+    browser.post("/admin/v1/keys/apply", apply).await;
+    assert_eq!(finished(&browser).await.created, 1);
+    assert_eq!(disclosures(&console), [""; 0]);
 }
 
 #[tokio::test]

@@ -12,7 +12,7 @@ use super::lost_folders::SourceFolders;
 use super::source::{Reader, Scope, Source, SourceKey, StoredKeys, Wanted};
 use crate::bulk::Step;
 use crate::store::KeyChange;
-use crate::values::masking::key_mask;
+use crate::values::masking::{check_stays_masked, key_mask};
 
 /// Maximum number of exclusions. Each key is compared with all of them.
 const EXCLUSIONS_MAX: usize = 1000;
@@ -35,8 +35,6 @@ pub(super) struct Difference {
     pub(super) action: PlanAction,
     pub(super) step: Step,
     pub(super) current: Option<KeyValue>,
-    /// The masked key whose value the step copies.
-    pub(super) masked_origin: Option<Vec<u8>>,
 }
 
 impl Difference {
@@ -208,9 +206,11 @@ impl<'a> Comparison<'a> {
             return Ok(Compared::Leased(wanted.key));
         }
 
-        let origin = wanted.origin.as_ref().map(|(key, _)| key);
-        let masked_origin = origin.filter(|key| self.mask.is_masked(key)).cloned();
-        let is_masked = masked_origin.is_some() || self.mask.is_masked(&wanted.key);
+        if let Some((origin, _)) = &wanted.origin {
+            check_stays_masked(&self.mask, origin, &wanted.key)?;
+        }
+
+        let is_masked = self.mask.is_masked(&wanted.key);
         let is_rename = matches!(
             self.source,
             Source::Copy {
@@ -249,7 +249,6 @@ impl<'a> Comparison<'a> {
             action,
             step,
             current,
-            masked_origin,
         })))
     }
 
@@ -261,7 +260,6 @@ impl<'a> Comparison<'a> {
                 action: PlanAction::Delete,
                 step: deletion(key, current.mod_revision).into(),
                 current: Some(current),
-                masked_origin: None,
             })),
         })
     }

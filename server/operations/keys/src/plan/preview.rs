@@ -159,7 +159,7 @@ async fn list(
     is_detailed: bool,
 ) -> Result<PlannedKey, AdminError> {
     let key = &difference.step.change.key;
-    let is_masked = difference.masked_origin.is_some() || comparison.mask.is_masked(key);
+    let is_masked = comparison.mask.is_masked(key);
     let value_bytes = if is_detailed {
         DETAILED_BYTES
     } else {

@@ -5,14 +5,11 @@ use std::collections::HashSet;
 use kvorum_admin_api::ErrorCode;
 use kvorum_admin_api::plan::PlanAction;
 use kvorum_member::{AdminError, Error};
-use kvorum_proto::AuditOperation;
 
 use super::checks::Capacity;
 use super::compare::{Compared, Comparison, Difference};
 use super::source::Source;
 use crate::bulk::{Batch, BulkPermit};
-use crate::text::quote;
-use crate::values::masking::record_disclosure;
 
 /// Modification revision that no key has, so that a comparison with it fails.
 const NO_REVISION: i64 = -1;
@@ -54,7 +51,6 @@ impl Writer {
         permit: &BulkPermit,
     ) -> Result<(), AdminError> {
         let mut batch = Batch::new(permit);
-        let mut is_disclosure_recorded = false;
 
         // A file that was stopped appears to lack its remaining keys, so the stop is checked after each result.
         while let Some(compared) = comparison.next().await?
@@ -73,15 +69,6 @@ impl Writer {
                 }
             };
 
-            if let Some(key) = difference
-                .masked_origin
-                .as_ref()
-                .filter(|_| !is_disclosure_recorded)
-            {
-                Self::record_copy(comparison, permit, key).await?;
-                is_disclosure_recorded = true;
-            }
-
             // A transaction cannot tell a key that is still missing from one that was created and deleted again.
             let change = &mut difference.step.change;
             let store = comparison.reader.store.member.store();
@@ -98,29 +85,6 @@ impl Writer {
     fn is_selected(&self, difference: &Difference) -> bool {
         difference.action != PlanAction::Keep
             && !self.excluded.contains(&difference.step.change.key)
-    }
-
-    /// Audits that masked values are copied, starting with that of `key`. Their copies may not be masked.
-    async fn record_copy(
-        comparison: &Comparison<'_>,
-        permit: &BulkPermit,
-        key: &[u8],
-    ) -> Result<(), AdminError> {
-        let (key, to) = (quote(key), quote(&comparison.scope.key));
-        let detail = if comparison.scope.is_prefix {
-            format!("{key} and any later masked keys, copied to the prefix {to}")
-        } else {
-            format!("{key}, copied to {to}")
-        };
-
-        let member = &comparison.reader.store.member;
-        record_disclosure(
-            member,
-            permit.actor(),
-            AuditOperation::ValueRevealed,
-            detail,
-        )
-        .await
     }
 }
 

@@ -10,6 +10,8 @@ use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
 use kvorum_settings::MASKED_PREFIXES;
 
+use crate::text::quote;
+
 /// Returns the mask that is effective on this member.
 pub fn key_mask(member: &MemberHandle) -> KeyMask {
     let Some(setting) = member.settings().get(MASKED_PREFIXES) else {
@@ -18,6 +20,20 @@ pub fn key_mask(member: &MemberHandle) -> KeyMask {
 
     // The setting is validated when it is changed. If it is invalid nevertheless, mask every key.
     KeyMask::new(serde_json::from_str(&setting).unwrap_or_else(|_| vec![String::new()]))
+}
+
+/// Rejects a copy or a rename after which every listing would show a masked value.
+pub(crate) fn check_stays_masked(mask: &KeyMask, from: &[u8], to: &[u8]) -> Result<(), AdminError> {
+    if !mask.is_masked(from) || mask.is_masked(to) {
+        return Ok(());
+    }
+
+    Err(AdminError::unprocessable(format!(
+        "{} is masked, but its new name {} would not be; add the destination to {MASKED_PREFIXES} first, or choose a \
+         masked name",
+        quote(from),
+        quote(to)
+    )))
 }
 
 /// Records that masked values are about to be sent to `reader`.
