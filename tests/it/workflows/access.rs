@@ -70,6 +70,25 @@ fn access_changes_without_new_certificates() {
 }
 
 #[test]
+fn update_without_a_type_of_access_allows_no_new_writes() {
+    let dir = TestDir::new("app-mixed-access");
+    let member = Member::with_ca(&dir, "a").started();
+    let files = member.issue(&dir.path().join("shop"), "shop", &["--prefix=/a/"]);
+    run(&member, "role grant-permission app:shop read /b/ --prefix");
+
+    run(
+        &member,
+        "app update shop --prefix /a/ --prefix /b/ --prefix /c/",
+    );
+    let allowed = |request: &str| {
+        ["/a/k", "/b/k", "/c/k"]
+            .map(|key| run_as(&files, &member, &request.replace("KEY", key)).is_ok())
+    };
+    assert_eq!(allowed("get KEY"), [true; 3]);
+    assert_eq!(allowed("put KEY v"), [true, false, false]);
+}
+
+#[test]
 #[ignore = "slow tier: long"]
 fn denials_are_logged_and_listed() {
     let dir = TestDir::new("app-denials");

@@ -276,7 +276,8 @@ pub struct UpdateAccessRequest {
     pub name: String,
     /// Keys that it may access from now on, instead of the present ones.
     pub keys: KeyScope,
-    /// True to deny writes, false to allow them; `None` to leave that as it is.
+    /// True to deny writes, false to allow them; `None` to leave each prefix as it is. A new prefix then gets the type of
+    /// access that all others have, or else read access.
     #[serde(default)]
     pub read_only: Option<bool>,
 }

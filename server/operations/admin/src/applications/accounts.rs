@@ -96,6 +96,26 @@ pub(super) fn permissions(
         .collect()
 }
 
+/// Returns the permissions for these keys, without allowing anything new on a prefix that is `granted` already. Another
+/// prefix gets the type of access that all granted ones have, or else read access.
+pub(super) fn with_same_access(
+    keys: &KeyScope,
+    granted: &[Permission],
+) -> Result<Vec<Permission>, AdminError> {
+    let types: BTreeSet<i32> = granted.iter().map(|granted| granted.perm_type).collect();
+    let common = types.first().copied().filter(|_| types.len() == 1);
+
+    let mut wanted = permissions(keys, true)?;
+    for permission in &mut wanted {
+        let same = granted.iter().find(|granted| {
+            (&granted.key, &granted.range_end) == (&permission.key, &permission.range_end)
+        });
+        let kept = same.map(|granted| granted.perm_type).or(common);
+        permission.perm_type = kept.unwrap_or(permission.perm_type);
+    }
+    Ok(wanted)
+}
+
 /// Returns the next change that takes a role from the `granted` permissions to the `wanted` ones. Grants come first, so
 /// that a key that both cover is never denied in between.
 pub(super) fn permission_step(
@@ -140,6 +160,27 @@ pub(super) fn describe_access(keys: &KeyScope, is_read_only: bool) -> String {
         quoted.collect::<Vec<_>>().join(", ")
     });
     format!("{access} {}", keys.as_deref().unwrap_or("all keys"))
+}
+
+/// Describes permissions for the audit log, like [`describe_access`] for each type of access.
+pub(super) fn describe_permissions(permissions: &[Permission]) -> String {
+    let describe_keys = |permission: &Permission| match &permission.key[..] {
+        [0] => "all keys".to_owned(),
+        prefix => quote(prefix),
+    };
+    let describe_type = |(access, name): (Type, &str)| {
+        let matching = permissions.iter().filter(|one| one.perm_type() == access);
+        let keys: Vec<_> = matching.map(describe_keys).collect();
+        (!keys.is_empty()).then(|| format!("{name} {}", keys.join(", ")))
+    };
+
+    let types = [
+        (Type::Readwrite, "read and write"),
+        (Type::Read, "read"),
+        (Type::Write, "write"),
+    ];
+    let parts: Vec<_> = types.into_iter().filter_map(describe_type).collect();
+    parts.join("; ")
 }
 
 fn prefix_end(prefix: &str) -> Result<Vec<u8>, AdminError> {
@@ -247,6 +288,14 @@ impl Accounts<'_> {
         let granted = store.role(&role).map(|role| &role.key_permission);
         has_only_role
             && granted.is_some_and(|granted| permission_step(&role, granted, wanted).is_none())
+    }
+
+    /// Returns the permissions of an application's role.
+    pub(super) fn granted(&self, name: &str) -> Vec<Permission> {
+        let store = self.member.auth().store();
+        let role = store.role(&role_name(name));
+        role.map(|role| role.key_permission.clone())
+            .unwrap_or_default()
     }
 
     /// Replaces the permissions of an application's role. Can be repeated after a failure.

@@ -9,6 +9,7 @@ use kvorum_admin_api::applications::{
 use kvorum_keys::text::quote;
 use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
+use kvorum_proto::authpb::Permission;
 use kvorum_proto::kvorumpb::CertificateKind;
 use kvorum_settings::{BACKUP_TARGET, NOTIFICATION_CHANNELS};
 
@@ -127,9 +128,12 @@ pub async fn update_access(
         keys,
         read_only,
     } = request.clone();
-    let describe = move |is_read_only: Option<&bool>| {
-        let is_read_only = is_read_only.copied().or(read_only).unwrap_or_default();
-        describe(&request.name, &request.keys, is_read_only)
+    let describe = move |granted: Option<&Vec<Permission>>| match granted {
+        Some(granted) => {
+            let name = quote(request.name.as_bytes());
+            format!("{name}, {}", accounts::describe_permissions(granted))
+        }
+        None => describe(&request.name, &request.keys, read_only.unwrap_or_default()),
     };
 
     let update = async move |admin: Admin, actor| {
@@ -137,11 +141,13 @@ pub async fn update_access(
         admin.require_quorum().await?;
 
         let accounts = accounts(&admin, &actor);
-        let is_read_only = read_only.unwrap_or(accounts.find(&name)?.is_read_only());
-        accounts
-            .set_permissions(&name, &permissions(&keys, is_read_only)?)
-            .await?;
-        Ok(is_read_only)
+        accounts.find(&name)?;
+        let wanted = match read_only {
+            Some(is_read_only) => permissions(&keys, is_read_only)?,
+            None => accounts::with_same_access(&keys, &accounts.granted(&name))?,
+        };
+        accounts.set_permissions(&name, &wanted).await?;
+        Ok(wanted)
     };
     let operation = AuditOperation::ApplicationAccessChanged;
     admin
