@@ -127,6 +127,20 @@ fn cluster_ca_pages() {
         .arg(screenshots()));
 }
 
+/// The script starts the member itself.
+#[test]
+#[ignore = "slow tier"]
+fn unchanged_forms_change_nothing() {
+    let Some(scripts) = Scripts::install() else {
+        return;
+    };
+
+    run(scripts
+        .node("forms.mjs")
+        .arg(kvorum_bin())
+        .arg(screenshots()));
+}
+
 /// The script starts the demo itself.
 #[test]
 #[ignore = "slow tier"]

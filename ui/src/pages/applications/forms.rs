@@ -2,9 +2,9 @@
 
 use kvorum_admin_api::applications::{
     Application, ApplicationsResponse, CreateApplicationRequest, KeyScope, Prefixes,
-    ReissueCredentialsRequest, UpdateAccessRequest,
+    ReissueCredentialsRequest, UpdateAccessRequest, describe_keys,
 };
-use kvorum_admin_api::{UserChange, endpoints};
+use kvorum_admin_api::{GrantedAccess, KeyPermission, UserChange, endpoints};
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::components::dialogs::confirm::form::{
     Form, FormField, FormOutcome, FormValues,
@@ -42,9 +42,13 @@ fn ttl_flag(values: &FormValues) -> String {
     }
 }
 
-/// Returns the fields for the keys and the type of access, with these initial values.
-fn access_fields(keys: &KeyScope, is_read_only: bool) -> [FormField; 3] {
+/// Returns the fields for the keys and the type of access, with these initial values. The option "keep" is offered only
+/// if it is the initial one.
+fn access_fields(keys: &KeyScope, access: &str) -> [FormField; 3] {
     let prefixes = keys.prefixes();
+    let mut types = vec![("write", "Read and write"), ("read", "Read only")];
+    types.extend((access == "keep").then_some(("keep", "Keep for each prefix")));
+
     [
         FormField::select(
             "keys",
@@ -57,12 +61,7 @@ fn access_fields(keys: &KeyScope, is_read_only: bool) -> [FormField; 3] {
             .value(&prefixes.unwrap_or_default().join("\n"))
             .hint("One per line. End each prefix with a slash, because /app also matches /apple.")
             .shown_if("keys", &["prefix"]),
-        FormField::select(
-            "access",
-            "Access",
-            &[("write", "Read and write"), ("read", "Read only")],
-        )
-        .value(if is_read_only { "read" } else { "write" }),
+        FormField::select("access", "Access", &types).value(access),
     ]
 }
 
@@ -92,26 +91,72 @@ fn scope_flags(keys: &KeyScope) -> String {
     flags.collect::<Vec<_>>().join(" ")
 }
 
+/// Returns the permissions that the form's fields can show, and the others.
+fn split_permissions(all: &[KeyPermission]) -> (Vec<KeyPermission>, Vec<KeyPermission>) {
+    let has_all_keys = KeyScope::of(all) == KeyScope::All;
+    let is_line = |prefix: &str| prefix.trim() == prefix && !prefix.contains(char::is_control);
+
+    all.iter().cloned().partition(|permission| {
+        match KeyScope::of(std::slice::from_ref(permission)).prefixes() {
+            None => true,
+            Some([prefix]) => !has_all_keys && is_line(prefix),
+            Some(_) => false,
+        }
+    })
+}
+
+fn list_keys<'a>(permissions: impl Iterator<Item = &'a KeyPermission>) -> String {
+    let keys = permissions.map(|permission| describe_keys(&permission.keys));
+    keys.collect::<Vec<_>>().join(", ")
+}
+
 pub(super) fn change_access(application: &Application) -> Form {
-    let fields = access_fields(
-        &KeyScope::of(&application.permissions),
-        application.is_read_only(),
-    );
+    let (shown, others) = split_permissions(&application.permissions);
+    let own = || application.permissions.iter();
+    let access = if application.is_read_only() {
+        "read"
+    } else if own().all(|permission| permission.access == GrantedAccess::ReadWrite) {
+        "write"
+    } else {
+        "keep"
+    };
+
+    let mut fields = Vec::from(access_fields(&KeyScope::of(&shown), access));
+    if access == "keep" {
+        let writable =
+            list_keys(own().filter(|permission| permission.access != GrantedAccess::Read));
+        let note = format!(
+            "It may write only {writable}. A new prefix is read-only, unless all are write-only."
+        );
+        fields.push(FormField::note(&note).shown_if("access", &["keep"]));
+    }
+    if !others.is_empty() {
+        let note = format!(
+            "A change also removes its permission for {}.",
+            list_keys(others.iter())
+        );
+        fields.push(FormField::note(&note));
+    }
+
     let name = application.name.clone();
     let command = format!("kvorum app update {name}");
-
-    Form::new(&format!("Change access of {name}"), "Save", fields.into(), move |values| {
+    Form::edit(&format!("Change access of {name}"), fields, move |values| {
+        let access = values.get("access");
         let request = UpdateAccessRequest {
             name: name.clone(),
             keys: scope(&values),
-            read_only: Some(values.get("access") == "read"),
+            read_only: (access != "keep").then_some(access == "read"),
         };
         async move { api::call(endpoints::UpdateApplicationAccess, &request).await.map(|_| FormOutcome::Close) }
     })
     .text("Replaces the permissions of its role. The application keeps its credentials, and needs no restart.")
     .command(move |values| {
-        let access = if values.get("access") == "read" { "--read-only" } else { "--read-write" };
-        format!("{command} {} {access}", scope_flags(&scope(values)))
+        let access = match values.get("access") {
+            "read" => " --read-only",
+            "write" => " --read-write",
+            _ => "",
+        };
+        format!("{command} {}{access}", scope_flags(&scope(values)))
     })
 }
 
@@ -140,7 +185,7 @@ pub(super) fn create(state: &ApplicationsResponse) -> Form {
     let mut fields = vec![FormField::text("name", "Name").placeholder("billing")];
     fields.extend(access_fields(
         &KeyScope::Prefix(Prefixes::Many(Vec::new())),
-        false,
+        "write",
     ));
     fields.extend(credential_fields(state));
 

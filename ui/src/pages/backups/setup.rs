@@ -10,7 +10,9 @@ use kvorum_settings::{
 };
 use kvorum_ui_logic::api::ApiError;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
-use kvorum_ui_logic::components::dialogs::confirm::form::{Form, FormField, FormOutcome};
+use kvorum_ui_logic::components::dialogs::confirm::form::{
+    Form, FormField, FormOutcome, FormValues,
+};
 use kvorum_ui_logic::pages::backups::setup::{
     BUCKET, DIRECTORY, FOLDER, KIND, POLICY_SETTINGS, S3_SCHEME, S3_SETTINGS, changes, is_locked,
     value,
@@ -39,16 +41,19 @@ pub(super) fn form(overview: Arc<BackupOverview>) -> Form {
         fields.insert(0, FormField::note(&note));
     }
 
-    let tested = Arc::clone(&overview);
-    Form::new(title, "Save", fields, move |values| {
-        save(
-            changes(&overview, &values),
-            overview.recovery_public_key.is_some(),
-        )
-    })
-    .secondary("Test connection", move |values| {
-        test(changes(&tested, &values))
-    })
+    let has_key = overview.recovery_public_key.is_some();
+    let initial = FormValues::initial(&fields);
+    let edited = move |values: FormValues| changes(&overview, &initial, &values);
+    let tested = edited.clone();
+    let submit = move |values| save(edited(values), has_key);
+
+    // Without a recovery key, saving continues the setup, even if the settings are complete.
+    let form = if has_key {
+        Form::edit(title, fields, submit)
+    } else {
+        Form::new(title, "Save", fields, submit)
+    };
+    form.secondary("Test connection", move |values| test(tested(values)))
 }
 
 fn target_fields(overview: &BackupOverview) -> Vec<FormField> {

@@ -278,7 +278,8 @@ impl EditorState {
             Ok(value) => value,
             Err(error) => return self.set_error(ErrorCode::InvalidArgument, error.to_string()),
         };
-        let Some((syntax, error)) = self.syntax().zip(self.syntax_error()) else {
+        let error = self.syntax_error().filter(|_| !self.is_unchanged(&value));
+        let Some((syntax, error)) = self.syntax().zip(error) else {
             return save.run(value);
         };
 
@@ -304,6 +305,13 @@ impl EditorState {
 
     fn is_new(self) -> bool {
         self.url.with_value(|url| url.key.is_none())
+    }
+
+    /// Returns `true` if saving would only add a revision, and wake the key's watchers.
+    fn is_unchanged(self, value: &[u8]) -> bool {
+        self.expected_revision() != 0
+            && self.lease.get_untracked() == LeaseChoice::Keep
+            && self.base.with_untracked(|base| base.value == value)
     }
 
     /// Returns the expected mod revision, or 0 if the key must not exist.
@@ -341,9 +349,14 @@ impl EditorState {
                 replace_masked: is_revealed,
             };
             let url = self.url.get_value();
+            let is_unchanged = self.is_unchanged(&value);
 
             spawn_local(async move {
-                let result = put(request, lease).await;
+                let result = if is_unchanged {
+                    Ok(None)
+                } else {
+                    put(request, lease).await
+                };
                 if matches!(result, Ok(None)) {
                     draft::discard(&url);
                     let _ = context.refresh.try_update(|count| *count += 1);

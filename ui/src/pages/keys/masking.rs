@@ -79,25 +79,34 @@ fn form(config: &ClusterConfig) -> Form {
         .hint("One per line. Kubernetes Secrets are always masked.")
         .optional();
 
-    let save = |values: FormValues| async move {
-        let changes = SettingChanges::default().set(MASKED_PREFIXES, setting(&values));
-        api::call(endpoints::UpdateConfig, &UpdateConfigRequest { changes }).await?;
-        Ok(FormOutcome::Close)
+    let stored = prefixes.clone();
+    let save = move |values: FormValues| {
+        let changes = SettingChanges::default().set(MASKED_PREFIXES, setting(&stored, &values));
+        async move {
+            api::call(endpoints::UpdateConfig, &UpdateConfigRequest { changes }).await?;
+            Ok(FormOutcome::Close)
+        }
     };
-    Form::new(TITLE, "Save", vec![field], save)
+    Form::edit(TITLE, vec![field], save)
         .text(
             "The console hides the values under these prefixes until a user reveals them, which is audited. Clients \
              of the etcd API are not affected.",
         )
-        .command(|values| {
-            let value = bytes::shell_word(setting(values).as_bytes());
+        .command(move |values| {
+            let value = bytes::shell_word(setting(&prefixes, values).as_bytes());
             format!("kvorum config set {MASKED_PREFIXES} {value}")
         })
 }
 
-/// Returns the entered prefixes as a JSON array.
-fn setting(values: &FormValues) -> String {
-    let lines = values.get("prefixes").lines().map(str::trim);
-    let prefixes: Vec<&str> = lines.filter(|line| !line.is_empty()).collect();
+/// Returns the entered prefixes as a JSON array. A line that is `stored` keeps its spaces, and may be the empty prefix.
+fn setting(stored: &[String], values: &FormValues) -> String {
+    let lines = values.get("prefixes").split('\n');
+    let prefixes: Vec<&str> = lines
+        .filter_map(|line| {
+            let is_stored = stored.iter().any(|prefix| prefix == line);
+            let typed = Some(line.trim()).filter(|line| !line.is_empty());
+            is_stored.then_some(line).or(typed)
+        })
+        .collect();
     serde_json::to_string(&prefixes).unwrap_or_default()
 }

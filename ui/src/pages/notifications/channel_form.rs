@@ -59,7 +59,11 @@ pub(super) fn channel_form(old: Option<&NotificationChannel>) -> Form {
             Ok("Test notification sent.".to_owned())
         }
     };
-    Form::new(&title, "Save", fields, save).secondary("Send test", test)
+    let form = match old {
+        Some(_) => Form::edit(&title, fields, save),
+        None => Form::new(&title, "Save", fields, save),
+    };
+    form.secondary("Send test", test)
 }
 
 fn edit_fields(old: &NotificationChannel) -> Vec<FormField> {

@@ -43,8 +43,23 @@ pub fn is_locked(overview: &BackupOverview, name: &str) -> bool {
         .is_some_and(|setting| setting.is_locked)
 }
 
-/// Returns the settings that the form changes. A field that is empty or hidden unsets its setting.
-pub fn changes(overview: &BackupOverview, values: &FormValues) -> SettingChanges {
+/// Returns the settings that the user has changed since the form had the `initial` values.
+pub fn changes(
+    overview: &BackupOverview,
+    initial: &FormValues,
+    values: &FormValues,
+) -> SettingChanges {
+    // The form normalizes the target, and does not show every stored setting.
+    let unasked = differences(overview, initial);
+    let mut changes = differences(overview, values);
+    changes
+        .0
+        .retain(|name, value| unasked.0.get(name) != Some(value));
+    changes
+}
+
+/// Returns the settings that differ from the form's values. A field that is empty or hidden unsets its setting.
+fn differences(overview: &BackupOverview, values: &FormValues) -> SettingChanges {
     let input = |name: &str| values.get(name).trim();
     let target = match input(KIND) {
         BUCKET => {
@@ -89,13 +104,32 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn keeps_stored_secret_until_its_access_key_is_removed() {
-        let setting = |(name, value): (&str, &str)| BackupSetting {
+    fn setting((name, value): (&str, &str)) -> BackupSetting {
+        BackupSetting {
             name: name.to_owned(),
             value: value.to_owned(),
             is_locked: false,
+        }
+    }
+
+    #[test]
+    fn changes_only_what_was_edited() {
+        let stored = [(BACKUP_TARGET, "/mnt/b"), (BACKUP_S3_REGION, "hidden")];
+        let overview = BackupOverview {
+            settings: stored.map(setting).into(),
+            ..BackupOverview::default()
         };
+
+        let shown = [(KIND, DIRECTORY), (DIRECTORY, "/mnt/b")];
+        let edited = [shown[0], shown[1], (BACKUP_RETENTION, "9d")];
+        assert_eq!(
+            changes(&overview, &FormValues::of(&shown), &FormValues::of(&edited)),
+            SettingChanges::default().set(BACKUP_RETENTION, "9d")
+        );
+    }
+
+    #[test]
+    fn keeps_stored_secret_until_its_access_key_is_removed() {
         let stored = [
             (BACKUP_TARGET, "s3://b"),
             (BACKUP_S3_ACCESS_KEY, "id"),
@@ -113,14 +147,14 @@ mod tests {
             (BACKUP_S3_ACCESS_KEY, "id"),
         ]);
         assert_eq!(
-            changes(&overview, &moved),
+            differences(&overview, &moved),
             SettingChanges::default().set(BACKUP_TARGET, "s3://b/x")
         );
 
         let local = FormValues::of(&[(KIND, DIRECTORY), (DIRECTORY, "/mnt/b")]);
         let expected = SettingChanges::default().set(BACKUP_TARGET, "/mnt/b");
         assert_eq!(
-            changes(&overview, &local),
+            differences(&overview, &local),
             expected
                 .unset(BACKUP_S3_ACCESS_KEY)
                 .unset(BACKUP_S3_SECRET_KEY)

@@ -68,7 +68,7 @@ fn form(
             Ok(FormOutcome::Close)
         }
     };
-    Form::new(title, "Save", fields, submit)
+    Form::edit(title, fields, submit)
         .text("Changes take effect on all members without a restart. An empty field uses the default.")
         .command(move |values| command(&changes(&for_command, values)))
 }

@@ -148,7 +148,7 @@ pub(super) fn edit_roles(
     };
 
     let fields = vec![role_picker(store, &user.roles)];
-    Form::new(&format!("Roles of {}", user.name), "Save", fields, submit)
+    Form::edit(&format!("Roles of {}", user.name), fields, submit)
         .command(move |values| commands(&changes(values)))
 }
 
@@ -187,7 +187,7 @@ pub(super) fn edit_holders(
     };
 
     let to_apply = changes.clone();
-    Form::new(&title, "Save", fields, move |values| {
+    Form::edit(&title, fields, move |values| {
         apply_all(to_apply(&values), send)
     })
     .command(move |values| commands(&changes(values)))

@@ -25,8 +25,10 @@
 //! }
 //! ```
 //!
-//! `confirm.open(form)` opens a form directly, and `("Edit", form.into())` is a table row action.
+//! Use [`Form::edit`] for a form that opens with stored values. `confirm.open(form)` opens a form directly, and
+//! `("Edit", form.into())` is a table row action.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -49,6 +51,29 @@ pub const CHECKED: &str = "true";
 pub struct FormValues(pub Vec<(&'static str, String)>);
 
 impl FormValues {
+    /// Returns the values with which a form opens.
+    pub fn initial(fields: &[FormField]) -> Self {
+        Self::shown(fields, fields.iter().map(|field| &field.initial))
+    }
+
+    /// Returns the values of the fields that are shown, given the input of each.
+    fn shown<'a>(fields: &[FormField], input: impl Iterator<Item = &'a Vec<String>>) -> Self {
+        let mut values = Self::default();
+        for (field, input) in fields.iter().zip(input) {
+            if field.is_shown(&values) {
+                let entries = input.iter().map(|value| (field.name, value.clone()));
+                values.0.extend(entries);
+            }
+        }
+        values
+    }
+
+    /// Returns what a user sees of the values. Toggling a checkbox twice changes their order, or removes an empty one.
+    fn visible(&self) -> BTreeSet<&(&'static str, String)> {
+        let entries = self.0.iter();
+        entries.filter(|(_, value)| !value.is_empty()).collect()
+    }
+
     /// Returns a field's value, untrimmed. Empty if the field is hidden.
     pub fn get(&self, name: &str) -> &str {
         let found = self.0.iter().find(|(field, _)| *field == name);
@@ -273,6 +298,28 @@ impl Form {
         }
     }
 
+    /// Creates a form that edits something. Saved unchanged, it closes without calling `submit`, because its fields may
+    /// not show all that is stored, and someone else may have changed that since.
+    pub fn edit<F>(
+        title: &str,
+        fields: Vec<FormField>,
+        submit: impl Fn(FormValues) -> F + Send + Sync + 'static,
+    ) -> Self
+    where
+        F: Future<Output = Result<FormOutcome, ApiError>> + 'static,
+    {
+        let initial = FormValues::initial(&fields);
+        Self::new(title, "Save", fields, move |values| {
+            let request = (values.visible() != initial.visible()).then(|| submit(values));
+            async move {
+                match request {
+                    Some(request) => request.await,
+                    None => Ok(FormOutcome::Close),
+                }
+            }
+        })
+    }
+
     /// Sets the text below the title.
     pub fn text(mut self, text: &str) -> Self {
         text.clone_into(&mut self.text);
@@ -317,14 +364,7 @@ impl Form {
 
     /// Returns the values of the fields that are shown.
     pub fn values(&self, input: &[Vec<String>]) -> FormValues {
-        let mut values = FormValues::default();
-        for (field, input) in self.fields.iter().zip(input) {
-            if field.is_shown(&values) {
-                let entries = input.iter().map(|value| (field.name, value.clone()));
-                values.0.extend(entries);
-            }
-        }
-        values
+        FormValues::shown(&self.fields, input.iter())
     }
 
     /// Returns the input without passwords.
@@ -339,6 +379,8 @@ impl Form {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
     use super::*;
 
     fn form(kind: &str) -> Form {
@@ -356,6 +398,30 @@ mod tests {
         for (kind, expected) in [("a", ""), ("b", "hunter2")] {
             let form = form(kind);
             assert_eq!(form.values(&form.initial_input()).get("secret"), expected);
+        }
+    }
+
+    #[test]
+    fn edit_submits_only_a_change() {
+        let held = ["a", "b"].map(str::to_owned);
+        let fields = vec![
+            FormField::picker("roles", "Roles", &[], &held),
+            FormField::checkbox("remove", "Remove", false),
+        ];
+        let submitted = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&submitted);
+        let form = Form::edit("Edit", fields, move |_| {
+            counter.fetch_add(1, Ordering::Relaxed);
+            async { Ok(FormOutcome::Close) }
+        });
+
+        for (values, expected) in [
+            (form.values(&form.initial_input()), 0),
+            (FormValues::of(&[("roles", "b"), ("roles", "a")]), 0),
+            (FormValues::of(&[("roles", "a")]), 1),
+        ] {
+            drop((form.submit)(values));
+            assert_eq!(submitted.load(Ordering::Relaxed), expected);
         }
     }
 
