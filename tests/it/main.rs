@@ -7,6 +7,7 @@
 mod arbiter;
 mod auth;
 mod bad_input;
+mod broken_secrets;
 mod browser;
 mod ca;
 mod client_libraries;

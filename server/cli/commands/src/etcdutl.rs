@@ -196,7 +196,7 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
         return None;
     }
 
-    let cli = parse(args.collect()).unwrap_or_else(|error| error.exit());
+    let cli = parse(args.collect()).unwrap_or_else(|error| crate::cli::exit_with(error));
     let exit = match cli.command {
         Command::Snapshot(command) => report(match *command {
             SnapshotCommand::Save(args) => args.run(),

@@ -4,9 +4,8 @@
 //! Start reading at [`run`], and at `Command` for the list of subcommands. Each module defines its arguments and a `run`
 //! method, which usually returns the text for standard output.
 
-// Unlike the standard macro, this one does not panic if standard error is a closed pipe.
 #[macro_use(eprintln)]
-extern crate anstream;
+extern crate kvorum_ctl;
 
 mod admin;
 mod app;

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::parser::ValueSource;
 use clap::{ArgAction, ArgMatches, Args, Command};
+use kvorum_pki::redact;
 use kvorum_proto::parse_duration;
 
 use crate::cobra::like_cobra;
@@ -158,7 +159,11 @@ pub(crate) fn check_variables(command: &Command, matches: &ArgMatches) -> Result
                 .flatten()
                 .map(|value| value.to_string_lossy())
                 .collect();
-            eprintln!("{variable}={}", values.join(","));
+            let values = values.join(",");
+            match values.split_once(':').filter(|_| *id == "user") {
+                Some((name, _)) => eprintln!("{variable}={name}:{}", redact::HIDDEN),
+                None => eprintln!("{variable}={values}"),
+            }
         }
     }
 

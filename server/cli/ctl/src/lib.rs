@@ -4,9 +4,9 @@
 //! `tests/it/etcdctl` compares the two. Start reading at `commands::dispatch`; `session` connects to the members, and
 //! `output` formats responses.
 
-// Unlike the standard macro, this one does not panic if standard error is a closed pipe.
-#[macro_use(eprintln)]
-extern crate anstream;
+// First, so that its macro is in scope in the other modules.
+#[macro_use]
+mod stderr;
 
 mod client;
 mod cobra;
@@ -50,5 +50,6 @@ pub use output::table::format_table;
 pub use session::{
     Client, Credentials, EndpointOptions, ExplainFailure, FindEndpoints, credentials,
 };
+pub use stderr::{print_to_stderr, without_secrets};
 pub use tips::with_tip;
 pub use unary::{RpcResult, call};

@@ -33,7 +33,7 @@ impl KeyPair {
     /// Parses the first private key in a PEM text.
     pub fn from_pem(text: &[u8]) -> Result<Self, PkiError> {
         let mut key = PrivateKeyDer::from_pem_slice(text)
-            .map_err(|_| PkiError::Pem("no private key found".to_owned()))?;
+            .map_err(|error| PkiError::Key(pem::describe_pem_error(&error)))?;
         let result = Self::from_pkcs8(key.secret_der());
         key.zeroize();
         result

@@ -7,13 +7,14 @@
 //! URI. Only the verified public key of a signing request is used.
 //!
 //! The crate accesses neither the replicated state nor the network, except in [`acme`]. The current time is a
-//! parameter, and only [`safe_path`], [`secret_files`] and [`local_socket`] access files.
+//! parameter, and only [`safe_path`], [`secret_files`], [`redact`] and [`local_socket`] access files.
 
 pub mod acme;
 pub mod age_keys;
 pub mod csr;
 pub mod local_socket;
 pub mod recovery_key;
+pub mod redact;
 pub mod safe_path;
 pub mod seal;
 pub mod secret_files;

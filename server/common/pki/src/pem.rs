@@ -24,22 +24,23 @@ pub(crate) fn encode(label: &str, der: &[u8]) -> Zeroizing<String> {
     text
 }
 
-/// Describes a PEM error for users; the library shows bytes as numbers.
+/// Describes a PEM error for users. The library's message quotes a line of the input, which is the whole private key if
+/// the file has lost its line breaks.
 #[must_use]
 pub fn describe_pem_error(error: &Error) -> String {
-    match error {
-        Error::MissingSectionEnd { end_marker } => {
-            let marker = String::from_utf8_lossy(end_marker);
-            let marker = marker.trim_matches(|c: char| c == '-' || c.is_whitespace());
-            format!("truncated: the end marker {marker:?} is missing")
+    let reason = match error {
+        Error::Io(error) => return error.to_string(),
+        Error::MissingSectionEnd { .. } => {
+            "a BEGIN line has no END line: the file is truncated, or has lost its line breaks"
         }
-        Error::IllegalSectionStart { line } => {
-            let line = String::from_utf8_lossy(line);
-            format!("invalid section start {line:?}")
+        Error::IllegalSectionStart { .. } => {
+            "a BEGIN line does not end with five hyphens: the file may have lost its line breaks"
         }
-        Error::NoItemsFound => "no PEM section found".to_owned(),
-        other => other.to_string(),
-    }
+        Error::NoItemsFound => "no PEM section found",
+        Error::SectionTooLarge => "a PEM section is too large",
+        _ => "a PEM section is not valid base64",
+    };
+    reason.to_owned()
 }
 
 #[cfg(test)]
@@ -71,10 +72,7 @@ mod tests {
         let truncated = &text.as_bytes()[..text.len() / 2];
         let error = CertificateDer::from_pem_slice(truncated).expect_err("truncated");
         let message = describe_pem_error(&error);
-        assert!(
-            message.contains("truncated") && message.contains("CERTIFICATE"),
-            "{message}"
-        );
+        assert!(message.contains("truncated"), "{message}");
         assert!(!message.contains("67, 69"), "{message}");
 
         let error = CertificateDer::from_pem_slice(b"").expect_err("empty");

@@ -252,8 +252,11 @@ fn parse_table<T: DeserializeOwned>(
         offset = field.map(|(name, _)| name.span().start);
         field.map(|(name, value)| (name.get_ref().to_string(), json_of(value.get_ref())))
     });
-    T::deserialize(MapDeserializer::new(entries))
-        .map_err(|error: serde_json::Error| (offset, InvalidValue::new(error)))
+    T::deserialize(MapDeserializer::new(entries)).map_err(|error: serde_json::Error| {
+        // serde quotes a value of the wrong type.
+        let reason = kvorum_pki::redact::input(&error.to_string());
+        (offset, reason.into())
+    })
 }
 
 #[cfg(test)]

@@ -184,10 +184,5 @@ fn normalize(option: &SettingDefinition, value: &str) -> String {
         return units::show_bytes(bytes);
     }
 
-    let redacted = value.split_once("://").and_then(|(scheme, rest)| {
-        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let (_, host) = authority.rsplit_once('@')?;
-        Some(format!("{scheme}://…@{host}{path}"))
-    });
-    redacted.unwrap_or_else(|| value.to_owned())
+    kvorum_pki::redact::message(value)
 }

@@ -3,13 +3,14 @@
 use std::fmt;
 
 pub(crate) use kvorum_member::settings::values::InvalidValue;
+use kvorum_pki::redact;
 
 /// Quoted values are truncated to this many characters.
 const VALUE_CHARS_MAX: usize = 64;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ConfigError {
-    #[error("{key}: {} ({origin}): {reason}", quote_value(.value))]
+    #[error("{key}: {} ({origin}): {reason}", quote_setting(.key, .value))]
     Value {
         key: String,
         value: String,
@@ -29,7 +30,7 @@ pub enum ConfigError {
 
 impl ConfigError {
     pub(crate) fn new(message: impl Into<String>) -> Self {
-        Self::Other(message.into())
+        Self::Other(redact::message(&message.into()))
     }
 
     pub(crate) fn invalid_value(
@@ -42,13 +43,22 @@ impl ConfigError {
             key: key.to_owned(),
             value: value.to_owned(),
             origin: source.to_string(),
-            reason: reason.to_owned(),
+            reason: redact::message(reason),
         }
     }
 }
 
-/// Formats a value for a message: quoted, escaped and shortened.
+/// Like [`quote_value`], but hides the whole value of a setting that is a secret.
+pub(crate) fn quote_setting(name: &str, value: &str) -> String {
+    match kvorum_settings::host_setting(name) {
+        Some(setting) if setting.is_secret => redact::HIDDEN.to_owned(),
+        _ => quote_value(value),
+    }
+}
+
+/// Formats a value for a message: without secrets, quoted, escaped and shortened.
 pub(crate) fn quote_value(value: &str) -> String {
+    let value = redact::input(value);
     let mut cut: String = value.chars().take(VALUE_CHARS_MAX).collect();
     if cut.len() < value.len() {
         cut.push('…');

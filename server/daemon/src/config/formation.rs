@@ -8,14 +8,15 @@ use std::sync::Arc;
 
 use kvorum_core::formation::{DeclaredHost, HostList};
 use kvorum_peer::FormationOptions;
+use kvorum_pki::redact;
 use kvorum_pki::tls::BootstrapSecret;
 use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS};
 use kvorum_storage::data_dir::IDENTITY;
 use zeroize::Zeroizing;
 
 use super::advertise::{PEER_PORT, parse_host};
-use super::error::{ConfigError, InvalidValue};
-use super::parser::{ConfigParser, split};
+use super::error::InvalidValue;
+use super::parser::{ConfigParser, NOT_A_PATH, split};
 use super::saved_name::host_name;
 use super::sources::{ConfigSource, MergedConfig, RawValue};
 use crate::host::network::HostNetwork;
@@ -100,12 +101,10 @@ pub(crate) fn read(
     parser: &mut ConfigParser,
     data_dir: Option<&Path>,
 ) -> Option<Arc<FormationOptions>> {
-    // First, because every other error repeats the value.
+    // Also on a member, which starts despite an unusable file, and would then list the value among its settings.
     let path = parser.merged().get(BOOTSTRAP_SECRET_FILE);
-    if path.is_some_and(|path| BootstrapSecret::parse(&path.value).is_ok()) {
-        let problem =
-            format!("{BOOTSTRAP_SECRET_FILE}: expected the path of a file, not the secret itself");
-        parser.problems.push(ConfigError::new(problem));
+    if path.is_some_and(|path| redact::input(&path.value) == redact::HIDDEN) {
+        parser.add_error(BOOTSTRAP_SECRET_FILE, NOT_A_PATH);
         return None;
     }
 
@@ -172,7 +171,7 @@ fn read_bootstrap_secret(parser: &mut ConfigParser, has_member: bool) -> Option<
 /// Reads a file that holds one secret, without the line break at its end.
 pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, InvalidValue> {
     let text = fs::read_to_string(path)
-        .map_err(|error| format!("failed to read {}: {error}", path.display()))?;
+        .map_err(|error| format!("failed to read {}: {error}", redact::secret_path(path)))?;
     let mut text = Zeroizing::new(text);
     let length = text.trim_end_matches(['\r', '\n']).len();
     text.truncate(length);

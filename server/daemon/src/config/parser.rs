@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use kvorum_pki::redact;
 use kvorum_proto::parse_duration;
 use kvorum_settings::{SettingDefinition, SettingKind, host_setting};
 
@@ -14,6 +15,7 @@ use super::url::{self, ListenUrl, UnixUrl};
 
 /// Value that turns a listener off.
 const NONE: &str = "none";
+pub(super) const NOT_A_PATH: &str = "expected the path of a file, not the secret itself";
 
 #[derive(Debug)]
 pub(crate) struct ConfigParser {
@@ -151,6 +153,7 @@ impl ConfigParser {
         self.read(key, |text| match text {
             "" => Err("must not be empty".into()),
             _ if text.contains('\0') => Err("contains a NUL byte".into()),
+            _ if redact::contains_secret(text) => Err(NOT_A_PATH.into()),
             _ => Ok(PathBuf::from(text)),
         })
     }

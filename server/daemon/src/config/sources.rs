@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use kvorum_settings::{self as catalog, CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
 use toml::de::{DeTable, DeValue};
 
-use super::error::{ConfigError, quote_value};
+use super::error::{ConfigError, quote_setting, quote_value};
 
 /// Set by `cargo xtask run`, whose welcome message shows the console's setup link also in a pipe. It is not a setting.
 pub(crate) const SHOW_LINK_VARIABLE: &str = "KVORUM_SHOW_SETUP_LINK";
@@ -121,9 +121,9 @@ impl Collected {
                 self.problems.push(ConfigError::new(format!(
                     "{name}: {} sets {} but {} sets {}; specify it only once",
                     earlier.source,
-                    quote_value(&earlier.value),
+                    quote_setting(name, &earlier.value),
                     given.source,
-                    quote_value(&given.value),
+                    quote_setting(name, &given.value),
                 )));
             }
             Some(_) => {}

@@ -10,6 +10,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use kvorum_admin_api::{LogLevel, LogLine};
 use kvorum_member::AUDIT_LOG_TARGET;
+use kvorum_pki::redact;
 use kvorum_telemetry::member_names;
 use kvorum_types::Timestamp;
 use serde_json::{Map, Value};
@@ -269,7 +270,7 @@ impl Fields {
 
 impl Visit for Fields {
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let text = format!("{value:?}");
+        let text = redact::message(&format!("{value:?}"));
         // A list of plain strings is formatted like JSON, and remains a list.
         let list = text
             .starts_with('[')
@@ -279,7 +280,7 @@ impl Visit for Fields {
     }
 
     fn record_str(&mut self, field: &Field, value: &str) {
-        self.put(field, Value::String(value.to_owned()));
+        self.put(field, Value::String(redact::message(value)));
     }
 
     fn record_u64(&mut self, field: &Field, value: u64) {

@@ -3,8 +3,10 @@
 use kvorum_admin_api::ErrorCode;
 pub use kvorum_member::Actor;
 use kvorum_member::AdminError;
+use kvorum_pki::redact;
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::AuditEvent;
+use kvorum_settings::NOTIFICATION_CHANNELS;
 
 use crate::context::Admin;
 
@@ -30,6 +32,14 @@ impl From<AuditRecord> for AuditEvent {
 /// Converts a stored event for the admin API.
 #[must_use]
 pub fn api_event(event: &AuditEvent) -> kvorum_admin_api::AuditEvent {
+    // Without a cluster key, this setting has the URLs of the webhooks, whose paths may be secrets.
+    let is_setting = event.operation == AuditOperation::SettingChanged.as_str();
+    let detail = if is_setting && event.detail.starts_with(NOTIFICATION_CHANNELS) {
+        redact::input(&event.detail)
+    } else {
+        event.detail.clone()
+    };
+
     kvorum_admin_api::AuditEvent {
         number: event.number,
         unix_ms: event.unix_ms,
@@ -37,7 +47,7 @@ pub fn api_event(event: &AuditEvent) -> kvorum_admin_api::AuditEvent {
         source: event.from.clone(),
         operation: event.operation.clone(),
         result: event.result.clone(),
-        detail: event.detail.clone(),
+        detail,
     }
 }
 

@@ -11,7 +11,7 @@ use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{Empty, endpoints};
 use kvorum_host::durable;
 use kvorum_pki::recovery_key::RecoveryKey;
-use kvorum_pki::safe_path;
+use kvorum_pki::{redact, safe_path};
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, BACKUP_TARGET};
 
 use crate::client::{AdminClient, EndpointArgs};
@@ -189,7 +189,13 @@ impl SetupArgs {
             return Ok((print_new_key()?, true));
         }
 
+        // Otherwise, a new key would be saved in a file that has the old key as its name.
         let path = &self.recovery_key;
+        ensure!(
+            !redact::contains_secret(&path.to_string_lossy()),
+            "--recovery-key: expected the path of a file, not the key itself"
+        );
+
         let is_new = path.symlink_metadata().is_err();
         if is_new {
             write_new(path, &RecoveryKey::generate().to_text()).map_err(|error| {

@@ -73,19 +73,27 @@ pub(crate) struct ServeArgs {
 
 /// Parses the command line. Exits the process after printing help or a usage error.
 pub(crate) fn parse() -> CliCommand {
-    try_parse(std::env::args_os()).unwrap_or_else(|error| {
-        let Some(width) = terminal::width() else {
-            error.exit();
-        };
+    try_parse(std::env::args_os()).unwrap_or_else(|error| exit_with(error))
+}
 
-        let text = help::fit(&error.render().ansi().to_string(), width);
-        if error.use_stderr() {
-            anstream::eprint!("{text}");
-        } else {
-            anstream::print!("{text}");
-        }
-        std::process::exit(error.exit_code());
-    })
+/// Prints help or a usage error, and exits the process.
+pub(crate) fn exit_with(error: clap::Error) -> ! {
+    let error = kvorum_ctl::without_secrets(error);
+    let mut text = error.render().ansi().to_string();
+    if error.use_stderr() {
+        // Before the lines are wrapped, which could split a secret.
+        text = kvorum_pki::redact::message(&text);
+    }
+    if let Some(width) = terminal::width() {
+        text = help::fit(&text, width);
+    }
+
+    if error.use_stderr() {
+        eprintln!("{}", text.trim_end());
+    } else {
+        anstream::print!("{text}");
+    }
+    std::process::exit(error.exit_code());
 }
 
 fn try_parse(args: impl Iterator<Item = OsString>) -> Result<CliCommand, clap::Error> {

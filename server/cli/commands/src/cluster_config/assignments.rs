@@ -2,9 +2,11 @@
 
 use std::fs::File;
 use std::io::{self, Read};
+use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_admin_api::settings::SettingChanges;
+use kvorum_pki::redact;
 use kvorum_settings::{self as catalog, VALUE_BYTES_MAX};
 
 /// Returns the changes in `NAME=VALUE` or `NAME VALUE` arguments and in `NAME=FILE` arguments.
@@ -28,7 +30,7 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
         let value = pair
             .map(|(_, value)| value)
             .or_else(|| arguments.next().map(String::as_str))
-            .with_context(|| format!("missing value: write {name}=VALUE"))?;
+            .context("missing value after the last argument: write NAME=VALUE")?;
         add(name, value.to_owned())?;
     }
 
@@ -36,10 +38,11 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
         let (name, path) = argument
             .split_once('=')
             .context("--from-file expects NAME=FILE")?;
-        add(
-            name,
-            read_value(path).with_context(|| format!("failed to read {name} from {path}"))?,
-        )?;
+        let context = || {
+            let path = redact::secret_path(Path::new(path));
+            format!("failed to read {name} from {path}")
+        };
+        add(name, read_value(path).with_context(context)?)?;
     }
 
     Ok(changes)
@@ -83,7 +86,7 @@ mod tests {
     #[test]
     fn rejects_invalid_arguments_without_quoting_values() {
         for (line, expected) in [
-            ("a", "missing value"),
+            ("a=1 canary", "missing value"),
             ("a=1 a=canary", "twice"),
             ("notification-secrets=canary", "--from-file"),
             ("notification-secrets canary", "--from-file"),

@@ -53,6 +53,8 @@ impl Endpoint {
             ),
         };
 
+        // etcdctl ignores a user and password in the URL too. Errors quote the authority, so it must not have them.
+        let authority = authority.rsplit('@').next().unwrap_or_default();
         let default_host = if authority.starts_with(':') {
             "localhost"
         } else {
@@ -78,6 +80,7 @@ mod tests {
             ("http://[::1]:2379/", None, false, "[::1]:2379"),
             ("https://a:1", None, true, "a:1"),
             ("a:1", Some("ca.pem"), true, "a:1"),
+            ("https://ada:secret@a:1", None, true, "a:1"),
             (":1", None, false, "localhost:1"),
             ("https://:1", None, true, "localhost:1"),
         ] {

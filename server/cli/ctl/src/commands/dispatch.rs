@@ -25,6 +25,7 @@ use crate::flags::{GlobalFlags, check_variables, like_etcdctl};
 use crate::guard;
 use crate::output::printer::print;
 use crate::session::{ExplainFailure, FindEndpoints, Session};
+use crate::stderr::without_secrets;
 use crate::tips::with_tip;
 
 /// The etcdctl version that these commands imitate.
@@ -159,7 +160,9 @@ fn execute<S: SnapshotExtension>(
     });
     let (ctl, matches) = match parsed {
         Ok(parsed) => parsed,
-        Err(error) => return handle_parse_error(&with_tip(error, &command, &args)),
+        Err(error) => {
+            return handle_parse_error(&without_secrets(with_tip(error, &command, &args)));
+        }
     };
     check_variables(&command, &matches)?;
 

@@ -48,7 +48,7 @@ fn reports_value_and_source() {
         ("log-level", "warn", "derived"),
         (
             "console-acme-directory",
-            "https://…@ca.example/acme/directory",
+            "https://***@ca.example/acme/directory",
             "flag --console-acme-directory",
         ),
     ] {

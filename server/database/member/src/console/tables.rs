@@ -79,7 +79,12 @@ impl MemberHandle {
     ///
     /// # Errors
     /// Returns `Cluster` if the event cannot be replicated, as without a quorum.
-    pub async fn audit(&self, event: AuditEvent) -> Result<(), ConsoleRequestError> {
+    pub async fn audit(&self, mut event: AuditEvent) -> Result<(), ConsoleRequestError> {
+        // The event of a rejected request quotes it.
+        for text in [&mut event.detail, &mut event.result] {
+            *text = kvorum_pki::redact::message(text);
+        }
+
         self.console_change(Op::Audit(event)).await
     }
 

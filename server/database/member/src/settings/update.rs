@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use kvorum_admin_api::base64;
 use kvorum_admin_api::settings::SettingChanges;
+use kvorum_pki::redact;
 use kvorum_pki::seal::{self, ClusterKey};
 use kvorum_proto::kvorumpb::cluster_setting::Value;
 use kvorum_proto::kvorumpb::{ClusterSetting, SettingsUpdate};
@@ -96,6 +97,13 @@ fn stored_value(
         reason: error.to_string(),
     })?;
     if !definition.is_secret {
+        // The value is listed and audited. A file with a CA's certificate, for example, may also have its key.
+        if redact::contains_secret(text) {
+            let reason =
+                "must not contain a private key or credentials, because it is not stored encrypted"
+                    .to_owned();
+            return Err(SettingsError::Invalid { name, reason });
+        }
         return Ok(Value::Text(text.to_owned()));
     }
 

@@ -24,6 +24,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use kvorum_member::MemberHandle;
+use kvorum_pki::redact;
 use kvorum_types::shell_quote;
 use object_store::aws::AmazonS3Builder;
 use object_store::local::LocalFileSystem;
@@ -93,6 +94,10 @@ pub enum TargetError {
     ProbeMismatch(String),
     #[error("{0:?} has no bucket: use s3://BUCKET/PREFIX")]
     NoBucket(String),
+    #[error(
+        "the backup target must not contain credentials: use s3://BUCKET/PREFIX, and set the AWS_* variables"
+    )]
+    CredentialsInLocation,
     /// An object store request failed.
     #[error("{location}: {}", describe(cause))]
     Store {
@@ -168,6 +173,8 @@ fn describe(error: &object_store::Error) -> String {
         .map(|(_, rest)| rest)
         .and_then(|rest| rest.split_once("</Message>"))
         .map_or(&*text, |(message, _)| message);
+    // It may quote an endpoint with a password, and it reaches health checks and notifications.
+    let message = redact::message(message);
     message.chars().take(MESSAGE_CHARS_MAX).collect()
 }
 
@@ -222,6 +229,9 @@ impl BackupTarget {
 
         if let Some(path) = location.strip_prefix(S3) {
             let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+            if redact::contains_secret(location) {
+                return Err(TargetError::CredentialsInLocation);
+            }
             if bucket.is_empty() {
                 return Err(TargetError::NoBucket(location.to_owned()));
             }

@@ -5,6 +5,7 @@ mod go_rules;
 
 use std::collections::BTreeSet;
 use std::error::Error;
+use std::fmt::Display;
 use std::sync::Arc;
 
 use kvorum_types::Timestamp;
@@ -27,7 +28,7 @@ use super::{CLIENT_PROTOCOLS, PeerTlsConfigs};
 use crate::crypto_provider::provider;
 use crate::der::parsed;
 use crate::trust_store::{check_size, unix_time};
-use crate::{CertificateError, certificates_from_pem, certificates_to_pem};
+use crate::{CertificateError, certificates_from_pem, certificates_to_pem, describe_pem_error};
 
 /// Unusable certificate file.
 #[derive(Debug, thiserror::Error)]
@@ -341,8 +342,10 @@ fn certified_key(
 ) -> Result<Arc<SingleCertAndKey>, CertificateFileError> {
     let chain = certificates_from_pem(certificate_pem)
         .map_err(|error| CertificateFileError::Certificate(error.to_string()))?;
-    let key = PrivateKeyDer::from_pem_slice(key_pem)
-        .map_err(|error| CertificateFileError::Key(format!("contains no private key: {error}")))?;
+    let key = PrivateKeyDer::from_pem_slice(key_pem).map_err(|error| {
+        let reason = describe_pem_error(&error);
+        CertificateFileError::Key(format!("contains no private key: {reason}"))
+    })?;
     let key = provider()
         .key_provider
         .load_private_key(key)
@@ -368,11 +371,12 @@ fn certified_key(
 }
 
 fn revoked_serials(file: &[u8]) -> Result<BTreeSet<Vec<u8>>, CertificateFileError> {
-    let invalid =
-        |error: &dyn Error| CertificateFileError::Crl(format!("invalid revocation list: {error}"));
+    let invalid = |error: &dyn Display| {
+        CertificateFileError::Crl(format!("invalid revocation list: {error}"))
+    };
     let mut lists = CertificateRevocationListDer::pem_slice_iter(file)
         .collect::<Result<Vec<_>, _>>()
-        .map_err(|error| invalid(&error))?;
+        .map_err(|error| invalid(&describe_pem_error(&error)))?;
     if lists.is_empty() {
         lists.push(file.to_vec().into());
     }
