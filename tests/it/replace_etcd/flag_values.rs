@@ -1,4 +1,4 @@
-//! Property: `kvorum etcd` starts with every flag value that etcd starts with.
+//! Property: `kvorum etcd` starts with every flag value that etcd starts with, except for a restriction that etcd ignores.
 
 use std::path::Path;
 use std::process::Command;
@@ -71,7 +71,13 @@ fn check(step: usize) {
     let differences: Vec<String> = pairs
         .step_by(step)
         .filter_map(|flag| {
-            let log = start(&kvorum, &flag).err()?;
+            // All URLs are plaintext here, so no certificate can be verified.
+            let is_intended = |log: &String| {
+                log.contains("URLs are plaintext and unauthenticated; use https://, or remove")
+            };
+            let log = start(&kvorum, &flag)
+                .err()
+                .filter(|log| !is_intended(log))?;
             start(&etcd, &flag).ok().map(|()| format!("{flag}: {log}"))
         })
         .collect();

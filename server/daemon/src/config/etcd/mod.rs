@@ -5,6 +5,7 @@ mod command_line;
 mod default_urls;
 mod file;
 mod flags;
+mod restrictions;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -50,6 +51,7 @@ pub fn read(
                 .warnings
                 .extend(overridden_by_file(flags, &environment));
             translation.add_file(file.into());
+            translation.check_overridden(flags, &environment);
         }
         None => {
             for (flag, value) in &flags.given {
@@ -211,16 +213,15 @@ fn choose_certificates(
     warnings: &mut Vec<String>,
 ) -> Result<bool, Vec<ConfigError>> {
     let mut choose = |side: &tls::Side| {
-        warnings.extend(side.remove_unused(merged));
+        warnings.extend(side.remove_unused(merged, is_on)?);
         if is_on(side.auto_tls) && !side.has_files(merged) {
-            side.use_self_signed(merged, dir, warnings)
-                .map_err(|error| vec![error])
+            side.use_self_signed(merged, dir, is_on)
         } else {
             Ok(false)
         }
     };
-    choose(&tls::CLIENTS)?;
-    let peer_auto_tls = choose(&tls::PEERS)?;
+    choose(&tls::CLIENTS).map_err(|error| vec![error])?;
+    let peer_auto_tls = choose(&tls::PEERS).map_err(|error| vec![error])?;
 
     let is_secure = |key| {
         merged
@@ -262,6 +263,12 @@ fn plain_urls(merged: &MergedConfig) -> Option<String> {
     ))
 }
 
+/// Returns the flag that an environment variable sets.
+fn flag_of(variable: &str) -> Option<&'static EtcdFlag> {
+    let name = variable.strip_prefix(VARIABLE_PREFIX)?;
+    flags::find(&name.to_lowercase().replace('_', "-"))
+}
+
 /// Values of the flags that only etcd has, by name.
 type EtcdOnlyValues = BTreeMap<&'static str, String>;
 
@@ -294,18 +301,23 @@ impl Translation {
 
     fn add_variables(&mut self, environment: &[(OsString, OsString)]) {
         for (name, value) in environment {
-            let (Some(name), Some(value)) = (name.to_str(), value.to_str()) else {
-                continue;
-            };
-            let Some(flag) = name.strip_prefix(VARIABLE_PREFIX) else {
+            let name = name.to_string_lossy();
+            let Some(setting) = name.strip_prefix(VARIABLE_PREFIX) else {
                 continue;
             };
 
-            match flags::find(&flag.to_lowercase().replace('_', "-")) {
-                Some(flag) => self.add(flag, value, ConfigSource::Variable(name.to_owned())),
-                None => self
-                    .warnings
-                    .push(format!("unknown variable {name} has no effect")),
+            let source = ConfigSource::Variable(name.to_string());
+            match (flag_of(&name), value.to_str()) {
+                (Some(flag), Some(value)) => self.add(flag, value, source),
+                (Some(_), None) => {
+                    let error = ConfigError::new(format!("{source}: is not valid UTF-8"));
+                    self.collected.problems.push(error);
+                }
+                (None, _) => {
+                    let value = value.to_string_lossy();
+                    let is_restriction = restrictions::may_be_meant_by(setting, &value, &source);
+                    self.add_unknown(&source.to_string(), is_restriction);
+                }
             }
         }
     }
@@ -324,10 +336,50 @@ impl Translation {
             let source = ConfigSource::File(path.clone(), given.line);
             match flags::find(&given.name) {
                 Some(flag) => self.add(flag, &given.value, source),
-                None => self.warnings.push(format!(
-                    "unknown setting {} ({source}) has no effect",
-                    quote_value(&given.name)
-                )),
+                None => {
+                    let setting = format!("setting {} ({source})", quote_value(&given.name));
+                    let is_restriction = !given.is_aliased
+                        && restrictions::may_be_meant_by(&given.name, &given.value, &source);
+                    self.add_unknown(&setting, is_restriction);
+                }
+            }
+        }
+    }
+
+    fn add_unknown(&mut self, setting: &str, is_restriction: bool) {
+        if is_restriction {
+            let reason = "correct its name or place, or remove it";
+            let error = restrictions::ignored(&format!("unknown {setting}"), reason);
+            self.collected.problems.push(error);
+        } else {
+            self.warnings
+                .push(format!("unknown {setting} has no effect"));
+        }
+    }
+
+    /// Rejects the restrictions among the flags and variables that the configuration file does not repeat.
+    fn check_overridden(&mut self, flags: &EtcdFlags, environment: &[(OsString, OsString)]) {
+        let given = flags.given.iter();
+        let given =
+            given.map(|(flag, value)| (*flag, value.clone(), ConfigSource::Flag(flag.name)));
+        let variables = environment.iter().filter_map(|(name, value)| {
+            let name = name.to_str()?;
+            let source = ConfigSource::Variable(name.to_owned());
+            Some((flag_of(name)?, value.to_string_lossy().into_owned(), source))
+        });
+
+        for (flag, value, source) in given.chain(variables) {
+            let in_file = match flag.effect {
+                Effect::Is(name) => self.collected.get(name),
+                _ => self.etcd_only.get(flag.name).map(String::as_str),
+            };
+            let converted = values::convert(flag, &value, &source).ok().flatten();
+            let is_repeated = in_file.is_some() && in_file == converted.as_deref();
+
+            if restrictions::is_set_by(flag, &value, &source) && !is_repeated {
+                let reason = "a configuration file replaces all flags and ETCD_ variables; set it in the file instead";
+                let error = restrictions::ignored(&source.to_string(), reason);
+                self.collected.problems.push(error);
             }
         }
     }
@@ -375,7 +427,8 @@ impl Translation {
                 quote_value(&value)
             )),
             Effect::Rejected(reason) => {
-                let error = ConfigError::invalid_value(flag.name, &source, &value, reason);
+                // The value of a discovery flag may be a token.
+                let error = ConfigError::new(format!("{} ({source}): {reason}", flag.name));
                 self.bootstrap_errors.push(error);
             }
         }

@@ -284,6 +284,97 @@ fn nested_keys_map_to_prefixed_flags() {
     }
 }
 
+/// Reads a configuration file beside these flags.
+fn read_file(text: &str, args: &str) -> anyhow::Result<HostSettings> {
+    let dir = TempDir::new();
+    let file = dir.write("etcd.yaml", text);
+    read_with(&format!("--config-file={file} {args}"), &[])
+}
+
+/// The expected values are those of etcd's YAML library.
+#[test]
+fn merges_keys_as_etcd_does() {
+    let anchors = "x-a: &a {name: a, max-txn-ops: 200}\nx-b: &b {name: b, cors: 'http://b'}\n\
+                   x-c: &c {<<: *b, name: c}\nx-origin: {cors: &origin 'http://d'}\nx-used: [*origin]\n";
+    for (text, name, operations) in [
+        ("<<: [*a, *c]", "a", "200"),
+        ("<<: [*c, *a]", "c", "200"),
+        ("<<: *c\nname: own", "own", "128"),
+        ("name: own\n<<: *c", "c", "128"),
+    ] {
+        let config = read_file(&format!("{anchors}{text}"), "").expect(text);
+        let values = ["name", "max-txn-ops", "cors"].map(|name| value(&config, name));
+        let expected = [name, operations, "http://b"].map(|text| Some(text.to_owned()));
+        assert_eq!(values, expected, "{text}");
+    }
+
+    let dir = TempDir::new();
+    let Pair { cert, key } = Pair::valid(&dir);
+    let text = format!(
+        "x-tls: &tls\n  client-cert-auth: true\n  trusted-ca-file: {cert}\nlisten-client-urls: https://127.0.0.1:1\n\
+         client-transport-security:\n  <<: *tls\n  cert-file: {cert}\n  key-file: {key}\n"
+    );
+    let config = read_file(&text, "").expect("accepted");
+    assert!(config.certificate_users);
+    assert_eq!(value(&config, "trusted-ca-file"), Some(cert));
+}
+
+#[test]
+fn ignored_restriction_stops_the_start() {
+    const IGNORED: &str = "more open than configured";
+    let assert_rejected = |result: anyhow::Result<HostSettings>, case: &str, part: &str| {
+        let error = result.expect_err(case).to_string();
+        assert!(error.contains(part), "{case}: {error}");
+    };
+
+    for (text, part) in [
+        ("client-cert-auht: true", IGNORED),
+        ("client_cert_auth: true", IGNORED),
+        ("allowed-cn: [a]", IGNORED),
+        ("client-transport-security: {verify: true}", IGNORED),
+        ("client-transport-securty: {auto-tls: true}", IGNORED),
+        (
+            "etcd: {peer-transport-security: {allowed-cn: [a]}}",
+            IGNORED,
+        ),
+        ("x-unused: &a {client-cert-auth: true}", IGNORED),
+        ("ClientTLSInfo: {CRLFile: a}", IGNORED),
+        ("name: a\n---\ntls-min-version: TLS1.3", IGNORED),
+        ("cors: 'http://a'\n<<: {cors: '*'}", "the first key"),
+        ("<<: a", "takes a mapping"),
+        ("peer-transport-security: {allowed-cn: ['a, b']}", "comma"),
+    ] {
+        assert_rejected(read_file(text, ""), text, part);
+    }
+
+    for args in ["--client-cert-auth", "--tls-min-version=TLS1.3"] {
+        assert_rejected(read_file("name: a", args), args, IGNORED);
+    }
+    for args in [
+        "--client-cert-auth",
+        "--trusted-ca-file=a",
+        "--peer-client-cert-auth",
+        "--peer-auto-tls --listen-peer-urls=https://127.0.0.1:1 --peer-cert-allowed-cn=a",
+    ] {
+        assert_rejected(read_with(args, &[]), args, IGNORED);
+    }
+    for name in ["ETCD_CA_FILE", "ETCD_CLIENT_CERTS_AUTH"] {
+        assert_rejected(read_with("", &[(name, "true")]), name, IGNORED);
+    }
+}
+
+#[test]
+fn other_ignored_settings_only_warn() {
+    let text = "proxy: 'off'\ntls-min-version: TLS1.3\n\
+                client-transport-security: {ca-file: , verify: false, skip-client-san-verification: true}";
+    let args = "--tls-min-version=TLS1.3 --client-cert-auth=false --cors=* --name=a";
+    read_file(text, args).expect("accepted");
+
+    let variables = ["ETCD_PORT", "ETCD_CERT", "ETCD_CA_CERT_FILE"].map(|name| (name, "a"));
+    let config = read_with("--cert-file=a --key-file=b", &variables).expect("accepted");
+    assert_eq!(config.warnings.len(), 4, "{:?}", config.warnings);
+}
+
 /// Renders the manual's list of etcd flags.
 fn manual_text() -> String {
     let mut same = Vec::new();

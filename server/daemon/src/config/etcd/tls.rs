@@ -8,6 +8,7 @@ use kvorum_core::membership::PeerUrl;
 use kvorum_pki::secret_files::{self, SECRET_MODE};
 use kvorum_settings as catalog;
 
+use super::restrictions;
 use crate::config::error::ConfigError;
 use crate::config::parser::split;
 use crate::config::sources::{ConfigSource, MergedConfig, RawValue};
@@ -18,6 +19,8 @@ pub(super) struct Side {
     name: &'static str,
     /// Flag that enables a self-signed certificate.
     pub(super) auto_tls: &'static str,
+    /// Flag that requires a certificate of the remote side.
+    cert_auth: &'static str,
     urls: &'static [&'static str],
     cert_and_key: [&'static str; 2],
     /// Settings for verifying the remote side.
@@ -27,6 +30,7 @@ pub(super) struct Side {
 pub(super) const CLIENTS: Side = Side {
     name: "client",
     auto_tls: "auto-tls",
+    cert_auth: catalog::CLIENT_CERT_AUTH,
     urls: &[
         catalog::LISTEN_CLIENT_URLS,
         catalog::ADVERTISE_CLIENT_URLS,
@@ -45,6 +49,7 @@ pub(super) const CLIENTS: Side = Side {
 pub(super) const PEERS: Side = Side {
     name: "peer",
     auto_tls: "peer-auto-tls",
+    cert_auth: "peer-client-cert-auth",
     urls: &[
         catalog::LISTEN_PEER_URLS,
         catalog::INITIAL_ADVERTISE_PEER_URLS,
@@ -71,32 +76,60 @@ impl Side {
         self.cert_and_key.iter().any(|key| merged.contains_key(key))
     }
 
-    /// Removes the certificate settings if no URL has TLS. Returns a warning if there were any.
-    pub(super) fn remove_unused(&self, merged: &mut MergedConfig) -> Option<String> {
+    /// Fails if a setting demands that the remote side is verified, which is impossible for this reason.
+    fn check_unverified(
+        &self,
+        merged: &MergedConfig,
+        is_on: &dyn Fn(&'static str) -> bool,
+        reason: &str,
+    ) -> Result<(), ConfigError> {
+        let is_required = |key: &&'static str| {
+            is_on(key) || merged.get(key).is_some_and(|given| given.value == "true")
+        };
+        let settings = self.verification.iter().copied();
+        let demanded: Vec<_> = settings
+            .filter(|key| merged.contains_key(key))
+            .chain(Some(self.cert_auth).filter(is_required))
+            .collect();
+
+        if demanded.is_empty() {
+            return Ok(());
+        }
+        Err(restrictions::ignored(&demanded.join(", "), reason))
+    }
+
+    /// Removes the certificate and the key if no URL has TLS. Returns a warning if there were any.
+    pub(super) fn remove_unused(
+        &self,
+        merged: &mut MergedConfig,
+        is_on: &dyn Fn(&'static str) -> bool,
+    ) -> Result<Option<String>, ConfigError> {
         if merged.contains_key(catalog::ADVERTISE)
             || self.urls(merged).iter().any(|url| url.is_https)
         {
-            return None;
+            return Ok(None);
         }
+        let reason = format!(
+            "all {} URLs are plaintext and unauthenticated; use https://",
+            self.name
+        );
 
-        // A member that listens without TLS may still dial its peers with TLS.
+        // On its way to TLS, a member still listens without it, but already dials some peers with it.
         let has_pair = self.cert_and_key.iter().all(|key| merged.contains_key(key));
         if self.name == PEERS.name && has_pair {
-            return None;
+            return Ok(Some(reason));
         }
 
-        let keys = self.cert_and_key.iter().chain(self.verification);
-        let removed: Vec<_> = keys
-            .filter(|key| merged.remove(*key).is_some())
-            .copied()
+        self.check_unverified(
+            merged,
+            is_on,
+            &format!("{reason}, or remove these settings"),
+        )?;
+        let removed: Vec<_> = (self.cert_and_key.into_iter())
+            .filter(|key| merged.remove(key).is_some())
             .collect();
-        (!removed.is_empty()).then(|| {
-            format!(
-                "{}: no effect, because all {} URLs are plaintext and unauthenticated; use https://",
-                removed.join(", "),
-                self.name
-            )
-        })
+        Ok((!removed.is_empty())
+            .then(|| format!("{}: no effect, because {reason}", removed.join(", "))))
     }
 
     /// Configures a self-signed certificate, generating it if necessary. Returns `false` if the member instead keeps
@@ -105,15 +138,22 @@ impl Side {
         &self,
         merged: &mut MergedConfig,
         dir: &EtcdDir,
-        warnings: &mut Vec<String>,
+        is_on: &dyn Fn(&'static str) -> bool,
     ) -> Result<bool, ConfigError> {
         let fixtures = dir.fixtures_dir(self.name);
         let paths = ["cert.pem", "key.pem"].map(|name| fixtures.join(name));
-        if !paths.iter().all(|path| path.exists()) {
-            if dir.has_cluster_ca() {
-                return Ok(false);
-            }
+        let has_files = paths.iter().all(|path| path.exists());
+        if !has_files && dir.has_cluster_ca() {
+            return Ok(false);
+        }
 
+        if self.name == PEERS.name {
+            let reason = "the self-signed certificates of peer-auto-tls cannot be verified; set peer-cert-file and \
+                          peer-key-file, or remove these settings";
+            self.check_unverified(merged, is_on, reason)?;
+        }
+
+        if !has_files {
             let names = self
                 .urls(merged)
                 .into_iter()
@@ -131,17 +171,6 @@ impl Side {
             let value = path.display().to_string();
             let source = ConfigSource::Flag(self.auto_tls);
             merged.insert(key, RawValue { value, source });
-        }
-
-        // The peers' certificates are self-signed too, so they cannot be verified.
-        if self.name == PEERS.name {
-            let removed = self
-                .verification
-                .iter()
-                .filter(|key| merged.remove(*key).is_some());
-            warnings.extend(
-                removed.map(|key| format!("{key}: no effect with peer-auto-tls, as in etcd")),
-            );
         }
 
         Ok(true)
