@@ -149,6 +149,7 @@ fn level_1_backup_restores() {
 
 /// The logs end at the indexes 84, 82 and 57, and the state stores at 39, 13 and 57. No majority has the last put.
 #[test]
+#[ignore = "slow tier: long"]
 fn level_1_members_that_stopped_at_different_indexes_converge() {
     // Their addresses are in the fixture.
     let _addresses = lock_tool_dir("level-1-cluster");
@@ -191,16 +192,12 @@ fn level_1_members_that_stopped_at_different_indexes_converge() {
             assert!(!member.log().contains("corrupt"), "{}", member.log());
         }
 
-        let hash = |member: &Member| {
-            let printed = member.run_ok(&["ctl", "endpoint", "hashkv", "--rev=33"]);
-            printed
-                .split_once(", ")
-                .expect("the hash follows the endpoint")
-                .1
-                .to_owned()
-        };
-        let hashes: Vec<_> = cluster.members.iter().map(hash).collect();
-        assert!(hashes.iter().all(|hash| *hash == hashes[0]), "{hashes:?}");
+        let printed = cluster.members[0].run_ok(&["ctl", "endpoint", "hashkv", "--cluster"]);
+        let hashes: Vec<_> = printed
+            .lines()
+            .filter_map(|line| Some(line.split_once(", ")?.1))
+            .collect();
+        assert_eq!(hashes, [hashes[0]; 3]);
     }
 }
 
