@@ -5,11 +5,11 @@ use kvorum_proto::etcdserverpb as pb;
 use kvorum_test_support::{Rng, scaled, seeded_rng};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
-use kvorum_tests::rpc::Duplex;
+use kvorum_tests::rpc::{Duplex, Raw};
 use pb::request_op::Request;
 use tokio::task::JoinSet;
 
-use super::memory_usage::FIXED_THREADS;
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes};
 use super::ordinary_mixes::run_mix;
 use super::small_cluster::{LARGE_KEYS, LARGE_VALUE_BYTES, assert_within_limit, fill, start};
 use crate::support::compare::{get, op, put, range, txn};
@@ -96,6 +96,26 @@ async fn expensive_transactions_keep_all_members_within_the_limit() {
     cluster.restart(1);
     cluster.wait_converged().await;
     assert_within_limit(&cluster, "after the replay");
+}
+
+#[tokio::test]
+async fn rejected_transaction_is_not_decoded_for_the_log_of_slow_requests() {
+    let dir = TestDir::new("oversized-txn");
+    let flags = ["--memory-limit=64MiB", FIXED_THREADS];
+    let member = Member::plain(&dir).flags(flags).started();
+
+    // A development build takes long enough to count these for the request to be slow.
+    let empty_operations = Raw([0x12, 0].repeat(750_000).into());
+    let rpc = member.rpc().await;
+    let rejected =
+        rpc.call_with::<_, ()>("/etcdserverpb.KV/Txn", empty_operations, Default::default());
+    let status = rejected.await.expect_err("too many");
+    assert!(status.message().contains("too many operations"), "{status}");
+
+    if has_peak_or_skip() {
+        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        assert!(mib < 64, "{mib} MiB");
+    }
 }
 
 #[tokio::test]

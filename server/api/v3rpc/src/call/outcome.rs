@@ -6,15 +6,17 @@ use std::time::Instant;
 use bytes::Bytes;
 use kvorum_core::auth::required_permissions;
 use kvorum_member::AuthInfo;
+use kvorum_proto::etcdserverpb::request_op::Request as Operation;
 use kvorum_proto::etcdserverpb::{RequestOp, TxnRequest};
 use kvorum_telemetry::clients::instances::AttemptKind;
+use prost::Message;
 
-use crate::call::slow_request::operation;
 use crate::call::traffic::first_key;
 use crate::connection::info::ConnectionInfo;
 use crate::connection::instance::Attempt;
 use crate::context::IoContext;
 use crate::error::{Code, Status};
+use crate::limits::txn::{DECODED_BYTES_MIN, decoded_bytes};
 use crate::route::{Route, Unary};
 use crate::services::kv::TxnFacts;
 
@@ -74,5 +76,20 @@ impl IdentifiedCall<'_> {
 
     fn reads_probe_key(&self) -> bool {
         self.rpc == Unary::Range && first_key(self.rpc, self.message) == Some(PROBE_KEY)
+    }
+}
+
+/// Returns the request of a KV call, unless it would need a reservation. The call has released its own.
+fn operation(rpc: Unary, message: Bytes) -> Option<Operation> {
+    match rpc {
+        Unary::Range => Message::decode(message).map(Operation::RequestRange).ok(),
+        Unary::Put => Message::decode(message).map(Operation::RequestPut).ok(),
+        Unary::DeleteRange => Message::decode(message)
+            .map(Operation::RequestDeleteRange)
+            .ok(),
+        Unary::Txn if decoded_bytes(&message) <= DECODED_BYTES_MIN => {
+            Message::decode(message).map(Operation::RequestTxn).ok()
+        }
+        _ => None,
     }
 }

@@ -269,7 +269,7 @@ async fn handle_call<'a>(
 
     let sent_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);
     traffic::record_call(cx, route, &completed, sent_bytes);
-    slow_request::record(cx, route, completed);
+    slow_request::record(cx, route, completed, is_read_only_txn);
     result.map(|response| (response, permit))
 }
 
