@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
+use kvorum_core::mvcc::Event;
 pub(crate) use kvorum_core::replica::{ReplicaRequest, ReplicaResponse};
 use kvorum_core::watch::EventBatch;
 use kvorum_core::{Error, RequestId};
@@ -21,7 +22,7 @@ struct ResponseWaiter {
 struct InboundBatch {
     responses: Vec<(RequestId, ReplicaResponse)>,
     batches: Vec<Arc<EventBatch>>,
-    /// Number of events in all batches.
+    /// Number of events in all batches. A large one counts as many small ones.
     events: usize,
 }
 
@@ -159,7 +160,8 @@ impl ReplicaChannel {
                 incoming.batches.clear();
                 incoming.events = 0;
             }
-            incoming.events += batch.events.len();
+            let weight = |event: &Event| 1 + event.record.kv.len() / EVENT_BYTES;
+            incoming.events += batch.events.iter().map(weight).sum::<usize>();
             incoming.batches.push(batch.clone());
         }
 
