@@ -15,6 +15,9 @@ use crate::state::turns::FULL_TURN;
 const CHEAP_WORK: usize = 16 * 1024;
 /// Number of bytes that take as long to write as a visit of an index entry.
 const BYTES_PER_VISIT: usize = 4;
+/// Estimated memory of a write that fits beside a large pool, in addition to a fifth of its size. The estimate is half again as
+/// much as a member without watchers takes, and the reserve is a seventh of the pool plus the unflushed records.
+const FIXED_RESERVE_BYTES: usize = 128 << 20;
 
 /// What it takes to apply a write.
 #[derive(Clone, Copy, Debug)]
@@ -68,10 +71,12 @@ impl MemberHandle {
         cost: Cost,
         reservation: &mut MemoryReservation,
     ) -> Result<(), Error> {
-        // The other members do not shrink their caches for it, and those take up to half of their unused memory.
+        // The other members do not shrink their caches for it, and those take up to half of their unused memory. If their
+        // pools are full of responses instead, it must fit into their reserves.
+        let reserve_bytes = self.shared.options.pool_bytes / 5 + FIXED_RESERVE_BYTES;
         let bytes = cost.memory_bytes;
         if bytes > REPLY_FREE_BYTES
-            && bytes > reservation.ceiling_bytes() / 2
+            && bytes > reserve_bytes.min(reservation.ceiling_bytes() / 2)
             && self.members().len() > 1
         {
             return Err(Error::TooManyKeys);
