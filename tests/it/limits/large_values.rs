@@ -76,10 +76,10 @@ async fn large_values_after_small_ones_stay_within_the_limit() {
     rpc.call(delete).await.expect("it is deleted");
     let response = stream.next().await;
     check("a watch with previous values");
-    assert!(
-        response
-            .expect("the stream is open")
-            .cancel_reason
-            .contains("prev_kv")
-    );
+
+    // They are more than the whole limit.
+    let events = response.expect("the stream is open").events;
+    let previous = events.iter().flat_map(|event| &event.prev_kv);
+    let bytes: usize = previous.map(|pair| pair.value.len()).sum();
+    assert_eq!(bytes, LARGE_KEYS << 20);
 }

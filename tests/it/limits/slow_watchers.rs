@@ -1,6 +1,8 @@
 //! A thousand watch streams, a hundred of which are not read. The others must not be affected, the member's memory
-//! must be bounded, and streams that are read again must get every event once and in order.
+//! must be bounded, and streams that are read again must get every event once and in order. The same for one huge revision.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant};
@@ -13,7 +15,7 @@ use kvorum_tests::rpc::{Duplex, Rpc};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::memory_usage::{FIXED_THREADS, status_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes, status_bytes};
 use crate::support::compare::put;
 
 const READERS: usize = 900;
@@ -237,4 +239,82 @@ async fn stalled_watchers_lose_no_events_and_delay_no_others() {
         peak >> 20,
     );
     assert!(peak < 512 << 20, "peak resident memory: {peak} bytes");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow tier: long"]
+async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
+    const KEYS: usize = 40;
+    const VALUE_BYTES: usize = 100_000;
+
+    let dir = TestDir::new("stalled-previous");
+    let flags = ["--memory-limit=64MiB", FIXED_THREADS];
+    let member = Member::plain(&dir).flags(flags).started();
+    let rpc = member.rpc().await;
+    for number in 0..KEYS {
+        let request = put(&format!("k{number:02}"), &"v".repeat(VALUE_BYTES));
+        rpc.call(request).await.expect("it fits");
+    }
+
+    // Each has a range of its own, so that they share nothing.
+    let mut streams = Vec::new();
+    let mut sockets = Vec::new();
+    for number in 0..20 {
+        let mut stream = member.rpc().await.open::<pb::WatchRequest>();
+        let request = pb::WatchCreateRequest {
+            key: "k".into(),
+            range_end: format!("l{number}").into(),
+            prev_kv: true,
+            ..Default::default()
+        };
+        stream.create(request).await;
+        assert!(stream.next().await.expect("it is open").created);
+        streams.push(stream);
+
+        // From "k" to "m" and two more bytes.
+        let body = format!(
+            r#"{{"create_request":{{"key":"aw==","range_end":"bW{number:02}","prev_kv":true}}}}"#
+        );
+        let mut socket = TcpStream::connect(member.address()).expect("it listens");
+        socket
+            .set_read_timeout(Some(RESPONSE_TIMEOUT))
+            .expect("a socket");
+        let head = format!(
+            "POST /v3/watch HTTP/1.0\r\nHost: localhost\r\nContent-Length: {}",
+            body.len()
+        );
+        write!(socket, "{head}\r\n\r\n{body}").expect("it is open");
+
+        let mut lines = BufReader::new(socket)
+            .lines()
+            .map(|line| line.expect("it is open"));
+        assert!(lines.any(|line| line.contains(r#""created":true"#)));
+        sockets.push(lines);
+    }
+
+    let delete = pb::DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: false,
+    };
+    rpc.call(delete).await.expect("it is deleted");
+
+    // One at a time, while the later ones are still stalled.
+    for (mut stream, mut lines) in streams.into_iter().zip(sockets) {
+        let response = timeout(RESPONSE_TIMEOUT, stream.next()).await;
+        let events = response.expect("it is served").expect("it is open").events;
+        let previous = events.iter().flat_map(|event| &event.prev_kv);
+        let sizes = Vec::from_iter(previous.map(|pair| pair.value.len()));
+        assert_eq!(sizes, [VALUE_BYTES; KEYS]);
+
+        let line = lines.next().expect("a line");
+        let json: serde_json::Value = serde_json::from_str(&line).expect("it is complete");
+        let value = json["result"]["events"][KEYS - 1]["prev_kv"]["value"].as_str();
+        assert_eq!(value.map(str::len), Some(VALUE_BYTES.div_ceil(3) * 4));
+    }
+
+    if has_peak_or_skip() {
+        let mib = peak_anonymous_bytes(member.process().pid()) >> 20;
+        assert!(mib < 64, "{mib} MiB");
+    }
 }

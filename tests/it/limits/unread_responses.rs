@@ -10,7 +10,7 @@ use prost::Message as _;
 use prost::bytes::{BufMut as _, Bytes, BytesMut};
 use tokio::net::TcpStream;
 
-use super::memory_usage::{FIXED_THREADS, status_bytes};
+use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes, status_bytes};
 use crate::metrics::text::fetch;
 use crate::support::compare::{get, put};
 
@@ -156,4 +156,43 @@ async fn unread_keep_alive_holds_no_call_permit() {
     let served =
         tokio::time::timeout(kvorum_tests::until::WAIT_TIMEOUT, rpc.call(put("k", "v"))).await;
     served.expect("a permit is free").expect("served");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn stream_that_only_sends_is_reset_within_the_limit() {
+    let dir = TestDir::new("only-sends");
+    let flags = [FIXED_THREADS, "--memory-limit=32MiB"];
+    let server = Member::plain(&dir).flags(flags).started();
+
+    let socket = TcpStream::connect(server.address()).await;
+    let handshake = Builder::new()
+        .initial_window_size(0)
+        .handshake::<_, Bytes>(socket.expect("the server is listening"));
+    let (sender, connection) = handshake.await.expect("accepted");
+    tokio::spawn(connection);
+
+    let request = Request::post("http://localhost/etcdserverpb.Watch/Watch")
+        .header("content-type", "application/grpc")
+        .body(())
+        .expect("a request");
+    let mut sender = sender.ready().await.expect("open");
+    let (_unread, mut requests) = sender.send_request(request, false).expect("open");
+    let create_watcher = [0, 0, 0, 0, 2, 0x0a, 0];
+    let sent = requests.send_data(create_watcher.repeat(2 << 20).into(), false);
+    sent.expect("open");
+
+    let reset = std::future::poll_fn(|task| requests.poll_reset(task));
+    let reset = tokio::time::timeout(kvorum_tests::until::WAIT_TIMEOUT, reset).await;
+    reset.expect("it is reset").expect("the connection stays");
+    server
+        .rpc()
+        .await
+        .call(put("k", "v"))
+        .await
+        .expect("served");
+
+    if has_peak_or_skip() {
+        let mib = peak_anonymous_bytes(server.process().pid()) >> 20;
+        assert!(mib < 32, "{mib} MiB");
+    }
 }

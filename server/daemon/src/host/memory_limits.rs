@@ -27,7 +27,7 @@ pub(crate) struct MemoryLimits {
     pub(crate) unflushed_bytes_max: usize,
     pub(crate) recent_bytes: usize,
     pub(crate) page_cache_bytes: usize,
-    pub(crate) watch_buffer_bytes: usize,
+    pub(crate) buffer_bytes: usize,
     pub(crate) io_threads: usize,
 }
 
@@ -43,7 +43,7 @@ impl MemoryLimits {
         let unflushed_bytes = part(16, 4, 128);
         let recent_bytes = part(32, 2, 16);
         let page_cache_bytes = part(32, 1, 32);
-        let watch_bytes = part(32, 2, 32 * threads.max(2));
+        let buffer_bytes = part(32, 2, 32 * threads.max(2));
         // Requests need more than they are charged for: the allocator rounds and keeps pages, records are read in batches,
         // and a cgroup also counts socket buffers.
         let slack_bytes = (limit_bytes.saturating_sub(64 * MIB) / 8).max(10 * MIB);
@@ -54,7 +54,7 @@ impl MemoryLimits {
             + unflushed_bytes
             + recent_bytes
             + page_cache_bytes
-            + watch_bytes;
+            + buffer_bytes;
 
         // The parts of the reserve are rarely full together, so the smallest limits can do with less of it.
         let pool_bytes = limit_bytes.saturating_sub(reserve_bytes).max(12 * MIB);
@@ -65,7 +65,7 @@ impl MemoryLimits {
             unflushed_bytes_max: to_usize(unflushed_bytes),
             recent_bytes: to_usize(recent_bytes),
             page_cache_bytes: to_usize(page_cache_bytes),
-            watch_buffer_bytes: to_usize(watch_bytes / threads),
+            buffer_bytes: to_usize(buffer_bytes),
             io_threads: to_usize(threads),
         }
     }

@@ -89,7 +89,7 @@ fn options(settings: &HostSettings, urls: &AdvertisedUrls) -> MemberOptions {
         } else {
             budgets.page_cache_bytes
         },
-        watch_buffer_bytes: budgets.watch_buffer_bytes,
+        buffer_bytes: budgets.buffer_bytes,
         io_threads: budgets.io_threads,
         unflushed_bytes_max: budgets.unflushed_bytes_max,
         index_bytes_max: budgets.index_bytes_max,

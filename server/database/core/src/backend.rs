@@ -135,10 +135,11 @@ impl ScanSize {
     /// Size of the key-value pairs after which a scan ends with the next revision.
     const BYTES: usize = 1 << 20;
 
-    /// Counts the next record. Returns `true` if it starts a revision, and the earlier ones are large enough. A scan ends
-    /// with that record, which shows that the revisions before it are complete.
+    /// Counts the next record. Returns `true` if the earlier ones are large enough and it starts a revision, or if they are
+    /// twice as large. A scan ends with that record, which shows that the revisions before it are complete.
     pub fn is_last(&mut self, record: &Record) -> bool {
-        let is_last = self.bytes > Self::BYTES && record.revision.main != self.main;
+        let starts_revision = record.revision.main != self.main;
+        let is_last = self.bytes > Self::BYTES && starts_revision || self.bytes > 2 * Self::BYTES;
         self.bytes += record.kv.len();
         self.main = record.revision.main;
         is_last

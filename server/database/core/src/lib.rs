@@ -14,6 +14,7 @@
 pub mod alarm;
 pub mod auth;
 pub mod backend;
+pub mod buffers;
 pub mod ca;
 mod ca_error;
 pub mod cluster_time;

@@ -31,6 +31,15 @@ impl Revision {
             sub: u32::MAX,
         }
     }
+
+    /// Returns the next position in the same transaction.
+    #[must_use]
+    pub const fn successor(self) -> Self {
+        Self {
+            main: self.main,
+            sub: self.sub.saturating_add(1),
+        }
+    }
 }
 
 macro_rules! number {

@@ -86,8 +86,8 @@ pub struct MemberOptions {
     pub recent_bytes: usize,
     /// Memory for pages of the state store, in bytes.
     pub page_cache_bytes: usize,
-    /// Memory for the buffered watch responses of each I/O thread, in bytes.
-    pub watch_buffer_bytes: usize,
+    /// Memory outside the pool for the buffers of streams, such as queued watch events, in bytes. Small calls get as much.
+    pub buffer_bytes: usize,
     /// Number of threads that serve clients. The sizes above leave memory for that many.
     pub io_threads: usize,
     /// Size of the key index at which puts are rejected, in bytes. History is compacted earlier if the policy allows it.
@@ -138,7 +138,7 @@ impl Default for MemberOptions {
             read_cache_bytes_max: 128 << 20,
             recent_bytes: 16 << 20,
             page_cache_bytes: 32 << 20,
-            watch_buffer_bytes: 32 << 20,
+            buffer_bytes: 32 << 20,
             io_threads: 2,
             index_bytes_max: usize::MAX,
             has_shares: true,

@@ -26,8 +26,10 @@ use crate::error::{Code, Status};
 use crate::grpc::framing::FrameBuf;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::metadata::Metadata;
-use crate::grpc::response_stream::ResponseStream;
+use crate::grpc::read_ahead;
+use crate::grpc::response_stream::{ResponseStream, UNSENT_FREE_BYTES};
 use crate::grpc::stream_traffic::StreamTraffic;
+use crate::limits::backlog::SharedBacklog;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 use crate::metrics::CallRecord;
 use crate::route::{Route, Stream};
@@ -89,11 +91,13 @@ pub(crate) async fn start(
 ) -> Result<ResponseEvents, Status> {
     let mut record = CallRecord::new(&route.metrics);
     let credentials = Credentials::read(&cx.options, &info.identity, &info.client, &headers);
+    // The stream keeps some of them, such as its token.
+    let header_bytes: usize = headers.values().map(|value| value.len()).sum();
     let checked = async {
         let guard = info.limiter.open_stream()?;
         cx.cert_connections.check(&info.identity)?;
         let metadata = check_access(cx, route, rpc, &headers, &credentials, info).await?;
-        let memory = cx.hold_memory(info, STREAM_BYTES).await?;
+        let memory = cx.hold_memory(info, STREAM_BYTES + header_bytes).await?;
         Ok::<_, Status>((guard, metadata, memory))
     };
     let (guard, metadata, memory) = match checked.await {
@@ -122,12 +126,18 @@ pub(crate) async fn start(
         key: None,
     };
 
+    let body = match rpc {
+        Stream::Watch | Stream::LeaseKeepAlive => read_ahead::charged(body, info),
+        _ => body,
+    };
+
     let call = StreamCall {
         guard: guard.into_owned(&info.limiter),
         origin,
         messages: MessageStream::new(body, &cx.message_limits, &info.limiter, metadata.encoding),
         out: ResponseStream {
             next: Rc::clone(&next),
+            unsent: SharedBacklog::new(info.limiter.memory.stream_buffers(), UNSENT_FREE_BYTES),
             route: Rc::clone(route),
             bytes: Rc::clone(&cx.bytes),
             info: Rc::clone(info),

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use http::HeaderMap;
 use kvorum_core::Error;
-use kvorum_member::{CallerIdentity, MemoryReservation};
+use kvorum_member::{CallerIdentity, MemoryReservation, REPLY_FREE_BYTES};
 use kvorum_proto::REJECT_DISCARDED_PASSWORD;
 use tokio::{sync::SemaphorePermit, time::Sleep};
 
@@ -28,6 +28,8 @@ use crate::grpc::compression::Encoding;
 use crate::grpc::message_stream::{MessageStream, RequestBody};
 use crate::grpc::response_writer::EncodedResponse;
 use crate::limits::client::{ClientLimiter, OpenStreamGuard};
+use crate::limits::receive::MESSAGE_COPIES;
+use crate::limits::txn::list_bytes;
 use crate::metrics::CallRecord;
 use crate::route::{Route, Unary};
 use crate::services::caller::Caller;
@@ -170,20 +172,9 @@ async fn handle_call<'a>(
     body: RequestBody,
 ) -> Result<UnaryResponse<'a>, Status> {
     let limiter = &call_head.connection.limiter;
-    let (message, reservation) = {
-        let copies = body.response_copies();
-        let mut messages =
-            MessageStream::unary(body, &cx.message_limits, limiter, call_head.encoding);
-        let (message, mut reservation) = match messages.recv_unary().await {
-            Ok(received) => received,
-            Err(status) => {
-                Box::pin(record_unreadable(cx, route, rpc, call_head, &status)).await;
-                return Err(status);
-            }
-        };
-        reservation.set_response_copies(copies);
-        (message, reservation)
-    };
+    let copies = body.response_copies();
+    let (message, mut reservation) = receive(cx, route, rpc, call_head, body).await?;
+    reservation.set_response_copies(copies);
 
     let arrived = Instant::now();
     route.metrics.count_received();
@@ -198,6 +189,7 @@ async fn handle_call<'a>(
     } else {
         message.len()
     };
+    let _message_memory = (call_head.connection.small_calls).hold(uncharged_bytes * MESSAGE_COPIES);
     let permit = limiter.acquire_call(uncharged_bytes).await?;
 
     // Blocking calls acquire a permit for each step instead.
@@ -232,7 +224,7 @@ async fn handle_call<'a>(
         return result.map(|response| (response, None));
     }
 
-    let result = call(
+    let mut result = call(
         cx,
         call_head.connection,
         &caller,
@@ -242,6 +234,25 @@ async fn handle_call<'a>(
         (message.clone(), reservation),
     )
     .await;
+
+    // A thousand reads can complete at once. One whose response does not fit is repeated when it does.
+    let response_bytes = result.as_ref().map_or(0, EncodedResponse::message_bytes);
+    let is_read = rpc == Unary::Range || txn.is_read_only.get();
+    let small_calls = &call_head.connection.small_calls;
+    let lacks_room = response_bytes <= REPLY_FREE_BYTES && !small_calls.fits(response_bytes);
+    if lacks_room && !is_read && rpc.is_kv() && !fits_pool(cx, limiter, response_bytes) {
+        result = Err(Error::ResponseOmitted.into());
+    } else if lacks_room && is_read {
+        drop(result);
+        result = Box::pin(async {
+            let _memory = small_calls.wait_for(response_bytes).await?;
+            let mut reservation = limiter.memory.reserve();
+            reservation.set_response_copies(copies);
+            let request = (message.clone(), reservation);
+            call(cx, call_head.connection, &caller, route, rpc, &txn, request).await
+        })
+        .await;
+    }
 
     let now = Instant::now();
     match &result {
@@ -271,6 +282,31 @@ async fn handle_call<'a>(
     traffic::record_call(cx, route, &completed, sent_bytes);
     slow_request::record(cx, route, completed, is_read_only_txn);
     result.map(|response| (response, permit))
+}
+
+/// Receives the message of a call, with its reservation.
+async fn receive(
+    cx: &IoContext,
+    route: &Route,
+    rpc: Unary,
+    call_head: &CallHead<'_>,
+    body: RequestBody,
+) -> Result<(Bytes, MemoryReservation), Status> {
+    let limiter = &call_head.connection.limiter;
+    let mut messages = MessageStream::unary(body, &cx.message_limits, limiter, call_head.encoding);
+
+    let received = messages.recv_unary().await;
+    if let Err(status) = &received {
+        Box::pin(record_unreadable(cx, route, rpc, call_head, status)).await;
+    }
+    received
+}
+
+/// Returns `true` if the pool has unused memory for a response. That of a write cannot wait, so it may exceed its client's share.
+fn fits_pool(cx: &IoContext, limiter: &ClientLimiter, bytes: usize) -> bool {
+    // Requests are granted some memory even in a full pool, so the reservation alone does not tell.
+    let reservation = Arc::clone(&limiter.memory).try_reserve_exact(bytes);
+    reservation.is_some() && cx.handle.memory().unused_bytes() > 0
 }
 
 /// Records how long a call has taken since its message arrived.
@@ -345,7 +381,7 @@ async fn call(
     route: &Route,
     rpc: Unary,
     txn: &TxnFacts,
-    (message, reservation): (Bytes, MemoryReservation),
+    (message, mut reservation): (Bytes, MemoryReservation),
 ) -> Result<EncodedResponse, Status> {
     let handle = &cx.handle;
     let auth_info = caller.auth_info();
@@ -383,6 +419,12 @@ async fn call(
         Unary::Put => return Box::pin(kv::put(handle, auth_info, reservation, message)).await,
         Unary::Compact => Box::pin(kv::compact(&cx.services.context, caller, message)).await,
         Unary::Service | Unary::Status | Unary::Blocking => {
+            let reserved = reservation.grow(list_bytes(&message)).await;
+            reserved.map_err(|error| match error {
+                Error::ResponseTooLarge => Error::RequestTooLarge,
+                other => other,
+            })?;
+
             let response = cx.services.call(&route.uri, caller.clone(), &message);
             Box::pin(response).await
         }

@@ -15,6 +15,8 @@ use futures_util::{
 };
 use hyper::rt::Executor;
 
+use crate::limits::backlog::BacklogItem;
+
 type BoxedFuture = Pin<Box<dyn Future<Output = ()>>>;
 
 /// Number of polls of open calls after which [`OpenCalls::poll_ended`] returns, even if more calls have been woken.
@@ -41,7 +43,7 @@ struct Shared {
 pub(crate) enum Watchdog {
     /// The call as a whole has taken too long.
     Call,
-    /// The message that is being sent is not read.
+    /// The client does not read its responses.
     Message,
 }
 
@@ -116,25 +118,32 @@ impl Future for Call {
 
 /// Counts a call until it is dropped.
 #[derive(Debug)]
-pub(crate) struct OpenCall(Rc<Cell<usize>>);
+pub(crate) struct OpenCall {
+    calls: Rc<Cell<usize>>,
+    /// Memory of the call and its response, if it has no reservation. A clone has none.
+    pub(crate) memory: Option<BacklogItem>,
+}
 
 impl OpenCall {
     /// Increments `calls`.
-    pub(crate) fn new(calls: &Rc<Cell<usize>>) -> Self {
+    pub(crate) fn new(calls: &Rc<Cell<usize>>, memory: Option<BacklogItem>) -> Self {
         calls.set(calls.get() + 1);
-        Self(Rc::clone(calls))
+        Self {
+            calls: Rc::clone(calls),
+            memory,
+        }
     }
 }
 
 impl Clone for OpenCall {
     fn clone(&self) -> Self {
-        Self::new(&self.0)
+        Self::new(&self.calls, None)
     }
 }
 
 impl Drop for OpenCall {
     fn drop(&mut self) {
-        self.0.set(self.0.get().saturating_sub(1));
+        self.calls.set(self.calls.get().saturating_sub(1));
     }
 }
 

@@ -10,6 +10,7 @@ use kvorum_telemetry::clients::instances::ClientConnection;
 use crate::access::client_identity::ClientIdentity;
 use crate::connection::calls::CallExecutor;
 use crate::limits::client::ClientLimiter;
+use crate::limits::small_calls::SmallCalls;
 use crate::limits::unread_responses::UnreadResponses;
 use crate::options::ListenerScope;
 
@@ -33,6 +34,7 @@ pub(crate) struct ConnectionInfo {
     pub(crate) limiter: Arc<ClientLimiter>,
     /// Unread responses of this connection.
     pub(crate) unread_responses: Arc<UnreadResponses>,
+    pub(crate) small_calls: SmallCalls,
     /// Executor of the calls on this connection. Without effect for HTTP/1.
     pub(crate) calls: CallExecutor,
 }

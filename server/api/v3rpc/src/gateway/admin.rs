@@ -50,6 +50,8 @@ pub(super) async fn respond(
         key: info.identity.key(),
         ..kvorum_member::ConnectionInfo::default()
     });
+    head.extensions
+        .insert(std::sync::Arc::clone(&info.limiter.memory));
     let request = Request::from_parts(head, Body::new(body));
 
     match api.runtime.spawn(serve(api.clone(), request, permit)).await {

@@ -24,7 +24,7 @@ use tokio::time::timeout;
 
 pub(crate) use admin::is_admin_path;
 use json_body::HttpBody;
-pub(crate) use reply::ReplyBody;
+pub(crate) use reply::{ReplyBody, error as error_response};
 
 use crate::access::client_identity::ClientIdentity;
 use crate::connection::info::ConnectionInfo;
@@ -32,6 +32,7 @@ use crate::context::IoContext;
 use crate::http as endpoints;
 use crate::limits::client::ClientKey;
 use crate::options::ListenerScope;
+pub use crate::route::json_path;
 
 /// Path of the `Authenticate` RPC.
 const AUTHENTICATE: &str = "/v3/auth/authenticate";

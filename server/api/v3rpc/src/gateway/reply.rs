@@ -152,7 +152,7 @@ async fn abandon_if_stalled(unsent: Weak<RefCell<Option<(Bytes, MemoryReservatio
 }
 
 /// Returns the response of a failed call.
-pub(super) fn error(status: &Status) -> Response<ReplyBody> {
+pub(crate) fn error(status: &Status) -> Response<ReplyBody> {
     let body = ReplyBody::full(error_json(status));
     let mut response = json_response(http_status(status.code), body);
     if status.code == Code::Unauthenticated

@@ -10,6 +10,7 @@ use prost::Message;
 use crate::connection::calls::OpenCall;
 use crate::error::{Code, Status};
 use crate::grpc::compression::Encoding;
+use crate::limits::backlog::BacklogItem;
 use crate::limits::unread_responses::UnreadCharge;
 
 /// One flag byte and a big-endian length.
@@ -63,8 +64,15 @@ pub(crate) fn encode_message(message: &impl Message) -> Result<Bytes, Status> {
 pub(crate) enum FrameBuf {
     /// One buffer.
     One(Bytes),
-    /// Two buffers, sent as if they were one.
-    Two(Bytes, Bytes),
+    /// Responses of a stream in two buffers, sent as if they were one.
+    Two {
+        /// Bytes that only this stream has.
+        head: Bytes,
+        /// Bytes that carry their own charge; may be empty.
+        body: Bytes,
+        /// Released together with the head.
+        _unsent: BacklogItem,
+    },
     /// Response that counts as unread by its client, and its call as open, until it has been sent.
     Charged {
         /// Bytes to send.
@@ -89,7 +97,7 @@ impl Buf for FrameBuf {
             Self::One(bytes)
             | Self::Charged { message: bytes, .. }
             | Self::Holding { message: bytes, .. } => bytes.len(),
-            Self::Two(head, body) => head.len() + body.len(),
+            Self::Two { head, body, .. } => head.len() + body.len(),
         }
     }
 
@@ -98,8 +106,8 @@ impl Buf for FrameBuf {
             Self::One(bytes)
             | Self::Charged { message: bytes, .. }
             | Self::Holding { message: bytes, .. } => bytes,
-            Self::Two(head, body) if head.is_empty() => body,
-            Self::Two(head, _) => head,
+            Self::Two { head, body, .. } if head.is_empty() => body,
+            Self::Two { head, .. } => head,
         }
     }
 
@@ -110,7 +118,7 @@ impl Buf for FrameBuf {
             | Self::Holding { message: bytes, .. } => {
                 bytes.advance(count);
             }
-            Self::Two(head, body) => {
+            Self::Two { head, body, .. } => {
                 let from_head = count.min(head.len());
                 head.advance(from_head);
                 body.advance(count - from_head);
@@ -200,7 +208,12 @@ impl MessageDecoder {
         let mut message = if self.buffer.is_empty() {
             self.chunk.split_to(end)
         } else {
-            self.buffer.split_to(end).freeze()
+            let message = self.buffer.split_to(end).freeze();
+            if message.len() > self.buffer.len() {
+                // The rest shares its allocation with the message, and would keep it for as long as a stream stays open.
+                self.buffer = BytesMut::from(&self.buffer[..]);
+            }
+            message
         };
         message.advance(PREFIX_BYTES);
         if compressed {
@@ -282,7 +295,10 @@ fn put_status(headers: &mut HeaderMap, status: &Status) {
 
 #[cfg(test)]
 mod tests {
+    use kvorum_core::buffers::BufferAccount;
+
     use super::*;
+    use crate::limits::backlog::SharedBacklog;
 
     fn framed(payload: &[u8]) -> Bytes {
         let mut buffer = new_message_buffer(payload.len()).expect("small");
@@ -363,7 +379,11 @@ mod tests {
 
     #[test]
     fn two_buffers_read_as_one() {
-        let mut payload = FrameBuf::Two(Bytes::from_static(b"ab"), Bytes::from_static(b"cde"));
+        let mut payload = FrameBuf::Two {
+            head: Bytes::from_static(b"ab"),
+            body: Bytes::from_static(b"cde"),
+            _unsent: SharedBacklog::new(&BufferAccount::unlimited(), 0).hold(2),
+        };
         assert_eq!(payload.remaining(), 5);
         payload.advance(1);
         assert_eq!(payload.chunk(), b"b");

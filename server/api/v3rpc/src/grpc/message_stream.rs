@@ -37,7 +37,7 @@ pub(crate) const JSON_RESPONSE_COPIES: u8 = 4;
 /// Request body of a call.
 pub(crate) enum RequestBody {
     Http2(Incoming),
-    /// Messages with their prefixes, from the JSON gateway, and the memory for the first one.
+    /// Messages with their prefixes, as from the JSON gateway, and the memory for the first one.
     Gateway(
         LocalBoxStream<'static, Result<Bytes, Status>>,
         Option<Box<MemoryReservation>>,
@@ -54,7 +54,10 @@ impl RequestBody {
     }
 
     /// Returns the next bytes, or `None` at the end.
-    fn poll_data(&mut self, task: &mut Context<'_>) -> Poll<Option<Result<Bytes, Status>>> {
+    pub(super) fn poll_data(
+        &mut self,
+        task: &mut Context<'_>,
+    ) -> Poll<Option<Result<Bytes, Status>>> {
         let body = match self {
             Self::Http2(body) => body,
             Self::Gateway(messages, _) => return messages.as_mut().poll_next(task),
@@ -168,6 +171,11 @@ impl MessageStream {
     /// Returns the next message, or `None` after the last one.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         poll_fn(|task| self.poll_next(task)).await
+    }
+
+    /// Releases the memory of the last message, before the call waits for its client.
+    pub(crate) fn release_last(&mut self) {
+        self.last_reservation = None;
     }
 
     /// Receives the only message of a server-streaming call.

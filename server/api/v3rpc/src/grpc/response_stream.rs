@@ -2,7 +2,9 @@
 
 use std::{cell::RefCell, future::poll_fn, rc::Rc, task::Poll};
 
-use bytes::Buf as _;
+use bytes::Bytes;
+use kvorum_core::Error;
+use kvorum_core::buffers::Need;
 use kvorum_telemetry::clients::instances::WatcherCount;
 use prost::Message;
 
@@ -13,13 +15,23 @@ use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, encode_message};
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_writer::{EncodedResponse, LargeCall};
 use crate::grpc::stream_traffic::StreamTraffic;
+use crate::limits::backlog::SharedBacklog;
 use crate::message_codec::decode_streamed;
 use crate::metrics::ByteMetrics;
 use crate::route::Route;
 
+/// Memory that h2 needs for a payload besides its bytes.
+const PAYLOAD_BYTES: usize = 512;
+/// Unsent payloads that a stream is charged for anyway, in bytes.
+pub(crate) const UNSENT_FREE_BYTES: usize = 1024;
+/// Size of a message that is sent even if its client has no room, in bytes.
+const SMALL_MESSAGE_BYTES: usize = 4096;
+
 /// Sink for the responses of a call. The next payload is taken once the client's flow-control window has capacity.
 pub(crate) struct ResponseStream {
     pub(crate) next: Rc<RefCell<Option<FrameBuf>>>,
+    /// Payloads that have not been written to the connection yet.
+    pub(crate) unsent: SharedBacklog,
     pub(crate) route: Rc<Route>,
     pub(crate) bytes: Rc<ByteMetrics>,
     pub(crate) info: Rc<ConnectionInfo>,
@@ -31,14 +43,22 @@ pub(crate) struct ResponseStream {
 }
 
 impl ResponseStream {
-    /// Sends `messages` messages.
-    pub(crate) async fn send(&mut self, payload: FrameBuf, messages: usize) {
+    /// Sends `head` and then `body`, in which `messages` messages begin. `body` must carry its own charge.
+    pub(crate) async fn send(&mut self, head: Bytes, body: Bytes, messages: usize) {
+        let content_bytes = (head.len() + body.len()).saturating_sub(messages * PREFIX_BYTES);
+        let _unsent = self.unsent.hold(PAYLOAD_BYTES + head.len());
+
         self.wait_for_capacity().await;
-        let content_bytes = payload.remaining().saturating_sub(messages * PREFIX_BYTES);
         self.count_sent(messages, content_bytes);
-        self.next.replace(Some(payload));
+        self.next.replace(Some(FrameBuf::Two {
+            head,
+            body,
+            _unsent,
+        }));
+
         // Return only when the client can take more, so that the call holds no resources while it waits.
         self.wait_for_capacity().await;
+        poll_fn(|task| self.unsent.poll_room(task)).await;
     }
 
     /// Sends one message as fast as the client reads it, releasing its memory reservation incrementally.
@@ -80,9 +100,19 @@ impl ResponseStream {
         decode_streamed(message)
     }
 
-    /// Sends one message.
-    pub(crate) async fn send_message(&mut self, message: &impl Message) -> Result<(), Status> {
-        self.send(FrameBuf::One(encode_message(message)?), 1).await;
+    /// Sends one message. Fails if it is large, and its client may not have it.
+    pub(crate) async fn send_message(&mut self, message: impl Message) -> Result<(), Status> {
+        let (bytes, buffers) = (
+            message.encoded_len(),
+            self.info.limiter.memory.stream_buffers(),
+        );
+        if bytes > SMALL_MESSAGE_BYTES && bytes > buffers.room_bytes(Need::Next) {
+            return Err(Error::MemoryLimit.into());
+        }
+
+        let encoded = encode_message(&message)?;
+        drop(message);
+        self.send(encoded, Bytes::new(), 1).await;
         Ok(())
     }
 

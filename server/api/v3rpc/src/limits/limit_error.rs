@@ -19,6 +19,8 @@ pub(crate) enum ClientLimitError {
     UnreadBytes(usize),
     /// The memory pool cannot hold another stream.
     Memory,
+    /// The client may have no more memory for calls.
+    CallMemory,
     /// Maximum number of snapshot downloads.
     Snapshots,
 }
@@ -45,6 +47,11 @@ impl From<ClientLimitError> for Status {
                 let text = "kvorum: too many streams, locks and campaigns for the member's memory-limit: close some";
                 // Another member may have the memory, and clients retry this code there.
                 return Self::new(Code::Unavailable, text);
+            }
+            ClientLimitError::CallMemory => {
+                "kvorum: too many requests in flight for the member's memory-limit: reduce concurrency, and read the \
+                 responses"
+                    .to_owned()
             }
             ClientLimitError::Snapshots => format!(
                 "kvorum: too many snapshot downloads by this client ({SNAPSHOTS_MAX}): wait for one to finish"

@@ -17,25 +17,45 @@ use tokio::{
 };
 
 use crate::limits::client::ClientLimiter;
+use crate::limits::small_calls::SmallCalls;
 
-/// Pause after each read while the client's queue is more than half full.
+/// Pause after each read while the client's queue is more than half full, or its calls are near its share of the memory.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Connection whose reads are throttled while its client's queue is congested.
 pub(crate) struct PacedReads<S> {
     socket: S,
     limiter: Arc<ClientLimiter>,
+    calls: SmallCalls,
     pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl<S> PacedReads<S> {
-    pub(crate) const fn new(socket: S, limiter: Arc<ClientLimiter>) -> Self {
+    pub(crate) const fn new(socket: S, limiter: Arc<ClientLimiter>, calls: SmallCalls) -> Self {
         Self {
             socket,
             limiter,
+            calls,
             pause: None,
         }
     }
+}
+
+/// Lets `read` fill at most `bytes_max` of the buffer.
+pub(crate) fn read_at_most(
+    bytes_max: usize,
+    buffer: &mut ReadBuf<'_>,
+    read: impl FnOnce(&mut ReadBuf<'_>) -> Poll<io::Result<()>>,
+) -> Poll<io::Result<()>> {
+    if bytes_max >= buffer.remaining() {
+        return read(buffer);
+    }
+
+    let mut part = ReadBuf::new(buffer.initialize_unfilled_to(bytes_max));
+    let polled = read(&mut part);
+    let count = part.filled().len();
+    buffer.advance(count);
+    polled
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for PacedReads<S> {
@@ -49,8 +69,11 @@ impl<S: AsyncRead + Unpin> AsyncRead for PacedReads<S> {
             self.pause = None;
         }
 
-        ready!(Pin::new(&mut self.socket).poll_read(cx, buffer))?;
-        if self.limiter.is_congested() {
+        let bytes_max = self.calls.readable_bytes();
+        let socket = Pin::new(&mut self.socket);
+        ready!(read_at_most(bytes_max, buffer, |part| socket.poll_read(cx, part)))?;
+
+        if self.limiter.is_congested() || self.calls.is_congested() {
             self.pause = Some(Box::pin(sleep(PAUSE)));
         }
 

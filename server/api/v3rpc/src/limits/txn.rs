@@ -24,6 +24,14 @@ pub(crate) fn decoded_bytes(txn: &[u8]) -> usize {
     count_ops(txn, 0) * OP_BYTES
 }
 
+/// Estimates the memory of the lists in any other request when they are decoded, such as the URLs of a member, in bytes.
+pub(crate) fn list_bytes(message: &[u8]) -> usize {
+    if message.len() <= SMALL_BYTES {
+        return 0;
+    }
+    fields(message).count() * OP_BYTES
+}
+
 fn count_ops(txn: &[u8], depth: usize) -> usize {
     if depth > NESTING_MAX {
         return txn.len() / 2;

@@ -11,6 +11,7 @@ use std::{
 use futures_util::stream::{self, LocalBoxStream, StreamExt as _};
 use http::HeaderMap;
 use hyper::body::{Body, Frame, SizeHint};
+use kvorum_member::StandingMemory;
 
 use crate::call::server_streaming::ResponseEvents;
 use crate::connection::calls::OpenCall;
@@ -21,6 +22,9 @@ use crate::limits::client::{ClientLimiter, OpenStreamGuard};
 
 /// Future that resolves when a message may be sent; see [`crate::grpc::response_writer::wait_charge`].
 type WaitingMessage = Pin<Box<dyn Future<Output = Option<FrameBuf>>>>;
+
+/// What the stream of a tonic service holds.
+type ServiceGuards = (OpenStreamGuard<Arc<ClientLimiter>>, StandingMemory);
 
 /// Body of a response.
 pub(crate) struct CallBody {
@@ -42,7 +46,7 @@ enum Content {
     Service {
         body: tonic::body::Body,
         /// Counts the stream as open until the response has been sent.
-        _open: OpenStreamGuard<Arc<ClientLimiter>>,
+        _open: Box<ServiceGuards>,
     },
     /// Response that is not gRPC.
     Http {
@@ -83,11 +87,9 @@ impl CallBody {
     }
 
     /// Streaming response of a tonic service.
-    pub(crate) const fn service(
-        body: tonic::body::Body,
-        open: OpenStreamGuard<Arc<ClientLimiter>>,
-    ) -> Self {
-        Self::new(Content::Service { body, _open: open })
+    pub(crate) fn service(body: tonic::body::Body, guards: ServiceGuards) -> Self {
+        let _open = Box::new(guards);
+        Self::new(Content::Service { body, _open })
     }
 
     /// Response that is not gRPC. Keeps `open` until it has been sent.

@@ -2,30 +2,42 @@
 //!
 //! The h2 crate flushes each DATA frame of 256 bytes or more separately, which costs a system call per response. Here
 //! `poll_flush` does nothing; the connection calls [`CoalescingIo::poll_flush_buffer`] once at the end of each poll.
+//!
+//! The connections of a thread share one buffer. A connection keeps its own, and is charged for it, only while its client
+//! does not read.
 
 use std::{
-    cell::RefCell,
+    cell::{Cell, RefCell},
     io,
     pin::Pin,
     rc::Rc,
+    sync::Arc,
     task::{Context, Poll, ready},
     time::Duration,
 };
 
 use bytes::Bytes;
+use kvorum_core::buffers::{BufferAccount, BufferCharge, Need};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::limits::paced_reads::read_at_most;
 use crate::listener::authority_filter::AuthorityFilter;
+use crate::listener::frame_budget::FrameBudget;
 use crate::listener::frame_monitor::FrameMonitor;
 
 /// Buffered bytes from which a write first waits for the socket. Bounds the buffer for slow readers.
 const HIGH_WATER_BYTES: usize = 256 * 1024;
+/// Replaces `HIGH_WATER_BYTES` for a client without room.
+const LOW_WATER_BYTES: usize = 4 * 1024;
 /// Size of one read while authorities are replaced.
 const FILTERED_READ_BYTES: usize = 4 * 1024;
-/// Buffer capacity that is always kept.
-const KEEP_BYTES: usize = 16 * 1024;
-/// Number of consecutive polls that used less than a quarter of the buffer after which it shrinks.
-const SHRINK_AFTER_PASSES: u32 = 64;
+/// Bytes that are read from a client that has left the buffer full. h2 would keep a response for each further request.
+const UNANSWERED_BYTES_MAX: usize = 32 * 1024;
+
+thread_local! {
+    /// Empty buffer for the next connection that writes.
+    static SPARE: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
+}
 
 /// Socket shared between h2, which writes, and the connection, which flushes.
 pub(crate) struct CoalescingIo<S>(Rc<RefCell<Inner<S>>>);
@@ -46,10 +58,14 @@ struct Inner<S> {
     written: usize,
     /// True if the socket, which may be TLS, has buffered bytes that need a flush.
     needs_flush: bool,
-    light_passes: u32,
+    /// Memory of `out` while it waits for the socket.
+    charge: BufferCharge,
+    /// Bytes read since a write has found the buffer full; `None` if none has.
+    unanswered_bytes: Option<usize>,
     /// `None` once the client is known to send valid authorities.
     filter: Option<Box<AuthorityFilter>>,
     monitor: FrameMonitor,
+    frames: FrameBudget,
     /// Bytes that may still be read in this pass.
     readable: usize,
     /// True if reading has stopped because `readable` was exhausted.
@@ -58,7 +74,7 @@ struct Inner<S> {
 
 impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
     /// Wraps a socket from which `read_ahead` has already been read.
-    pub(crate) fn new(socket: S, read_ahead: Bytes) -> Self {
+    pub(crate) fn new(socket: S, read_ahead: Bytes, account: &Arc<BufferAccount>) -> Self {
         Self(Rc::new(RefCell::new(Inner {
             socket,
             read_ahead,
@@ -66,9 +82,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
             sent: 0,
             written: 0,
             needs_flush: false,
-            light_passes: 0,
+            charge: account.charge(),
+            unanswered_bytes: None,
             filter: Some(Box::default()),
             monitor: FrameMonitor::default(),
+            frames: FrameBudget::new(account),
             readable: usize::MAX,
             has_stopped: false,
         })))
@@ -88,6 +106,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> CoalescingIo<S> {
     pub(crate) fn allow_reading(&self, bytes: usize) {
         let mut inner = self.0.borrow_mut();
         inner.readable = bytes;
+        inner.frames.start_pass();
         inner.has_stopped = false;
     }
 
@@ -178,17 +197,29 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         while let Some(rest) = self.out.get(self.sent..)
             && !rest.is_empty()
         {
-            let count = ready!(Pin::new(&mut self.socket).poll_write(task, rest))?;
+            let Poll::Ready(count) = Pin::new(&mut self.socket).poll_write(task, rest)? else {
+                if self.out.capacity() > 3 * self.unsent_bytes() {
+                    self.replace_buffer(self.out[self.sent..].to_vec());
+                }
+                self.charge.resize(self.out.capacity());
+                return Poll::Pending;
+            };
             if count == 0 {
                 return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
+
             self.sent += count;
             self.written += count;
             self.needs_flush = true;
+            if self.unanswered_bytes.take() >= Some(UNANSWERED_BYTES_MAX) {
+                // Reading has stopped without a waker.
+                task.waker().wake_by_ref();
+            }
         }
 
         if !self.out.is_empty() {
-            self.recycle();
+            self.replace_buffer(Vec::new());
+            self.charge.resize(0);
         }
         if self.needs_flush {
             ready!(Pin::new(&mut self.socket).poll_flush(task))?;
@@ -198,36 +229,35 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         Poll::Ready(Ok(()))
     }
 
-    /// Clears the buffer and shrinks it if the capacity has not been needed for a while.
-    fn recycle(&mut self) {
-        let used = self.out.len();
-        self.out.clear();
+    /// Leaves the buffer to the thread, unless that has a larger one.
+    fn replace_buffer(&mut self, unsent: Vec<u8>) {
+        let mut used = std::mem::replace(&mut self.out, unsent);
         self.sent = 0;
-        if self.out.capacity() <= KEEP_BYTES || used * 4 >= self.out.capacity() {
-            self.light_passes = 0;
-            return;
-        }
+        used.clear();
+        SPARE.set(std::cmp::max_by_key(SPARE.take(), used, Vec::capacity));
+    }
 
-        self.light_passes += 1;
-        if self.light_passes >= SHRINK_AFTER_PASSES {
-            self.out.shrink_to(KEEP_BYTES);
-            self.light_passes = 0;
-        }
+    fn is_full(&self) -> bool {
+        let bytes = self.unsent_bytes();
+        let has_room = || self.charge.account().room_bytes(Need::Ahead) >= 2 * bytes;
+        bytes >= HIGH_WATER_BYTES || bytes >= LOW_WATER_BYTES && !has_room()
     }
 
     /// Waits for the socket if the buffer is full. Unsent bytes move to the start of the buffer.
     fn poll_capacity(&mut self, task: &mut Context<'_>) -> Poll<io::Result<()>> {
-        if self.unsent_bytes() < HIGH_WATER_BYTES {
-            return Poll::Ready(Ok(()));
-        }
-        match self.poll_drain(task) {
-            Poll::Pending if self.unsent_bytes() < HIGH_WATER_BYTES => {
-                self.out.drain(..self.sent);
-                self.sent = 0;
-                Poll::Ready(Ok(()))
+        if self.is_full() && self.poll_drain(task)?.is_pending() {
+            if self.is_full() {
+                self.unanswered_bytes.get_or_insert(0);
+                return Poll::Pending;
             }
-            polled => polled,
+            self.out.drain(..self.sent);
+            self.sent = 0;
         }
+
+        if self.out.capacity() == 0 {
+            self.out = SPARE.take();
+        }
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -243,17 +273,28 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingIo<S> {
             buffer.put_slice(&inner.read_ahead.split_to(count));
             return Poll::Ready(Ok(()));
         }
-        if inner.readable == 0 {
+        if inner.unanswered_bytes >= Some(UNANSWERED_BYTES_MAX) {
+            return Poll::Pending;
+        }
+
+        let new_bytes = inner.frames.readable_bytes();
+        if inner.readable == 0 || new_bytes == 0 {
             // The connection polls again, without being woken.
             inner.has_stopped = true;
             return Poll::Pending;
         }
 
         let before = buffer.filled().len();
-        let polled = inner.poll_read(task, buffer);
-        inner.readable = inner
-            .readable
-            .saturating_sub(buffer.filled().len() - before);
+        let bytes_max = inner.monitor.missing_bytes() + new_bytes;
+        let polled = read_at_most(bytes_max, buffer, |part| inner.poll_read(task, part));
+        let frames = inner.monitor.take_frames();
+        inner.frames.count(frames);
+
+        let count = buffer.filled().len() - before;
+        inner.readable = inner.readable.saturating_sub(count);
+        if let Some(bytes) = &mut inner.unanswered_bytes {
+            *bytes += count;
+        }
         polled
     }
 }
@@ -360,6 +401,7 @@ mod tests {
                 written: Vec::new(),
             },
             Bytes::from_static(b"PRI "),
+            &BufferAccount::unlimited(),
         )
     }
 
@@ -406,19 +448,17 @@ mod tests {
     }
 
     #[test]
-    fn buffer_shrinks_after_burst() {
-        let mut io = socket(usize::MAX);
+    fn buffer_is_charged_while_the_client_does_not_read() {
+        let mut io = socket(150_000);
         let task = &mut Context::from_waker(Waker::noop());
+        let account = Arc::clone(io.0.borrow().charge.account());
         assert!(Pin::new(&mut io).poll_write(task, &[0; 200_000]).is_ready());
+        assert!(drain(&io).is_pending());
+        assert_eq!(account.held_bytes(), 50_000);
+
+        io.0.borrow_mut().socket.capacity = usize::MAX;
         assert!(drain(&io).is_ready());
-        assert!(io.0.borrow().out.capacity() >= 200_000);
-
-        for _ in 0..SHRINK_AFTER_PASSES {
-            assert!(Pin::new(&mut io).poll_write(task, b"small").is_ready());
-            assert!(drain(&io).is_ready());
-        }
-
-        assert!(io.0.borrow().out.capacity() <= KEEP_BYTES);
+        assert_eq!((account.held_bytes(), io.0.borrow().out.capacity()), (0, 0));
     }
 
     #[tokio::test]

@@ -28,8 +28,10 @@ use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::limits::client::{ClientKey, ClientLimiter};
 use crate::limits::paced_reads::PacedReads;
+use crate::limits::small_calls::SmallCalls;
 use crate::limits::unread_responses::UnreadResponses;
 use crate::listener::acceptor::HANDSHAKE_BYTES;
+use crate::listener::charged_writes::ChargedWrites;
 use crate::listener::handshake_failure::{reason_of_certificate, reason_of_handshake};
 use crate::listener::rejection_log::RejectionLog;
 use crate::listener::{http1, http2, https_redirect};
@@ -262,7 +264,7 @@ async fn serve_api(
     cx: &ConnectionContext,
     api: &Rc<IoContext>,
     info: ConnectionInfo,
-    (mut socket, read_ahead): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, Bytes),
+    (socket, read_ahead): (impl AsyncRead + AsyncWrite + Unpin + Send + 'static, Bytes),
     mut stop: ShutdownSignal,
 ) -> io::Result<()> {
     let is_free = info.scope == ListenerScope::Metrics || info.identity.administrator().is_some();
@@ -286,6 +288,7 @@ async fn serve_api(
         stop = ended;
     }
 
+    let mut socket = ChargedWrites::new(socket, info.limiter.memory.stream_buffers());
     let mut served = pin!(async {
         if read_ahead != HTTP2_PREFACE {
             return http1::serve_gateway(Rc::clone(api), info, rewind(socket, read_ahead), stop)
@@ -294,7 +297,7 @@ async fn serve_api(
 
         let deadline = Instant::now() + HOLD_TIMEOUT;
         let read_ahead = setup_step(deadline, &mut stop, hold(api, is_brief, &mut socket)).await?;
-        let socket = PacedReads::new(socket, Arc::clone(&info.limiter));
+        let socket = PacedReads::new(socket, Arc::clone(&info.limiter), info.small_calls.clone());
         http2::serve(Rc::clone(api), info, socket, read_ahead, stop).await
     });
     if !is_brief {
@@ -440,7 +443,7 @@ impl ConnectedClient {
     /// Returns the connection info for API calls.
     fn api_info(self, cx: &IoContext, config: &ListenerConfig) -> ConnectionInfo {
         let from = self.remote.ip();
-        let client = ClientKey::new(&self.identity, from);
+        let limiter = (cx.limiters.clients).get(ClientKey::new(&self.identity, from));
 
         // Administrators are no instances of an application.
         let is_administrator = self.identity.administrator().is_some();
@@ -458,7 +461,8 @@ impl ConnectedClient {
             identity: self.identity,
             from: Some(from),
             port: self.remote.port(),
-            limiter: cx.limiters.clients.get(client),
+            small_calls: SmallCalls::new(limiter.memory.call_buffers()),
+            limiter,
             unread_responses: UnreadResponses::for_connection(),
             calls: CallExecutor::default(),
         }

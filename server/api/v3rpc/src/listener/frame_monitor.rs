@@ -87,6 +87,8 @@ pub(crate) struct FrameMonitor {
     in_headers: bool,
     /// True if something has been received since the last call of `take_received`.
     has_received: bool,
+    /// Frames received since the last call of `take_frames`.
+    frames: usize,
 }
 
 impl FrameMonitor {
@@ -99,6 +101,7 @@ impl FrameMonitor {
         let expects_continuation = &mut self.expects_continuation;
 
         self.received.feed(bytes, |head| {
+            self.frames += 1;
             *in_headers = matches!(head.kind, HEADERS | CONTINUATION);
             match head.kind {
                 PING if head.flags & ACK == 0 => *unchecked += 1,
@@ -109,6 +112,16 @@ impl FrameMonitor {
                 *expects_continuation = head.flags & END_HEADERS == 0;
             }
         });
+    }
+
+    /// Returns the number of frames that have been received since the last call.
+    pub(crate) const fn take_frames(&mut self) -> usize {
+        std::mem::replace(&mut self.frames, 0)
+    }
+
+    /// Returns the bytes that are missing from the frame that is being received.
+    pub(crate) const fn missing_bytes(&self) -> usize {
+        self.received.payload_bytes
     }
 
     /// Returns `true` from the header of a HEADERS frame to the end of the block.

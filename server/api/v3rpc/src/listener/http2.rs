@@ -84,7 +84,7 @@ pub(crate) async fn serve<S>(
 where
     S: AsyncRead + AsyncWrite + Unpin + 'static,
 {
-    let socket = CoalescingIo::new(socket, read_ahead);
+    let socket = CoalescingIo::new(socket, read_ahead, info.limiter.memory.stream_buffers());
     let calls = OpenCalls::default();
     info.calls = calls.executor().clone();
     let (scope, identity) = (info.scope, info.identity.clone());
@@ -385,10 +385,14 @@ fn respond(
     let info = Rc::clone(info);
     let route = cx.routes.find(request.uri().path()).cloned();
     let is_call = route.is_ok() || headers::is_grpc(request.headers());
+    let admitted = info.small_calls.admit(request.headers());
     if info.scope != ListenerScope::Client || !is_call {
-        let open = OpenCall::new(finite_calls);
+        let open = OpenCall::new(finite_calls, None);
         return Box::pin(async move {
-            let response = gateway::respond(&cx, &info, request).await;
+            let response = match admitted {
+                Ok(_memory) => gateway::respond(&cx, &info, request).await,
+                Err(error) => gateway::error_response(&error.into()),
+            };
             Ok(response.map(|body| CallBody::http(body, open)))
         });
     }
@@ -400,9 +404,14 @@ fn respond(
     let route = match route {
         Ok(route) => route,
         Err(_) if reflection::is_reflection(request.uri().path()) => {
-            return Box::pin(async move { Ok(reflect(&info, request).await) });
+            return Box::pin(async move { Ok(reflect(&cx, &info, request).await) });
         }
         Err(status) => return ready_response(error_response(&status)),
+    };
+
+    let memory = match admitted {
+        Ok(memory) => memory,
+        Err(error) => return ready_response(error_response(&error.into())),
     };
 
     let (head, body) = request.into_parts();
@@ -410,7 +419,7 @@ fn respond(
     let body = RequestBody::Http2(body);
     match route.rpc {
         Rpc::Unary(rpc) => {
-            let open = OpenCall::new(finite_calls);
+            let open = OpenCall::new(finite_calls, Some(memory));
             Box::pin(async move {
                 let result = unary::handle(&cx, &info, &route, rpc, &headers, body).await;
                 Ok(match result {
@@ -421,8 +430,9 @@ fn respond(
         }
         Rpc::Stream(rpc) => {
             let is_finite = matches!(rpc, Stream::Range | Stream::Snapshot);
-            let open = is_finite.then(|| OpenCall::new(finite_calls));
+            let open = is_finite.then(|| OpenCall::new(finite_calls, None));
             Box::pin(async move {
+                let _memory = memory;
                 let started = server_streaming::start(&cx, &info, &route, rpc, headers, body, open);
                 Ok(match started.await {
                     Ok(events) => framing::response_head().map(|()| CallBody::stream(events)),
@@ -441,9 +451,14 @@ fn ready_response(response: Response<CallBody>) -> ResponseFuture {
 fn unary_response(
     info: &Rc<ConnectionInfo>,
     (response, permit): unary::UnaryResponse<'_>,
-    open: OpenCall,
+    mut open: OpenCall,
 ) -> Response<CallBody> {
-    let body = match response.into_small() {
+    let response = response.into_small();
+    if let (Ok(message), Some(memory)) = (&response, &mut open.memory) {
+        memory.grow(message.len());
+    }
+
+    let body = match response {
         Err(large) => CallBody::large(large.into_large(info, LargeCall::Unary(open))),
         Ok(message) => match response_writer::charge(info, message, open) {
             Ok(message) => CallBody::message(message),
@@ -462,13 +477,22 @@ fn unary_response(
 }
 
 /// Handles a call to the reflection service.
-async fn reflect(info: &ConnectionInfo, request: Request<Incoming>) -> Response<CallBody> {
+async fn reflect(
+    cx: &IoContext,
+    info: &ConnectionInfo,
+    request: Request<Incoming>,
+) -> Response<CallBody> {
     let open = match info.limiter.open_stream() {
         Ok(open) => open.into_owned(&info.limiter),
         Err(error) => return error_response(&error.into()),
     };
+    let memory = match cx.hold_memory(info, reflection::CALL_BYTES).await {
+        Ok(memory) => memory,
+        Err(status) => return error_response(&status),
+    };
+
     let response = reflection::reflect(request).await;
-    response.map(|body| CallBody::service(body, open))
+    response.map(|body| CallBody::service(body, (open, memory)))
 }
 
 fn error_response(status: &Status) -> Response<CallBody> {

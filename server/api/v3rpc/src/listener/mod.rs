@@ -5,8 +5,10 @@
 pub(crate) mod acceptor;
 pub(crate) mod authority_filter;
 pub(crate) mod call_body;
+mod charged_writes;
 pub(crate) mod coalescing_io;
 pub(crate) mod connection;
+mod frame_budget;
 pub(crate) mod frame_monitor;
 mod handshake_failure;
 pub(crate) mod http1;

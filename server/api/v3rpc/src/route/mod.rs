@@ -124,6 +124,13 @@ pub(crate) fn find_by_json_path(path: &str) -> Option<&'static Method> {
     METHODS.iter().find(|method| entry.is_for(method))
 }
 
+/// Returns the path of an RPC in the JSON gateway, if it has one.
+#[must_use]
+pub fn json_path(method: &Method) -> Option<&'static str> {
+    let entry = RPCS.iter().find(|entry| entry.is_for(method))?;
+    Some(entry.json_path).filter(|path| !path.is_empty())
+}
+
 fn route(
     metrics: &ServerMetrics,
     history: &Arc<RequestCounters>,

@@ -48,7 +48,7 @@ pub(crate) async fn watch(
     } else {
         ServingStatus::ServiceUnknown
     };
-    out.send_message(&response(state)).await?;
+    out.send_message(response(state)).await?;
     std::future::pending().await
 }
 

@@ -6,11 +6,11 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use bytes::{Buf as _, Bytes};
+use bytes::{Buf, Bytes};
 use kvorum_core::Error;
 use kvorum_core::auth::required_permissions;
 use kvorum_core::mvcc::txn::is_read_only;
-use kvorum_member::{AuthInfo, MemberHandle, WatchStream};
+use kvorum_member::{AuthInfo, MemberHandle, WatchFrame, WatchStream};
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
 use kvorum_proto::mvccpb::Event;
@@ -129,21 +129,59 @@ pub(crate) struct KeyWatcher(WatchStream);
 
 impl KeyWatcher {
     /// Returns the next events with their response header, or `None` if the start revision has been compacted or the
-    /// client has lost its permission; the next read tells the two apart.
+    /// client has lost its permission; the next read tells the two apart. Only for a single key, as the events of a range
+    /// can have any size.
     pub(crate) async fn next(&mut self) -> Result<Option<(pb::ResponseHeader, Vec<Event>)>, Error> {
-        loop {
-            let frame = self.0.next().await.ok_or(Error::Stopped)?;
-            let response =
-                pb::WatchResponse::decode(frame.head.chain(frame.body)).map_err(|error| {
-                    tracing::error!(%error, "failed to decode internal watch response");
-                    Error::Stopped
-                })?;
-            if response.canceled {
+        let Some(mut frame) = self.next_with_events().await? else {
+            return Ok(None);
+        };
+
+        let (head, mut body) = (frame.head, frame.body);
+        let mut pieces = Vec::new();
+        while frame.rest_bytes > 0 {
+            let Some(next) = self.next_frame().await? else {
                 return Ok(None);
+            };
+            frame.rest_bytes = next.rest_bytes;
+            pieces.push(next.body);
+        }
+        if !pieces.is_empty() {
+            pieces.insert(0, body);
+            body = pieces.concat().into();
+        }
+
+        let response = decode(head.chain(body))?;
+        Ok(Some((response.header.unwrap_or_default(), response.events)))
+    }
+
+    /// Waits until there is any event, or [`Self::next`] would return `None`.
+    pub(crate) async fn changed(mut self) -> Result<(), Error> {
+        self.next_with_events().await.map(drop)
+    }
+
+    async fn next_with_events(&mut self) -> Result<Option<WatchFrame>, Error> {
+        while let Some(frame) = self.next_frame().await? {
+            if frame.events > 0 {
+                return Ok(Some(frame));
             }
-            if !response.events.is_empty() {
-                return Ok(Some((response.header.unwrap_or_default(), response.events)));
+            if decode(frame.head)?.canceled {
+                break;
             }
         }
+        Ok(None)
     }
+
+    async fn next_frame(&mut self) -> Result<Option<WatchFrame>, Error> {
+        match self.0.next().await {
+            None if !self.0.is_interrupted() => Err(Error::Stopped),
+            frame => Ok(frame),
+        }
+    }
+}
+
+fn decode(message: impl Buf) -> Result<pb::WatchResponse, Error> {
+    pb::WatchResponse::decode(message).map_err(|error| {
+        tracing::error!(%error, "failed to decode internal watch response");
+        Error::Stopped
+    })
 }

@@ -130,7 +130,7 @@ pub(crate) async fn keep_alive(
 
         for mut renewal in renewals.drain(..) {
             let renewed = renewal.as_mut().take_output().expect("it is done");
-            out.send_message(&renewed?).await?;
+            out.send_message(renewed?).await?;
         }
     }
 

@@ -135,26 +135,26 @@ pub(crate) async fn observe(
         let first = queue.first_key(client).await;
         let (revision, leader) = first.map_err(Status::without_code)?;
 
-        // Without a leader, watch the entire queue and re-read after any event.
-        let (key, range_end) = match &leader {
-            Some(leader) => (leader.key.clone(), Bytes::new()),
-            None => (queue.prefix.clone(), queue.range_end.clone()),
+        let Some(leader) = leader else {
+            // Watch the entire queue, and read again after any event.
+            let (prefix, range_end) = (queue.prefix.clone(), queue.range_end.clone());
+            let watching = client.watch(prefix, range_end, revision + 1).await;
+            let changed = watching.map_err(Status::without_code)?.changed().await;
+            changed.map_err(Status::without_code)?;
+            continue;
         };
-        let has_leader = leader.is_some();
-        if let Some(leader) = leader {
-            send_leader(out, client.handle.header(revision), leader).await?;
-        }
 
-        let watching = client.watch(key, range_end, revision + 1).await;
+        let key = Bytes::copy_from_slice(&leader.key);
+        send_leader(out, client.handle.header(revision), leader).await?;
+
+        let watching = client.watch(key, Bytes::new(), revision + 1).await;
         let mut watcher = watching.map_err(Status::without_code)?;
         'watch: while let Some((header, events)) =
             watcher.next().await.map_err(Status::without_code)?
         {
             for event in events {
                 match (event.r#type(), event.kv) {
-                    (EventType::Put, Some(pair)) if has_leader => {
-                        send_leader(out, header, pair).await?
-                    }
+                    (EventType::Put, Some(pair)) => send_leader(out, header, pair).await?,
                     _ => break 'watch,
                 }
             }
@@ -169,5 +169,5 @@ async fn send_leader(
 ) -> Result<(), Status> {
     let header = Some(header);
     let kv = Some(pair);
-    out.send_message(&LeaderResponse { header, kv }).await
+    out.send_message(LeaderResponse { header, kv }).await
 }

@@ -13,6 +13,8 @@ use tower::ServiceExt as _;
 
 /// Maximum size of all requests of one call.
 const REQUESTS_BYTES_MAX: usize = 64 * 1024;
+/// Memory of a call whose client does not read, in bytes: its requests, and the responses that tonic and HTTP/2 buffer.
+pub(crate) const CALL_BYTES: usize = 4 * REQUESTS_BYTES_MAX;
 
 /// Returns `true` for the methods of the service.
 pub(crate) fn is_reflection(path: &str) -> bool {

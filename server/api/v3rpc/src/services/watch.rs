@@ -7,20 +7,21 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll};
 
-use bytes::{Buf as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use kvorum_core::Error;
 use kvorum_core::auth::required_permissions;
+use kvorum_core::buffers::Need;
 use kvorum_member::{AuthInfo, MemberHandle, WatchFrame, WatchStream};
 use kvorum_proto::etcdserverpb::watch_request::RequestUnion;
-use kvorum_proto::etcdserverpb::{WatchRequest, WatchResponse};
+use kvorum_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use kvorum_telemetry::ClientOrigin;
 use kvorum_telemetry::clients::instances::AttemptKind;
 use prost::Message as _;
 
 use crate::access::credentials::Credentials;
 use crate::connection::instance::Attempt;
-use crate::error::Status;
-use crate::grpc::framing::{FrameBuf, PREFIX_BYTES, put_prefix};
+use crate::error::{Code, Status};
+use crate::grpc::framing::{PREFIX_BYTES, put_prefix};
 use crate::grpc::message_stream::MessageStream;
 use crate::grpc::response_stream::ResponseStream;
 use crate::message_codec::decode_streamed;
@@ -32,13 +33,16 @@ const REQUESTS_PER_YIELD: u32 = 64;
 /// Maximum size of a batch of responses.
 const BATCH_BYTES: usize = 64 * 1024;
 
+const INTERRUPTED: &str = "kvorum: a revision was compacted while it was being sent: watch again";
+
 /// Event that a watch stream handles.
 enum WatchCallEvent {
     Request(Bytes),
     /// The client has closed its side of the stream; its watchers stay.
     HalfClosed,
     Response(WatchFrame),
-    MemberStopped,
+    /// The member has stopped, or has interrupted the stream.
+    Ended,
     Failed(Status),
 }
 
@@ -57,7 +61,8 @@ pub(crate) async fn watch(
     let mut half_closed = false;
     let mut requests = 0_u32;
     loop {
-        match next_event(&mut stream, messages, half_closed).await {
+        let takes_requests = !half_closed && !stream.is_congested();
+        match next_event(&mut stream, messages, takes_requests).await {
             WatchCallEvent::Request(message) => {
                 out.count_received(message.len());
                 let request = decode_streamed(message)?;
@@ -76,6 +81,7 @@ pub(crate) async fn watch(
                     Err(error) => stream.request_unauthenticated(error, request),
                 }
 
+                messages.release_last();
                 requests = requests.wrapping_add(1);
                 if requests.is_multiple_of(REQUESTS_PER_YIELD) {
                     // Otherwise the responses to a client that never pauses would pile up.
@@ -87,7 +93,10 @@ pub(crate) async fn watch(
             }
             WatchCallEvent::HalfClosed => half_closed = true,
             WatchCallEvent::Response(first) => respond(&mut stream, first, out).await?,
-            WatchCallEvent::MemberStopped => return Err(Status::WATCH_CANCELED),
+            WatchCallEvent::Ended if stream.is_interrupted() => {
+                return Err(Status::new(Code::Unavailable, INTERRUPTED));
+            }
+            WatchCallEvent::Ended => return Err(Status::WATCH_CANCELED),
             WatchCallEvent::Failed(status) => return Err(status),
         }
     }
@@ -101,8 +110,14 @@ fn handle_request(
     request: WatchRequest,
     out: &ResponseStream,
 ) {
-    let Some(RequestUnion::CreateRequest(create)) = request.request_union.clone() else {
+    let Some(RequestUnion::CreateRequest(create)) = &request.request_union else {
         return stream.request(caller, request);
+    };
+    // Without the filters, of which there may be millions.
+    let create = WatchCreateRequest {
+        key: create.key.clone(),
+        range_end: create.range_end.clone(),
+        ..WatchCreateRequest::default()
     };
 
     let attempt = Attempt {
@@ -122,7 +137,7 @@ fn handle_request(
 
 /// Updates the number of the instance's watchers after a response without events, which may have created or canceled one.
 fn count_watchers(stream: &WatchStream, frame: &WatchFrame, out: &ResponseStream) {
-    if frame.events > 0 {
+    if !frame.body.is_empty() {
         return;
     }
     let mut watchers = out.watchers.borrow_mut();
@@ -132,7 +147,7 @@ fn count_watchers(stream: &WatchStream, frame: &WatchFrame, out: &ResponseStream
     watchers.set(stream.watchers());
 
     // A watcher that the client has canceled ends without a reason.
-    let response = WatchResponse::decode((&frame.head[..]).chain(&frame.body[..]));
+    let response = WatchResponse::decode(&frame.head[..]);
     match response.expect("the member has encoded it") {
         WatchResponse { created: true, .. } => {}
         WatchResponse {
@@ -148,17 +163,15 @@ fn count_watchers(stream: &WatchStream, frame: &WatchFrame, out: &ResponseStream
 async fn next_event(
     stream: &mut WatchStream,
     messages: &mut MessageStream,
-    half_closed: bool,
+    takes_requests: bool,
 ) -> WatchCallEvent {
     let mut response = pin!(stream.next());
     poll_fn(|task| {
-        if !half_closed && let Poll::Ready(event) = poll_request(messages, task) {
+        if takes_requests && let Poll::Ready(event) = poll_request(messages, task) {
             return Poll::Ready(event);
         }
         let response = response.as_mut().poll(task);
-        response.map(|response| {
-            response.map_or(WatchCallEvent::MemberStopped, WatchCallEvent::Response)
-        })
+        response.map(|response| response.map_or(WatchCallEvent::Ended, WatchCallEvent::Response))
     })
     .await
 }
@@ -180,15 +193,19 @@ async fn respond(
     let mut batch = ResponseBatch::default();
     count_watchers(stream, &first, out);
     batch.add(first)?;
-    while batch.bytes < BATCH_BYTES
+
+    // What is taken from the member's queue makes room for more there, so a client without room gets small batches.
+    let buffers = out.info.limiter.memory.stream_buffers();
+    let bytes_max = BATCH_BYTES.min(buffers.room_bytes(Need::Ahead));
+    while batch.bytes < bytes_max
         && let Some(frame) = stream.try_next()
     {
         count_watchers(stream, &frame, out);
         batch.add(frame)?;
     }
 
-    for (payload, messages) in batch.finish() {
-        out.send(payload, messages).await;
+    for (head, body, messages) in batch.finish() {
+        out.send(head, body, messages).await;
     }
     Ok(())
 }
@@ -196,7 +213,7 @@ async fn respond(
 /// Combines responses into as few buffers as possible.
 #[derive(Default)]
 struct ResponseBatch {
-    done: Vec<(FrameBuf, usize)>,
+    done: Vec<(Bytes, Bytes, usize)>,
     copied: BytesMut,
     copied_messages: usize,
     bytes: usize,
@@ -212,28 +229,29 @@ impl ResponseBatch {
             frame.head.len()
         };
         self.copied.reserve(PREFIX_BYTES + copied_bytes);
-        put_prefix(&mut self.copied, message_bytes)?;
-        self.copied.extend_from_slice(&frame.head);
-        self.copied_messages += 1;
+        if !frame.head.is_empty() {
+            put_prefix(&mut self.copied, message_bytes + frame.rest_bytes)?;
+            self.copied.extend_from_slice(&frame.head);
+            self.copied_messages += 1;
+        }
         self.bytes += PREFIX_BYTES + message_bytes;
 
         if copy_body {
             self.copied.extend_from_slice(&frame.body);
         } else {
             let head = self.copied.split().freeze();
-            self.done
-                .push((FrameBuf::Two(head, frame.body), self.copied_messages));
+            self.done.push((head, frame.body, self.copied_messages));
             self.copied_messages = 0;
         }
 
         Ok(())
     }
 
-    /// Returns the buffers, each with its number of messages.
-    fn finish(mut self) -> Vec<(FrameBuf, usize)> {
-        if self.copied_messages > 0 {
+    /// Returns pairs of a copied and a shared buffer, each with the number of messages that begin in it.
+    fn finish(mut self) -> Vec<(Bytes, Bytes, usize)> {
+        if !self.copied.is_empty() {
             self.done
-                .push((FrameBuf::One(self.copied.freeze()), self.copied_messages));
+                .push((self.copied.freeze(), Bytes::new(), self.copied_messages));
         }
         self.done
     }
@@ -248,6 +266,7 @@ mod tests {
             head: Bytes::from_static(head),
             body,
             events: 1,
+            rest_bytes: 0,
         }
     }
 
@@ -262,19 +281,16 @@ mod tests {
         batch.add(frame(b"e", large.clone())).expect("small");
         batch.add(frame(b"f", Bytes::new())).expect("small");
 
-        let mut chunks = batch.finish();
+        let chunks = batch.finish();
         assert_eq!(
-            chunks.iter().map(|chunk| chunk.1).collect::<Vec<_>>(),
+            chunks.iter().map(|chunk| chunk.2).collect::<Vec<_>>(),
             [3, 1]
         );
 
-        let FrameBuf::Two(head, body) = &chunks[0].0 else {
-            panic!("not shared")
-        };
+        let (head, body, _) = &chunks[0];
         assert_eq!(body.as_ptr(), large.as_ptr());
         assert_eq!(&head[..], b"\0\0\0\0\x03abc\0\0\0\0\x01d\0\0\0\x10\x02e");
 
-        let last = chunks[1].0.copy_to_bytes(6);
-        assert_eq!(&last[..], b"\0\0\0\0\x01f");
+        assert_eq!(&chunks[1].0[..], b"\0\0\0\0\x01f");
     }
 }

@@ -7,7 +7,9 @@ use std::ops::Bound::{Included, Unbounded};
 use bytes::Bytes;
 
 use super::stream::WatcherKey;
+use crate::backend::Record;
 use crate::mvcc::Interval;
+use crate::mvcc::encoding::key_of;
 
 /// Maximum length of the prefix under which a group is filed. It limits the number of lookups for one event.
 const PREFIX_BYTES_MAX: usize = 256;
@@ -33,6 +35,10 @@ impl WatchSelector {
         } else {
             !self.no_put
         }
+    }
+
+    pub(super) fn selects(&self, record: &Record) -> bool {
+        self.accepts(record.tombstone) && self.interval().contains(key_of(&record.kv))
     }
 
     /// Returns a prefix that all keys of the interval have. For a single key or a prefix, it is usually the key itself.

@@ -7,7 +7,7 @@ use crate::mvcc::key_index::KeyRevision;
 use crate::mvcc::{Interval, MvccStore};
 use crate::types::Revision;
 
-/// Records of consecutive whole revisions.
+/// Consecutive records. Those of a [scan](HistoryReader::scan) may begin and end inside a revision.
 #[derive(Debug, Default)]
 pub struct HistoryPage {
     /// Records in revision order.
@@ -17,7 +17,7 @@ pub struct HistoryPage {
 }
 
 impl HistoryPage {
-    /// Removes an incomplete last revision from scanned records. `limit` and `to` are the parameters of the scan.
+    /// Finds the last complete revision of scanned records. `limit` and `to` are the parameters of the scan.
     #[must_use]
     pub fn from_scan(mut records: Vec<Record>, limit: usize, to: i64) -> Self {
         let mut size = ScanSize::default();
@@ -31,25 +31,39 @@ impl HistoryPage {
         }
 
         let last = records.last().map_or(to, |r| r.revision.main);
-        let complete_len = records.partition_point(|r| r.revision.main < last);
-        records.truncate(complete_len);
         Self {
             records,
             complete_to: last - 1,
         }
     }
 
+    /// Returns the page of a history that cannot be read at the moment.
+    #[must_use]
+    pub const fn unavailable(from: i64) -> Self {
+        Self {
+            records: Vec::new(),
+            complete_to: from - 1,
+        }
+    }
+
+    /// Removes the records of an incomplete last revision.
+    #[must_use]
+    pub fn whole_revisions(mut self) -> Self {
+        let is_complete = |record: &Record| record.revision.main <= self.complete_to;
+        let len = self.records.partition_point(is_complete);
+        self.records.truncate(len);
+        self
+    }
+
     /// Returns `true` if records are missing. After the compact revision, every main revision from `from` on has
     /// records, numbered by `sub` from 0. The first write has revision 2. A missing record at the end of a revision
     /// cannot be detected, as the number of records is not stored.
     #[must_use]
-    pub fn has_gap(&self, from: i64, compacted: i64) -> bool {
-        let start = from.max(compacted.saturating_add(1)).max(2);
-        if self.complete_to < start {
-            return false;
-        }
+    pub fn has_gap(&self, from: Revision, compacted: i64) -> bool {
+        let start = from.main.max(compacted.saturating_add(1)).max(2);
+        let before = from.sub.checked_sub(1).filter(|_| from.main == start);
 
-        let mut last: Option<Revision> = None;
+        let mut last = before.map(|sub| Revision { main: start, sub });
         for record in &self.records {
             let Revision { main, sub } = record.revision;
             if main < start {
@@ -68,7 +82,7 @@ impl HistoryPage {
             last = Some(record.revision);
         }
 
-        last.is_none_or(|last| last.main < self.complete_to)
+        self.complete_to >= start && last.is_none_or(|last| last.main < self.complete_to)
     }
 }
 
@@ -80,12 +94,32 @@ pub trait HistoryReader {
     /// Returns the compact revision.
     fn compacted(&self) -> i64;
 
-    /// Returns about `limit` records or 1 MiB of the main revisions `from` to `to`, ending at a revision boundary. If
+    /// Returns up to `limit` records or about 2 MiB, from `from` to the main revision `to`. If there are none and
     /// `complete_to` is less than `from`, the history cannot be read at the moment; try again later.
     ///
     /// # Errors
     /// Returns an error if the state store cannot be read or has lost records.
-    fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError>;
+    fn scan(&self, from: Revision, to: i64, limit: usize) -> Result<HistoryPage, BackendError>;
+
+    /// Like [`Self::scan`], but returns whole revisions, and at least one however large it is.
+    ///
+    /// # Errors
+    /// Returns the errors of `scan`.
+    fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
+        let mut page = self.scan(Revision::first_of(from), to, limit)?;
+        while page.complete_to < from
+            && let Some(last) = page.records.last()
+        {
+            let rest = self.scan(last.revision.successor(), from, limit)?;
+            page.complete_to = rest.complete_to;
+            if rest.records.is_empty() {
+                break;
+            }
+            page.records.extend(rest.records);
+        }
+
+        Ok(page.whole_revisions())
+    }
 
     /// Lists the changes of an interval without reading any record, as [`MvccStore::changes`] does.
     fn changes(
@@ -118,27 +152,6 @@ pub fn missing_history(from: i64, to: i64) -> BackendError {
     ))
 }
 
-/// Returns a page that ends at a revision boundary. Repeats the scan with a higher limit if one revision has more
-/// records than `limit`.
-///
-/// # Errors
-/// Returns the first error of `scan`.
-pub fn read_whole_revisions(
-    from: i64,
-    to: i64,
-    mut limit: usize,
-    mut scan: impl FnMut(Revision, Revision, usize) -> Result<Vec<Record>, BackendError>,
-) -> Result<HistoryPage, BackendError> {
-    loop {
-        let records = scan(Revision::first_of(from), Revision::last_of(to), limit)?;
-        let page = HistoryPage::from_scan(records, limit, to);
-        if page.complete_to >= from || limit > usize::MAX / 2 {
-            return Ok(page);
-        }
-        limit *= 2;
-    }
-}
-
 impl HistoryReader for MvccStore {
     fn current(&self) -> i64 {
         MvccStore::current(self)
@@ -148,21 +161,18 @@ impl HistoryReader for MvccStore {
         MvccStore::compacted(self)
     }
 
-    fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
-        match self.recent_page(from, to, limit) {
-            Ok(page) => Ok(page),
-            Err(flushed) => {
-                let records = self.records().clone();
-                let page = read_whole_revisions(from, to.min(flushed), limit, |a, b, n| {
-                    records.scan(a, b, n)
-                })?;
-                if page.has_gap(from, MvccStore::compacted(self)) {
-                    Err(missing_history(from, page.complete_to))
-                } else {
-                    Ok(page)
-                }
-            }
+    fn scan(&self, from: Revision, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
+        let to = match self.recent_page(from, to, limit) {
+            Ok(page) => return Ok(page),
+            Err(flushed) => to.min(flushed),
+        };
+
+        let records = self.records().scan(from, Revision::last_of(to), limit)?;
+        let page = HistoryPage::from_scan(records, limit, to);
+        if page.has_gap(from, MvccStore::compacted(self)) {
+            return Err(missing_history(from.main, page.complete_to));
         }
+        Ok(page)
     }
 
     fn changes(
@@ -196,14 +206,18 @@ impl MvccStore {
     /// # Errors
     /// Returns the latest flushed main revision if the page starts before the records in memory. The state store has
     /// all records up to there.
-    pub fn recent_page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, i64> {
-        if !self.recent.covers(Revision::first_of(from))
-            && from <= self.recent.flushed_revision().main
-        {
-            return Err(self.recent.flushed_revision().main);
+    pub fn recent_page(&self, from: Revision, to: i64, limit: usize) -> Result<HistoryPage, i64> {
+        let flushed = self.recent.flushed_revision().main;
+        if !self.recent.covers(from) && from.main <= flushed {
+            return Err(flushed);
         }
-        let scan = |a, b, n| Ok(self.recent.scan(a, b, n).cloned().collect());
-        read_whole_revisions(from, to, limit, scan).map_err(|_| self.recent.flushed_revision().main)
+
+        let records = self.recent.scan(from, Revision::last_of(to), limit);
+        Ok(HistoryPage::from_scan(
+            records.cloned().collect(),
+            limit,
+            to,
+        ))
     }
 }
 
@@ -230,29 +244,46 @@ mod tests {
     #[test]
     fn detects_missing_revision() {
         let complete = [(5, 0), (6, 0), (6, 1), (7, 0)];
-        assert!(!page(&complete, 7).has_gap(5, 2));
+        assert!(!page(&complete, 7).has_gap(Revision::first_of(5), 2));
         for omitted in [0, 1, 3] {
             let mut incomplete = complete.to_vec();
             incomplete.remove(omitted);
-            assert!(page(&incomplete, 7).has_gap(5, 2), "{incomplete:?}");
+            assert!(
+                page(&incomplete, 7).has_gap(Revision::first_of(5), 2),
+                "{incomplete:?}"
+            );
         }
 
-        assert!(page(&complete, 8).has_gap(5, 2), "the end is missing");
-        assert!(page(&[], 5).has_gap(5, 2));
-        assert!(!page(&[], 4).has_gap(5, 2), "the range is empty");
+        assert!(
+            page(&complete, 8).has_gap(Revision::first_of(5), 2),
+            "the end is missing"
+        );
+        assert!(page(&[], 5).has_gap(Revision::first_of(5), 2));
+        assert!(
+            !page(&[], 4).has_gap(Revision::first_of(5), 2),
+            "the range is empty"
+        );
+    }
+
+    #[test]
+    fn detects_missing_record_inside_a_revision() {
+        let from = Revision { main: 5, sub: 7 };
+        assert!(!page(&[(5, 7), (5, 8)], 4).has_gap(from, 2));
+        assert!(!page(&[], 5).has_gap(from, 2), "the revision has ended");
+        assert!(page(&[(5, 8)], 4).has_gap(from, 2));
     }
 
     #[test]
     fn ignores_compacted_records() {
         let kept = [(2, 0), (5, 1), (8, 0), (9, 0)];
-        assert!(!page(&kept, 9).has_gap(1, 7));
-        assert!(!page(&kept, 9).has_gap(1, 100));
-        assert!(page(&kept, 9).has_gap(1, 6));
+        assert!(!page(&kept, 9).has_gap(Revision::first_of(1), 7));
+        assert!(!page(&kept, 9).has_gap(Revision::first_of(1), 100));
+        assert!(page(&kept, 9).has_gap(Revision::first_of(1), 6));
     }
 
     #[test]
     fn history_starts_at_revision_two() {
-        assert!(!page(&[(2, 0)], 2).has_gap(0, -1));
-        assert!(page(&[(3, 0)], 3).has_gap(1, -1));
+        assert!(!page(&[(2, 0)], 2).has_gap(Revision::first_of(0), -1));
+        assert!(page(&[(3, 0)], 3).has_gap(Revision::first_of(1), -1));
     }
 }

@@ -6,6 +6,9 @@
 //! that starts in the past, or whose client reads too slowly, is *unsynced*: it reads history until it reaches the
 //! latest revision.
 //!
+//! Queued responses are charged to their client's [buffers](crate::buffers). A watcher whose client may have no more becomes
+//! unsynced too, and continues with fewer revisions at a time, or with pieces of one.
+//!
 //! Start reading at [`WatchHub::publish`] for synced watchers and [`WatchHub::sync_watchers`] for unsynced ones.
 
 mod authorization;
@@ -16,11 +19,12 @@ mod history;
 mod hub;
 mod requests;
 mod stream;
+mod transfer;
 
 #[cfg(test)]
 mod tests;
 
-pub use history::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
+pub use history::{HistoryPage, HistoryReader, missing_history};
 pub use hub::{
     EventBatch, HubStatus, StreamStatus, WatchHub, WatchResponseHeader, WatcherLag, WatcherStatus,
     watcher_bytes,

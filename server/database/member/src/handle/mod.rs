@@ -74,8 +74,7 @@ impl MemberHandle {
             term: Term(shared.published.term.load(Ordering::SeqCst)),
         };
 
-        let watch_service =
-            WatchService::new(header, &shared.options, &shared.auth, channel.clone());
+        let watch_service = WatchService::new(header, &shared.auth, channel.clone());
         let watch_service = Arc::new(watch_service);
         shared.io_threads.add_watch_service(watch_service.clone());
 

@@ -23,7 +23,10 @@ pub struct WatchStream {
     wake: Arc<Notify>,
     /// Memory of its watchers.
     memory: StandingMemory,
+    is_congested: bool,
 }
+
+struct Interrupted;
 
 impl MemberHandle {
     /// Opens a watch stream for a client. Responses larger than `fragment_bytes` are split if the client allows it.
@@ -39,18 +42,28 @@ impl MemberHandle {
 
 impl WatchStream {
     pub(crate) fn new(handle: MemberHandle, id: StreamId, wake: Arc<Notify>) -> Self {
+        let own = &handle.shared.memory.own;
+        handle
+            .watch_service
+            .lock()
+            .hub
+            .set_account(id, own.stream_buffers());
         Self {
-            memory: handle.shared.memory.own.standing(),
+            memory: own.standing(),
+            is_congested: false,
             handle,
             id,
             wake,
         }
     }
 
-    /// Charges the watchers of a new stream to a client instead of the member itself.
+    /// Charges the watchers and responses of a new stream to a client instead of the member itself.
     #[must_use]
     pub fn charged_to(mut self, client: &Arc<MemoryClient>) -> Self {
         self.memory = client.standing();
+        let mut streams = self.handle.watch_service.lock();
+        streams.hub.set_account(self.id, client.stream_buffers());
+        drop(streams);
         self
     }
 
@@ -96,6 +109,18 @@ impl WatchStream {
 
         self.process(Ok(caller), request);
         authorized
+    }
+
+    /// Returns `true` if responses have piled up, so that one must be taken before the next request.
+    #[must_use]
+    pub const fn is_congested(&self) -> bool {
+        self.is_congested
+    }
+
+    /// Returns `true` if the stream has ended because a compaction has removed a revision that it has begun to send.
+    #[must_use]
+    pub fn is_interrupted(&self) -> bool {
+        self.handle.watch_service.lock().hub.is_interrupted(self.id)
     }
 
     /// Returns the number of open watchers.
@@ -161,6 +186,7 @@ impl WatchStream {
             }
         }
 
+        self.is_congested = streams.hub.is_congested(self.id);
         watch_service.count_watchers(&streams);
         streams.wake();
         if streams.hub.has_unsynced() {
@@ -170,11 +196,13 @@ impl WatchStream {
             .shrink_to(streams.hub.stream_watcher_bytes(self.id));
     }
 
-    /// Returns the next response; `None` once the member stops.
+    /// Returns the next frame; `None` once the member stops, or the stream [is interrupted](Self::is_interrupted).
     pub async fn next(&mut self) -> Option<WatchFrame> {
         loop {
-            if let Some(frame) = self.try_next() {
-                return Some(frame);
+            match self.take_frame() {
+                Ok(Some(frame)) => return Some(frame),
+                Ok(None) => {}
+                Err(Interrupted) => return None,
             }
             if self.handle.watch_service.is_closed() || self.handle.shared.is_stopping() {
                 return None;
@@ -185,9 +213,18 @@ impl WatchStream {
 
     /// Returns the next response if one is available, so that several can be sent in one write.
     pub fn try_next(&mut self) -> Option<WatchFrame> {
+        self.take_frame().ok().flatten()
+    }
+
+    fn take_frame(&mut self) -> Result<Option<WatchFrame>, Interrupted> {
         let mut streams = self.handle.watch_service.lock();
         let frame = streams.hub.take_response(self.id);
+        if frame.is_none() && streams.hub.is_interrupted(self.id) {
+            return Err(Interrupted);
+        }
+
         if let Some(frame) = &frame {
+            self.is_congested = false;
             self.handle
                 .shared
                 .telemetry
@@ -206,7 +243,7 @@ impl WatchStream {
             self.handle.channel.wakeup.notify_one();
         }
 
-        frame
+        Ok(frame)
     }
 }
 

@@ -463,7 +463,7 @@ impl FreeSpaceMetrics {
             memory_used: gauges(
                 registry,
                 "kvorum_memory_used_bytes",
-                "Use of the memory pool by keys, leases, clients and requests.",
+                "Use of the memory pool by keys, leases, clients and requests. For requests, the peak of the last second.",
                 &["use"],
             ),
         }

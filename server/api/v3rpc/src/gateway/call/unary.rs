@@ -54,7 +54,9 @@ pub(super) async fn serve(
     let json = if reservation.is_large() {
         json.into()
     } else {
-        unread.charge_unchecked(json.len()).attach_to(json.into())
+        let mut charge = call.info.limiter.memory.call_buffers().charge();
+        charge.resize(json.len());
+        charge.attach_to(unread.charge_unchecked(json.len()).attach_to(json.into()))
     };
     Ok(reply::message(json, reservation))
 }

@@ -4,6 +4,7 @@
 //! parsed into a message by the stricter rules of protojson. Users see the error texts of both, including line
 //! and column.
 
+mod lines;
 mod read;
 mod scan;
 mod write;
@@ -14,6 +15,7 @@ use kvorum_proto::descriptor::FILE_DESCRIPTOR_SET;
 use prost_reflect::{DescriptorPool, MessageDescriptor};
 use tokio::sync::Semaphore;
 
+pub(super) use lines::LineWriter;
 pub use scan::JsonSplitter;
 
 use crate::{

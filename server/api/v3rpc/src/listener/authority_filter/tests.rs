@@ -213,7 +213,11 @@ async fn filters_across_small_reads() {
         (prelude(REPLACED_BY), prelude(REPLACED_BY), false),
     ] {
         let (mut client, server) = tokio::io::duplex(3);
-        let mut socket = CoalescingIo::new(server, Bytes::new());
+        let mut socket = CoalescingIo::new(
+            server,
+            Bytes::new(),
+            &kvorum_core::buffers::BufferAccount::unlimited(),
+        );
         let mut seen = Vec::new();
         let (read, ()) = tokio::join!(
             async {

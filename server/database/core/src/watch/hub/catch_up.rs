@@ -5,26 +5,24 @@
 
 use bytes::Bytes;
 
-use super::{ControlResponse, WatchHub, WatcherKey};
+use super::{ControlResponse, WatchHub, Watcher, WatcherKey};
 use crate::backend::{BackendError, Record};
 use crate::mutants::{self, Mutant};
 use crate::mvcc::encoding::key_of;
-use crate::watch::event_encoding::{EncodedEvents, has_previous};
+use crate::types::{Revision, WatchId};
+use crate::watch::event_encoding::{EventEncoder, EventParts};
 use crate::watch::group::WatchSelector;
 use crate::watch::history::{HistoryPage, HistoryReader};
+use crate::watch::stream::{StreamBuffer, StreamId};
 
 /// Maximum number of records per page of history, and of watchers that share a page.
-const PAGE_RECORDS: usize = 1000;
-const PAGE_WATCHERS: usize = 512;
+pub(super) const PAGE_RECORDS: usize = 1000;
+pub(super) const PAGE_WATCHERS: usize = 512;
 /// Maximum number of records that are looked up for one watcher. Each costs as much as scanning about ten, and other
 /// watchers of the same keys cannot share it.
 const LOOKUP_RECORDS: usize = 32;
 /// Maximum size of the events encoded in one call, in bytes, so that other tasks on the thread can run.
-const ENCODED_BYTES_MAX: usize = 1 << 20;
-
-/// Reason for canceling a watcher whose next response cannot be built.
-const PREVIOUS_TOO_LARGE: &str = "kvorum: the previous values of one revision do not fit into memory-limit; watch \
-                                  without prev_kv, or from a later revision";
+pub(super) const ENCODED_BYTES_MAX: usize = 1 << 20;
 
 impl WatchHub {
     /// Sends the next page of history to unsynced watchers. Returns `true` if there is more to do.
@@ -41,6 +39,10 @@ impl WatchHub {
             let Some(watcher) = self.watchers.get_mut(&watcher_key) else {
                 continue;
             };
+            // An earlier watcher may have filled the stream.
+            if !(self.streams.get(&watcher.stream)).is_some_and(StreamBuffer::has_capacity) {
+                continue;
+            }
 
             // Read only up to the hub's revision, not the store's. Later events arrive through `publish` once the
             // watcher is synced, so none is delivered twice.
@@ -50,7 +52,12 @@ impl WatchHub {
                 scanning.push((next, watcher_key));
             } else if loaded_records >= PAGE_RECORDS || encoded >= ENCODED_BYTES_MAX {
                 continue;
-            } else if let Some(page) = look_up(&watcher.selector, next, self.revision, history)? {
+            } else if let Some(page) = look_up(
+                &watcher.selector,
+                (next, self.revision),
+                LOOKUP_RECORDS,
+                history,
+            )? {
                 loaded_records += page.records.len();
                 encoded +=
                     self.replay(watcher_key, &[], &page.records, page.complete_to, history)?;
@@ -61,6 +68,7 @@ impl WatchHub {
         }
 
         self.scan_page(&scanning, encoded, history)?;
+        self.continue_transfers(history)?;
         Ok(self.has_unsynced())
     }
 
@@ -77,8 +85,12 @@ impl WatchHub {
         };
 
         // A compaction on another thread may remove records while they are read.
-        let page = history.page(*from, self.revision, PAGE_RECORDS)?;
+        let page = history.scan(Revision::first_of(*from), self.revision, PAGE_RECORDS)?;
         self.cancel_compacted(history);
+        if page.complete_to < *from && !page.records.is_empty() {
+            return self.pass_large_revision(*from, watchers, history);
+        }
+        let page = page.whole_revisions();
 
         // In key order, the records of an interval are adjacent, so no watcher is compared with the others.
         let mut by_key = Vec::from_iter(
@@ -92,7 +104,7 @@ impl WatchHub {
             .iter()
             .take_while(|(next, _)| *next <= page.complete_to);
         for (position, (next, watcher_key)) in reached.enumerate() {
-            let Some(watcher) = self.watchers.get(watcher_key) else {
+            let Some(watcher) = self.runnable(*watcher_key) else {
                 continue;
             };
             let records = select(&watcher.selector, *next, &by_key);
@@ -108,6 +120,40 @@ impl WatchHub {
         Ok(())
     }
 
+    /// Takes watchers past the revision `main`, which is larger than a page.
+    fn pass_large_revision(
+        &mut self,
+        main: i64,
+        watchers: &[(i64, WatcherKey)],
+        history: &dyn HistoryReader,
+    ) -> Result<(), BackendError> {
+        let (mut loaded_records, mut encoded) = (0, 0);
+        for (_, watcher_key) in watchers.iter().take_while(|(next, _)| *next == main) {
+            let Some(watcher) = self.runnable(*watcher_key) else {
+                continue;
+            };
+
+            match look_up(&watcher.selector, (main, main), PAGE_RECORDS, history)? {
+                Some(page) => {
+                    loaded_records += page.records.len();
+                    encoded += self.replay(*watcher_key, &[], &page.records, main, history)?;
+                }
+                None => self.start_transfer(*watcher_key, main),
+            }
+            if loaded_records >= PAGE_RECORDS || encoded >= ENCODED_BYTES_MAX {
+                break;
+            }
+        }
+
+        Ok(())
+    }
+
+    /// Returns a watcher if its stream can take more events.
+    fn runnable(&self, watcher_key: WatcherKey) -> Option<&Watcher> {
+        let watcher = self.watchers.get(&watcher_key)?;
+        (self.streams.get(&watcher.stream)?.has_capacity()).then_some(watcher)
+    }
+
     /// Returns the next watchers that can continue, those furthest behind first. Blocks those of full streams.
     fn take_runnable(&mut self) -> Vec<(i64, WatcherKey)> {
         let mut runnable = Vec::new();
@@ -121,7 +167,7 @@ impl WatchHub {
             };
 
             match self.streams.get(&id) {
-                Some(stream) if stream.has_capacity(&self.buffer_usage) => runnable.push(*position),
+                Some(stream) if stream.has_capacity() => runnable.push(*position),
                 _ => blocked.push((id, *position)),
             }
         }
@@ -135,7 +181,7 @@ impl WatchHub {
         runnable
     }
 
-    fn advance(&mut self, watcher_key: WatcherKey, next: i64) {
+    pub(super) fn advance(&mut self, watcher_key: WatcherKey, next: i64) {
         if let Some(watcher) = self.watchers.get(&watcher_key) {
             self.unsynced.remove(&(watcher.next_revision, watcher_key));
             self.set_next_revision(watcher_key, next);
@@ -143,6 +189,7 @@ impl WatchHub {
     }
 
     /// Queues a watcher's events up to the main revision `complete_to`, and advances it. Returns their size in bytes.
+    /// Stops at an earlier revision if its client may not have them all.
     ///
     /// One revision can be very large. If the events reach [`ENCODED_BYTES_MAX`], those of the `others` that need the same
     /// ones therefore share this copy. None of them may be further behind than this watcher.
@@ -158,50 +205,55 @@ impl WatchHub {
             return Ok(0);
         };
 
-        let mut encoded_events = EncodedEvents::default();
-        for record in records {
-            let main = record.revision.main;
+        let Some(stream) = self.streams.get(&watcher.stream) else {
+            return Ok(0);
+        };
 
+        let mut encoder = EventEncoder::new(stream, watcher.fragment);
+        let mut is_cut_short = false;
+        for record in records {
             // The size of the page says nothing about that of the previous values.
-            if encoded_events.previous_bytes() > ENCODED_BYTES_MAX
-                && encoded_events.ends_before(main)
-            {
+            let main = record.revision.main;
+            is_cut_short = encoder.is_full_before(main, ENCODED_BYTES_MAX)
+                || !encoder.push(&EventParts::replayed(
+                    record,
+                    watcher.selector.prev_kv,
+                    history,
+                )?);
+            if is_cut_short {
                 complete_to = main - 1;
                 break;
             }
-            if encoded_events.previous_bytes() > self.previous_bytes_max {
-                self.cancel_with_reason(watcher_key, history.current(), PREVIOUS_TOO_LARGE);
-                return Ok(encoded_events.previous_bytes());
-            }
-
-            let prev = if watcher.selector.prev_kv && has_previous(record) {
-                history.pair_at(key_of(&record.kv), main - 1)?
-            } else {
-                None
-            };
-            encoded_events.push(main, record.tombstone, &record.kv, prev.as_deref());
         }
 
-        let mut encoded = 0;
-        if !encoded_events.is_empty() {
-            let size = self
-                .streams
-                .get(&watcher.stream)
-                .map_or(usize::MAX, |stream| stream.fragment_bytes);
-            let fragments = encoded_events.split(watcher.fragment.then_some(size));
-            encoded = fragments.iter().map(|fragment| fragment.bytes.len()).sum();
-            self.send(watcher_key, &fragments, Some(history.current()));
+        let mut encoded = encoder.finish();
+        let Some(first) = encoded.fragments.first().map(|fragment| fragment.first) else {
+            if is_cut_short {
+                self.start_transfer(watcher_key, complete_to + 1);
+                // What was encoded in vain took time too.
+                return Ok(ENCODED_BYTES_MAX);
+            }
+            self.advance(watcher_key, complete_to + 1);
+            return Ok(0);
+        };
 
-            for (next, other) in others.iter().filter(|_| encoded >= ENCODED_BYTES_MAX) {
-                if *next <= fragments[0].first && self.has_same_responses(watcher_key, *other) {
-                    self.send(*other, &fragments, Some(history.current()));
-                    self.advance(*other, complete_to + 1);
-                }
+        let revision = Some(history.current());
+        if self.send(watcher_key, &mut encoded, revision) {
+            self.advance(watcher_key, complete_to + 1);
+        }
+
+        let is_shared = encoded.len() >= ENCODED_BYTES_MAX;
+        for (next, other) in others.iter().filter(|_| is_shared) {
+            if *next <= first
+                && self.runnable(*other).is_some()
+                && self.has_same_responses(watcher_key, *other)
+                && self.send(*other, &mut encoded, revision)
+            {
+                self.advance(*other, complete_to + 1);
             }
         }
 
-        self.advance(watcher_key, complete_to + 1);
-        Ok(encoded)
+        Ok(encoded.len())
     }
 
     /// Returns `true` if two watchers select the same events, and split them in the same way.
@@ -260,19 +312,25 @@ impl WatchHub {
                 continue;
             };
 
-            let stream = watcher.stream;
-            let id = watcher.id;
-            self.remove(watcher_key);
-            self.push_control_response(
-                stream,
-                &ControlResponse {
-                    id,
-                    canceled: true,
-                    compacted,
-                    ..ControlResponse::default()
-                },
-            );
+            self.cancel_as_compacted(watcher_key, (watcher.stream, watcher.id), compacted);
         }
+    }
+
+    /// Removes a watcher, and sends the compact revision to its client.
+    pub(super) fn cancel_as_compacted(
+        &mut self,
+        watcher_key: WatcherKey,
+        (stream, id): (StreamId, WatchId),
+        compacted: i64,
+    ) {
+        self.remove(watcher_key);
+        let response = ControlResponse {
+            id,
+            canceled: true,
+            compacted,
+            ..ControlResponse::default()
+        };
+        self.push_control_response(stream, &response);
     }
 }
 
@@ -300,11 +358,11 @@ fn select<'r>(
 /// Returns `None` if the history has to be scanned instead.
 fn look_up(
     selector: &WatchSelector,
-    from: i64,
-    to: i64,
+    (from, to): (i64, i64),
+    limit: usize,
     history: &dyn HistoryReader,
 ) -> Result<Option<HistoryPage>, BackendError> {
-    let Some(mut changes) = history.changes(selector.interval(), from, to, LOOKUP_RECORDS) else {
+    let Some(mut changes) = history.changes(selector.interval(), from, to, limit) else {
         return Ok(None);
     };
     changes.retain(|change| selector.accepts(change.tombstone));
@@ -319,6 +377,11 @@ fn look_up(
         }
 
         for change in transaction {
+            // Only a scan can read a revision in parts.
+            if bytes > 2 * ENCODED_BYTES_MAX {
+                return Ok(None);
+            }
+
             // The scan can tell whether a missing record was compacted in the meantime, or lost.
             let Some(kv) = history.pair(change.revision)? else {
                 return Ok(None);

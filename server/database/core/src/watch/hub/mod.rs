@@ -1,24 +1,23 @@
 //! Watch hub: all watchers of one I/O thread.
 
 mod catch_up;
+mod publish;
 mod status;
+mod transfers;
 
-use std::collections::btree_map::Entry;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 
 use super::blocked::BlockedWatchers;
-use super::event_encoding::{EventFragment, encode_events};
+use super::event_encoding::EncodedEvents;
 use super::group::{WatchSelector, WatcherGroups};
-use super::history::HistoryReader;
-use super::stream::{BufferUsage, BufferedEvents, StreamBuffer, StreamId, WatchFrame, WatcherKey};
+use super::stream::{BufferedEvents, StreamBuffer, StreamId, WatchFrame, WatcherKey};
 use crate::auth::AuthInfo;
-use crate::backend::BackendError;
-use crate::mutants::{self, Mutant};
+use crate::buffers::BufferAccount;
 use crate::mvcc::Event;
-use crate::mvcc::encoding::key_of;
 use crate::types::{ClusterId, MemberId, Term, WatchId};
 
 pub use status::{HubStatus, StreamStatus, WatcherLag, WatcherStatus};
@@ -90,9 +89,6 @@ pub const fn watcher_bytes(key: &[u8], range_end: &[u8]) -> usize {
     2048 + 2 * (key.len() + range_end.len())
 }
 
-/// Default limit for buffered responses on all streams of a hub, in bytes.
-const BUFFERED_BYTES_MAX: usize = 32 << 20;
-
 /// Watchers of one I/O thread (etcd: `watchableStore`).
 #[derive(Debug, Default)]
 pub struct WatchHub {
@@ -105,8 +101,8 @@ pub struct WatchHub {
     unsynced: BTreeSet<(i64, WatcherKey)>,
     /// Unsynced watchers whose streams are full.
     blocked: BlockedWatchers,
-    buffer_usage: BufferUsage,
-    previous_bytes_max: usize,
+    /// Streams whose transfer can continue, in the order of their turns.
+    transfers: VecDeque<StreamId>,
     last_stream: u64,
     last_watcher: u64,
     /// Time of the current request, in milliseconds.
@@ -125,21 +121,8 @@ impl WatchHub {
     pub fn new(header: WatchResponseHeader) -> Self {
         Self {
             header,
-            buffer_usage: BufferUsage::new(BUFFERED_BYTES_MAX),
-            previous_bytes_max: usize::MAX,
             ..Self::default()
         }
-    }
-
-    /// Limits the buffered responses of all streams. Above the limit, each stream gets a much smaller buffer.
-    pub fn set_buffered_bytes_max(&mut self, bytes: usize) {
-        self.buffer_usage = BufferUsage::new(bytes);
-    }
-
-    /// Sets the size of the previous values in one revision above which a watcher that requests them is canceled. A
-    /// revision is encoded as a whole, and deleting one prefix can make the entire store its previous values.
-    pub const fn set_previous_bytes_max(&mut self, bytes: usize) {
-        self.previous_bytes_max = bytes;
     }
 
     /// Sets the term for response headers.
@@ -211,20 +194,31 @@ impl WatchHub {
         id
     }
 
-    /// Closes a stream and cancels all its watchers.
-    pub fn close_stream(&mut self, stream: StreamId) {
+    /// Charges the responses of a stream to a client. Until then, they are not limited by any budget.
+    pub fn set_account(&mut self, stream: StreamId, account: &Arc<BufferAccount>) {
+        if let Some(buffer) = self.streams.get_mut(&stream) {
+            buffer.set_account(account);
+        }
+    }
+
+    /// Returns `true` if a stream has so many responses that its next request should wait until its client reads.
+    #[must_use]
+    pub fn is_congested(&self, stream: StreamId) -> bool {
+        (self.streams.get(&stream)).is_some_and(StreamBuffer::is_congested)
+    }
+
+    fn remove_watchers(&mut self, stream: StreamId) {
         if let Some(s) = self.streams.get(&stream) {
             for key in s.watchers.values().copied().collect::<Vec<_>>() {
                 self.remove(key);
             }
         }
+    }
 
-        if let Some(mut canceled) = self.streams.remove(&stream) {
-            while let Some(frame) = canceled.pop() {
-                self.buffer_usage.subtract(&frame);
-            }
-        }
-
+    /// Closes a stream and cancels all its watchers.
+    pub fn close_stream(&mut self, stream: StreamId) {
+        self.remove_watchers(stream);
+        self.streams.remove(&stream);
         self.ready_streams.remove(&stream);
         self.progress_requests.remove(&stream);
     }
@@ -233,8 +227,13 @@ impl WatchHub {
     pub fn take_response(&mut self, stream: StreamId) -> Option<WatchFrame> {
         let buffer = self.streams.get_mut(&stream)?;
         let frame = buffer.pop()?;
-        self.buffer_usage.subtract(&frame);
-        if buffer.has_capacity(&self.buffer_usage) {
+        if let Some(transfer) = &mut buffer.transfer
+            && !std::mem::replace(&mut transfer.is_queued, true)
+        {
+            self.transfers.push_back(stream);
+        }
+
+        if buffer.has_capacity() {
             self.blocked.mark_ready(stream);
         }
         Some(frame)
@@ -248,7 +247,7 @@ impl WatchHub {
     /// Returns `true` if `sync_watchers` has work to do.
     #[must_use]
     pub fn has_unsynced(&self) -> bool {
-        !self.unsynced.is_empty() || self.blocked.has_ready()
+        !self.unsynced.is_empty() || self.blocked.has_ready() || !self.transfers.is_empty()
     }
 
     fn push(&mut self, stream: StreamId, frame: WatchFrame, events: Option<BufferedEvents>) {
@@ -256,7 +255,6 @@ impl WatchHub {
             if !s.has_frames() {
                 self.ready_streams.insert(stream);
             }
-            self.buffer_usage.add(&frame);
             s.push(frame, events);
         }
     }
@@ -353,128 +351,40 @@ impl WatchHub {
         }
     }
 
-    /// Delivers the events of an apply pass to the synced watchers. Reads previous pairs from `history`.
-    ///
-    /// # Errors
-    /// Returns an error if a watcher has requested previous pairs, and one cannot be read from `history`.
-    pub fn publish(
+    /// Queues responses. Their header has `revision`, or the latest revision in each response. Returns `false` if the
+    /// watcher's client may not have them.
+    fn send(
         &mut self,
-        batch: &EventBatch,
-        history: &dyn HistoryReader,
-    ) -> Result<(), BackendError> {
-        if batch.last <= self.revision {
-            return Ok(());
-        }
-
-        self.header.term = batch.term;
-        // The hub missed some revisions. Its watchers read them from history, so that no event is skipped.
-        if batch.first > self.revision + 1 {
-            self.unsync_all(self.revision + 1);
-            self.revision = batch.first - 1;
-        }
-
-        let delivered = self.revision;
-        let new_events = batch
-            .events
-            .iter()
-            .filter(|e| e.record.revision.main > delivered);
-        let mut matched: BTreeMap<WatchSelector, Vec<&Event>> = BTreeMap::new();
-
-        for event in new_events {
-            let key = key_of(&event.record.kv);
-            for selector in self.groups.matching(key, event.record.tombstone) {
-                match matched.get_mut(selector) {
-                    Some(events) => events.push(event),
-                    None => drop(matched.insert(selector.clone(), vec![event])),
-                }
-            }
-        }
-
-        for (selector, events) in matched {
-            self.publish_group(&selector, &events, history)?;
-        }
-
-        self.revision = batch.last;
-        for stream in Vec::from_iter(self.progress_requests.keys().copied()) {
-            self.send_due_progress(stream);
-        }
-
-        Ok(())
-    }
-
-    fn publish_group(
-        &mut self,
-        selector: &WatchSelector,
-        events: &[&Event],
-        history: &dyn HistoryReader,
-    ) -> Result<(), BackendError> {
-        let first = events.first().map_or(0, |e| e.record.revision.main);
-        let mut shared: BTreeMap<Option<usize>, Option<Vec<EventFragment>>> = BTreeMap::new();
-        for key in self.groups.watchers(selector).collect::<Vec<_>>() {
-            let Some(w) = self.watchers.get(&key) else {
-                continue;
-            };
-            let Some(stream) = self.streams.get(&w.stream) else {
-                continue;
-            };
-            // Do not buffer without bound for a slow client. The watcher resumes from history at this batch.
-            let resume_at = w.next_revision.max(self.revision + 1);
-            if stream.is_full(&self.buffer_usage) {
-                self.unsync(key, resume_at);
-                continue;
-            }
-
-            let fragment = w.fragment.then_some(stream.fragment_bytes);
-            let encode = |events: &[&Event]| {
-                let encoded = encode_events(selector, events, history);
-                encoded.map(|encoded| encoded.map(|encoded| encoded.split(fragment)))
-            };
-
-            let own;
-            let fragments = if w.next_revision <= first {
-                match shared.entry(fragment) {
-                    Entry::Occupied(cached) => &*cached.into_mut(),
-                    Entry::Vacant(new) => &*new.insert(encode(events)?),
-                }
-            } else {
-                // The watcher starts inside or after this batch, so it cannot share the group's encoding.
-                let start = events
-                    .iter()
-                    .position(|e| e.record.revision.main >= w.next_revision);
-                own = encode(&events[start.unwrap_or(events.len())..])?;
-                &own
-            };
-
-            match fragments {
-                Some(fragments) => self.send(key, fragments, None),
-                None => self.unsync(key, resume_at),
-            }
-        }
-
-        Ok(())
-    }
-
-    /// Queues responses. Their header has `revision`, or the latest revision in each response.
-    fn send(&mut self, key: WatcherKey, fragments: &[EventFragment], revision: Option<i64>) {
+        key: WatcherKey,
+        encoded: &mut EncodedEvents,
+        revision: Option<i64>,
+    ) -> bool {
         let Some(w) = self.watchers.get_mut(&key) else {
-            return;
+            return false;
+        };
+        let Some(mut body) =
+            (self.streams.get(&w.stream)).and_then(|stream| encoded.body_for(stream))
+        else {
+            return false;
         };
 
         w.is_idle = false;
-        w.events += fragments.iter().map(|f| f.events as u64).sum::<u64>();
+        w.events += (encoded.fragments.iter())
+            .map(|f| f.events as u64)
+            .sum::<u64>();
         let stream = w.stream;
         let id = w.id;
-        for fragment in fragments {
+        for fragment in &encoded.fragments {
             let response = ControlResponse {
                 revision: revision.unwrap_or(fragment.main),
                 id,
                 ..ControlResponse::default()
             };
-            let head = self.head(&response, fragment.fragment);
             let frame = WatchFrame {
-                head,
-                body: fragment.bytes.clone(),
+                head: self.head(&response, fragment.fragment),
+                body: body.split_to(fragment.range.len()),
                 events: fragment.events,
+                rest_bytes: 0,
             };
 
             let events = BufferedEvents {
@@ -483,34 +393,8 @@ impl WatchHub {
             };
             self.push(stream, frame, Some(events));
         }
-    }
 
-    fn unsync(&mut self, key: WatcherKey, next: i64) {
-        if let Some(w) = self.watchers.get_mut(&key)
-            && w.synced
-        {
-            self.groups.remove(&w.selector, key);
-            w.synced = false;
-            w.needs_scan = false;
-            w.next_revision = next;
-            self.unsynced.insert((next, key));
-        }
-    }
-
-    /// Makes all synced watchers unsynced after a missing batch, so that they read it from history.
-    fn unsync_all(&mut self, from: i64) {
-        let from = if mutants::on(Mutant::OldMinimum) {
-            0
-        } else {
-            from
-        };
-        let synced = self.watchers.iter().filter(|(_, w)| w.synced);
-        let list: Vec<_> = synced
-            .map(|(k, w)| (*k, w.next_revision.max(from)))
-            .collect();
-        for (key, next) in list {
-            self.unsync(key, next);
-        }
+        true
     }
 
     /// Notifies watchers that requested progress, are synced, and received nothing since the last tick.
@@ -525,6 +409,15 @@ impl WatchHub {
         }
 
         for (stream, id) in due {
+            // Notifications would pile up for a client that does not read.
+            if !self
+                .streams
+                .get(&stream)
+                .is_some_and(StreamBuffer::takes_notifications)
+            {
+                continue;
+            }
+
             self.push_control_response(
                 stream,
                 &ControlResponse {

@@ -57,9 +57,9 @@ impl HistoryReader for Probe<'_> {
         }
     }
 
-    fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
+    fn scan(&self, from: Revision, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
         let limit = (self.rng.as_ref()).map_or(limit, |rng| rng.borrow_mut().usize(1..20));
-        let mut page = self.store.page(from, to, limit)?;
+        let mut page = self.store.scan(from, to, limit)?;
         self.count(page.records.len());
 
         page.records

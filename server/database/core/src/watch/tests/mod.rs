@@ -1,6 +1,7 @@
 //! Tests of the watch hub.
 
 mod catch_up;
+mod memory;
 
 use std::sync::Arc;
 
@@ -8,16 +9,18 @@ use kvorum_proto::etcdserverpb as pb;
 use pb::watch_request::RequestUnion;
 use prost::Message;
 
-use super::event_encoding::EncodedEvents;
+use super::event_encoding::Fragments;
 use super::{EventBatch, HistoryReader as _, StreamId, WatchHub, WatchResponseHeader};
 use crate::mvcc::MvccStore;
 use crate::mvcc::tests::EmptyReader;
-use crate::types::Term;
+use crate::types::{Revision, Term};
 
 struct Fixture {
     store: MvccStore,
     hub: WatchHub,
     stream: StreamId,
+    /// Start of a response that continues in the next frame.
+    incomplete: Vec<u8>,
 }
 
 impl Fixture {
@@ -28,6 +31,7 @@ impl Fixture {
             store: MvccStore::new(Arc::new(EmptyReader), 1 << 30),
             hub,
             stream,
+            incomplete: Vec::new(),
         }
     }
 
@@ -78,11 +82,15 @@ impl Fixture {
     }
 
     fn responses(&mut self) -> Vec<pb::WatchResponse> {
-        let frames = std::iter::from_fn(|| self.hub.take_response(self.stream));
-        let messages = frames.map(|f| [f.head.as_ref(), f.body.as_ref()].concat());
-        messages
-            .map(|m| pb::WatchResponse::decode(m.as_slice()).expect("a response"))
-            .collect()
+        let mut responses = Vec::new();
+        while let Some(frame) = self.hub.take_response(self.stream) {
+            self.incomplete.extend([frame.head, frame.body].concat());
+            if frame.rest_bytes == 0 {
+                let message = std::mem::take(&mut self.incomplete);
+                responses.push(pb::WatchResponse::decode(&message[..]).expect("a response"));
+            }
+        }
+        responses
     }
 
     fn revisions(&mut self) -> Vec<i64> {
@@ -155,22 +163,25 @@ fn progress_waits_for_unpublished_revisions() {
 
 #[test]
 fn splits_revision_only_with_fragmentation() {
-    let body = || {
-        let mut body = EncodedEvents::default();
-        for _ in 0..4 {
-            body.push(2, false, &[0; 100], None);
+    let split = |fragment_bytes| {
+        let mut fragments = Fragments::new(fragment_bytes);
+        for main in [2, 2, 2, 2, 3] {
+            fragments.push(main, 100);
         }
-        body.push(3, false, &[0; 100], None);
-        body
+        Vec::from_iter(
+            (fragments.list.into_iter()).map(|part| (part.range, part.main, part.fragment)),
+        )
     };
-    assert_eq!(body().split(None).len(), 1);
 
-    let fragments = body().split(Some(250));
-    let flags: Vec<_> = fragments.iter().map(|p| (p.main, p.fragment)).collect();
-    assert_eq!(flags, [(2, true), (2, false), (3, false)]);
-
-    let joined: Vec<u8> = fragments.iter().flat_map(|p| p.bytes.to_vec()).collect();
-    assert_eq!(joined, body().split(None)[0].bytes);
+    assert_eq!(split(None), [(0..500, 3, false)]);
+    assert_eq!(
+        split(Some(250)),
+        [
+            (0..200, 2, true),
+            (200..400, 2, false),
+            (400..500, 3, false)
+        ]
+    );
 }
 
 #[test]
@@ -228,9 +239,8 @@ fn reports_and_cancels_lagging_watcher() {
 }
 
 #[test]
-fn large_previous_values_arrive_in_parts_unless_one_revision_has_too_many() {
+fn large_previous_values_arrive_in_parts() {
     let mut fixture = Fixture::new();
-    fixture.hub.set_previous_bytes_max(3 << 20);
     let keys: Vec<String> = (10..30).map(|number| format!("k{number}")).collect();
     for key in &keys {
         let batch = fixture.put(key, &vec![0; 600_000]);
@@ -265,14 +275,37 @@ fn large_previous_values_arrive_in_parts_unless_one_revision_has_too_many() {
     while fixture.hub.has_unsynced() {
         fixture.hub.sync_watchers(&fixture.store).expect("reads");
         let part = fixture.responses();
-        assert!(part.iter().map(|r| r.events.len()).sum::<usize>() <= 2);
+        let events = part.iter().flat_map(|response| &response.events);
+        let mut revisions = Vec::from_iter(events.flat_map(|e| &e.kv).map(|kv| kv.mod_revision));
+        revisions.dedup();
+        assert!(revisions.len() <= 2);
         responses.extend(part);
     }
 
     let events = responses.iter().flat_map(|response| &response.events);
     let previous = events.map(|event| event.prev_kv.as_ref().expect("it has one").key.clone());
-    assert_eq!(previous.collect::<Vec<_>>(), keys[..10]);
-    assert!(responses.last().is_some_and(|last| last.canceled));
+    assert_eq!(previous.collect::<Vec<_>>(), keys);
+}
+
+#[test]
+fn history_page_has_a_whole_revision_of_any_size() {
+    let mut fixture = Fixture::new();
+    let mut write = fixture.store.begin();
+    for key in 0..10 {
+        fixture.store.put(&mut write, &[key], &vec![0; 600_000], 0);
+    }
+    fixture.store.commit(&write);
+    fixture.put("a", b"");
+
+    let part = fixture
+        .store
+        .scan(Revision::first_of(2), 3, 1000)
+        .expect("reads");
+    assert_eq!((part.records.len(), part.complete_to), (5, 1));
+    for limit in [2, 1000] {
+        let page = fixture.store.page(2, 3, limit).expect("reads");
+        assert_eq!((page.records.len(), page.complete_to), (10, 2));
+    }
 }
 
 #[test]

@@ -97,6 +97,7 @@ impl MemberMemory {
         let request_bytes_min = options.max_request_bytes.saturating_mul(5).max(8 << 20);
         let resize = store.cache_resizer();
         let pool = MemoryPool::new(options.pool_bytes, request_bytes_min, TIMEOUT, resize);
+        pool.set_buffer_reserve(options.buffer_bytes);
 
         Self {
             own: pool.client(),
@@ -281,7 +282,7 @@ impl MemberMemory {
             ("keys", index_bytes),
             ("leases", lease_bytes),
             ("clients", own.standing_bytes),
-            ("requests", self.pool.request_bytes()),
+            ("requests", self.pool.take_peak_request_bytes()),
         ] {
             metrics
                 .memory_used

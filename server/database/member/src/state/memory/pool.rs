@@ -1,6 +1,6 @@
 //! The pool as all threads share it, and the guards that hold its memory.
 //!
-//! A request of up to [`REPLY_FREE_BYTES`] is not charged, and never takes the pool's lock.
+//! A request of up to [`REPLY_FREE_BYTES`] needs no reservation, and never takes the pool's lock. Listeners count it as a buffer.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use kvorum_core::Error;
+use kvorum_core::buffers::{BufferAccount, BufferBudget};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::timeout;
@@ -18,12 +19,19 @@ use super::usage::{MemoryUsage, Priority};
 /// Size up to which a request is not charged. Most stay below it.
 pub const REPLY_FREE_BYTES: usize = 64 * 1024;
 
+/// The buffers of streams may take half of what stored and standing memory leave, and those of calls a quarter.
+const STREAM_BUFFER_PARTS: usize = 2;
+const CALL_BUFFER_PARTS: usize = 4;
+
 /// Memory that all clients of a member share.
 pub struct MemoryPool {
     capacity_bytes: usize,
     timeout: Duration,
     state: Mutex<State>,
     last_id: AtomicU64,
+    /// These two change without the lock. The ledger learns their sizes, and sets their limits, at each update.
+    stream_buffers: Arc<BufferBudget>,
+    call_buffers: Arc<BufferBudget>,
     /// Size of the cache, as last passed to `resize_cache`.
     cache_bytes: AtomicUsize,
     resize_cache: Box<dyn Fn(usize) + Send + Sync>,
@@ -31,6 +39,8 @@ pub struct MemoryPool {
 
 struct State {
     ledger: Ledger,
+    /// Memory for each kind of buffers outside the pool.
+    buffer_reserve_bytes: usize,
     waiters: BTreeMap<ClaimId, oneshot::Sender<Result<(), Error>>>,
 }
 
@@ -54,12 +64,20 @@ impl MemoryPool {
             timeout,
             state: Mutex::new(State {
                 ledger: Ledger::new(capacity_bytes, request_bytes_min),
+                buffer_reserve_bytes: 0,
                 waiters: BTreeMap::new(),
             }),
             last_id: AtomicU64::new(0),
+            stream_buffers: BufferBudget::new(capacity_bytes / STREAM_BUFFER_PARTS),
+            call_buffers: BufferBudget::new(capacity_bytes / CALL_BUFFER_PARTS),
             cache_bytes: AtomicUsize::new(0),
             resize_cache: Box::new(resize_cache),
         })
+    }
+
+    /// Gives each kind of buffers `bytes` outside the pool, so that it has some even if it is full.
+    pub(super) fn set_buffer_reserve(&self, bytes: usize) {
+        self.update(|state| state.buffer_reserve_bytes = bytes);
     }
 
     /// Opens the account of a client.
@@ -68,6 +86,8 @@ impl MemoryPool {
         Arc::new(MemoryClient {
             pool: Arc::clone(self),
             id: ClientId(self.next_id()),
+            stream_buffers: self.stream_buffers.account(),
+            call_buffers: self.call_buffers.account(),
         })
     }
 
@@ -89,8 +109,11 @@ impl MemoryPool {
         self.state.lock().ledger.unused_bytes()
     }
 
-    pub(super) fn request_bytes(&self) -> usize {
-        self.state.lock().ledger.request_bytes()
+    /// Returns the most that requests and buffers have held since the last call, in bytes.
+    pub(super) fn take_peak_request_bytes(&self) -> usize {
+        let buffer_bytes =
+            self.stream_buffers.take_peak_bytes() + self.call_buffers.take_peak_bytes();
+        self.state.lock().ledger.take_peak_request_bytes() + buffer_bytes
     }
 
     pub(super) fn has_room_for(&self, bytes: usize) -> bool {
@@ -113,12 +136,27 @@ impl MemoryPool {
     /// Changes the ledger, notifies the requests whose wait is over, and shrinks the cache if its memory is needed.
     fn update<R>(&self, change: impl FnOnce(&mut State) -> R) -> R {
         let mut state = self.state.lock();
+        let reserve_bytes = state.buffer_reserve_bytes;
+        let stream_bytes = self
+            .stream_buffers
+            .used_bytes()
+            .saturating_sub(reserve_bytes);
+        let call_bytes = self.call_buffers.used_bytes().saturating_sub(reserve_bytes);
+        state.ledger.set_buffers(stream_bytes + call_bytes);
+
         let result = change(&mut state);
         for (claim, outcome) in state.ledger.schedule() {
             let waiter = state.waiters.remove(&claim);
             // A request that is being canceled releases the memory itself.
             let _ = waiter.expect("each request in line waits").send(outcome);
         }
+
+        let limit =
+            |bytes, parts| state.buffer_reserve_bytes + state.ledger.buffer_bytes_max(bytes, parts);
+        self.stream_buffers
+            .set_limit(limit(stream_bytes, STREAM_BUFFER_PARTS));
+        self.call_buffers
+            .set_limit(limit(call_bytes, CALL_BUFFER_PARTS));
         let cache_bytes = cache_allowance(state.ledger.unused_bytes());
         drop(state);
 
@@ -140,9 +178,23 @@ const fn cache_allowance(unused_bytes: usize) -> usize {
 pub struct MemoryClient {
     pool: Arc<MemoryPool>,
     id: ClientId,
+    stream_buffers: Arc<BufferAccount>,
+    call_buffers: Arc<BufferAccount>,
 }
 
 impl MemoryClient {
+    /// Returns the account for responses of streams that the client has not read.
+    #[must_use]
+    pub const fn stream_buffers(&self) -> &Arc<BufferAccount> {
+        &self.stream_buffers
+    }
+
+    /// Returns the account for its small calls. It has a budget of its own, so that stalled streams do not stop them.
+    #[must_use]
+    pub const fn call_buffers(&self) -> &Arc<BufferAccount> {
+        &self.call_buffers
+    }
+
     /// Returns an empty reservation for one request, which is not charged while it is small.
     #[must_use]
     pub fn reserve(self: &Arc<Self>) -> MemoryReservation {
@@ -203,7 +255,7 @@ impl StandingMemory {
 
     /// Returns `false` if the memory is rejected.
     pub(super) fn try_grow(&mut self, bytes: usize, priority: Priority) -> bool {
-        let MemoryClient { pool, id } = &*self.client;
+        let MemoryClient { pool, id, .. } = &*self.client;
         let is_admitted = pool.update(|state| state.ledger.add_standing(*id, bytes, priority));
         if is_admitted {
             self.bytes += bytes;
@@ -213,7 +265,7 @@ impl StandingMemory {
 
     /// Releases what exceeds `total_bytes`.
     pub(crate) fn shrink_to(&mut self, total_bytes: usize) {
-        let MemoryClient { pool, id } = &*self.client;
+        let MemoryClient { pool, id, .. } = &*self.client;
         if self.bytes > total_bytes {
             pool.update(|state| state.ledger.remove_standing(*id, self.bytes - total_bytes));
             self.bytes = total_bytes;
@@ -402,6 +454,7 @@ impl Drop for MemoryReservation {
 #[cfg(test)]
 mod tests {
     use futures_util::FutureExt as _;
+    use kvorum_core::buffers::Need;
 
     use super::*;
 
@@ -414,6 +467,26 @@ mod tests {
 
         let _locked = pool.state.lock();
         assert!(client.reserve().try_grow(REPLY_FREE_BYTES));
+    }
+
+    #[test]
+    fn buffers_and_requests_leave_each_other_what_they_hold() {
+        let pool = MemoryPool::new(64 * MIB, 0, Duration::ZERO, drop);
+        pool.set_buffer_reserve(4 * MIB);
+        let (watching, reading) = (pool.client(), pool.client());
+
+        let mut buffer = watching.stream_buffers().charge();
+        assert!(!buffer.try_resize(19 * MIB, Need::Ahead));
+        assert!(buffer.try_resize(18 * MIB, Need::Ahead));
+
+        let mut reservation = reading.reserve();
+        assert!(!reservation.try_grow(44 * MIB));
+        assert!(reservation.try_grow(43 * MIB));
+        assert_eq!(
+            reading.stream_buffers().room_bytes(Need::Ahead),
+            7 * MIB / 4
+        );
+        assert_eq!(pool.take_peak_request_bytes(), 61 * MIB);
     }
 
     #[test]

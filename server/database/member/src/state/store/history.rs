@@ -6,7 +6,7 @@ use kvorum_core::backend::{BackendError, Record};
 use kvorum_core::mvcc::Interval;
 use kvorum_core::mvcc::key_index::KeyRevision;
 use kvorum_core::mvcc::stamp;
-use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history, read_whole_revisions};
+use kvorum_core::watch::{HistoryPage, HistoryReader, missing_history};
 use kvorum_types::Timestamp;
 
 use super::SharedStore;
@@ -28,19 +28,16 @@ impl StoreHistory<'_> {
 
     /// Checks that no records are missing from the page. A gap is an error, except just after a snapshot has replaced
     /// the state file but not yet the in-memory store; in that case, returns an empty page.
-    fn check_gap(&self, from: i64, page: HistoryPage) -> Result<HistoryPage, BackendError> {
+    fn check_gap(&self, from: Revision, page: HistoryPage) -> Result<HistoryPage, BackendError> {
         // Compaction updates this revision before it removes records.
         if !page.has_gap(from, self.compacted()) {
             return Ok(page);
         }
         if self.0.was_recently_replaced() {
-            return Ok(HistoryPage {
-                records: Vec::new(),
-                complete_to: from - 1,
-            });
+            return Ok(HistoryPage::unavailable(from.main));
         }
 
-        Err(missing_history(from, page.complete_to))
+        Err(missing_history(from.main, page.complete_to))
     }
 
     /// Returns a retained record with `from <= revision <= to`.
@@ -80,19 +77,21 @@ impl HistoryReader for StoreHistory<'_> {
         self.0.read().compacted()
     }
 
-    fn page(&self, from: i64, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
+    fn scan(&self, from: Revision, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
         let store = self.0.read();
-        match store.recent_page(from, to, limit) {
-            Ok(page) => Ok(page),
-            Err(flushed) => {
-                let records = store.records().clone();
-                drop(store);
-                let page = read_whole_revisions(from, to.min(flushed), limit, |a, b, n| {
-                    records.scan(a, b, n)
-                })?;
-                self.check_gap(from, page)
-            }
+        let to = match store.recent_page(from, to, limit) {
+            Ok(page) => return Ok(page),
+            Err(flushed) => to.min(flushed),
+        };
+        let records = store.records().clone();
+        drop(store);
+
+        let records = records.scan(from, Revision::last_of(to), limit)?;
+        // If a snapshot lacks the rest of this revision, that would look like its end.
+        if from.sub > 0 && self.0.compactions().removed_to().is_none() {
+            return Ok(HistoryPage::unavailable(from.main));
         }
+        self.check_gap(from, HistoryPage::from_scan(records, limit, to))
     }
 
     fn changes(

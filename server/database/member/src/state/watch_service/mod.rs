@@ -14,7 +14,6 @@ use parking_lot::{Mutex, MutexGuard};
 use recent_watches::RecentWatches;
 use tokio::sync::Notify;
 
-use crate::options::MemberOptions;
 use crate::state::auth::shared_store::SharedAuthStore;
 use crate::state::replica_channel::ReplicaChannel;
 use crate::state::store::SharedStore;
@@ -96,15 +95,11 @@ pub(crate) struct WatchService {
 impl WatchService {
     pub(crate) fn new(
         header: WatchResponseHeader,
-        options: &MemberOptions,
         auth: &SharedAuthStore,
         channel: Arc<ReplicaChannel>,
     ) -> Self {
-        let mut hub = WatchHub::new(header);
-        hub.set_buffered_bytes_max(options.watch_buffer_bytes);
-        hub.set_previous_bytes_max(options.pool_bytes / 4);
         let streams = Mutex::new(HubWithStreams {
-            hub,
+            hub: WatchHub::new(header),
             recent: RecentWatches::default(),
             open: BTreeMap::new(),
         });

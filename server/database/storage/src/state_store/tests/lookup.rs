@@ -79,7 +79,7 @@ fn run_lookups(
             Ok(got) if got == expected => outcomes.correct += 1,
             Ok(got) => {
                 let page = HistoryPage::from_scan(got, 1000, to.main.min(LAST));
-                assert!(page.has_gap(main, 0), "{context}: {main}..={}", to.main);
+                assert!(page.has_gap(at, 0), "{context}: {main}..={}", to.main);
                 outcomes.gaps += 1;
             }
             Err(_) => outcomes.errors += 1,

@@ -1,6 +1,6 @@
 //! Rules of the pool: who holds what, and which waiting request is served next. It has no clock and no lock.
 //!
-//! Requests share the *room* that stored and standing memory leave. The rules for them are:
+//! Requests share the *room* that stored memory, standing memory and buffers leave. The rules for them are:
 //!
 //! 1. One client holds at most seven eighths of the room. A request that needs more can never be served.
 //! 2. Requests that do not fit wait in line, which is served in rounds, with one request of each client per round.
@@ -104,7 +104,11 @@ pub(super) struct Ledger {
     usage: MemoryUsage,
     /// Room that requests have even in a full pool, so that keys can still be read and deleted.
     room_bytes_min: usize,
+    /// Part of the buffers that is in the pool.
+    buffer_bytes: usize,
     held_bytes: usize,
+    /// Highest value of `held_bytes` since it was last taken.
+    peak_held_bytes: usize,
     overtaking_bytes: usize,
     /// Sum of the accounts' overdrafts.
     overdraft_bytes: usize,
@@ -138,13 +142,24 @@ impl Ledger {
         self.served_in_order
     }
 
-    pub(super) const fn request_bytes(&self) -> usize {
-        self.held_bytes
+    /// Returns the most that requests have held since the last call, in bytes.
+    pub(super) const fn take_peak_request_bytes(&mut self) -> usize {
+        std::mem::replace(&mut self.peak_held_bytes, self.held_bytes)
     }
 
     /// Returns the memory that nothing but caches uses, in bytes.
     pub(super) const fn unused_bytes(&self) -> usize {
-        self.usage.free_bytes().saturating_sub(self.held_bytes)
+        let used_bytes = self.held_bytes + self.buffer_bytes;
+        self.usage.free_bytes().saturating_sub(used_bytes)
+    }
+
+    /// Returns the size to which one kind of buffers may grow from `bytes`, if it gets one of `parts` of the memory.
+    pub(super) fn buffer_bytes_max(&self, bytes: usize, parts: usize) -> usize {
+        (self.usage.free_bytes() / parts).min(bytes + self.unused_bytes() / parts)
+    }
+
+    pub(super) const fn set_buffers(&mut self, bytes: usize) {
+        self.buffer_bytes = bytes;
     }
 
     /// Returns the most that one client's requests can hold, in bytes.
@@ -153,7 +168,8 @@ impl Ledger {
     }
 
     fn room_bytes(&self) -> usize {
-        self.usage.free_bytes().max(self.room_bytes_min)
+        let free_bytes = self.usage.free_bytes().saturating_sub(self.buffer_bytes);
+        free_bytes.max(self.room_bytes_min)
     }
 
     /// Returns `true` if `bytes` more would fit beside the requests in progress.
@@ -229,6 +245,7 @@ impl Ledger {
         claim.held_bytes += bytes;
         self.accounts.entry(id.client).or_default().held_bytes += bytes;
         self.held_bytes += bytes;
+        self.peak_held_bytes = self.peak_held_bytes.max(self.held_bytes);
         if is_overtaking {
             claim.overtaking_bytes += bytes;
             self.overtaking_bytes += bytes;
