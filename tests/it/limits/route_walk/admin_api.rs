@@ -283,16 +283,6 @@ async fn walk(store: Store) {
     walk.site.assert_peak();
 }
 
-macro_rules! walks {
-    ($($name:ident: $store:ident,)*) => {
-        $(#[tokio::test(flavor = "multi_thread")]
-        #[ignore = "slow tier: long"]
-        async fn $name() {
-            walk(Store::$store).await;
-        })*
-    };
-}
-
 walks! {
     routes_are_charged_beside_many_keys: ManyKeys,
     routes_are_charged_beside_long_keys: LongKeys,
