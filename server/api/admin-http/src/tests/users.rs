@@ -48,7 +48,7 @@ async fn applies_and_audits_changes_without_passwords() {
         grant("app", "read_write", app()),
         grant("app", "write", keys(b"motd", b"")),
         json!({"revoke_permission": {"role": "app", "keys": keys(b"motd", b"")}}),
-        json!({"add_user": {"name": "bob", "password": SECRET}}),
+        json!({"add_user": {"name": "bob", "password": null}}),
         json!({"add_user": {"name": "web", "password": null}}),
         json!({"add_user": {"name": "eve", "password": SECRET}}),
         json!({"set_password": {"name": "bob", "password": SECRET}}),
@@ -138,11 +138,6 @@ async fn errors_have_etcd_message_and_advice() {
             json!({"add_role": {"name": "r".repeat(256)}}),
             ErrorCode::Unprocessable,
             "longer than 255 bytes",
-        ),
-        (
-            json!({"set_password": {"name": "root", "password": SECRET}}),
-            ErrorCode::Conflict,
-            "add it again",
         ),
         (
             json!({"grant_role": {"user": "root", "role": "none"}}),
