@@ -165,6 +165,10 @@ fn authentication_stays_on_while_any_member_admits_passwords() {
 
     let first = &cluster.members[0];
     first.enable_auth();
+    first.run_ok(&["user", "add", "by-hand:correct-horse"]);
+    let error = disable(first).expect_err("b would be open");
+    assert!(error.contains("by-hand"), "{error}");
+
     first.issue(
         &dir.path().join("rules"),
         "rules",

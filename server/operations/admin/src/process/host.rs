@@ -11,8 +11,8 @@ pub struct HostInfo {
     pub launch: Launch,
 }
 
-/// TLS settings of the client listener.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+/// TLS settings of the client listener. Sent between members as JSON.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClientTls {
     /// The listener uses the cluster CA rather than the operator's certificates.
     pub uses_cluster_ca: bool,

@@ -29,6 +29,7 @@ use serde::de::DeserializeOwned;
 
 use crate::process::ProcessInfo;
 use crate::process::executable::{PROBE_TIMEOUT, UpgradeReport};
+use crate::process::host::ClientTls;
 use crate::process::member_health::MemberHealth;
 use crate::process::notifications::OutageReport;
 use crate::queries::backups::BackupRequest;
@@ -76,8 +77,8 @@ queries! {
         pub(crate) Recovery -> RecoveryReport;
         /// The installed binary and the member's health.
         pub(crate) Upgrade -> UpgradeReport;
-        /// Whether the member admits only clients with a certificate of the cluster CA.
-        pub(crate) IdentifiesAllClients -> bool;
+        /// Which clients the member admits.
+        pub(crate) ClientListener -> ClientTls;
         /// Drains the member and executes the installed binary. The sender has checked the quorum.
         pub Restart -> ();
         /// Like [`Restart`], for a member that already runs the installed binary.
@@ -235,9 +236,7 @@ async fn serve_locally(
         MemberQuery::Recovery => Recovery::reply(RecoveryReport::new(handle, process)),
         MemberQuery::Log(Log { request }) => Log::reply((process.read_log)(&request)),
         MemberQuery::Upgrade => Upgrade::reply(process.executable.report(handle).await),
-        MemberQuery::IdentifiesAllClients => {
-            IdentifiesAllClients::reply(process.host.client_tls.identifies_all_clients())
-        }
+        MemberQuery::ClientListener => ClientListener::reply(process.host.client_tls),
         MemberQuery::Restart => {
             process.executable.request_restart(handle).await?;
             Restart::reply(())
