@@ -56,6 +56,16 @@ async fn signs_in(member: &Member, user: &str, password: &str) -> bool {
     rpc.expect("is accepted").call(request).await.is_ok()
 }
 
+fn set_password(member: &Member, user: &str, password: &str) {
+    let input = member.dir().path().join("password");
+    fs::write(&input, format!("{password}\n")).expect("writes");
+    let mut passwd = member.cli(&["user", "passwd", user, "--interactive=false"]);
+    let passwd = passwd
+        .stdin(fs::File::open(input).expect("exists"))
+        .output();
+    succeeded(&passwd.expect("starts")).expect("changes the password");
+}
+
 /// A site with backups, and the credentials of its clients.
 struct Site {
     member: Member,
@@ -112,14 +122,7 @@ impl Site {
         );
         run(member, &["cert", "revoke", "--user", "leaked"]);
         run(member, &["user", "delete", "gone"]);
-
-        let input = member.dir().path().join("password");
-        fs::write(&input, "the-new-password\n").expect("writes");
-        let mut passwd = member.cli(&["user", "passwd", "root", "--interactive=false"]);
-        let passwd = passwd
-            .stdin(fs::File::open(input).expect("exists"))
-            .output();
-        succeeded(&passwd.expect("starts")).expect("changes the password");
+        set_password(member, "root", "the-new-password");
     }
 
     async fn assert_ended(&self) {
@@ -249,10 +252,12 @@ async fn snapshot_restore_withholds_what_old_files_or_backups_have_ended() {
 async fn recovery_applies_the_backups_when_they_respond() {
     let dir = TestDir::new("going-back-recovery");
     let mut site = Site::start(&dir);
+    run(&site.member, &["user", "add", "clerk:leaked-password"]);
     site.member.stop();
     let survivor = copy_disk(&site.member);
     site.member.start();
     site.end_access();
+    set_password(&site.member, "clerk", "the-new-password");
     run(&site.member, &["backup", "now"]);
     site.member.stop();
 
@@ -270,6 +275,11 @@ async fn recovery_applies_the_backups_when_they_respond() {
     site.assert_ended().await;
     assert!(reads(&site.member, &added, "k").await);
 
+    // Whoever has the backup key may have chosen a password in the backups.
+    for password in ["leaked-password", "the-new-password"] {
+        assert!(!signs_in(&site.member, "clerk", password).await);
+    }
+
     // What an administrator lifts stays lifted.
     run(&site.member, &["cert", "unrevoke", "--user", "leaked"]);
     let again = site.member.issue(&dir.path().join("again"), "leaked", &[]);
@@ -277,6 +287,30 @@ async fn recovery_applies_the_backups_when_they_respond() {
     site.member.start();
     run(&site.member, &["backup", "now"]);
     assert!(reads(&site.member, &again, "k").await);
+}
+
+#[tokio::test]
+#[ignore = "slow tier: long"]
+async fn backups_of_a_copy_leave_a_healthy_cluster_unchanged() {
+    let dir = TestDir::new("going-back-copy");
+    let mut site = Site::start(&dir);
+    site.member.stop();
+    let original = copy_disk(&site.member);
+
+    force_single(&site.member.data_dir);
+    site.member.start();
+    site.end_access();
+    run(&site.member, &["backup", "now"]);
+    site.member.stop();
+
+    site.member.data_dir = original;
+    site.member.start();
+    let member = &site.member;
+    run(member, &["backup", "now"]);
+    for files in [&site.till, &site.leaked, &site.gone] {
+        assert!(reads(member, files, "/payroll/").await, "{:?}", files.cert);
+    }
+    assert!(signs_in(member, "root", "leaked-password").await);
 }
 
 /// Recovers from the only voter of a cluster, which is possible once it is fenced.

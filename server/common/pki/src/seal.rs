@@ -37,6 +37,12 @@ impl ClusterKey {
         Ok(Self(keys))
     }
 
+    /// Returns each generation as a key of its own, newest first.
+    pub fn generations(&self) -> impl Iterator<Item = Self> {
+        let keys = self.0.chunks(KEY_BYTES);
+        keys.map(|key| Self(Zeroizing::new(key.to_vec())))
+    }
+
     /// Encrypts this key to one holder, in the age format.
     pub fn to_envelope(&self, holder: &PublicKey) -> Result<Vec<u8>, PkiError> {
         let envelope = holder.encrypt(&self.0);

@@ -33,4 +33,4 @@ pub(crate) use report::{
     AccessChange, describe_disabled, describe_keys, describe_passwords, describe_users,
 };
 pub(crate) use steps::steps;
-pub(crate) use users::withhold;
+pub(crate) use users::{disable_new_passwords, withhold};

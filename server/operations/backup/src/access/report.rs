@@ -89,16 +89,24 @@ pub(crate) fn describe_disabled(before: &AuthStore, result: &AuthStore) -> Vec<A
     let names = result.users().map(|user| name_of(&user.name));
     let disabled = names.filter(|name| is_disabled(result, name) && !is_disabled(before, name));
     let changes = disabled.map(|name| {
+        let quoted = shell_quote(&name);
         let flag = match &*name {
             ROOT_USER => String::new(),
-            _ => format!(" --user={}", shell_quote(&name)),
+            _ => format!(" --user={quoted}"),
+        };
+        let text = if result.is_root(&name) {
+            format!(
+                "the latest password of administrator {name:?} is disabled; for a login link, run `kvorum admin \
+                 login-link{flag}` on a running member's host"
+            )
+        } else {
+            format!(
+                "the latest password of user {name:?} is disabled; set it with `kvorum user passwd {quoted}`"
+            )
         };
         AccessChange {
             operation: AuditOperation::UserPasswordChanged,
-            text: format!(
-                "the latest password of administrator {name:?} is disabled; for a login link, run `kvorum admin \
-                 login-link{flag}` on a running member's host"
-            ),
+            text,
         }
     });
     changes.collect()

@@ -217,10 +217,13 @@ impl History {
             self.change_ca(change.op.expect("is set"));
         }
 
+        let mut later = latest.auth.clone();
+        disable_new_passwords(&mut later, &survivor.auth);
+
         // The first attempt is interrupted.
         for limit in [self.rng.usize(..4), usize::MAX] {
             let auth = &mut self.state.auth;
-            let next = withhold(auth, &survivor.auth, &latest.auth, true);
+            let next = withhold(auth, &survivor.auth, &later, true);
             for step in steps(auth, &next).into_iter().take(limit) {
                 assert!(apply(auth, step.clone()), "{step:?}");
             }
@@ -229,7 +232,7 @@ impl History {
     }
 }
 
-fn check_users(seed: u64, [earlier, latest, result]: [&AuthStore; 3]) {
+fn check_users(seed: u64, [earlier, latest, result]: [&AuthStore; 3], is_restore: bool) {
     let in_both = &rights(earlier) & &rights(latest);
     assert_eq!(rights(result), in_both, "seed {seed}");
 
@@ -240,7 +243,7 @@ fn check_users(seed: u64, [earlier, latest, result]: [&AuthStore; 3]) {
         let is_administrator = earlier.is_root(name) || latest.is_root(name);
         let users = earlier.user(name).zip(latest.user(name));
         let password = users.map(|(old, new)| {
-            if is_administrator && old.password != new.password {
+            if (is_administrator || !is_restore) && old.password != new.password {
                 DISABLED_PASSWORD
             } else {
                 new.password.clone()
@@ -267,14 +270,19 @@ fn no_way_back_revives_access_or_grants_more() {
         let mut history = History::new(seed);
         for _ in 0..3 {
             let (earlier, latest) = history.run();
-            if history.rng.bool() {
+            let is_restore = history.rng.bool();
+            if is_restore {
                 history.restore(&earlier, false);
             } else {
                 history.recover(&earlier);
             }
 
             let result = &history.state;
-            check_users(seed, [&earlier.auth, &latest.auth, &result.auth]);
+            check_users(
+                seed,
+                [&earlier.auth, &latest.auth, &result.auth],
+                is_restore,
+            );
 
             let (before, after) = (accepted(&earlier.ca), accepted(&latest.ca));
             let kept = accepted(&result.ca);
@@ -314,6 +322,24 @@ fn reinstating_users_lifts_only_their_deletion() {
     history.restore(&chosen, true);
     let expected = BTreeSet::from([kept, administrator, added]);
     assert_eq!(accepted(&history.state.ca), expected);
+}
+
+#[test]
+fn administrator_password_is_disabled_if_authentication_was_enabled_later() {
+    let mut history = History::new(1);
+    history.add_user("root");
+    let chosen = history.state.auth.clone();
+
+    history.delete("root");
+    history.add_user("root");
+    let latest = &mut history.state.auth;
+    let (user, role) = ("root".to_owned(), ROOT_ROLE.to_owned());
+    assert!(apply(latest, Op::UserGrantRole(UserRole { user, role })));
+    latest.import_state(true, latest.revision());
+
+    let result = withhold(&chosen, &chosen, latest, false);
+    let password = result.user("root").map(|root| root.password.clone());
+    assert_eq!(password, Some(DISABLED_PASSWORD));
 }
 
 #[test]

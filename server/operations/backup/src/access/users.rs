@@ -32,6 +32,14 @@ pub(crate) fn withhold(
     if was_enabled_later && !current.is_enabled() && !has_cluster_ca {
         let mut next = later.clone();
         next.import_state(true, current.revision());
+        for new in later.users().filter(|user| has_root_role(user)) {
+            let old = base.user(&name_of(&new.name));
+            if old.is_some_and(|old| old.password != new.password) {
+                let mut kept = new.clone();
+                take_password(&mut kept, new, true);
+                next.import_user(kept);
+            }
+        }
         next.finish_restore();
         return next;
     }
@@ -83,6 +91,24 @@ pub(crate) fn withhold(
     }
     next.finish_restore();
     next
+}
+
+/// Disables the passwords of `later` that `base` lacks, so that [`withhold`] ends the earlier ones without granting these.
+pub(crate) fn disable_new_passwords(later: &mut AuthStore, base: &AuthStore) {
+    for user in later.clone().users() {
+        let password = match base.user(&name_of(&user.name)) {
+            // A user without a password has none to end.
+            Some(old) if old.password.is_empty() => Bytes::new(),
+            Some(old) if old.password == user.password => continue,
+            _ if user.password.is_empty() => continue,
+            _ => DISABLED_PASSWORD,
+        };
+        later.import_user(User {
+            password,
+            ..user.clone()
+        });
+    }
+    later.finish_restore();
 }
 
 /// Returns `None` if the role was deleted.

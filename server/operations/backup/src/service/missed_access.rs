@@ -2,6 +2,9 @@
 //!
 //! A recovery does not wait for the backup target, and a reverted disk runs no command at all. So before a member saves its
 //! first state, it reads those that its cluster has neither written nor checked.
+//!
+//! Whoever has the backup key can write such a state. **A running cluster therefore takes no password from the backups. Unless it
+//! has a record of going back, it accepts only states that are proven to be its own.**
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -10,7 +13,7 @@ use std::path::PathBuf;
 
 use kvorum_core::MemberId;
 use kvorum_core::auth::{AuthInfo, AuthStore};
-use kvorum_member::{MemberHandle, SiteState};
+use kvorum_member::{MemberHandle, SiteState, StateRows};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::kvorumpb::{AuditEvent, command};
 use kvorum_trust::MemberCa as _;
@@ -20,11 +23,12 @@ use tracing::{debug, warn};
 use super::BackupTask;
 use super::backoff::Backoff;
 use super::error::BackupError;
+use super::state_proof::is_proven;
 use super::writer::History as _;
 use crate::access::{
     AccessChange, CHECKED_RECORD, CheckedStates, WayBack, confirmed_by, describe_disabled,
-    describe_keys, describe_passwords, describe_users, is_same_site, steps, withhold,
-    withhold_ended_in,
+    describe_keys, describe_passwords, describe_users, disable_new_passwords, is_same_site, steps,
+    withhold, withhold_ended_in,
 };
 use crate::backup_target::TargetError;
 use crate::format::{DecryptionKeys, Entry, decode_rows};
@@ -39,7 +43,8 @@ const ACTOR: &str = "recovery";
 pub(super) struct AccessCheck {
     /// What the cluster went back to, if it did. It is known from the first quorum on.
     start: Option<Start>,
-    /// Whether a listing had states. A running cluster does not go back, so later ones come from a concurrent writer.
+    /// Whether this member or another has checked the states since the start. A running cluster does not go back, so later ones
+    /// come from a concurrent writer.
     is_done: bool,
     /// For a member that does not write to the target.
     backoff: Backoff,
@@ -49,6 +54,7 @@ struct Start {
     /// A reverted disk leaves no record, so this is then the state of the first quorum.
     way_back: WayBack,
     is_recorded: bool,
+    checked: CheckedStates,
 }
 
 fn own_state(handle: &MemberHandle) -> SiteState {
@@ -65,26 +71,35 @@ impl BackupTask {
     pub(super) fn note_start(&mut self) {
         let handle = &self.handle;
         self.access.start.get_or_insert_with(|| {
-            let recorded = WayBack::load(&handle.console());
-            let recorded = recorded.filter(|_| checked_states(handle).has_gone_back);
+            let checked = checked_states(handle);
+            let recorded = WayBack::load(&handle.console()).filter(|_| checked.has_gone_back);
             Start {
+                checked,
                 is_recorded: recorded.is_some(),
                 way_back: recorded.unwrap_or_else(|| WayBack::unrecorded(&handle.auth().store())),
             }
         });
     }
 
-    /// Checks the backups after a restore or a recovery although no member writes them, as in a drill.
-    pub(super) async fn check_access_as_leader(&mut self) {
-        let is_due = !self.access.is_done
-            && self.access.backoff.has_elapsed()
-            && self.handle.leader() == self.handle.identity().member_id.0
-            && checked_states(&self.handle).has_gone_back;
-        if !is_due || self.handle.read_barrier().await.is_err() {
+    /// Notes whether another member has checked the backups. After a restore or a recovery, the leader checks them although it
+    /// does not write them, as in a drill.
+    pub(super) async fn check_access_while_idle(&mut self) {
+        if self.access.is_done || !self.access.backoff.has_elapsed() || self.handle.leader() == 0 {
+            return;
+        }
+        let Some(start) = &self.access.start else {
+            return match self.handle.read_barrier().await {
+                Ok(()) => self.note_start(),
+                Err(_) => self.access.backoff.failed(),
+            };
+        };
+
+        self.access.is_done = start.checked != checked_states(&self.handle);
+        let is_leader = self.handle.leader() == self.handle.identity().member_id.0;
+        if self.access.is_done || !is_leader || !start.is_recorded {
             return;
         }
 
-        self.note_start();
         let result = match self.list_target().await {
             Ok(site) => self.check_access(&site).await,
             Err(error) => Err(error),
@@ -105,15 +120,29 @@ impl BackupTask {
         }
 
         if let Some(start) = self.access.start.as_ref().filter(|_| !self.access.is_done) {
-            // Until the tasks of a lockout are done, the thief can write backups.
-            let is_trusted = start.is_recorded || self.handle.ca_state().lockout().is_none();
+            // Until a lockout has replaced the cluster key, the thief has it.
+            let key = self.archive.keys()?.cluster_key;
+            let key = key.filter(|_| !self.handle.ca_state().is_locking_out());
+            let cluster_id = self.archive.cluster_id();
+            let is_trusted = |rows: &StateRows, entry: &Entry| {
+                start.is_recorded
+                    || key
+                        .as_ref()
+                        .is_some_and(|key| is_proven(rows, key, cluster_id, entry))
+            };
+
             let own_key = self.handle.ca().member_key();
             site.readers
                 .extend(DecryptionKeys::new(Vec::from_iter(own_key)));
 
             let mut states = Vec::new();
-            for entry in unchecked.iter().filter(|_| is_trusted) {
-                states.extend(self.read_state(&site, *entry).await?);
+            for entry in unchecked
+                .iter()
+                .filter(|_| start.is_recorded || key.is_some())
+            {
+                let rows = self.read_state(&site, *entry).await?;
+                let rows = rows.filter(|rows| is_trusted(rows, entry));
+                states.extend(rows.map(|rows| SiteState::decode(&rows)));
             }
             withhold_missed(&self.handle, states, &start.way_back).await?;
         }
@@ -147,7 +176,7 @@ impl BackupTask {
         let states = states.map(|(_, state)| state);
         match CheckedStates::load(&self.handle.console()) {
             Some(checked) => states.filter(|state| !checked.contains(state)).collect(),
-            // The earlier timelines may have revocations that were lifted long ago.
+            // The record is as old as the proofs, so only a disk that was reverted to before both finds one, in the newest state.
             None => states.take(1).collect(),
         }
     }
@@ -157,7 +186,7 @@ impl BackupTask {
         &self,
         site: &Site,
         state: Entry,
-    ) -> Result<Option<SiteState>, BackupError> {
+    ) -> Result<Option<StateRows>, BackupError> {
         match site.rows(state).await {
             Err(error @ (TargetError::Altered(_) | TargetError::Encryption { .. })) => {
                 warn!(%error, "failed to read the revocations of a backup");
@@ -175,7 +204,7 @@ impl BackupTask {
                 audit(&self.handle, event).await;
                 Ok(None)
             }
-            rows => Ok(Some(SiteState::decode(&rows?))),
+            rows => Ok(Some(rows?)),
         }
     }
 }
@@ -191,8 +220,9 @@ async fn withhold_missed(
     states.retain(|state| !state.ca.lacks_lockout_of(&own_ca));
     states.sort_by_key(|state| std::cmp::Reverse(state.auth.revision()));
 
-    // The latest state goes first, so that its passwords are the ones that apply.
     for mut state in states {
+        disable_new_passwords(&mut state.auth, &way_back.auth);
+
         let is_reinstated =
             way_back.has_reinstated_users && state.auth.revision() < way_back.auth.revision();
         if is_reinstated {

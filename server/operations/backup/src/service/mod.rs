@@ -11,6 +11,7 @@
 //! | `handle`, `lifecycle` | API for the console; start, reconfiguration and stop |
 //! | `summary_record` | replicates what a member needs to list only the recent files |
 //! | `missed_access` | withholds the access that has ended in states that the cluster has missed |
+//! | `state_proof` | proves that this cluster has written a state |
 //! | `paused` | status reporting while no member can save backups |
 //! | `pruning` | deletes expired backups, and keeps track of a failure to do so |
 //! | `saved_snapshot` | uploads a snapshot, reads it back and compares its hash with the store's |
@@ -31,6 +32,7 @@ mod pruning;
 mod saved_snapshot;
 mod settings;
 mod site_folder;
+mod state_proof;
 mod status;
 mod summary_record;
 mod writer;
@@ -200,7 +202,7 @@ impl BackupTask {
         }
 
         if !is_responsible {
-            self.check_access_as_leader().await;
+            self.check_access_while_idle().await;
         }
 
         match self.pause_reason() {

@@ -15,6 +15,7 @@ use kvorum_pki::recovery_key::BackupKey;
 use kvorum_types::Timestamp;
 
 use super::error::BackupError;
+use super::state_proof::add_proofs;
 use crate::backup_target::{BackupTarget, TargetError};
 use crate::catalog::{Catalog, CatalogSummary, Timeline};
 use crate::format::{
@@ -168,9 +169,8 @@ impl Writer {
                 .catalog
                 .entries()
                 .for_each(|entry| writer.site.catalog.add(*entry));
-            writer
-                .append_file(history, EntryKind::Handover, &handover)
-                .await?;
+            let entry = writer.next_entry(history, EntryKind::Handover);
+            writer.append_encrypted(history, entry, &handover).await?;
             return Ok(writer);
         }
 
@@ -307,7 +307,12 @@ impl Writer {
                 .map(|leases| self.lease_update(None, leases).to_row()),
         );
 
-        self.append_file(history, EntryKind::State, &encode_rows(rows))
+        let entry = self.next_entry(history, EntryKind::State);
+        if let Some(key) = &history.keys()?.cluster_key {
+            add_proofs(&mut rows, key, history.cluster_id(), &entry)?;
+        }
+
+        self.append_encrypted(history, entry, &encode_rows(rows))
             .await?;
         self.leases = leases;
         Ok(())
@@ -329,17 +334,6 @@ impl Writer {
             since_unix_ms: self.leases.as_ref().map_or(0, |saved| saved.time.unix_ms()),
             ..LeaseUpdate::new(earlier, &current.table)
         }
-    }
-
-    /// Appends a state or a handover.
-    async fn append_file(
-        &mut self,
-        history: &impl History,
-        kind: EntryKind,
-        content: &[u8],
-    ) -> Result<(), BackupError> {
-        self.append_encrypted(history, self.next_entry(history, kind), content)
-            .await
     }
 
     /// Appends the changes up to a snapshot, the `state`, and the snapshot's entry. The next writer checks only the
