@@ -300,7 +300,11 @@ impl Translation {
     }
 
     fn add_variables(&mut self, environment: &[(OsString, OsString)]) {
-        for (name, value) in environment {
+        // Whether an unknown variable is an error depends on the known ones.
+        let mut variables = Vec::from_iter(environment);
+        variables.sort_by_key(|(name, _)| flag_of(&name.to_string_lossy()).is_none());
+
+        for (name, value) in variables {
             let name = name.to_string_lossy();
             let Some(setting) = name.strip_prefix(VARIABLE_PREFIX) else {
                 continue;
@@ -315,7 +319,7 @@ impl Translation {
                 }
                 (None, _) => {
                     let value = value.to_string_lossy();
-                    let is_restriction = restrictions::may_be_meant_by(setting, &value, &source);
+                    let is_restriction = self.is_lost_restriction(setting, &value, &source);
                     self.add_unknown(&source.to_string(), is_restriction);
                 }
             }
@@ -324,7 +328,7 @@ impl Translation {
 
     fn add_file(&mut self, path: PathBuf) {
         let text = std::fs::read_to_string(&path).map_err(InvalidValue::new);
-        let values = match text.and_then(|text| file::read(&text)) {
+        let mut values = match text.and_then(|text| file::read(&text)) {
             Ok(values) => values,
             Err(reason) => {
                 let error = format!("file {}: {reason}", path.display());
@@ -332,6 +336,9 @@ impl Translation {
                 return;
             }
         };
+
+        // Whether an unknown setting is an error depends on the known ones.
+        values.sort_by_key(|given| flags::find(&given.name).is_none());
         for given in values {
             let source = ConfigSource::File(path.clone(), given.line);
             match flags::find(&given.name) {
@@ -339,11 +346,17 @@ impl Translation {
                 None => {
                     let setting = format!("setting {} ({source})", quote_value(&given.name));
                     let is_restriction = !given.is_aliased
-                        && restrictions::may_be_meant_by(&given.name, &given.value, &source);
+                        && self.is_lost_restriction(&given.name, &given.value, &source);
                     self.add_unknown(&setting, is_restriction);
                 }
             }
         }
+    }
+
+    /// Returns `true` if the member may be more open for ignoring an unknown setting.
+    fn is_lost_restriction(&self, name: &str, value: &str, source: &ConfigSource) -> bool {
+        restrictions::may_be_meant_by(name, value, source)
+            && !restrictions::is_implied(name, &self.collected)
     }
 
     fn add_unknown(&mut self, setting: &str, is_restriction: bool) {
@@ -375,8 +388,9 @@ impl Translation {
             };
             let converted = values::convert(flag, &value, &source).ok().flatten();
             let is_repeated = in_file.is_some() && in_file == converted.as_deref();
+            let is_enforced = is_repeated || restrictions::is_implied(flag.name, &self.collected);
 
-            if restrictions::is_set_by(flag, &value, &source) && !is_repeated {
+            if restrictions::is_set_by(flag, &value, &source) && !is_enforced {
                 let reason = "a configuration file replaces all flags and ETCD_ variables; set it in the file instead";
                 let error = restrictions::ignored(&source.to_string(), reason);
                 self.collected.problems.push(error);

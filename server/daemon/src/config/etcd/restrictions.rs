@@ -3,10 +3,12 @@
 //! etcd ignores what it does not understand or cannot use, and kvorum then warns. If that is a setting that restricts
 //! who may connect, it is an error instead.
 
-use super::flags::EtcdFlag;
+use kvorum_settings::{PEER_TRUSTED_CA_FILE, TRUSTED_CA_FILE};
+
+use super::flags::{self, EtcdFlag};
 use super::values::switch;
 use crate::config::error::ConfigError;
-use crate::config::sources::ConfigSource;
+use crate::config::sources::{Collected, ConfigSource};
 
 /// Flags without which a member accepts more.
 const FLAGS: [&str; 14] = [
@@ -55,17 +57,33 @@ pub(super) fn is_set_by(flag: &EtcdFlag, value: &str, source: &ConfigSource) -> 
 /// Returns `true` if an unknown setting may be a restriction that is misspelled or misplaced. The parts of a nested
 /// name are separated by dots.
 pub(super) fn may_be_meant_by(name: &str, value: &str, source: &ConfigSource) -> bool {
-    let letters = |name: &str| {
-        name.to_ascii_lowercase()
-            .replace(|next: char| !next.is_ascii_alphanumeric(), "")
-    };
     let is_similar = |part: &str| {
         let part = letters(part);
         let mut known = FLAGS.into_iter().chain(OTHER_NAMES).map(letters);
         known.any(|known| strsim::osa_distance(&part, &known) <= known.len() / LETTERS_PER_TYPO)
     };
 
-    is_on(value, source) && name.split('.').any(is_similar)
+    let key = name.rsplit('.').next().unwrap_or_default();
+    let is_other_flag = flags::find(key).is_some_and(|flag| !is_flag(flag.name));
+    !is_other_flag && is_on(value, source) && name.split('.').any(is_similar)
+}
+
+/// Returns `true` if a setting only demands certificates, and the trusted CA of its side demands them anyway. Many guides
+/// have `peer-client-cert-auth` in `peer-transport-security`, or the `ca-file` of etcd 3.3, beside a trusted CA.
+pub(super) fn is_implied(name: &str, collected: &Collected) -> bool {
+    let name = letters(name);
+    let (trusted_ca, key) = match name.strip_prefix("peer") {
+        Some(rest) => {
+            let key = rest.trim_start_matches("transportsecurity");
+            (PEER_TRUSTED_CA_FILE, key.trim_start_matches("peer"))
+        }
+        None => (
+            TRUSTED_CA_FILE,
+            name.trim_start_matches("clienttransportsecurity"),
+        ),
+    };
+
+    matches!(key, "clientcertauth" | "cafile") && collected.get(trusted_ca).is_some()
 }
 
 /// Returns the error for restrictions that would have no effect.
@@ -73,6 +91,11 @@ pub(super) fn ignored(settings: &str, reason: &str) -> ConfigError {
     ConfigError::new(format!(
         "{settings}: would have no effect, and leave the member more open than configured: {reason}"
     ))
+}
+
+fn letters(name: &str) -> String {
+    name.to_ascii_lowercase()
+        .replace(|next: char| !next.is_ascii_alphanumeric(), "")
 }
 
 fn is_on(value: &str, source: &ConfigSource) -> bool {

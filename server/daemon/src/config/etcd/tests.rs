@@ -332,7 +332,12 @@ fn ignored_restriction_stops_the_start() {
         ("client_cert_auth: true", IGNORED),
         ("allowed-cn: [a]", IGNORED),
         ("client-transport-security: {verify: true}", IGNORED),
-        ("client-transport-securty: {auto-tls: true}", IGNORED),
+        ("client-transport-securty: {verify: true}", IGNORED),
+        ("peer-transport-security: {ca-file: a}", IGNORED),
+        (
+            "peer-transport-security: {peer-client-cert-auth: true}",
+            IGNORED,
+        ),
         (
             "etcd: {peer-transport-security: {allowed-cn: [a]}}",
             IGNORED,
@@ -373,6 +378,36 @@ fn other_ignored_settings_only_warn() {
     let variables = ["ETCD_PORT", "ETCD_CERT", "ETCD_CA_CERT_FILE"].map(|name| (name, "a"));
     let config = read_with("--cert-file=a --key-file=b", &variables).expect("accepted");
     assert_eq!(config.warnings.len(), 4, "{:?}", config.warnings);
+}
+
+#[test]
+fn ignored_demand_for_certificates_only_warns_beside_a_trusted_ca() {
+    let dir = TempDir::new();
+    let Pair { cert, key } = Pair::valid(&dir);
+    let files = format!("cert-file: {cert}, key-file: {key}");
+    let trusted = format!("trusted-ca-file: {cert}");
+    let file = |clients: &str, peers: &str| {
+        format!(
+            "listen-client-urls: https://127.0.0.1:1\nlisten-peer-urls: https://127.0.0.1:2\n\
+             client-transport-security: {{ca-file: a, {files}, {clients}}}\n\
+             peer-transport-security: {{peer-client-cert-auth: true, log-level: info, {files}, {peers}}}"
+        )
+    };
+
+    let args = "--client-cert-auth --peer-client-cert-auth";
+    read_file(&file(&trusted, &trusted), args).expect("both sides are verified");
+    for (text, lost) in [
+        (file("", &trusted), "client-transport-security.ca-file"),
+        (file(&trusted, ""), "security.peer-client-cert-auth"),
+    ] {
+        let error = read_file(&text, "").expect_err(lost).to_string();
+        assert!(error.contains(lost), "{error}");
+    }
+
+    let args =
+        format!("--listen-client-urls=https://127.0.0.1:1 --cert-file={cert} --key-file={key}");
+    let variables = [("ETCD_CA_FILE", &*cert), ("ETCD_TRUSTED_CA_FILE", &*cert)];
+    read_with(&args, &variables).expect("clients are verified");
 }
 
 /// Renders the manual's list of etcd flags.
