@@ -11,8 +11,8 @@ use std::path::Path;
 pub const HIDDEN: &str = "***";
 /// Number of consecutive hexadecimal digits from which input is taken for a bootstrap secret or a generated password.
 const HEX_DIGITS_MIN: usize = 24;
-/// Length of the secret in a join token.
-const TOKEN_SECRET_CHARS: usize = 26;
+/// Length of the secret in a join token, without its last characters, which may by chance be the token's marker.
+const TOKEN_SECRET_CHARS: usize = 26 - "kv1".len();
 
 /// A marker, and the function that finds the secret in the text after it.
 type Form = (&'static str, fn(&str) -> Option<Range<usize>>);
@@ -76,22 +76,22 @@ fn hide(text: String, (marker, find): &Form) -> String {
         return text;
     }
 
-    let mut shown = String::new();
-    let mut rest = text.as_str();
-    while let Some((before, after)) = rest.split_once(marker) {
-        shown.extend([before, marker]);
-        rest = after;
+    // Each search ends at the next marker. Clients choose some texts, so the time must be linear in their length.
+    let mut parts = text.split(marker);
+    let mut shown = parts.next().unwrap_or_default().to_owned();
+    for after in parts {
+        shown += marker;
 
         // A text may pass through here more than once.
         let is_visible = |secret: &Range<usize>| {
             !secret.is_empty() && !after[secret.start..].starts_with(HIDDEN)
         };
-        if let Some(secret) = find(after).filter(is_visible) {
-            shown.extend([&after[..secret.start], HIDDEN]);
-            rest = &after[secret.end..];
+        match find(after).filter(is_visible) {
+            Some(secret) => shown.extend([&after[..secret.start], HIDDEN, &after[secret.end..]]),
+            None => shown += after,
         }
     }
-    shown + rest
+    shown
 }
 
 /// Returns the start of a text, up to the first character that is not accepted.
@@ -145,7 +145,7 @@ fn url(text: &str) -> &str {
 }
 
 fn url_credentials(text: &str) -> Option<Range<usize>> {
-    let url = url(text).split("://").next()?;
+    let url = url(text);
     let authority = take_while(url, |next| next != '/');
 
     // What follows the colon is a password with a slash, unless it is a port or a part of an IPv6 address.
@@ -200,6 +200,11 @@ mod tests {
                 "'kv1.0123456789abcdef.0123456789abcdefghjkmnpqrs.pin.crc@a:1'",
                 "'kv1.***@a:1'",
             ),
+            (
+                "kv1.0123456789abcdef.0123456789abcdefghjkmnpkv1.pin",
+                "kv1.***kv1.pin",
+            ),
+            ("A_PASSWORD=a B_PASSWORD=b", "A_PASSWORD=***PASSWORD=***"),
             ("http://a:1,http://u:p@s@b/c", "http://a:1,http://***@b/c"),
             ("s3://id:se/cret@bucket/x", "s3://***@bucket/x"),
             (
@@ -221,6 +226,15 @@ mod tests {
             r#"{"url":"https://chat.example:8443/a@b","to":"c@d"}"#,
         ] {
             assert_eq!(message(text), text);
+        }
+    }
+
+    /// A search from each marker to the end of the text would take hours.
+    #[test]
+    fn long_name_of_markers_does_not_stall_the_member() {
+        for part in ["://", "kv1.", "http://a,", "PASSWORD=***"] {
+            let text = part.repeat(100_000);
+            assert!(input(&text) == text, "{part}");
         }
     }
 
