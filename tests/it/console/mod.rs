@@ -185,9 +185,15 @@ fn setup_login_crash_and_reset() {
         .mode();
     assert_eq!(mode & 0o777, 0o600);
 
+    let earlier = create_link(&server, &json!({}));
     let reset = create_link(&server, &json!({"end_sessions": true}));
     let link = reset.body["url"].as_str().expect("a link");
     assert_eq!(after.get("/admin/v1/overview").status, 401);
+
+    let earlier = code_of(earlier.body["url"].as_str().expect("a link"));
+    let setup = json!({"code": earlier, "password": "zehn graue Anker"});
+    let rejected = after.post("/admin/v1/setup", &setup);
+    assert!(rejected.text.contains("login-link"), "{}", rejected.text);
 
     let setup = json!({"code": code_of(link), "password": "neun blaue Segel"});
     assert_eq!(after.post("/admin/v1/setup", &setup).status, 200);

@@ -3,6 +3,7 @@
 //! Sessions are not stored, so a revocation only suspends them: they would be accepted again once it is undone. Undoing it
 //! therefore starts a new epoch. The epoch is the version of a task record, which every release replicates.
 
+use kvorum_core::auth::ROOT_USER;
 use kvorum_member::{AdminError, MemberHandle};
 use kvorum_proto::kvorumpb::{RecordPut, SetupLinkCreate, console_op::Op};
 
@@ -45,10 +46,11 @@ async fn apply(member: &MemberHandle, changes: Vec<Op>) -> Result<(), AdminError
     Ok(())
 }
 
-/// The log has no command that deletes a link, so each is replaced with an expired one. That requires a user with a password.
+/// The log has no command that deletes a link, so each is replaced with an expired one. That requires root, or a user with a
+/// password.
 fn expiring_links(member: &MemberHandle, user: &str) -> Vec<Op> {
     let users = member.auth().store();
-    if users.user(user).is_none_or(|user| user.password.is_empty()) {
+    if user != ROOT_USER && users.user(user).is_none_or(|user| user.password.is_empty()) {
         return Vec::new();
     }
 

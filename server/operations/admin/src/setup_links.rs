@@ -1,5 +1,7 @@
 //! Single-use links that set a console password: for the first administrator, and after a password is lost.
 
+use std::collections::BTreeSet;
+
 use kvorum_admin_api::{CreateSetupLinkRequest, Secret, SetupLink};
 use kvorum_core::auth::ROOT_USER;
 use kvorum_member::console_tables::ConsoleRequestError;
@@ -7,6 +9,7 @@ use kvorum_member::{AdminError, MemberHandle};
 
 use crate::audit::Actor;
 use crate::context::Admin;
+use crate::session_epoch;
 
 /// Creates a link to this member's console.
 ///
@@ -28,6 +31,13 @@ pub async fn create(
         ended.map_err(|error| {
             AdminError::unavailable(format!("failed to invalidate sessions: {error}"))
         })?;
+
+        // An earlier link would open a session, and replace the password that the new link sets.
+        let console = admin.member.console();
+        let users: BTreeSet<String> = console.links().map(|link| link.user.clone()).collect();
+        for user in users {
+            session_epoch::end_links(&admin.member, &user).await?;
+        }
     }
 
     let user = request.user.as_deref().unwrap_or(ROOT_USER);
