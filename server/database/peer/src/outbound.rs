@@ -88,6 +88,7 @@ pub(crate) async fn run(state: Arc<TransportState>, peer: Arc<RemotePeer>, chann
                 Err(failure) => (failure.to_string(), HandshakeRejection::Unspecified),
             },
             Err(status) => {
+                forget_outdated_build(&peer);
                 if is_refused(&status) && std::mem::take(&mut should_report_refusal) {
                     state.notify(PeerEvent::Refused(peer.id));
                 }
@@ -296,6 +297,12 @@ fn check_release(peer: &RemotePeer, pong: &PeerPong) -> Result<(), TransportErro
     let error = TransportError::Outdated(build.kvorum_version().to_owned());
     peer.status.lock().build = Some(build);
     Err(error)
+}
+
+/// Reverses [`check_release`] for a peer that does not respond, because an outdated build is taken for a running host.
+fn forget_outdated_build(peer: &RemotePeer) {
+    let build = &mut peer.status.lock().build;
+    build.take_if(|build| is_outdated(build.kvorum_version()));
 }
 
 /// Reports that the control stream to a peer is open, with the build from its first pong.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::stream;
 use kvorum_core::MemberId;
-use kvorum_core::replica::PeerChannel;
+use kvorum_core::replica::{PeerBuild, PeerChannel};
 use kvorum_proto::kvorumpb::{
     HandshakeRejection as Reason, HandshakeRequest, PeerMembersRequest, PeerReplaceRequest,
     PeerRequest, peer_request::Request as RequestBody, peer_response::Response as ResponseBody,
@@ -17,7 +17,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 use super::super::connection::{rejection, start_http};
-use super::super::{PeerEvent, PeerRequestError};
+use super::super::{PeerEvent, PeerRequestError, own_build};
 use super::harness::{TestMember, TestMemberConfig, eventually};
 
 /// Calls `to` as `from` with a changed handshake.
@@ -64,6 +64,20 @@ fn rejects_invalid_handshakes() {
     for (change, reason) in cases {
         assert_eq!(rejected(&one, &two, change), reason);
     }
+}
+
+#[test]
+fn peer_that_has_stopped_is_not_reported_as_outdated() {
+    let one = TestMemberConfig::new(1).start();
+    one.set_members(&[(2, "http://127.0.0.1:1".to_owned())]);
+    let peer = one.peers.state.peer(MemberId(2)).expect("a member");
+
+    peer.status.lock().build = Some(PeerBuild {
+        version: "3.6.0+kvorum.0.4.0".to_owned(),
+        ..own_build()
+    });
+
+    eventually("no build", || peer.status.lock().build.is_none());
 }
 
 #[test]
