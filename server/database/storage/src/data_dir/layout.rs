@@ -17,6 +17,8 @@ pub const REPLACED: &str = "replaced";
 pub(super) const CORRUPT: &str = "corrupt";
 /// The console's charts, leader changes and outages. The second name is used while the first has an unknown format.
 pub const METRICS_HISTORY: [&str; 2] = ["metrics-history", "metrics-history-2"];
+/// End of the name that a file of an unknown format gets, if its own name is needed. It belongs to the host.
+pub const KEPT_SUFFIX: &str = ".kept";
 /// Directory with the account and the certificate from an ACME CA.
 pub const ACME: &str = "acme";
 /// Directory with the changes that wait for the backup target.
@@ -55,7 +57,7 @@ pub fn is_own_entry(name: &str) -> bool {
 /// Returns `true` for an entry that says nothing about a member, so that a directory with only such entries is empty.
 #[must_use]
 pub fn is_host_entry(name: &str) -> bool {
-    HOST_ENTRIES.contains(&name) || FILE_SYSTEM_ENTRIES.contains(&name)
+    is_own_host_entry(name) || FILE_SYSTEM_ENTRIES.contains(&name)
 }
 
 /// Returns `true` if an entry may exist in a directory without an identity.
@@ -63,8 +65,12 @@ pub(super) fn may_precede_identity(name: &str) -> bool {
     is_early_entry(name) || FILE_SYSTEM_ENTRIES.contains(&name)
 }
 
+fn is_own_host_entry(name: &str) -> bool {
+    HOST_ENTRIES.contains(&name) || name.ends_with(KEPT_SUFFIX)
+}
+
 fn is_early_entry(name: &str) -> bool {
-    HOST_ENTRIES.contains(&name)
+    is_own_host_entry(name)
         || EARLY_ENTRIES.contains(&name)
         || PEER_ADDRESSES.contains(&name)
         || METRICS_HISTORY.contains(&name.strip_suffix(".new").unwrap_or(name))

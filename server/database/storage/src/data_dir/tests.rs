@@ -329,6 +329,18 @@ fn directory_of_corrupt_files_becomes_a_kept_one() {
 }
 
 #[test]
+fn kept_file_of_unknown_format_stays_with_the_host() {
+    let temp = TempDir::new();
+    let path = temp.path().canonicalize().expect("exists");
+    let kept = path.join("notifications.json.1.kept");
+    fs::write(&kept, "later").expect("write");
+
+    fill(&path, "rejoined").set_aside(false).expect("move");
+
+    assert_eq!(fs::read_to_string(kept).expect("read"), "later");
+}
+
+#[test]
 fn setting_data_aside_overwrites_only_last() {
     let temp = TempDir::new();
     let path = temp.path().canonicalize().expect("exists");

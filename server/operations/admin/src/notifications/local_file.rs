@@ -8,6 +8,7 @@ use std::time::Duration;
 use kvorum_host::durable;
 use kvorum_notify::Entry;
 use kvorum_pki::secret_files;
+use kvorum_storage::data_dir::KEPT_SUFFIX;
 use kvorum_types::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -46,7 +47,8 @@ pub(super) async fn open(data_dir: PathBuf, member_id: u64) -> watch::Sender<Vec
 fn read(path: &Path) -> io::Result<Content> {
     let json = std::fs::read(path)?;
     serde_json::from_slice(&json).or_else(|_| {
-        let kept = path.with_added_extension(format!("{}.kept", Timestamp::now().unix_ms()));
+        let now_ms = Timestamp::now().unix_ms();
+        let kept = path.with_added_extension(format!("{now_ms}{KEPT_SUFFIX}"));
         durable::rename(path, &kept)?;
         Err(io::Error::other(format!(
             "unknown format; the file is kept as {}",
