@@ -313,6 +313,36 @@ async fn backups_of_a_copy_leave_a_healthy_cluster_unchanged() {
     assert!(signs_in(member, "root", "leaked-password").await);
 }
 
+/// 0.5.0 restores without raising the auth revision. So does this release, in a cluster without a CA and backups.
+#[test]
+#[ignore = "slow tier: long"]
+fn files_from_before_a_restore_are_not_taken_for_later_ones() {
+    let dir = TestDir::new("going-back-superseded");
+    let mut member = Member::plain(&dir).started();
+    let path = |name: &str| dir.path().join(name).display().to_string();
+    run(&member, &["user", "add", "clerk:a-long-password"]);
+    run(&member, &["snapshot", "save", &path("first.db")]);
+    for role in ["a", "b", "c"] {
+        run(&member, &["role", "add", role]);
+    }
+    member.stop();
+
+    fs::rename(&member.data_dir, path("abandoned")).expect("moves");
+    restore(&member, &["--from=first.db"]);
+    member.start();
+    run(&member, &["user", "add", "added:a-long-password"]);
+    run(&member, &["snapshot", "save", &path("second.db")]);
+    member.stop();
+
+    let replaced = member.data_dir.join("replaced");
+    fs::create_dir_all(&replaced).expect("creates");
+    fs::rename(path("abandoned"), replaced.join("kept-1")).expect("moves");
+    let plan = restore(&member, &["--from=second.db", "--dry-run"]);
+    for report in [plan, force_single(&member.data_dir)] {
+        assert!(!report.contains(r#"user "added""#), "{report}");
+    }
+}
+
 /// Recovers from the only voter of a cluster, which is possible once it is fenced.
 fn force_single(data_dir: &Path) -> String {
     fs::write(data_dir.join("fenced"), "a test").expect("writes");

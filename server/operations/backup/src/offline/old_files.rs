@@ -6,7 +6,9 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use kvorum_core::backend::RecoveredState;
 use kvorum_core::console::ConsoleStore;
+use kvorum_core::state_machine::restored_compact_revision;
 use kvorum_host::durable;
 use kvorum_member::{SITE_RECORD, SiteState};
 use kvorum_storage::RealDisk;
@@ -18,27 +20,41 @@ use super::{OfflineError, rejected};
 use crate::access::{WAY_BACK_RECORD, is_same_site};
 use crate::format::encode_rows;
 
+/// Default distance by which a restore raises the revision. It also compacts there.
+const REVISION_BUMP: i64 = 1_000_000_000;
+
+/// Returns the number of restores that have led to these tables.
+fn count_restores(tables: &RecoveredState) -> i64 {
+    restored_compact_revision(tables).unwrap_or(0) / REVISION_BUMP
+}
+
 /// The last state in the files of a member.
 #[derive(Debug)]
 pub(crate) struct OldFiles {
     pub(crate) dir: PathBuf,
     /// Its CA is in the form that a backup has.
     pub(crate) state: SiteState,
+    /// Whether a restore has followed that did not raise the auth revision, as in 0.5.0. These users are then the earlier ones,
+    /// however high their revision is.
+    pub(crate) is_superseded: bool,
+    restores: i64,
 }
 
 impl OldFiles {
-    /// Returns the readable ones of the directories in `replaced`, and of `data_dir` itself if `has_own`, that belong to the site
-    /// of `state`, oldest first. Adds a warning for each directory that cannot be read.
+    /// Returns the readable ones of the directories in `replaced`, and of `data_dir` itself, that belong to the site of
+    /// `state`, oldest first. Adds a warning for each directory that cannot be read.
+    ///
+    /// If `state` is that of `data_dir`, pass its `own` tables. That directory is then left out.
     pub(crate) fn of_site(
         data_dir: &Path,
-        has_own: bool,
+        own: Option<&RecoveredState>,
         state: &SiteState,
         warnings: &mut Vec<String>,
     ) -> Vec<Self> {
         let mut dirs = replaced_directories(data_dir);
-        dirs.extend(has_own.then(|| data_dir.to_owned()));
+        dirs.extend(own.is_none().then(|| data_dir.to_owned()));
 
-        let mut found = Vec::new();
+        let mut found: Vec<Self> = Vec::new();
         for dir in dirs.iter().filter(|dir| dir.join(STATE).exists()) {
             match Self::read(dir) {
                 Ok(files) if is_same_site(state, &files.state) => found.push(files),
@@ -52,6 +68,14 @@ impl OldFiles {
                     ));
                 }
             }
+        }
+
+        let all = found.iter().map(|files| (&files.state, files.restores));
+        let all = all.chain(own.map(|tables| (state, count_restores(tables))));
+        let unordered = all.filter(|(state, _)| state.console.record(WAY_BACK_RECORD).is_none());
+        let last_unordered = unordered.map(|(_, restores)| restores).max();
+        for files in &mut found {
+            files.is_superseded = Some(files.restores) < last_unordered;
         }
 
         found.sort_by_key(|files| files.state.auth.revision());
@@ -76,6 +100,8 @@ impl OldFiles {
         Ok(Self {
             dir: dir.to_owned(),
             state,
+            is_superseded: false,
+            restores: count_restores(&tables),
         })
     }
 

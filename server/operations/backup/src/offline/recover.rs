@@ -93,7 +93,12 @@ pub fn force_new_cluster(options: &ForceNewClusterOptions) -> Result<ForcedClust
 
     let replay = replay_log(&files)?;
     let survivor = files.identity.member_id;
-    let access = RecoveredAccess::new(&options.data_dir, &replay.machine, survivor)?;
+    let access = RecoveredAccess::new(
+        &options.data_dir,
+        &files.restored,
+        &replay.machine,
+        survivor,
+    )?;
     let cluster_id = ClusterId(random()?.max(1));
     let forced = make_sole_member(files, replay, access, cluster_id, options.bump_revision)?;
     Marker::Fenced

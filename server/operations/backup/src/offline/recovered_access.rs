@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use kvorum_core::backend::MetadataWrite;
+use kvorum_core::backend::{MetadataWrite, RecoveredState};
 use kvorum_core::console::ConsoleStore;
 use kvorum_core::{MemberId, StateMachine};
 use kvorum_member::{SITE_RECORD, SiteState};
@@ -29,12 +29,13 @@ pub(super) struct RecoveredAccess {
 impl RecoveredAccess {
     pub(super) fn new(
         data_dir: &Path,
+        tables: &RecoveredState,
         machine: &StateMachine,
         survivor: MemberId,
     ) -> Result<Self, OfflineError> {
         let own = SiteState::of(machine.auth(), machine.ca(), machine.console());
         let mut access = Self::default();
-        let old_files = OldFiles::of_site(data_dir, false, &own, &mut access.warnings);
+        let old_files = OldFiles::of_site(data_dir, Some(tables), &own, &mut access.warnings);
         let has_backups = own.console.record(SITE_RECORD).is_some();
         if !own.ca.is_initialized() && !has_backups && old_files.is_empty() {
             return Ok(access);
@@ -60,7 +61,7 @@ impl RecoveredAccess {
                 continue;
             }
 
-            if later.auth.revision() > known_revision {
+            if later.auth.revision() > known_revision && !files.is_superseded {
                 known_revision = later.auth.revision();
                 auth = withhold_ended_in(&auth, later);
             }

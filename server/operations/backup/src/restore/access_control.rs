@@ -72,7 +72,7 @@ impl RestoredAccess {
             backups,
         } = sources;
         let mut warnings = Vec::new();
-        let old_files = OldFiles::of_site(options.data_dir, true, &site, &mut warnings);
+        let old_files = OldFiles::of_site(options.data_dir, None, &site, &mut warnings);
         let mut access = Self {
             site,
             cluster_key,
@@ -199,7 +199,8 @@ fn remaining_users<'a>(
         latest = saved;
     }
 
-    for state in old_files.iter().map(|files| &files.state) {
+    let old_files = old_files.iter().filter(|files| !files.is_superseded);
+    for state in old_files.map(|files| &files.state) {
         let is_later = state.auth.revision() >= latest.auth.revision().max(auth.revision());
         if is_later && !state.ca.lacks_lockout_of(restored_ca) {
             auth = withhold_ended_in(&auth, state);

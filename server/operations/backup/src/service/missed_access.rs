@@ -209,7 +209,7 @@ impl BackupTask {
     }
 }
 
-/// Withholds what has ended in saved `states`, of which the cluster that took the `way_back` knows nothing.
+/// Withholds what has ended in saved `states`, the most recent first, of which the cluster that took the `way_back` knows nothing.
 async fn withhold_missed(
     handle: &MemberHandle,
     mut states: Vec<SiteState>,
@@ -218,9 +218,8 @@ async fn withhold_missed(
     // A state without this cluster's lockout comes from an old disk, or from the thief.
     let own_ca = handle.ca_state();
     states.retain(|state| !state.ca.lacks_lockout_of(&own_ca));
-    states.sort_by_key(|state| std::cmp::Reverse(state.auth.revision()));
 
-    for mut state in states {
+    for (index, mut state) in states.into_iter().enumerate() {
         disable_new_passwords(&mut state.auth, &way_back.auth);
 
         let is_reinstated =
@@ -231,7 +230,9 @@ async fn withhold_missed(
                 .reinstate_deleted_keys(|user| way_back.auth.user(user).is_some());
         }
 
-        let is_later = state.auth.revision() > way_back.known_revision && !is_reinstated;
+        // As in a restore, the users are those of the most recent state. An abandoned timeline can have a higher revision.
+        let is_later =
+            index == 0 && state.auth.revision() > way_back.known_revision && !is_reinstated;
         let remaining = |current: &AuthStore| {
             let has_ca = own_ca.is_initialized();
             is_later.then(|| withhold(current, &way_back.auth, &state.auth, has_ca))
