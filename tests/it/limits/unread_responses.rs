@@ -1,13 +1,14 @@
 //! A client that requests large values and never reads the responses, with maximum HTTP/2 windows.
 
-use h2::client::Builder;
+use h2::client::{Builder, SendRequest};
 use http::Request;
 use kvorum_proto::etcdserverpb as pb;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
 use kvorum_tests::until::until_async;
+use pb::watch_request::RequestUnion;
 use prost::Message as _;
-use prost::bytes::{BufMut as _, Bytes, BytesMut};
+use prost::bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use tokio::net::TcpStream;
 
 use super::memory_usage::{FIXED_THREADS, has_peak_or_skip, peak_anonymous_bytes, status_bytes};
@@ -194,5 +195,67 @@ async fn stream_that_only_sends_is_reset_within_the_limit() {
     if has_peak_or_skip() {
         let mib = peak_anonymous_bytes(server.process().pid()) >> 20;
         assert!(mib < 32, "{mib} MiB");
+    }
+}
+
+/// Kubernetes' API server opens many watches and calls at once when it starts.
+#[tokio::test]
+async fn stream_that_is_read_is_not_reset_for_the_calls_of_its_client() {
+    const WATCHERS: usize = 500;
+
+    let dir = TestDir::new("calls-and-stream");
+    let flags = [FIXED_THREADS, "--memory-limit=32MiB"];
+    let server = Member::plain(&dir).flags(flags).started();
+    let connect = async || {
+        let socket = TcpStream::connect(server.address()).await;
+        let handshake = h2::client::handshake(socket.expect("the server is listening"));
+        let (sender, connection) = handshake.await.expect("accepted");
+        tokio::spawn(connection);
+        sender
+    };
+    let open = async |sender: &SendRequest<Bytes>, method: &str| {
+        let request = Request::post(format!("http://localhost/etcdserverpb.{method}"))
+            .header("content-type", "application/grpc")
+            .body(())
+            .expect("a request");
+        let mut sender = sender.clone().ready().await.expect("open");
+        sender.send_request(request, false).expect("open")
+    };
+
+    // Calls stay in flight until their messages arrive.
+    let (sender, mut calls) = (connect().await, Vec::new());
+    for _ in 0..1500 {
+        calls.push(open(&sender, "KV/Range").await);
+    }
+    let (last, _) = calls.last_mut().expect("a call");
+    let rejection = last.await.expect("a response");
+    let message = rejection.headers()["grpc-message"].to_str();
+    assert!(message.is_ok_and(|message| message.contains("in flight")));
+
+    let (response, mut requests) = open(&connect().await, "Watch/Watch").await;
+    let mut responses = response.await.expect("a response").into_body();
+    let create = pb::WatchCreateRequest {
+        key: "/registry/pods/default/name".into(),
+        ..Default::default()
+    };
+    let request_union = Some(RequestUnion::CreateRequest(create));
+    let message = pb::WatchRequest { request_union }.encode_to_vec();
+    let length = u8::try_from(message.len()).expect("short");
+    for _ in 0..WATCHERS {
+        let framed = [&[0, 0, 0, 0, length], &message[..]].concat();
+        requests.send_data(framed.into(), false).expect("open");
+    }
+
+    let mut received = BytesMut::new();
+    for _ in 0..WATCHERS {
+        while received.len() < 5 || received.len() < 5 + usize::from(received[4]) {
+            let chunk = responses.data().await.expect("the stream stays open");
+            received.put(chunk.expect("it is not reset"));
+        }
+
+        received.advance(4);
+        let length = received.get_u8().into();
+        let response = pb::WatchResponse::decode(received.split_to(length)).expect("valid");
+        assert!(response.created && !response.canceled, "{response:?}");
     }
 }

@@ -44,7 +44,7 @@ pub(crate) fn charged(body: RequestBody, info: &ConnectionInfo) -> RequestBody {
     let shared = Rc::new(RefCell::new(ReadAhead {
         body,
         chunks: VecDeque::new(),
-        memory: Backlog::new(info.limiter.memory.call_buffers(), FREE_BYTES),
+        memory: Backlog::new(info.limiter.memory.read_ahead_buffers(), FREE_BYTES),
         is_drained: false,
         end: None,
     }));

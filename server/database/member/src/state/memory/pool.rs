@@ -88,6 +88,7 @@ impl MemoryPool {
             id: ClientId(self.next_id()),
             stream_buffers: self.stream_buffers.account(),
             call_buffers: self.call_buffers.account(),
+            read_ahead_buffers: self.call_buffers.account(),
         })
     }
 
@@ -180,6 +181,7 @@ pub struct MemoryClient {
     id: ClientId,
     stream_buffers: Arc<BufferAccount>,
     call_buffers: Arc<BufferAccount>,
+    read_ahead_buffers: Arc<BufferAccount>,
 }
 
 impl MemoryClient {
@@ -193,6 +195,13 @@ impl MemoryClient {
     #[must_use]
     pub const fn call_buffers(&self) -> &Arc<BufferAccount> {
         &self.call_buffers
+    }
+
+    /// Returns the account for requests that wait on its streams. It has a share of its own, because a stream without room
+    /// is reset, whereas a burst of calls may use up theirs.
+    #[must_use]
+    pub const fn read_ahead_buffers(&self) -> &Arc<BufferAccount> {
+        &self.read_ahead_buffers
     }
 
     /// Returns an empty reservation for one request, which is not charged while it is small.
