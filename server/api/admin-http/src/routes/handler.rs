@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
 use kvorum_admin::{Actor, Admin};
 use kvorum_admin_api::{Download, Empty, ErrorCode, Events};
-use kvorum_member::{AdminError, request_memory};
+use kvorum_member::{AdminError, REPLY_FREE_BYTES, request_memory};
 use serde::Serialize;
 
 use crate::call::Call;
@@ -59,13 +59,16 @@ pub(super) trait Reply<T>: Send {
 }
 
 impl<T: Serialize + Send> Reply<T> for T {
-    /// JSON can take six times the length of a text, so it is measured before it gets its memory.
+    /// JSON can take six times the length of a text, so it is measured before it gets its memory. A small response is charged
+    /// afterwards, because an error would hide a change that has been made.
     async fn reply(self) -> Result<Response, AdminError> {
         let internal =
             |error: serde_json::Error| AdminError::new(ErrorCode::Internal, error.to_string());
         let mut length = Length(0);
         serde_json::to_writer(&mut length, &self).map_err(internal)?;
-        request_memory::reserve(length.0).await?;
+        if length.0 > REPLY_FREE_BYTES {
+            request_memory::reserve(length.0).await?;
+        }
 
         let mut json = Vec::with_capacity(length.0);
         serde_json::to_writer(&mut json, &self).map_err(internal)?;
@@ -114,5 +117,29 @@ impl io::Write for Length {
 
     fn flush(&mut self) -> io::Result<()> {
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use http_body_util::BodyExt as _;
+    use kvorum_member::MemoryPool;
+    use kvorum_member::request_memory::{RequestAccount, RequestMemory};
+
+    use super::*;
+    use crate::web::charged_body;
+
+    #[tokio::test]
+    async fn result_of_a_change_is_sent_although_no_memory_is_left() {
+        let pool = MemoryPool::new(1024, 0, Duration::ZERO, drop);
+        let memory = RequestMemory::new(&RequestAccount::new(pool.client(), 1024));
+
+        let response = memory.scope(Reply::<&str>::reply("new key")).await;
+        let response = charged_body::send(response.expect("a response"), memory, None);
+
+        let body = response.into_body().collect().await;
+        assert_eq!(body.expect("it is complete").to_bytes(), r#""new key""#);
     }
 }

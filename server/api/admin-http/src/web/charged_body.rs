@@ -64,7 +64,8 @@ pub(crate) fn send(
     slot: Option<OwnedSemaphorePermit>,
 ) -> Response {
     let (mut head, body) = response.into_parts();
-    if let Some(length) = body.size_hint().exact() {
+    let length = body.size_hint().exact();
+    if let Some(length) = length {
         head.headers.insert(header::CONTENT_LENGTH, length.into());
     }
 
@@ -77,7 +78,7 @@ pub(crate) fn send(
     tokio::spawn(async move {
         let mut frames = body.into_data_stream();
         let result = tokio::select! {
-            result = forward(&mut frames, &holdings, &sender) => result,
+            result = forward(&mut frames, length.is_none(), &holdings, &sender) => result,
             () = sender.closed() => return,
         };
 
@@ -100,8 +101,10 @@ fn buffered_bytes(holdings: &Arc<Holdings>) -> usize {
     (Arc::strong_count(holdings) - 1) * CHUNK_BYTES
 }
 
+/// Only a stream waits for memory. Any other body exists already, and may be the only copy of a change's result.
 async fn forward(
     frames: &mut BodyDataStream,
+    is_stream: bool,
     holdings: &Arc<Holdings>,
     sender: &mpsc::Sender<Next>,
 ) -> Result<(), AdminError> {
@@ -111,7 +114,9 @@ async fn forward(
         let frame = frame.map_err(|error| AdminError::unavailable(error.to_string()))?;
         // The parts of a snapshot come from another thread, and have not been measured.
         let unmeasured_bytes = frame.len().saturating_sub(memory.measured_bytes());
-        memory.reserve(unmeasured_bytes).await?;
+        if is_stream {
+            memory.reserve(unmeasured_bytes).await?;
+        }
 
         let result = forward_frame(&frame, unmeasured_bytes, holdings, sender).await;
         memory.measure(|| drop(frame));
