@@ -167,6 +167,7 @@ fn level_1_members_that_stopped_at_different_indexes_converge() {
         cluster.spawn(late);
 
         for member in &cluster.members {
+            member.wait_ready();
             assert_prints(member, "get written", "written");
             let keys = member.run_ok(&["get", "", "--prefix", "--keys-only"]);
             let count = |start| keys.lines().filter(|key| key.starts_with(start)).count();
