@@ -186,8 +186,11 @@ impl RestoreFlags {
     }
 }
 
-/// Runs the command if the binary was invoked as `etcdutl`.
-pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
+/// Runs the command if the binary was invoked as `etcdutl`. `exit_with` gets a request for help or a usage error.
+pub(crate) fn run(
+    args: impl Iterator<Item = OsString>,
+    exit_with: fn(clap::Error) -> !,
+) -> Option<ProcessExit> {
     let mut args = args.peekable();
     let program = args
         .peek()
@@ -196,7 +199,7 @@ pub(crate) fn run(args: impl Iterator<Item = OsString>) -> Option<ProcessExit> {
         return None;
     }
 
-    let cli = parse(args.collect()).unwrap_or_else(|error| crate::cli::exit_with(error));
+    let cli = parse(args.collect()).unwrap_or_else(|error| exit_with(error));
     let exit = match cli.command {
         Command::Snapshot(command) => report(match *command {
             SnapshotCommand::Save(args) => args.run(),

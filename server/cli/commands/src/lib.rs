@@ -73,7 +73,7 @@ pub enum Outcome {
 #[must_use]
 pub fn run() -> Outcome {
     // First, because etcdctl has commands with the same names.
-    if let Some(exit) = etcdutl::run(std::env::args_os()) {
+    if let Some(exit) = etcdutl::run(std::env::args_os(), cli::exit_with) {
         return Outcome::Exit(exit.into());
     }
     if let Some(exit) = ctl::run(std::env::args_os()) {

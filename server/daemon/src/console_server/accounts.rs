@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use kvorum_admin::{Admin, applications, users};
+use kvorum_admin::{Admin, applications, user_changes};
 use kvorum_v3rpc::{AccountFuture, AccountRules};
 
 pub(super) struct Accounts(pub(super) Admin);
@@ -15,7 +15,7 @@ impl fmt::Debug for Accounts {
 
 impl AccountRules for Accounts {
     fn delete_user<'a>(&'a self, name: &'a str) -> AccountFuture<'a, bool> {
-        Box::pin(users::delete_for_etcd_api(&self.0, name))
+        Box::pin(user_changes::delete_for_etcd_api(&self.0, name))
     }
 
     fn check_auth_disable(&self) -> AccountFuture<'_, ()> {

@@ -29,6 +29,7 @@ pub mod status;
 pub mod support_bundle;
 pub mod upgrade;
 pub mod upkeep;
+pub mod user_changes;
 pub mod users;
 
 pub use context::Admin;

@@ -174,7 +174,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     // Users and applications
     with_query(ListUsers, Root, users::list),
     with_query(ExplainAccess, Root, users::access),
-    with_body(ChangeUsers, Root, admin::users::change),
+    with_body(ChangeUsers, Root, admin::user_changes::change),
     with_query(ListApplications, Root, users::list_applications),
     with_body(CreateApplication, Root, admin::applications::create),
     with_body(GrantApplicationAccess, Root, admin::applications::grant),

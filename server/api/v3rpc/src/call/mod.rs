@@ -3,6 +3,7 @@
 //!
 //! Start reading at [`unary`].
 
+mod first_key;
 pub(crate) mod learner;
 mod outcome;
 pub(crate) mod server_streaming;

@@ -11,7 +11,7 @@ use kvorum_proto::etcdserverpb::{RequestOp, TxnRequest};
 use kvorum_telemetry::clients::instances::AttemptKind;
 use prost::Message;
 
-use crate::call::traffic::first_key;
+use crate::call::first_key::first_key;
 use crate::connection::info::ConnectionInfo;
 use crate::connection::instance::Attempt;
 use crate::context::IoContext;

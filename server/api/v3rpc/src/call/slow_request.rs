@@ -7,7 +7,7 @@ use http::HeaderMap;
 use kvorum_member::AuthInfo;
 use kvorum_telemetry::clients::{CompletedRequest, SLOW_REQUEST};
 
-use crate::call::traffic::first_range;
+use crate::call::first_key::first_range;
 use crate::connection::info::ConnectionInfo;
 use crate::context::IoContext;
 use crate::error::Status;

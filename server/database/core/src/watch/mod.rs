@@ -13,6 +13,7 @@
 
 mod authorization;
 mod blocked;
+mod event_buffer;
 mod event_encoding;
 mod group;
 mod history;

@@ -1,5 +1,6 @@
-//! Holds as much of the pool as a request has allocated.
+//! Attributes the allocations of a thread to the request that it is working for, and holds as much of the pool.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,7 +12,6 @@ use std::time::Duration;
 use kvorum_core::Error;
 use tokio::sync::Mutex;
 
-use super::scope;
 use crate::state::memory::pool::{MemoryClient, MemoryPool, MemoryReservation};
 
 /// A charge grows in multiples of this, so that few allocations take the pool's lock.
@@ -142,16 +142,16 @@ impl RequestMemory {
 
     /// Runs a future as part of this request, and charges what it has allocated whenever it pauses.
     pub fn scope<F: Future>(&self, future: F) -> impl Future<Output = F::Output> + use<F> {
-        scope::poll_in(Some(self.clone()), future)
+        poll_in(Some(self.clone()), future)
     }
 
     /// Runs a function as part of this request.
     pub fn measure<T>(&self, work: impl FnOnce() -> T) -> T {
-        scope::run_in(Some(self.clone()), work)
+        run_in(Some(self.clone()), work)
     }
 
     /// Adds allocated bytes, or subtracts freed ones. Freeing what others have allocated earns no credit.
-    pub(super) fn count(&self, bytes: isize) {
+    fn count(&self, bytes: isize) {
         let add = |measured: usize| measured.saturating_add_signed(bytes);
         self.0.measured_bytes.update(Relaxed, Relaxed, add);
     }
@@ -178,7 +178,7 @@ impl RequestMemory {
         }
 
         if let Ok(mut held) = self.0.held.try_lock()
-            && scope::run_in(None, || held.try_grow_to(total_bytes))
+            && run_in(None, || held.try_grow_to(total_bytes))
         {
             self.0.held_bytes.store(held.bytes(), Relaxed);
             return Ok(());
@@ -228,7 +228,7 @@ impl RequestMemory {
             Ok(())
         };
         // Other requests free what this one adds to the pool's line.
-        let result = Box::pin(scope::poll_in(None, grow)).await;
+        let result = Box::pin(poll_in(None, grow)).await;
         if result.is_err() {
             self.0.denied_bytes.fetch_max(total_bytes, Relaxed);
         }
@@ -256,4 +256,60 @@ impl RequestMemory {
         let held = self.0.held.try_lock();
         held.is_ok_and(|held| held.pool.must_give_way(true))
     }
+}
+
+thread_local! {
+    static CURRENT: RefCell<Option<RequestMemory>> = const { RefCell::new(None) };
+}
+
+/// Returns the request that this thread is working for, with its count up to date.
+pub(super) fn current() -> Option<RequestMemory> {
+    CURRENT.with_borrow(|current| {
+        record(current.as_ref());
+        current.clone()
+    })
+}
+
+fn record(memory: Option<&RequestMemory>) {
+    let bytes = kvorum_allocator::take_thread_bytes();
+    if let Some(memory) = memory {
+        memory.count(bytes);
+    }
+}
+
+/// Makes `next` the current request, and returns the previous one.
+fn switch(next: Option<RequestMemory>) -> Option<RequestMemory> {
+    let previous = CURRENT.replace(next);
+    record(previous.as_ref());
+    previous
+}
+
+/// Runs `work` for a request, or for none.
+pub(super) fn run_in<T>(memory: Option<RequestMemory>, work: impl FnOnce() -> T) -> T {
+    /// Also ends the scope after a panic, which the thread outlives.
+    struct Outer(Option<RequestMemory>);
+
+    impl Drop for Outer {
+        fn drop(&mut self) {
+            switch(self.0.take());
+        }
+    }
+
+    let _outer = Outer(switch(memory));
+    work()
+}
+
+/// Runs a future for a request, or for none.
+pub(super) async fn poll_in<F: Future>(memory: Option<RequestMemory>, future: F) -> F::Output {
+    let mut future = pin!(future);
+
+    poll_fn(|task| {
+        let poll = run_in(memory.clone(), || future.as_mut().poll(task));
+        if let Some(memory) = &memory {
+            // The future may be amid a change, so it is not interrupted. It waits before its next read or write.
+            let _ = memory.check();
+        }
+        poll
+    })
+    .await
 }

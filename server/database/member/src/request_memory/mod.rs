@@ -11,7 +11,6 @@
 //! `server/decisions/request-memory.md` has the design.
 
 mod charge;
-mod scope;
 
 use kvorum_core::Error;
 
@@ -20,7 +19,7 @@ pub use charge::{RequestAccount, RequestMemory};
 /// Returns the request in whose scope this runs.
 #[must_use]
 pub fn current() -> Option<RequestMemory> {
-    scope::current()
+    charge::current()
 }
 
 /// Charges what the request has allocated so far, without waiting.
@@ -28,7 +27,7 @@ pub fn current() -> Option<RequestMemory> {
 /// # Errors
 /// Returns `MemoryLimit` if the pool has no room for it.
 pub fn check() -> Result<(), Error> {
-    scope::current().map_or(Ok(()), |memory| memory.check())
+    charge::current().map_or(Ok(()), |memory| memory.check())
 }
 
 /// Waits until the request can allocate `bytes` more.
@@ -36,7 +35,7 @@ pub fn check() -> Result<(), Error> {
 /// # Errors
 /// Returns `ResponseTooLarge` if it never can, and `MemoryLimit` if the wait fails.
 pub async fn reserve(bytes: usize) -> Result<(), Error> {
-    match scope::current() {
+    match charge::current() {
         Some(memory) => memory.reserve(bytes).await,
         None => Ok(()),
     }
@@ -47,7 +46,7 @@ pub async fn reserve(bytes: usize) -> Result<(), Error> {
 /// # Errors
 /// Returns the errors of [`reserve`].
 pub async fn reserve_ahead(bytes: usize) -> Result<(), Error> {
-    match scope::current() {
+    match charge::current() {
         Some(memory) => memory.reserve_ahead(bytes).await,
         None => Ok(()),
     }
@@ -56,23 +55,23 @@ pub async fn reserve_ahead(bytes: usize) -> Result<(), Error> {
 /// Returns what the request has allocated and not freed, in bytes.
 #[must_use]
 pub fn measured_bytes() -> usize {
-    scope::current().map_or(0, |memory| memory.measured_bytes())
+    charge::current().map_or(0, |memory| memory.measured_bytes())
 }
 
 /// Returns the most that the request could get by waiting, in bytes.
 #[must_use]
 pub fn ceiling_bytes() -> usize {
-    scope::current().map_or(usize::MAX, |memory| memory.ceiling_bytes())
+    charge::current().map_or(usize::MAX, |memory| memory.ceiling_bytes())
 }
 
 /// Makes a future part of the current request, in whichever task it runs. It keeps the request's memory until it ends.
 pub fn inherit<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    scope::poll_in(scope::current(), future)
+    charge::poll_in(charge::current(), future)
 }
 
 /// Runs a future outside of the current request. [`reserve`] what it needs first.
 pub fn unmeasured<F: Future>(future: F) -> impl Future<Output = F::Output> {
-    scope::poll_in(None, future)
+    charge::poll_in(None, future)
 }
 
 /// Runs a part of the current request on the blocking pool.
@@ -82,8 +81,8 @@ pub fn unmeasured<F: Future>(future: F) -> impl Future<Output = F::Output> {
 pub async fn spawn_blocking<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Error> {
-    let memory = scope::current();
-    let work = move || scope::run_in(memory, work);
+    let memory = charge::current();
+    let work = move || charge::run_in(memory, work);
 
     // Either thread may be the one that frees the task.
     let task = unmeasured(async { tokio::task::spawn_blocking(work).await });
@@ -92,9 +91,9 @@ pub async fn spawn_blocking<T: Send + 'static>(
 
 /// Gives the current request a copy of data that belongs to a cache or a connection. Only the copy is counted.
 pub fn copy_in<T, Owned>(load: impl FnOnce() -> T, copy: impl FnOnce(&T) -> Owned) -> Owned {
-    let original = scope::run_in(None, load);
+    let original = charge::run_in(None, load);
     let owned = copy(&original);
-    scope::run_in(None, || drop(original));
+    charge::run_in(None, || drop(original));
     owned
 }
 

@@ -12,7 +12,7 @@ use kvorum_proto::etcdserverpb as pb;
 use prost::Message;
 
 use super::blocked::BlockedWatchers;
-use super::event_encoding::EncodedEvents;
+use super::event_buffer::EncodedEvents;
 use super::group::{WatchSelector, WatcherGroups};
 use super::stream::{BufferedEvents, StreamBuffer, StreamId, WatchFrame, WatcherKey};
 use crate::auth::AuthInfo;

@@ -9,7 +9,8 @@ use crate::backend::BackendError;
 use crate::mutants::{self, Mutant};
 use crate::mvcc::Event;
 use crate::mvcc::encoding::key_of;
-use crate::watch::event_encoding::{EncodedEvents, EventEncoder, EventParts, account_id};
+use crate::watch::event_buffer::{EncodedEvents, EventEncoder, account_id};
+use crate::watch::event_encoding::EventParts;
 use crate::watch::group::WatchSelector;
 use crate::watch::history::HistoryReader;
 
