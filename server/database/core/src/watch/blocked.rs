@@ -3,7 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::stream::{StreamId, WatcherKey};
+use super::group::WatcherKey;
+use super::stream::StreamId;
 
 /// Next revision of a watcher, and the watcher.
 type WatcherPosition = (i64, WatcherKey);

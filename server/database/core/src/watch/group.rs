@@ -6,13 +6,16 @@ use std::ops::Bound::{Included, Unbounded};
 
 use bytes::Bytes;
 
-use super::stream::WatcherKey;
 use crate::backend::Record;
 use crate::mvcc::Interval;
 use crate::mvcc::encoding::key_of;
 
 /// Maximum length of the prefix under which a group is filed. It limits the number of lookups for one event.
 const PREFIX_BYTES_MAX: usize = 256;
+
+/// ID of a watcher within its hub. Never reused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct WatcherKey(pub u64);
 
 /// Interval and options of a watcher. Watchers with equal selectors share their encoded events.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -25,9 +25,10 @@ mod transfer;
 #[cfg(test)]
 mod tests;
 
+pub use group::WatcherKey;
 pub use history::{HistoryPage, HistoryReader, missing_history};
 pub use hub::{
     EventBatch, HubStatus, StreamStatus, WatchHub, WatchResponseHeader, WatcherLag, WatcherStatus,
     watcher_bytes,
 };
-pub use stream::{StreamId, WatchFrame, WatcherKey};
+pub use stream::{StreamId, WatchFrame};

@@ -5,13 +5,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use super::group::WatcherKey;
 use super::transfer::Transfer;
 use crate::buffers::{Backlog, BufferAccount, Need};
 use crate::types::WatchId;
-
-/// ID of a watcher within its hub. Never reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct WatcherKey(pub u64);
 
 /// ID of a stream within its hub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -6,9 +6,8 @@
 use bytes::Bytes;
 
 use super::event_encoding::{EventFragment, EventParts, Fragments};
-use super::group::WatchSelector;
+use super::group::{WatchSelector, WatcherKey};
 use super::history::{HistoryPage, HistoryReader};
-use super::stream::WatcherKey;
 use crate::backend::{BackendError, Record};
 use crate::types::{Revision, WatchId};
 

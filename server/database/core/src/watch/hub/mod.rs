@@ -13,8 +13,8 @@ use prost::Message;
 
 use super::blocked::BlockedWatchers;
 use super::event_buffer::EncodedEvents;
-use super::group::{WatchSelector, WatcherGroups};
-use super::stream::{BufferedEvents, StreamBuffer, StreamId, WatchFrame, WatcherKey};
+use super::group::{WatchSelector, WatcherGroups, WatcherKey};
+use super::stream::{BufferedEvents, StreamBuffer, StreamId, WatchFrame};
 use crate::auth::AuthInfo;
 use crate::buffers::BufferAccount;
 use crate::mvcc::Event;
