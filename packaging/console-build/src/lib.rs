@@ -83,6 +83,14 @@ impl ConsoleBuild<'_> {
         };
 
         let mut bundler = (self.cargo)();
+        if self.profile == ConsoleProfile::Dist {
+            // Unoptimized, brotli's best compression takes minutes. Its generic code is compiled as part of the bundler.
+            for package in ["brotli", "console-bundler"] {
+                bundler.arg(format!(
+                    "--config=profile.dev.package.{package}.opt-level=1"
+                ));
+            }
+        }
         bundler.args(["run", "--locked", "--bin=console-bundler", "--", purpose]);
         bundler.arg("--module").arg(self.artifacts.join(module));
         bundler.arg("--assets").arg(self.sources.join("assets"));
