@@ -331,7 +331,10 @@ await browser.expectingErrors(async () => {
     await run("sh", ["-ec", `PATH="$0:$PATH"; ${command}`, cluster.dir]);
     await cluster.start("c");
 
-    await open("Overview", "/");
+    // A recovery ends all sessions.
+    await page.goto(base);
+    await signIn();
+    await pageHeading(page, "Overview").waitFor();
     await banner.getByText("1 of its former 3 voters").waitFor();
     await page.locator(".feed").getByText(/Down for/).first().waitFor();
   });
