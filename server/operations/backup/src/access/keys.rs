@@ -75,7 +75,7 @@ fn series_of(ca: &CaState) -> BTreeSet<&Bytes> {
     ca.client_keys.values().map(|key| &key.series).collect()
 }
 
-/// Without a record in `ca`, the certificates of a key are told only by their serial numbers.
+/// Without a record in `ca`, the certificates of a key are identified only by their serial numbers.
 fn revoke(ca: &mut CaState, key: &ClientKey, now: Timestamp) {
     for serial in serials(key) {
         if ca.is_serial_revoked(&key.series) && ca.client_keys.contains_key(&key.sha256) {
