@@ -1,5 +1,7 @@
 //! `kvorum keys export`. The member sends JSON Lines, which this converts while it arrives.
 
+mod new_directory;
+
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
@@ -10,9 +12,9 @@ use kvorum_admin_api::{endpoints, format};
 use kvorum_key_files::line::{FileLine, ParsedLine};
 use kvorum_key_files::{FAILED_EXPORT, yaml};
 
-use super::directory::NewDirectory;
 use crate::client::EndpointArgs;
 use crate::output::progress::Progress;
+use new_directory::NewDirectory;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
