@@ -342,6 +342,21 @@ async fn packaged_alerts_and_dashboard_use_existing_metrics() {
     }
 }
 
+#[tokio::test]
+async fn info_has_own_version_and_follows_the_cluster_name() {
+    let dir = TestDir::new("metrics-info");
+    let server = Member::plain(&dir).named("kv1").started();
+    let version = env!("CARGO_PKG_VERSION");
+
+    for name in ["north", "south"] {
+        server.run_ok(&["config", "set", &format!("cluster-name={name}")]);
+        let info =
+            format!(r#"kvorum_info{{cluster_name="{name}",member="kv1",version="{version}"}} 1"#);
+        let text = scrape_until(server.address(), |text| text.contains(&info)).await;
+        assert_eq!(text.matches("kvorum_info{").count(), 1, "{text}");
+    }
+}
+
 #[test]
 fn packaged_alerts_pass_their_promtool_tests() {
     let Some(promtool) = kvorum_tests::skip::program_or_skip("promtool") else {

@@ -1,5 +1,7 @@
 //! Constructors that register Prometheus metrics the same way in every crate.
 
+use std::collections::BTreeMap;
+
 use prometheus::core::Collector;
 use prometheus::{
     GaugeVec, Histogram, HistogramOpts, HistogramVec, IntCounter, IntCounterVec, IntGauge, Opts,
@@ -40,6 +42,40 @@ pub fn gauge(registry: &Registry, name: &str, help: &str) -> IntGauge {
 #[must_use]
 pub fn gauges(registry: &Registry, name: &str, help: &str, labels: &[&str]) -> GaugeVec {
     register(registry, GaugeVec::new(Opts::new(name, help), labels))
+}
+
+/// Gauges whose labels change. Unlike a reset, an update never lets a concurrent scrape miss a series that stays.
+#[derive(Debug)]
+pub struct GaugeSet<const N: usize> {
+    gauges: GaugeVec,
+    exported: BTreeMap<[String; N], f64>,
+}
+
+impl<const N: usize> GaugeSet<N> {
+    /// Registers the gauges, without any series.
+    #[must_use]
+    pub fn new(registry: &Registry, name: &str, help: &str, labels: [&str; N]) -> Self {
+        Self {
+            gauges: gauges(registry, name, help, &labels),
+            exported: BTreeMap::new(),
+        }
+    }
+
+    /// Exports these label values with their numbers, and no others.
+    pub fn replace(&mut self, series: impl IntoIterator<Item = ([String; N], f64)>) {
+        let series = BTreeMap::from_iter(series);
+        for labels in self.exported.keys() {
+            if !series.contains_key(labels) {
+                // Fails only for a series that does not exist.
+                let _ = self.gauges.remove_label_values(labels);
+            }
+        }
+
+        for (labels, value) in &series {
+            self.gauges.with_label_values(labels).set(*value);
+        }
+        self.exported = series;
+    }
 }
 
 /// Upper bound of a histogram's first bucket and the number of buckets, each twice as large as the one before.

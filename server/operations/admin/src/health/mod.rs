@@ -9,6 +9,7 @@ mod availability;
 mod backups;
 mod cluster_checks;
 mod cluster_input;
+mod cluster_metrics;
 mod declared_hosts;
 mod error_rate;
 pub mod forced_recovery;

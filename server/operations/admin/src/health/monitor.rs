@@ -16,6 +16,7 @@ use tokio::time::timeout;
 
 use super::cluster_checks::ClusterChecks;
 use super::cluster_input::ClusterInput;
+use super::cluster_metrics::ClusterMetrics;
 use super::declared_hosts::{self, Absences};
 use super::member_checks::MemberChecks;
 use super::{applications, forced_recovery, formation};
@@ -86,6 +87,7 @@ async fn evaluate_cluster(
         "Worst status of each health check of the cluster: 0 passing, 1 advice, 2 warning, 3 critical, -1 unknown.",
         &["check"],
     );
+    let mut metrics = ClusterMetrics::new(handle);
     let mut reports = process.health.reports.subscribe();
     let mut cluster = ClusterChecks::default();
     let started = Instant::now();
@@ -113,6 +115,7 @@ async fn evaluate_cluster(
                 has_channels: has_channels(handle),
                 dismissed: handle.settings().view().list(DISMISSED_ADVICE),
             };
+            metrics.update(input.overview);
             (reports.request, cluster.evaluate(&input))
         };
 
