@@ -12,7 +12,6 @@ use kvorum_admin_api::{
     StoreStatus, endpoints, format,
 };
 use kvorum_daemon::exit::ProcessExit;
-use kvorum_pki::{CertificateChain, claims_cluster_identity};
 use kvorum_proto::etcdserverpb::StatusRequest;
 
 use crate::client::{AdminClient, ClientError, EndpointArgs};
@@ -28,7 +27,7 @@ const OUTAGES_SHOWN: usize = 3;
 #[derive(Debug, Args)]
 #[command(
     after_help = "Exit code: 0 if healthy or there is only advice, 1 on a warning or critical check, 7 if no member is reachable.\n\n\
-                  Without an administrator's rights, shows what etcd's API reports about each endpoint instead of the health\n\
+                  Without an administrator's or observer's rights, shows what etcd's API reports about each endpoint instead of the health\n\
                   checks. The exit code is then 1 if an endpoint fails, has no leader or reports an alarm."
 )]
 pub(crate) struct StatusArgs {
@@ -115,18 +114,11 @@ impl StatusArgs {
         kvorum_ctl::print_status(&statuses, self.json.is_set)
             .map_err(|failure| anyhow!(failure.text))?;
 
-        // The cluster CA issues administrator certificates, so a monitor with another one is misconfigured.
-        let cert = self
-            .cluster
-            .options()?
-            .cert
-            .and_then(|path| std::fs::read(path).ok());
-        let chain = cert.and_then(|pem| CertificateChain::from_pem(&pem).ok());
-        if chain.is_some_and(|chain| claims_cluster_identity(&chain.certificates[0])) {
-            bail!(denial);
+        if matches!(denial, ClientError::NoAdminApi(_)) {
+            eprintln!("note: health checks are not shown: {denial}");
+        } else {
+            eprintln!("note: health checks are shown only to administrators and observers");
         }
-
-        eprintln!("note: health checks are not shown: {denial}");
         Ok(if is_healthy {
             ProcessExit::Success
         } else {

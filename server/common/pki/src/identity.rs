@@ -177,20 +177,6 @@ pub fn parse_identity(
     CertificateIdentity::read(&leaf, *domain)
 }
 
-/// Returns `true` if the certificate claims to be from any cluster's CA. Verifies nothing.
-#[must_use]
-pub fn claims_cluster_identity(certificate: &CertificateDer<'_>) -> bool {
-    let Ok(certificate) = parsed(certificate) else {
-        return false;
-    };
-
-    let extension = certificate.subject_alternative_name().ok().flatten();
-    let mut names = extension
-        .iter()
-        .flat_map(|names| &names.value.general_names);
-    names.any(|name| matches!(name, GeneralName::URI(uri) if uri.starts_with(SCHEME)))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -44,9 +44,7 @@ pub use chain::{
 };
 pub use crypto_provider::provider;
 pub use error::PkiError;
-pub use identity::{
-    CertificateIdentity, IdentityKind, check_subject_name, claims_cluster_identity, parse_identity,
-};
+pub use identity::{CertificateIdentity, IdentityKind, check_subject_name, parse_identity};
 pub use join_token::{JoinToken, JoinTokenParseError, RootPin};
 pub use key::KeyPair;
 pub use pem::describe_pem_error;
