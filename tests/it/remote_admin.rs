@@ -183,11 +183,10 @@ fn every_command_works_from_another_host() {
             "{line}"
         );
     }
-    assert!(
-        session
-            .eventually("status")
-            .contains("running, this member")
-    );
+    let status = until(|| succeeded(&session.administrator.run("status")));
+    assert!(status.contains("running, this member"), "{status}");
+    session.check_report("status", &status);
+    session.lines.push("status".to_owned());
     for line in ["logs", "recover plan", "upgrade finalize", "ca crl"] {
         session.ok(line);
     }
@@ -679,6 +678,43 @@ fn without_cluster_ca_remote_administration_needs_root_role() {
     let root = [("KVORUM_USER", "root"), ("KVORUM_PASSWORD", "root")];
     succeeded(&run(&["config", "set", "cluster-name=shop"], &root)).expect("root may");
     assert_eq!(member.run_ok(&["config", "get", "cluster-name"]), "shop\n");
+}
+
+#[test]
+fn status_of_healthy_cluster_succeeds_for_an_application() {
+    let dir = TestDir::new("status-application");
+    let cluster = Cluster::with_ca(&dir, 1, &[]);
+    let flags = ["--prefix=/shop/", "--read-only"];
+    let probe = Workstation::new(Host::LOCAL, &cluster, "probe", &flags);
+
+    let status = probe.run("status");
+    assert_eq!(status.status.code(), Some(0), "{}", text(&status));
+    let status = text(&status);
+    assert!(status.contains("IS LEADER"), "{status}");
+    assert!(!status.contains("denied"), "{status}");
+}
+
+#[test]
+fn local_changes_name_the_host_and_the_account_behind_sudo() {
+    let dir = TestDir::new("local-author");
+    let member = Member::with_ca(&dir, "kv1").started();
+    let run_as = |account: &str, args: &[&str]| {
+        let mut command = member.cli(args);
+        command.env("SUDO_USER", account).env_remove("USER");
+        succeeded(&output(&mut command)).expect("the member accepts it");
+    };
+
+    // One command for each of the two sockets.
+    run_as("ada", &["put", "k", "1"]);
+    run_as("bob", &["config", "set", "cluster-name=shop"]);
+    run_as("eve\x1b[2J", &["put", "k", "2"]);
+
+    let history = member.run_ok(&["keys", "history", "k"]);
+    assert!(history.contains("ada on kv1"), "{history}");
+    assert_eq!(history.matches(" on kv1").count(), 2, "{history}");
+    assert!(!history.contains("eve"), "{history}");
+    let events = member.run_ok(&["events"]);
+    assert!(events.contains("bob on kv1"), "{events}");
 }
 
 #[test]

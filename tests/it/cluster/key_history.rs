@@ -2,6 +2,7 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use kvorum_tests::cli::{output, succeeded};
 use kvorum_tests::cluster::Cluster;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::TestDir;
@@ -34,7 +35,8 @@ fn times_and_users_survive_restart_compaction_and_restore() {
     };
 
     let start_ms = now_ms();
-    second.run_ok(&["put", "app/mode", "old"]);
+    let mut put = second.cli(&["put", "app/mode", "old"]);
+    succeeded(&output(put.env("SUDO_USER", "bob"))).expect("the member accepts it");
     let administrator = second.issue(dir.path(), "ada", &["--admin"]);
     second.etcdctl(&administrator, &["put", "other", "v"]);
     let author = &versions(second, "other")[0]["author"];
@@ -57,7 +59,10 @@ fn times_and_users_survive_restart_compaction_and_restore() {
         mode[0]["author"],
         json!({ "client": { "user": "deployer" } })
     );
-    assert_eq!(mode[1]["author"], json!("local"));
+    assert_eq!(
+        mode[1]["author"],
+        json!({ "client": { "user": "bob on b" } })
+    );
     let written_ms = mode[0]["unix_ms"].as_u64().expect("a time");
     // The offset between the wall clock and the monotonic one is rounded.
     assert!((start_ms - 2..now_ms()).contains(&written_ms), "{mode:?}");

@@ -53,7 +53,7 @@ pub(crate) async fn issue(
     let (admin, actor) = (console.admin.clone(), caller.actor(&peer)?);
     let is_socket = matches!(
         caller,
-        ConsoleCaller::Administrator(Administrator::Local, _)
+        ConsoleCaller::Administrator(Administrator::Local(_), _)
     );
 
     // The member would write to a path that a remote caller chose.

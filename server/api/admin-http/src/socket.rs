@@ -8,7 +8,10 @@ use std::path::Path;
 
 use axum::routing::post;
 use axum::{Extension, Json, Router};
+use hyper::Request;
+use hyper::body::Incoming;
 use hyper::server::conn::http1;
+use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use kvorum_admin_api::endpoints::StartEmpty;
@@ -36,25 +39,30 @@ pub fn waiting_router(reason: watch::Receiver<String>, start_empty: watch::Sende
 }
 
 /// Binds the socket in `data_dir`, and returns a future that serves `router` on it until it is dropped. The caller must
-/// be the only process that uses the directory.
+/// be the only process that uses the directory. `host` is the name of the member.
 ///
 /// # Errors
 /// Returns an error if the socket cannot be created.
-pub fn serve(data_dir: &Path, router: Router) -> io::Result<impl Future<Output = ()> + use<>> {
+pub fn serve(
+    data_dir: &Path,
+    host: &str,
+    router: Router,
+) -> io::Result<impl Future<Output = ()> + use<>> {
     let mut listener = UnixListener::from_std(local_socket::listen(data_dir, ADMIN_SOCKET)?)?;
-    let router = router
-        .layer(Extension(Administrator::Local))
-        .layer(Extension(ConnectionInfo::default()));
+    let router = router.layer(Extension(ConnectionInfo::default()));
+    let host = host.to_owned();
 
     Ok(async move {
         loop {
             // axum's `accept` retries after errors.
             let (socket, _) = axum::serve::Listener::accept(&mut listener).await;
-            if socket
-                .peer_cred()
-                .is_ok_and(|peer| local_socket::is_trusted(peer.uid()))
-            {
-                let service = TowerToHyperService::new(router.clone());
+            if let Some(name) = local_socket::administrator(&socket, &host) {
+                let administrator = Administrator::Local(name.into());
+                let routes = TowerToHyperService::new(router.clone());
+                let service = service_fn(move |mut request: Request<Incoming>| {
+                    request.extensions_mut().insert(administrator.clone());
+                    routes.call(request)
+                });
                 tokio::spawn(http1::Builder::new().serve_connection(TokioIo::new(socket), service));
             }
         }

@@ -87,7 +87,11 @@ impl ConsoleServer {
         // Nothing else sets them.
         let _ = client_port.accounts.set(Box::new(Accounts(admin)));
         let _ = client_port.router.set(console.administrator_router());
-        match socket::serve(&settings.data_dir, console.administrator_router()) {
+        match socket::serve(
+            &settings.data_dir,
+            &settings.name,
+            console.administrator_router(),
+        ) {
             Ok(serving) => drop(tokio::spawn(serving)),
             Err(error) => {
                 warn!(%error, "failed to open the admin socket; local commands need TLS")

@@ -64,7 +64,7 @@ pub use kvorum_core::Error;
 pub use kvorum_core::auth::{AuthInfo, AuthStore as AuthView, RequiredPermission};
 pub use kvorum_core::command_result::AuthResult;
 pub use kvorum_core::watch::WatchFrame;
-pub use kvorum_pki::local_socket::is_trusted as is_local_admin;
+pub use kvorum_pki::local_socket::administrator as local_administrator;
 pub use kvorum_storage::panic_as_corruption;
 pub use lifecycle::Member;
 pub use lifecycle::files::OpenedStorage;

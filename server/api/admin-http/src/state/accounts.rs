@@ -52,7 +52,7 @@ impl Accounts {
         connection: Option<Arc<MemoryClient>>,
     ) -> Account {
         let (holder, reserve_bytes) = match caller {
-            ConsoleCaller::Administrator(Administrator::Local, _) if connection.is_none() => {
+            ConsoleCaller::Administrator(Administrator::Local(_), _) if connection.is_none() => {
                 (Holder::AdminSocket, SOCKET_RESERVE_BYTES)
             }
             _ => (

@@ -32,7 +32,7 @@ async fn on_socket(console: &TestConsole, method: &str, path: &str, body: Body) 
     let request = Request::builder()
         .method(method)
         .uri(format!("/admin/v1{path}"))
-        .extension(Administrator::Local)
+        .extension(Administrator::Local("root on a".into()))
         .extension(ConnectionInfo::default());
     let request = request.body(body).expect("a valid request");
 

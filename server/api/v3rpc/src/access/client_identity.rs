@@ -35,8 +35,8 @@ pub(crate) struct ClientCertificate {
     cluster_client: Option<VerifiedClient>,
     /// True for an administrator certificate of the cluster CA.
     is_administrator: bool,
-    /// Represents the administrator on the Unix socket, who needs no certificate.
-    is_local: bool,
+    /// Account and host of the administrator on the Unix socket, who needs no certificate.
+    local_name: Option<Arc<str>>,
     /// Set once the certificate is no longer accepted, with the status that ends its calls.
     revoked: SetOnce<Status>,
 }
@@ -81,23 +81,24 @@ impl ClientIdentity {
     }
 
     /// Returns the identity of a client of the Unix socket: that of the member's administrator certificate.
-    pub(crate) fn local_admin() -> Self {
+    pub(crate) fn local_admin(name: String) -> Self {
         Self::Certificate(Rc::new(ClientCertificate {
             user: Some(ROOT_USER.into()),
-            is_local: true,
+            local_name: Some(name.into()),
             ..ClientCertificate::default()
         }))
     }
 
     /// Returns `true` for a client of the Unix socket.
     pub(crate) fn is_local(&self) -> bool {
-        matches!(self, Self::Certificate(certificate) if certificate.is_local)
+        matches!(self, Self::Certificate(certificate) if certificate.local_name.is_some())
     }
 
     /// Returns `true` for a client of the Unix socket, and for one with a certificate of the cluster CA.
     pub(crate) fn is_native(&self) -> bool {
-        self.certificate()
-            .is_some_and(|certificate| certificate.is_local || certificate.cluster_client.is_some())
+        self.certificate().is_some_and(|certificate| {
+            certificate.local_name.is_some() || certificate.cluster_client.is_some()
+        })
     }
 
     /// Returns what the connection proves about a call. `is_forwarded` is true if a proxy has sent it, and
@@ -108,8 +109,11 @@ impl ClientIdentity {
         };
 
         let user = self.user().filter(|_| !is_forwarded).cloned();
+        if let (Some(_), Some(name)) = (&user, &certificate.local_name) {
+            return Credential::Socket(Arc::clone(name));
+        }
+
         match user {
-            Some(_) if certificate.is_local => Credential::Socket,
             Some(user) if certificate.is_administrator => {
                 Credential::AdministratorCertificate(user)
             }
@@ -155,7 +159,7 @@ impl ClientIdentity {
     /// Returns the administrator identity of a local client or of an administrator certificate from the cluster CA.
     pub(crate) fn administrator(&self) -> Option<AdminIdentity> {
         match self {
-            Self::Certificate(certificate) if certificate.is_local => Some(AdminIdentity {
+            Self::Certificate(_) if self.is_local() => Some(AdminIdentity {
                 user: ROOT_USER.to_owned(),
                 serial: String::new(),
             }),

@@ -108,12 +108,13 @@ pub(crate) async fn serve_local(
     socket: UnixStream,
     stop: ShutdownSignal,
 ) {
-    if !socket
-        .peer_cred()
-        .is_ok_and(|peer| kvorum_member::is_local_admin(peer.uid()))
-    {
+    let Service::Api(api) = &cx.service else {
         return;
-    }
+    };
+    let Some(name) = kvorum_member::local_administrator(&socket, &api.handle.identity().name)
+    else {
+        return;
+    };
 
     let config = ListenerConfig {
         tls: None,
@@ -126,7 +127,7 @@ pub(crate) async fn serve_local(
         remote: (Ipv4Addr::LOCALHOST, 0).into(),
         reached: Ipv4Addr::LOCALHOST.into(),
         is_tls: false,
-        identity: ClientIdentity::local_admin(),
+        identity: ClientIdentity::local_admin(name),
         slot: None,
     };
     if let Err(error) = serve_protocol(&cx, &config, client, socket, stop).await {

@@ -102,7 +102,11 @@ async fn form(
         .mode(0o700)
         .create(dir)
         .map_err(|error| failure::inaccessible(settings, &error, false))?;
-    match socket::serve(dir, socket::waiting_router(shown.clone(), request)) {
+    match socket::serve(
+        dir,
+        &settings.name,
+        socket::waiting_router(shown.clone(), request),
+    ) {
         Ok(serving) => drop(tokio::spawn(serving)),
         Err(error) => {
             warn!(%error, "failed to open the admin socket; only this log shows the progress")

@@ -18,8 +18,8 @@ pub struct AdminIdentity {
 /// Client with all rights, as verified by the listener; attached to its requests to the admin API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Administrator {
-    /// Root or the member's user, on a Unix socket.
-    Local,
+    /// Root or the member's user, on a Unix socket, with the account and the host as its name.
+    Local(Arc<str>),
     /// User with an administrator certificate from the cluster CA. The user need not exist.
     Certificate(String),
     /// Authenticated user with the role `root`.
@@ -32,7 +32,7 @@ impl Administrator {
     pub fn root_user(&self) -> Option<&str> {
         match self {
             Self::RootRole(user) => Some(user),
-            Self::Local | Self::Certificate(_) => None,
+            Self::Local(_) | Self::Certificate(_) => None,
         }
     }
 
@@ -40,7 +40,7 @@ impl Administrator {
     #[must_use]
     pub fn name(&self) -> &str {
         match self {
-            Self::Local => "root (admin socket)",
+            Self::Local(name) => name,
             Self::Certificate(user) | Self::RootRole(user) => user,
         }
     }

@@ -28,8 +28,8 @@ pub enum Credential {
     /// Nothing.
     #[default]
     None,
-    /// Root or the member's user, on the admin socket.
-    Socket,
+    /// Root or the member's user, on a Unix socket, with the account and the host as its name.
+    Socket(Arc<str>),
     /// Administrator certificate of the cluster CA.
     AdministratorCertificate(Arc<str>),
     /// Client certificate of the cluster CA. Its user's roles always apply.
@@ -52,7 +52,7 @@ pub enum Credential {
 impl From<&Administrator> for Credential {
     fn from(administrator: &Administrator) -> Self {
         match administrator {
-            Administrator::Local => Self::Socket,
+            Administrator::Local(name) => Self::Socket(Arc::clone(name)),
             Administrator::Certificate(user) => {
                 Self::AdministratorCertificate(user.as_str().into())
             }
@@ -109,7 +109,13 @@ fn identify(
 
     let auth_info = match credential {
         Credential::None => return Ok(CallerIdentity::ANONYMOUS),
-        Credential::Socket => return Ok(all_rights(AuthInfo::internal(), Administrator::Local)),
+        Credential::Socket(name) => {
+            let auth_info = AuthInfo::administrator(Arc::clone(name));
+            return Ok(all_rights(
+                auth_info,
+                Administrator::Local(Arc::clone(name)),
+            ));
+        }
         Credential::AdministratorCertificate(user) => {
             check_not_revoked(user)?;
             let auth_info = AuthInfo::administrator(Arc::clone(user));
