@@ -285,11 +285,10 @@ async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
         );
         write!(socket, "{head}\r\n\r\n{body}").expect("it is open");
 
-        let mut lines = BufReader::new(socket)
-            .lines()
-            .map(|line| line.expect("it is open"));
+        let mut reader = BufReader::new(socket);
+        let mut lines = (&mut reader).lines().map(|line| line.expect("it is open"));
         assert!(lines.any(|line| line.contains(r#""created":true"#)));
-        sockets.push(lines);
+        sockets.push(reader);
     }
 
     let delete = pb::DeleteRangeRequest {
@@ -299,15 +298,26 @@ async fn stalled_watchers_of_a_large_delete_stay_within_the_limit() {
     };
     rpc.call(delete).await.expect("it is deleted");
 
+    // A compaction must not take the revision from those who are receiving it.
+    for reader in &mut sockets {
+        reader.fill_buf().expect("the response begins");
+    }
+    let later = rpc.call(put("z", "")).await.expect("it fits");
+    let compaction = pb::CompactionRequest {
+        revision: later.header.expect("a header").revision,
+        physical: false,
+    };
+    rpc.call(compaction).await.expect("it is compacted");
+
     // One at a time, while the later ones are still stalled.
-    for (mut stream, mut lines) in streams.into_iter().zip(sockets) {
+    for (mut stream, reader) in streams.into_iter().zip(sockets) {
         let response = timeout(RESPONSE_TIMEOUT, stream.next()).await;
         let events = response.expect("it is served").expect("it is open").events;
         let previous = events.iter().flat_map(|event| &event.prev_kv);
         let sizes = Vec::from_iter(previous.map(|pair| pair.value.len()));
         assert_eq!(sizes, [VALUE_BYTES; KEYS]);
 
-        let line = lines.next().expect("a line");
+        let line = reader.lines().next().expect("a line").expect("it is open");
         let json: serde_json::Value = serde_json::from_str(&line).expect("it is complete");
         let value = json["result"]["events"][KEYS - 1]["prev_kv"]["value"].as_str();
         assert_eq!(value.map(str::len), Some(VALUE_BYTES.div_ceil(3) * 4));

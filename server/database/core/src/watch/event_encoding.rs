@@ -55,8 +55,17 @@ impl<'a> EventParts<'a> {
         prev_kv: bool,
         history: &dyn HistoryReader,
     ) -> Result<Self, BackendError> {
+        Self::looked_up(record, prev_kv, |key, at| history.pair_at(key, at))
+    }
+
+    /// Like [`Self::replayed`], with the function that finds a previous pair.
+    pub(super) fn looked_up(
+        record: &'a Record,
+        prev_kv: bool,
+        pair_at: impl FnOnce(&[u8], i64) -> Result<Option<Bytes>, BackendError>,
+    ) -> Result<Self, BackendError> {
         let prev = if prev_kv && has_previous(record) {
-            history.pair_at(key_of(&record.kv), record.revision.main - 1)?
+            pair_at(key_of(&record.kv), record.revision.main - 1)?
         } else {
             None
         };

@@ -94,6 +94,11 @@ pub trait HistoryReader {
     /// Returns the compact revision.
     fn compacted(&self) -> i64;
 
+    /// Returns the compact revision up to which records may be gone. It trails [`Self::compacted`] while their removal waits.
+    fn removed_to(&self) -> i64 {
+        self.compacted()
+    }
+
     /// Returns up to `limit` records or about 2 MiB, from `from` to the main revision `to`. If there are none and
     /// `complete_to` is less than `from`, the history cannot be read at the moment; try again later.
     ///
@@ -136,6 +141,14 @@ pub trait HistoryReader {
     /// # Errors
     /// Returns an error if the state store cannot be read, or has lost a record that was not compacted.
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError>;
+
+    /// Like [`Self::pair_at`], but also reads a compacted revision until its records [are removed](Self::removed_to).
+    ///
+    /// # Errors
+    /// Returns the errors of `pair_at`.
+    fn unremoved_pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError> {
+        self.pair_at(key, at)
+    }
 
     /// Returns the encoded pair written at `revision`.
     ///

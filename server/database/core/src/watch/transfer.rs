@@ -2,6 +2,8 @@
 //!
 //! A response must have a whole revision, and starts with its length. A transfer therefore reads the revision twice: first to
 //! measure it, and then to send it in pieces, each as large as its client may have. A stalled client holds only those.
+//!
+//! A compaction does not end a transfer before it removes records, and the member delays that.
 
 use bytes::Bytes;
 
@@ -85,6 +87,11 @@ impl Transfer {
         }
     }
 
+    /// Returns `true` if a compaction at the main revision `at` would remove records that are yet to be sent.
+    pub(super) const fn is_hit_by(&self, at: i64) -> bool {
+        at > self.next.main || at == self.next.main && self.selector.prev_kv && self.had_previous
+    }
+
     pub(super) const fn is_measuring(&self) -> bool {
         self.position.is_none()
     }
@@ -135,12 +142,12 @@ impl Transfer {
         };
 
         // Checked last, because a compaction on another thread may remove records while they are read.
-        let compacted = history.compacted();
-        let has_lost_previous = self.selector.prev_kv && self.had_previous && compacted == main;
-        if compacted > main || has_lost_previous && has_begun {
-            return Ok(Progress::Compacted);
-        }
-        if has_lost_previous {
+        let compacted = history.removed_to();
+        if self.is_hit_by(compacted) {
+            if compacted > main || has_begun {
+                return Ok(Progress::Compacted);
+            }
+
             // The events have no previous pairs any more, which changes their size.
             self.had_previous = false;
             self.next = Revision::first_of(main);
@@ -253,7 +260,8 @@ impl Transfer {
         }
 
         let prev_kv = self.selector.prev_kv && self.had_previous;
-        let event = EventParts::replayed(record, prev_kv, history)?;
+        let pair_at = |key: &[u8], at| history.unremoved_pair_at(key, at);
+        let event = EventParts::looked_up(record, prev_kv, pair_at)?;
         *work = work.saturating_sub(event.encoded_len() + usize::from(prev_kv) * LOOKUP_WORK);
         Ok(Some(event))
     }

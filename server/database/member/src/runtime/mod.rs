@@ -20,3 +20,4 @@ pub(crate) mod snapshot_install;
 pub(crate) mod snapshot_source;
 pub(crate) mod snapshot_staging;
 pub(crate) mod store_thread;
+mod transfer_wait;

@@ -22,6 +22,7 @@ use crate::runtime::defrag::DefragScheduler;
 use crate::runtime::free_space::{self, DiskSpace, HistoryLimit, PUT_STEP_DIVISOR, QuotaWarning};
 use crate::runtime::peer_bridge;
 use crate::runtime::scrub::ScrubScheduler;
+use crate::runtime::transfer_wait::TransferWait;
 use crate::state::MemberState;
 use crate::state::inputs::{LogInput, LogRelease, ReplicaInput, StoreInput};
 
@@ -83,6 +84,7 @@ pub(crate) struct StoreThread {
     unflushed_compaction: Option<i64>,
     /// Compaction that is flushed and waits for the one in progress.
     ready_compaction: Option<i64>,
+    transfer_wait: TransferWait,
     pressure: Pressure,
     /// Size that log segments grow to on this disk, in bytes.
     segment_bytes: u64,
@@ -127,6 +129,7 @@ impl StoreThread {
             compacting: None,
             unflushed_compaction: None,
             ready_compaction: None,
+            transfer_wait: TransferWait::default(),
             pressure: Pressure::None,
             quota_warning: QuotaWarning::default(),
             history,
@@ -437,10 +440,10 @@ impl StoreThread {
     fn compact(&mut self) -> Result<(), StorageError> {
         if self.compacting.is_none() {
             let compactions = self.shared.store.compactions();
-            if let Some(at) = self
-                .ready_compaction
-                .take_if(|at| compactions.begin_removal(*at))
-            {
+            let may_begin = |at: &mut i64| {
+                !self.transfer_wait.delays(&self.shared, *at) && compactions.begin_removal(*at)
+            };
+            if let Some(at) = self.ready_compaction.take_if(may_begin) {
                 self.compacting = Some((CompactionCursor::new(at), Instant::now()));
             }
         }

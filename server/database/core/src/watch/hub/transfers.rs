@@ -172,6 +172,13 @@ impl WatchHub {
         self.ready_streams.insert(id);
     }
 
+    /// Returns `true` if a compaction at the main revision `at` would remove records that a transfer has yet to send.
+    #[must_use]
+    pub fn has_transfer_hit_by(&self, at: i64) -> bool {
+        let mut transfers = self.streams.values().flat_map(|stream| &stream.transfer);
+        transfers.any(|transfer| transfer.is_hit_by(at))
+    }
+
     /// Returns `true` if a stream has ended in the middle of a revision, because a compaction has removed the rest.
     #[must_use]
     pub fn is_interrupted(&self, stream: StreamId) -> bool {

@@ -35,6 +35,8 @@ pub(crate) struct Compactions {
     finished: watch::Sender<i64>,
     /// Held during a compaction that makes space for writes.
     for_space: Arc<Mutex<()>>,
+    /// Writes have waited for space since the last compaction finished.
+    is_space_needed: AtomicBool,
     last_shortening: parking_lot::Mutex<Option<Shortening>>,
 }
 
@@ -48,6 +50,7 @@ impl Compactions {
             removed_to: AtomicI64::new(restored_compact_revision(restored).unwrap_or(0)),
             finished: watch::Sender::new(0),
             for_space: Arc::default(),
+            is_space_needed: AtomicBool::new(false),
             last_shortening: parking_lot::Mutex::default(),
         }
     }
@@ -101,7 +104,13 @@ impl Compactions {
     }
 
     pub(crate) fn finish(&self, at: i64) {
+        self.is_space_needed.store(false, Ordering::SeqCst);
         self.finished.send_replace(at);
+    }
+
+    /// Returns `true` if a request waits for the removal of records.
+    pub(crate) fn is_awaited(&self) -> bool {
+        self.finished.receiver_count() > 0 || self.is_space_needed.load(Ordering::SeqCst)
     }
 
     pub(crate) fn watch_finished(&self) -> watch::Receiver<i64> {
@@ -119,6 +128,8 @@ impl Compactions {
     /// Returns the right to start a compaction for space, unless any compaction is already on its way.
     pub(crate) fn try_begin_for_space(&self) -> Option<OwnedMutexGuard<()>> {
         let guard = self.for_space.clone().try_lock_owned().ok()?;
-        (!self.is_pending()).then_some(guard)
+        let is_pending = self.is_pending();
+        self.is_space_needed.store(is_pending, Ordering::SeqCst);
+        (!is_pending).then_some(guard)
     }
 }

@@ -26,6 +26,26 @@ impl StoreHistory<'_> {
         Ok(records.get(revision)?.map(|r| r.kv))
     }
 
+    /// Returns the pair of `key` at the main revision `at`, unless that is below `floor`, which may rise meanwhile.
+    fn pair_above(
+        &self,
+        key: &[u8],
+        at: i64,
+        floor: impl Fn() -> i64,
+    ) -> Result<Option<Bytes>, BackendError> {
+        let revision = self.0.read().revision_at(key, at);
+        let Some(revision) = revision.filter(|_| at >= floor()) else {
+            return Ok(None);
+        };
+
+        let pair = self.load(revision)?;
+        if pair.is_none() && floor() <= at && !self.0.was_recently_replaced() {
+            return Err(missing_history(revision.main, at));
+        }
+
+        Ok(pair)
+    }
+
     /// Checks that no records are missing from the page. A gap is an error, except just after a snapshot has replaced
     /// the state file but not yet the in-memory store; in that case, returns an empty page.
     fn check_gap(&self, from: Revision, page: HistoryPage) -> Result<HistoryPage, BackendError> {
@@ -77,6 +97,11 @@ impl HistoryReader for StoreHistory<'_> {
         self.0.read().compacted()
     }
 
+    fn removed_to(&self) -> i64 {
+        let removed_to = self.0.compactions().removed_to();
+        removed_to.unwrap_or_else(|| self.compacted())
+    }
+
     fn scan(&self, from: Revision, to: i64, limit: usize) -> Result<HistoryPage, BackendError> {
         let store = self.0.read();
         let to = match store.recent_page(from, to, limit) {
@@ -105,21 +130,11 @@ impl HistoryReader for StoreHistory<'_> {
     }
 
     fn pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError> {
-        let store = self.0.read();
-        let revision = store
-            .revision_at(key, at)
-            .filter(|_| at >= store.compacted());
-        drop(store);
-        let Some(revision) = revision else {
-            return Ok(None);
-        };
+        self.pair_above(key, at, || self.compacted())
+    }
 
-        let pair = self.load(revision)?;
-        if pair.is_none() && self.compacted() <= at && !self.0.was_recently_replaced() {
-            return Err(missing_history(revision.main, at));
-        }
-
-        Ok(pair)
+    fn unremoved_pair_at(&self, key: &[u8], at: i64) -> Result<Option<Bytes>, BackendError> {
+        self.pair_above(key, at, || self.removed_to())
     }
 
     fn pair(&self, revision: Revision) -> Result<Option<Bytes>, BackendError> {

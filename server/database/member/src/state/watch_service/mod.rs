@@ -193,7 +193,7 @@ impl WatchService {
         Ok(more)
     }
 
-    /// Calls `visit` with the hub, for metrics.
+    /// Calls `visit` with the hub, from any thread.
     pub(crate) fn with_hub(&self, visit: impl FnOnce(&WatchHub)) {
         visit(&self.streams.lock().hub);
     }
