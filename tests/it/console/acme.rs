@@ -3,6 +3,7 @@
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
+use kvorum_tests::cli::text;
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, free_ports};
 use kvorum_tests::skip::program_or_skip;
@@ -241,6 +242,11 @@ fn starts_with_unreachable_acme_ca() {
     let line = server.wait_log(|line| line.contains("failed to order public console certificate"));
     assert!(line.contains(&format!("127.0.0.1:{closed_port}")), "{line}");
     server.wait_log(|line| line.contains("no valid public console certificate"));
+    until(|| {
+        let status = text(&server.run_cli(&["status"]));
+        let is_reported = status.contains("Public certificate not renewed");
+        is_reported.then_some(()).ok_or(status)
+    });
 
     let link = create_link(&server, &json!({})).text;
     assert!(link.contains(&format!("\"https://{NAME}/setup#")), "{link}");

@@ -2,10 +2,15 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
+use kvorum_admin_api::health::{CheckName, CheckSeverity};
+use kvorum_member::MemberHandle;
 use kvorum_pki::acme::{ACME_TLS_ALPN_NAME, AcmeManager, AcmeResolver, AcmeStatus};
 use kvorum_pki::{PkiError, ReloadableTls, tls};
+use kvorum_telemetry::Condition;
 use kvorum_trust::{CertificateManager, ClientCertAuthenticator};
+use kvorum_types::Timestamp;
 use kvorum_v3rpc::ListenerTls;
 use rustls::ServerConfig;
 use tokio::sync::watch;
@@ -17,6 +22,15 @@ use crate::exit::{ProcessExit, system_error};
 use crate::listeners::AdvertisedUrls;
 
 const PROTOCOL: &[u8] = b"http/1.1";
+
+const PUBLIC_RENEWAL_FAILING: Condition = Condition::new(
+    CheckName::CertificateRenewal,
+    CheckSeverity::Warning,
+    "Public certificate not renewed",
+)
+.with_link("View certificates", "/certificates");
+/// With more time left than this, a failed order is the CA's passing trouble.
+const PUBLIC_WARNING_TIME: Duration = Duration::from_hours(14 * 24);
 
 /// Certificate of an `https://` console.
 pub(crate) struct ConsoleCertificate {
@@ -110,16 +124,49 @@ pub(super) struct PublicCertificate {
 
 impl PublicCertificate {
     /// Starts the renewal if public names are configured. For other names, the console keeps its own certificate.
-    pub(super) fn start(settings: &HostSettings, own: Option<&ConsoleCertificate>) -> Option<Self> {
+    pub(super) fn start(
+        settings: &HostSettings,
+        own: Option<&ConsoleCertificate>,
+        member: &MemberHandle,
+    ) -> Option<Self> {
         let options = settings.console_acme.clone()?;
         let own = own?;
         let acme = AcmeManager::new(options, own.live.clone());
+        let (resolver, status) = (acme.resolver(), acme.status());
+
+        let mut renewal = JoinSet::new();
+        renewal.spawn(report_renewal(status.clone(), member.clone()));
+        renewal.spawn(acme.run());
         Some(Self {
-            resolver: acme.resolver(),
-            status: acme.status(),
-            _renewal: JoinSet::from_iter([acme.run()]),
+            resolver,
+            status,
+            _renewal: renewal,
         })
     }
+}
+
+/// Keeps the health check of the public certificate current. The status changes with each attempt.
+async fn report_renewal(mut status: watch::Receiver<AcmeStatus>, member: MemberHandle) {
+    loop {
+        let detail = describe_failing_renewal(&status.borrow_and_update(), Timestamp::now());
+        member.local_checks().set(PUBLIC_RENEWAL_FAILING, detail);
+        if status.changed().await.is_err() {
+            return;
+        }
+    }
+}
+
+fn describe_failing_renewal(status: &AcmeStatus, now: Timestamp) -> Option<String> {
+    let names = status.names.join(", ");
+    let state = match status.not_after {
+        _ if status.failures == 0 => return None,
+        Some(end) if end.since(now) > PUBLIC_WARNING_TIME => return None,
+        Some(end) => format!("The console's certificate for {names} is valid until {end}"),
+        None => format!("The console has no certificate for {names}"),
+    };
+
+    let cause = (status.last_error.as_ref()).map_or(String::new(), |error| format!(": {error}"));
+    Some(format!("{state}, and ordering one has failed{cause}."))
 }
 
 /// Returns the subject alternative names in an already validated certificate file.

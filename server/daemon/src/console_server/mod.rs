@@ -72,7 +72,7 @@ impl ConsoleServer {
             tokio::spawn(notifications::send_heartbeats(admin.clone(), heartbeat));
         }
 
-        let public = PublicCertificate::start(settings, certificate.as_ref());
+        let public = PublicCertificate::start(settings, certificate.as_ref(), &admin.member);
         let options = ConsoleOptions {
             host_names: names,
             listen_addresses: addresses(settings),
