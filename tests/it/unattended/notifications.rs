@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use kvorum_tests::cli::{succeeded, text};
 use kvorum_tests::cluster::Cluster;
+use kvorum_tests::process::free_ports;
 use kvorum_tests::until::{WAIT_TIMEOUT, until};
 use serde_json::Value;
 
@@ -97,6 +98,37 @@ fn loss_of_quorum_is_reported_once_and_resolved_once() {
     }
     assert_eq!(bodies.try_recv().ok(), None);
     until(|| (!file.exists()).then_some(()).ok_or("the file remains"));
+}
+
+#[test]
+#[ignore = "slow tier: long"]
+fn dead_channel_is_a_warning_until_it_is_changed() {
+    let cluster = Cluster::start_with("dead-channel", 1, &FLAGS);
+    let (working, _bodies) = receiver();
+    let add = |url: &str, more: &[&str]| {
+        let args = [&["add", "hook", "--webhook", url], more].concat();
+        until(|| notify(&cluster, 0, &args));
+    };
+    add(&working, &[]);
+    until(|| notify(&cluster, 0, &["test", "hook"]));
+    wait_for_output(&cluster, 0, &["notify", "list"], "delivered", 1);
+
+    let [closed] = free_ports();
+    add(&format!("http://127.0.0.1:{closed}/"), &["--replace"]);
+    wait_for_output(&cluster, 0, &["notify", "list"], "delivered", 0);
+
+    notify(&cluster, 0, &["test", "hook"]).expect_err("nothing listens");
+    let wait_for_warning = |is_expected: bool| {
+        until(|| {
+            let status = text(&cluster.members[0].run_cli(&["status"]));
+            let is_reported = status.contains("Notifications failing");
+            (is_reported == is_expected).then_some(()).ok_or(status)
+        });
+    };
+    wait_for_warning(true);
+
+    add(&working, &["--replace"]);
+    wait_for_warning(false);
 }
 
 #[test]

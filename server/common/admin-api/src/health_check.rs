@@ -150,6 +150,8 @@ checks! {
     StuckWatcher "stuck-watcher": MemberWindow;
     /// Backups are configured, but there is no recent one.
     StaleBackups "stale-backups": Quorum;
+    /// Notifications do not reach a channel, or one of its recipients. The subject is the channel.
+    NotificationDelivery "notification-delivery": Quorum;
     /// Expired backups cannot be deleted. Only advice once it is dismissed.
     BackupPruning "backup-pruning": Quorum, Dismissible;
     /// This is a restored cluster whose backups and notifications are paused.
@@ -203,7 +205,7 @@ pub enum CheckSeverity {
     Advice,
     /// The cluster is serving requests, but something needs attention.
     Warning,
-    /// Requests fail or are blocked.
+    /// Requests fail or are blocked, or no notification can be delivered.
     Critical,
 }
 

@@ -84,7 +84,9 @@ async fn lookup(
 }
 
 /// Starts each attempt once an earlier one has failed or is slow. Returns the first success, or else the last error.
-async fn first_success<T, F: Future<Output = io::Result<T>>>(attempts: Vec<F>) -> io::Result<T> {
+pub async fn first_success<T, F: Future<Output = io::Result<T>>>(
+    attempts: Vec<F>,
+) -> io::Result<T> {
     let mut waiting = attempts.into_iter();
     let mut running = FuturesUnordered::new();
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the host has no address");

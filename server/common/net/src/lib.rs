@@ -14,7 +14,7 @@ pub mod stream_socket;
 mod tls;
 mod unauthenticated;
 
-pub use dial::{connect, connect_to_any, resolve, resolve_blocking};
+pub use dial::{connect, connect_to_any, first_success, resolve, resolve_blocking};
 pub use request::{RequestError, send};
 pub use tls::{RootsError, tls_config};
 pub use unauthenticated::{

@@ -180,6 +180,18 @@ impl Channels {
         })
     }
 
+    /// Returns a number that changes with a channel's settings and credentials; 0 if there is no such channel.
+    #[must_use]
+    pub fn checksum(&self, name: &str) -> u32 {
+        let Ok(channel) = self.find(name) else {
+            return 0;
+        };
+
+        // It is stored unencrypted, so it is too short to identify a password.
+        let json = serde_json::to_vec(&(channel, self.credentials(channel))).unwrap_or_default();
+        crc32c::crc32c(&json) % 0xffff + 1
+    }
+
     fn full_url(&self, channel: &NotificationChannel) -> Result<Secret, ChannelError> {
         if channel.is_url_sealed {
             let url = self.credentials(channel).url;

@@ -8,7 +8,9 @@
 mod channels;
 mod decision;
 mod delivery;
+mod status;
 
 pub use channels::{ChannelError, Channels, Target};
 pub use decision::{Attempt, EndedOutage, Entry, Ledger, Notifier, Observation, Outcome, Role};
 pub use delivery::{DeliveryError, Heartbeat, Origin, deliver};
+pub use status::{channel_statuses, delivery_checks};

@@ -63,7 +63,7 @@ fn channel_row(status: &ChannelStatus, is_declared: bool) -> TableRow {
     let channel = &status.channel;
     let state = match &status.last {
         None => Cell::Badge("neutral", "Not tested".to_owned(), String::new()),
-        Some(last) if last.state == DeliveryState::Delivered => {
+        Some(last) if last.error.is_empty() => {
             Cell::Badge("good", "Working".to_owned(), String::new())
         }
         Some(last) => {
@@ -71,7 +71,10 @@ fn channel_row(status: &ChannelStatus, is_declared: bool) -> TableRow {
             if status.queued > 0 {
                 note += &format!(" {} queued.", status.queued);
             }
-            Cell::Badge("critical", "Failing".to_owned(), note)
+            match last.state {
+                DeliveryState::Delivered => Cell::Badge("warning", "Incomplete".to_owned(), note),
+                _ => Cell::Badge("critical", "Failing".to_owned(), note),
+            }
         }
     };
 

@@ -253,8 +253,12 @@ pub struct Delivery {
     pub state: DeliveryState,
     /// Time of this result, in Unix milliseconds.
     pub unix_ms: u64,
-    /// Reason of the failure, without credentials; otherwise empty.
+    /// Reason of the failure, or why some recipients were left out, without credentials; otherwise empty.
     pub error: String,
+    /// Checksum of the channel's settings at the attempt. Only members exchange it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "openapi", schema(ignore))]
+    pub settings_checksum: Option<u32>,
 }
 
 /// One message about the checks that changed together.
@@ -296,7 +300,7 @@ impl Notification {
 pub struct ChannelStatus {
     /// The channel.
     pub channel: NotificationChannel,
-    /// Latest result; `None` if the history has no attempt.
+    /// Latest result; `None` if the history has no attempt with the channel's present settings.
     pub last: Option<Delivery>,
     /// Number of notifications that wait for delivery.
     pub queued: u64,

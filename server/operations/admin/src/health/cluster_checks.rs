@@ -78,6 +78,7 @@ impl ClusterChecks {
             results.extend(space::small_disk(input));
             results.extend(frequent_elections(input, &self.tracker));
             results.extend(self.backups.evaluate(input));
+            results.extend(input.failing_channels.iter().cloned());
             results.extend(no_notifications(input));
         } else {
             self.backups.suspend();

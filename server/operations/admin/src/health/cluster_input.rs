@@ -31,6 +31,8 @@ pub(super) struct ClusterInput<'a> {
     pub(super) events: Vec<HealthCheck>,
     /// True if a notification channel is configured.
     pub(super) has_channels: bool,
+    /// A check for each channel that notifications do not reach.
+    pub(super) failing_channels: Vec<HealthCheck>,
     /// Names of the checks whose advice is dismissed.
     pub(super) dismissed: Vec<String>,
 }

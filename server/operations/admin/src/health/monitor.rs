@@ -113,6 +113,7 @@ async fn evaluate_cluster(
                 last_certificates: handle.ca().describe_last_certificates(),
                 events,
                 has_channels: has_channels(handle),
+                failing_channels: crate::notifications::health_checks(admin),
                 dismissed: handle.settings().view().list(DISMISSED_ADVICE),
             };
             metrics.update(input.overview);

@@ -1,12 +1,14 @@
 //! Lists, edits and tests the notification channels.
 
+use std::time::Duration;
+
+use kvorum_admin_api::health::HealthCheck;
 use kvorum_admin_api::notifications::{
-    ChannelStatus, Delivery, DeliveryState, Notification, NotificationChannel,
-    NotificationsResponse, SaveChannelRequest, SavedChannel,
+    Delivery, DeliveryState, Notification, NotificationsResponse, SaveChannelRequest, SavedChannel,
 };
 use kvorum_admin_api::settings::SettingChanges;
 use kvorum_member::AdminError;
-use kvorum_notify::{ChannelError, Channels, deliver};
+use kvorum_notify::{ChannelError, Channels, Outcome, channel_statuses, deliver, delivery_checks};
 use kvorum_proto::AuditOperation;
 use kvorum_settings::{NOTIFICATION_CHANNELS, NOTIFICATION_SECRETS};
 use kvorum_types::Timestamp;
@@ -15,36 +17,23 @@ use super::context;
 use crate::audit::{Actor, AuditRecord, run_to_completion};
 use crate::context::Admin;
 
+/// A person waits for a test, so it does not get all the time that SMTP allows.
+const TEST_TIMEOUT: Duration = Duration::from_secs(45);
+
 const NO_CLUSTER_KEY: &str = "Slack and ntfy URLs, URL queries, tokens and passwords are credentials, which only clusters \
     with kvorum's own CA can store; use a webhook without a token or query, or email without a login";
 
 /// Returns the channels and the history. Needs no quorum.
 pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
     let channels = context::channels(&admin.member.settings().view())?;
-    let history: Vec<Notification> = {
-        let notifier = admin.process.notifications.notifier();
-        notifier.view().notifications().rev().cloned().collect()
-    };
-
-    let status = |channel: &NotificationChannel| {
-        let deliveries = history
-            .iter()
-            .flat_map(|notification| &notification.deliveries)
-            .filter(|delivery| delivery.channel == channel.name);
-        let queued = deliveries
-            .clone()
-            .filter(|delivery| delivery.state.is_queued());
-        let attempted = deliveries.filter(|delivery| delivery.state != DeliveryState::Pending);
-
-        // Retries do not update the time, so a notification that is still stuck outranks newer results.
-        let last = attempted.max_by_key(|delivery| (delivery.state.is_queued(), delivery.unix_ms));
-        ChannelStatus {
-            channel: channel.clone(),
-            last: last.cloned(),
-            queued: queued.count() as u64,
+    let mut history = history(admin);
+    let channels = channel_statuses(&channels, &history);
+    for notification in &mut history {
+        for delivery in &mut notification.deliveries {
+            delivery.settings_checksum = None;
         }
-    };
-    let channels = channels.list().iter().map(status).collect();
+    }
+
     let declared_in = admin
         .member
         .settings()
@@ -55,6 +44,23 @@ pub fn list(admin: &Admin) -> Result<NotificationsResponse, AdminError> {
         declared_in,
         history,
     })
+}
+
+/// Returns a failing check for each channel that notifications do not reach.
+pub(crate) fn health_checks(admin: &Admin) -> Vec<HealthCheck> {
+    let settings = admin.member.settings().view();
+    match context::channels(&settings) {
+        Ok(channels) if !settings.is_restore_drill() => {
+            delivery_checks(&channels, &history(admin), Timestamp::now())
+        }
+        _ => Vec::new(),
+    }
+}
+
+/// Returns the recent notifications, newest first.
+fn history(admin: &Admin) -> Vec<Notification> {
+    let notifier = admin.process.notifications.notifier();
+    notifier.view().notifications().rev().cloned().collect()
 }
 
 /// Adds or replaces a channel.
@@ -165,21 +171,32 @@ async fn send_test(
         changes: Vec::new(),
         deliveries: Vec::new(),
     };
-    let result = deliver(&target, &context::origin(admin), &notification).await;
+    let origin = context::origin(admin);
+    let sending = deliver(&target, &origin, &notification, &[]);
+    let outcome = match tokio::time::timeout(TEST_TIMEOUT, sending).await {
+        Ok(result) => result.map_or_else(Outcome::from, |()| Outcome::Delivered),
+        Err(_) => Outcome::Unavailable(format!("no reply within {} s", TEST_TIMEOUT.as_secs())),
+    };
 
-    let error = result.as_ref().err().map(ToString::to_string);
+    let (state, error) = match outcome {
+        Outcome::Delivered => (DeliveryState::Delivered, None),
+        Outcome::Partial { error, .. } => (DeliveryState::Delivered, Some(error)),
+        Outcome::Unavailable(error) | Outcome::Throttled(error, _) | Outcome::Rejected(error) => {
+            (DeliveryState::Failed, Some(error))
+        }
+    };
     notification.deliveries.push(Delivery {
         channel: name.to_owned(),
-        state: if result.is_ok() {
-            DeliveryState::Delivered
-        } else {
-            DeliveryState::Failed
-        },
+        state,
         unix_ms: Timestamp::now().unsigned_ms(),
-        error: error.unwrap_or_default(),
+        error: error.clone().unwrap_or_default(),
+        settings_checksum: Some(channels.checksum(name)),
     });
 
-    let result = result.map_err(|error| AdminError::unprocessable(format!("test failed: {error}")));
+    let result = match error {
+        Some(error) => Err(AdminError::unprocessable(format!("test failed: {error}"))),
+        None => Ok(()),
+    };
     let attempt = AuditRecord {
         operation: AuditOperation::NotificationChannelTested,
         detail: format!("{name}: {}", target.destination()),

@@ -7,6 +7,7 @@ mod local_file;
 mod outages;
 mod service;
 
+pub(crate) use channels::health_checks;
 pub use channels::{list, remove, save, test, test_draft};
 pub use heartbeat::send_heartbeats;
 pub use service::run;

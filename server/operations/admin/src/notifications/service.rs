@@ -52,7 +52,7 @@ struct Service {
     version: u64,
     /// Time of the last attempt to save the record, if it failed.
     save_failed_at: Option<Instant>,
-    deliveries: JoinSet<(Attempt, Outcome)>,
+    deliveries: JoinSet<(Attempt, Outcome, u32)>,
     outage_search: OutageSearch,
 }
 
@@ -94,7 +94,7 @@ pub async fn run(admin: Admin, data_dir: PathBuf) {
         tokio::select! {
             _ = ticks.tick() => {}
             Ok(()) = settings_changes.changed() => service.load_channels(),
-            Some(Ok((attempt, outcome))) = service.deliveries.join_next() => service.finish(&attempt, outcome),
+            Some(Ok((attempt, outcome, checksum))) = service.deliveries.join_next() => service.finish(&attempt, outcome, checksum),
         }
         service.step().await;
 
@@ -337,30 +337,39 @@ impl Service {
         let is_removed =
             role == Role::Leader && channels.all(|channel| channel.name != attempt.channel);
         let origin = context::origin(&self.admin);
+        let checksum = self.channels.checksum(&attempt.channel);
 
         self.deliveries.spawn(async move {
             let outcome = match target {
                 Err(_) if is_removed => Outcome::Rejected("the channel was removed".to_owned()),
                 Err(error) => Outcome::Unavailable(error.to_string()),
                 Ok(target) => {
-                    let result = deliver(&target, &origin, &attempt.notification).await;
+                    let (notification, recipients) = (&attempt.notification, &attempt.recipients);
+                    let result = deliver(&target, &origin, notification, recipients).await;
                     result.map_or_else(Outcome::from, |()| Outcome::Delivered)
                 }
             };
-            (attempt, outcome)
+            (attempt, outcome, checksum)
         });
     }
 
-    fn finish(&mut self, attempt: &Attempt, outcome: Outcome) {
+    fn finish(&mut self, attempt: &Attempt, outcome: Outcome, checksum: u32) {
         let mut notifier = self.admin.process.notifications.notifier();
-        if !notifier.finish(attempt, outcome.clone(), self.now_ms(), Timestamp::now()) {
+        let result = (outcome.clone(), checksum);
+        if !notifier.finish(attempt, result, self.now_ms(), Timestamp::now()) {
             return;
         }
 
         let (channel, summary) = (&attempt.channel, attempt.notification.summary());
         match outcome {
             Outcome::Delivered => info!(channel, summary, "sent notification"),
-            Outcome::Unavailable(error) => warn!(
+            Outcome::Partial { error, .. } => {
+                warn!(
+                    channel,
+                    summary, error, "sent notification to only some recipients"
+                )
+            }
+            Outcome::Unavailable(error) | Outcome::Throttled(error, _) => warn!(
                 channel,
                 summary, error, "failed to send notification; retrying"
             ),

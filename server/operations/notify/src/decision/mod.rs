@@ -22,12 +22,14 @@ use kvorum_types::Timestamp;
 use holds::Holds;
 use ledger::ENTRIES_MAX;
 pub use ledger::{Entry, Ledger};
-use observation::shorten;
+pub(crate) use observation::shorten;
 pub use observation::{Observation, Role};
 pub use outages::EndedOutage;
 
 const BACKOFF_MS_MIN: u64 = 2_000;
 const BACKOFF_MS_MAX: u64 = 60_000;
+/// Longest pause that a receiver can demand.
+const RETRY_AFTER_MS_MAX: u64 = 15 * 60_000;
 /// Minimum interval between updates of a delivery's error, so that retries cause no periodic writes.
 const ERROR_UPDATE_INTERVAL: Duration = Duration::from_hours(1);
 const ERROR_BYTES_MAX: usize = 240;
@@ -39,6 +41,8 @@ pub struct Attempt {
     pub channel: String,
     /// What to send.
     pub notification: Notification,
+    /// Recipients that an earlier attempt has left; empty for all.
+    pub recipients: Vec<String>,
 }
 
 /// Result of an [`Attempt`].
@@ -46,8 +50,17 @@ pub struct Attempt {
 pub enum Outcome {
     /// The receiver accepted the notification.
     Delivered,
+    /// Some recipients have it, and others do not.
+    Partial {
+        /// What the server said about the others.
+        error: String,
+        /// Those of them for whom a later attempt may succeed.
+        deferred: Vec<String>,
+    },
     /// The attempt failed for this reason, and a later one may succeed.
     Unavailable(String),
+    /// Like `Unavailable`, and the receiver demands this pause.
+    Throttled(String, Duration),
     /// The receiver will never accept this notification, for this reason.
     Rejected(String),
 }
@@ -59,6 +72,8 @@ struct Queue {
     in_flight: Option<String>,
     failures: u32,
     retry_at_ms: u64,
+    /// ID of a notification that some recipients have, and the recipients that are left.
+    deferred: Option<(String, Vec<String>)>,
 }
 
 /// Notification state of one member.
@@ -124,6 +139,7 @@ impl Notifier {
         if let Some(queue) = self.queues.get_mut(channel) {
             queue.failures = 0;
             queue.retry_at_ms = 0;
+            queue.deferred = None;
         }
     }
 
@@ -194,6 +210,7 @@ impl Notifier {
             state: DeliveryState::Pending,
             unix_ms: seen.time.unsigned_ms(),
             error: String::new(),
+            settings_checksum: None,
         };
         self.add_unsaved(Entry {
             generation,
@@ -239,29 +256,61 @@ impl Notifier {
                     attempts.push(Attempt {
                         channel: channel.clone(),
                         notification: entry.notification.clone(),
+                        recipients: Vec::new(),
                     });
                 }
             }
         }
 
-        for attempt in &attempts {
+        for attempt in &mut attempts {
             let queue = self.queues.entry(attempt.channel.clone()).or_default();
+            if let Some((id, recipients)) = &queue.deferred
+                && *id == attempt.notification.id
+            {
+                attempt.recipients.clone_from(recipients);
+            }
             queue.in_flight = Some(attempt.notification.id.clone());
         }
         attempts
     }
 
-    /// Records the result of an attempt. Returns `false` if it only repeats an earlier failure.
+    /// Returns `true` if another notification waits for the channel of an attempt.
+    fn is_followed(&self, attempt: &Attempt) -> bool {
+        let view = self.view();
+        let others = (view.notifications()).filter(|other| other.id != attempt.notification.id);
+        others
+            .flat_map(|other| &other.deliveries)
+            .any(|delivery| delivery.channel == attempt.channel && delivery.state.is_queued())
+    }
+
+    /// Records the result of an attempt, which used the channel with this [checksum](crate::Channels::checksum). Returns
+    /// `false` if it only repeats an earlier failure.
     pub fn finish(
         &mut self,
         attempt: &Attempt,
-        outcome: Outcome,
+        (outcome, checksum): (Outcome, u32),
         now_ms: u64,
         time: Timestamp,
     ) -> bool {
+        let mut recipients = attempt.recipients.clone();
+        let mut pause = Duration::ZERO;
         let (state, error) = match outcome {
             Outcome::Delivered => (DeliveryState::Delivered, String::new()),
+            // One full mailbox must not hold up what follows for the other recipients.
+            Outcome::Partial { error, deferred }
+                if deferred.is_empty() || self.is_followed(attempt) =>
+            {
+                (DeliveryState::Delivered, error)
+            }
+            Outcome::Partial { error, deferred } => {
+                recipients = deferred;
+                (DeliveryState::Retrying, error)
+            }
             Outcome::Unavailable(error) => (DeliveryState::Retrying, error),
+            Outcome::Throttled(error, demanded) => {
+                pause = demanded;
+                (DeliveryState::Retrying, error)
+            }
             Outcome::Rejected(error) => (DeliveryState::Failed, error),
         };
         let error = shorten(&error, ERROR_BYTES_MAX);
@@ -271,10 +320,13 @@ impl Notifier {
             .remove(&attempt.channel)
             .map_or(0, |queue| queue.failures);
         if state == DeliveryState::Retrying {
+            let backoff_ms = (BACKOFF_MS_MIN << failures.min(8)).min(BACKOFF_MS_MAX);
+            let demanded_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
             let queue = Queue {
                 in_flight: None,
                 failures: failures.saturating_add(1),
-                retry_at_ms: now_ms + (BACKOFF_MS_MIN << failures.min(8)).min(BACKOFF_MS_MAX),
+                retry_at_ms: now_ms + demanded_ms.clamp(backoff_ms, RETRY_AFTER_MS_MAX),
+                deferred: Some((attempt.notification.id.clone(), recipients)),
             };
             self.queues.insert(attempt.channel.clone(), queue);
         }
@@ -289,12 +341,14 @@ impl Notifier {
 
         let updated = Timestamp::from_unsigned_ms(delivery.unix_ms);
         let is_recent = time.distance(updated) < ERROR_UPDATE_INTERVAL;
-        if delivery.state == state && failures > 0 && (delivery.error == error || is_recent) {
+        let is_same = delivery.state == state && delivery.settings_checksum == Some(checksum);
+        if is_same && failures > 0 && (delivery.error == error || is_recent) {
             return false;
         }
 
         delivery.state = state;
         delivery.error = error;
+        delivery.settings_checksum = Some(checksum);
         delivery.unix_ms = time.unsigned_ms().max(delivery.unix_ms + 1);
         self.add_unsaved(entry);
         true

@@ -45,7 +45,7 @@ pub struct Observation<'a> {
 }
 
 /// Returns `text` on one line, cut to about `bytes_max`.
-pub(super) fn shorten(text: &str, bytes_max: usize) -> String {
+pub(crate) fn shorten(text: &str, bytes_max: usize) -> String {
     let kept = &text[..text.floor_char_boundary(bytes_max)];
     let ellipsis = if kept.len() < text.len() { "…" } else { "" };
     kept.replace(char::is_control, " ") + ellipsis

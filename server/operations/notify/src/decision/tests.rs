@@ -5,7 +5,7 @@ use std::time::Duration;
 use kvorum_admin_api::availability::{Outage, OutageCause};
 use kvorum_admin_api::health::{CheckName, CheckSeverity, HealthCheck};
 use kvorum_admin_api::notifications::AlertEvent::{Escalated, Firing, Resolved};
-use kvorum_admin_api::notifications::{AlertEvent, Notification};
+use kvorum_admin_api::notifications::{AlertChange, AlertEvent, Notification};
 use kvorum_test_support::{Rng, scaled, seeds};
 use kvorum_types::Timestamp;
 
@@ -100,7 +100,7 @@ impl Cluster {
                 self.received.push(attempt.notification.clone());
                 Outcome::Delivered
             };
-            self.members[index].finish(&attempt, outcome, now_ms, seen.time);
+            self.members[index].finish(&attempt, (outcome, 1), now_ms, seen.time);
         }
         self.save(index, role);
     }
@@ -423,4 +423,74 @@ fn random_failures_neither_repeat_nor_lose_notifications() {
         assert_eq!(ids, recorded, "seed {seed}");
         total += ids.len() as u64;
     }
+}
+
+/// Returns a notifier with a notification for each ID.
+fn notifier_with(ids: &[&str]) -> Notifier {
+    let mut notifier = Notifier::default();
+    for id in ids {
+        add_notification(&mut notifier, id);
+    }
+    notifier
+}
+
+fn add_notification(notifier: &mut Notifier, id: &str) {
+    let seen = Observation {
+        now_ms: 0,
+        time: Timestamp::from_unsigned_ms(0),
+        member: "m",
+        role: Role::Leader,
+        election_timeout_ms: 1000,
+        checks: &[],
+        channels: &["mail".to_owned()],
+    };
+    let change = AlertChange {
+        event: Firing,
+        check: CheckName::Quota.as_str().to_owned(),
+        subject: id.to_owned(),
+        severity: Warning,
+        title: String::new(),
+        detail: String::new(),
+        since_unix_ms: 0,
+    };
+    notifier.create(id.to_owned(), vec![change], &seen);
+}
+
+/// Ends the attempt that is due with `outcome`. Returns its ID and its recipients.
+fn attempt(notifier: &mut Notifier, now_ms: u64, outcome: Outcome) -> Option<String> {
+    let attempt = notifier.attempts(Role::Leader, now_ms).pop()?;
+    let time = Timestamp::from_unsigned_ms(now_ms);
+    notifier.finish(&attempt, (outcome, 1), now_ms, time);
+    Some(format!(
+        "{} {:?}",
+        attempt.notification.id, attempt.recipients
+    ))
+}
+
+#[test]
+fn deferred_recipient_is_retried_alone_and_holds_up_nothing() {
+    let deferred = || Outcome::Partial {
+        error: "mailbox full".to_owned(),
+        deferred: vec!["b".to_owned()],
+    };
+    let mut notifier = notifier_with(&["first"]);
+
+    let mut attempts = vec![attempt(&mut notifier, 0, deferred())];
+    attempts.push(attempt(&mut notifier, 60_000, deferred()));
+    add_notification(&mut notifier, "second");
+    attempts.push(attempt(&mut notifier, 120_000, deferred()));
+    attempts.push(attempt(&mut notifier, 120_000, Outcome::Delivered));
+
+    let expected = ["first []", r#"first ["b"]"#, r#"first ["b"]"#, "second []"];
+    assert_eq!(attempts, expected.map(|attempt| Some(attempt.to_owned())));
+}
+
+#[test]
+fn waits_as_long_as_the_receiver_demands() {
+    let mut notifier = notifier_with(&["first"]);
+    let throttled = Outcome::Throttled("429".to_owned(), Duration::from_secs(90));
+    attempt(&mut notifier, 0, throttled).expect("it is due");
+
+    assert_eq!(attempt(&mut notifier, 89_000, Outcome::Delivered), None);
+    assert!(attempt(&mut notifier, 90_000, Outcome::Delivered).is_some());
 }

@@ -1,5 +1,6 @@
 //! Sends one notification to one channel.
 
+mod chat;
 mod email;
 mod heartbeat;
 mod message;
@@ -19,7 +20,7 @@ pub use heartbeat::Heartbeat;
 use message::Message;
 pub use message::Origin;
 
-/// Timeout of a whole attempt, including name resolution and the connection.
+/// Timeout of an HTTP request, including name resolution and the connection.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Failure of a delivery. It contains no credentials: no URL path, no token and no reply to a login.
@@ -38,9 +39,17 @@ pub enum DeliveryError {
     Status {
         status: hyper::StatusCode,
         reason: Option<String>,
+        retry_after: Option<Duration>,
     },
     #[error("SMTP server {server}: {reason}")]
     Smtp { server: String, reason: String },
+    #[error("SMTP server {server} rejected the message: {reason}")]
+    SmtpRejected { server: String, reason: String },
+    #[error("the SMTP server did not accept every recipient: {reason}")]
+    SmtpRecipients {
+        reason: String,
+        deferred: Vec<String>,
+    },
     #[error("the SMTP server rejected the login with code {0}; check the user name and password")]
     SmtpLogin(String),
     #[error("failed to prepare the message: {0}")]
@@ -56,17 +65,28 @@ impl DeliveryError {
 impl From<DeliveryError> for Outcome {
     /// Most errors are retried, because an administrator can fix the channel or the receiver.
     fn from(error: DeliveryError) -> Self {
+        let text = error.to_string();
         match error {
             // The content is rejected, and would block the notifications behind it.
             DeliveryError::Status { status, .. } if matches!(status.as_u16(), 400 | 413 | 422) => {
-                Self::Rejected(error.to_string())
+                Self::Rejected(text)
             }
-            _ => Self::Unavailable(error.to_string()),
+            DeliveryError::SmtpRejected { .. } => Self::Rejected(text),
+            DeliveryError::SmtpRecipients { deferred, .. } => Self::Partial {
+                error: text,
+                deferred,
+            },
+            DeliveryError::Status {
+                retry_after: Some(pause),
+                ..
+            } => Self::Throttled(text, pause),
+            _ => Self::Unavailable(text),
         }
     }
 }
 
-/// Sends a notification, within 15 seconds. Never blocks the thread.
+/// Sends a notification: over HTTP within 15 seconds, and by email within SMTP's timeouts. An email goes to `recipients`, or
+/// to all if that is empty. Never blocks the thread.
 ///
 /// Server certificates are verified with the host's CA bundle, which `SSL_CERT_FILE` overrides. Hosts without one use
 /// the built-in public roots. HTTP requests honor the proxy variables.
@@ -77,18 +97,13 @@ pub async fn deliver(
     target: &Target,
     origin: &Origin,
     notification: &Notification,
+    recipients: &[String],
 ) -> Result<(), DeliveryError> {
-    let message = Message {
-        origin,
-        notification,
-    };
-    let sending = async {
-        match &target.channel.email {
-            Some(settings) => email::send(settings, target.secret.as_ref(), message).await,
-            None => webhook::send(target, message).await,
-        }
-    };
+    let message = Message::new(origin, notification);
+    if let Some(settings) = &target.channel.email {
+        return email::send(settings, target.secret.as_ref(), message, recipients).await;
+    }
 
-    let result = tokio::time::timeout(TIMEOUT, sending).await;
+    let result = tokio::time::timeout(TIMEOUT, webhook::send(target, message)).await;
     result.unwrap_or(Err(DeliveryError::Timeout))
 }

@@ -1,5 +1,7 @@
 //! Deliveries to scripted servers on loopback.
 
+use std::time::Duration;
+
 use kvorum_admin_api::Secret;
 use kvorum_admin_api::notifications::{
     ChannelKind, EmailSettings, Notification, SaveChannelRequest, SmtpSecurity,
@@ -7,8 +9,8 @@ use kvorum_admin_api::notifications::{
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use super::{Origin, deliver};
-use crate::Channels;
+use super::{DeliveryError, Origin, deliver};
+use crate::{Channels, Outcome};
 
 /// Sends a test to a server that writes each reply once it has read the text before it. Returns the error, if any, and
 /// everything that the server read.
@@ -16,6 +18,14 @@ async fn converse(
     request: impl FnOnce(u16) -> SaveChannelRequest,
     script: &[(&str, &str)],
 ) -> (Option<String>, String) {
+    let (error, read) = exchange(request, script).await;
+    (error.map(|error| error.to_string()), read)
+}
+
+async fn exchange(
+    request: impl FnOnce(u16) -> SaveChannelRequest,
+    script: &[(&str, &str)],
+) -> (Option<DeliveryError>, String) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a free port");
     let mut channels = Channels::default();
     channels
@@ -61,8 +71,8 @@ async fn converse(
         changes: Vec::new(),
         deliveries: Vec::new(),
     };
-    let (result, read) = tokio::join!(deliver(&target, &origin, &notification), server);
-    (result.err().map(|error| error.to_string()), read)
+    let (result, read) = tokio::join!(deliver(&target, &origin, &notification, &[]), server);
+    (result.err(), read)
 }
 
 fn http(kind: ChannelKind) -> impl FnOnce(u16) -> SaveChannelRequest {
@@ -99,7 +109,7 @@ async fn posts_each_format_without_waiting_for_the_body() {
         (ChannelKind::Webhook, r#""status":"test""#),
         (
             ChannelKind::Slack,
-            r#"{"text":"*[&lt;Köln&gt;] Test notification*\n"#,
+            r#"{"text":"`&lt;Köln&gt;` *Test notification*\n"#,
         ),
         (ChannelKind::Ntfy, "title: =?UTF-8?B?"),
     ] {
@@ -180,4 +190,62 @@ async fn sends_email_and_protects_the_password() {
             .contains("STARTTLS is not offered")
     );
     assert!(!read.contains("AUTH"), "{read}");
+}
+
+#[tokio::test]
+async fn throttling_receiver_sets_the_pause() {
+    let response = "HTTP/1.1 429 Slow\r\nRetry-After: 90\r\nContent-Length: 0\r\n\r\n";
+    let (error, _) = exchange(http(ChannelKind::Slack), &[("Reported by", response)]).await;
+
+    let outcome = Outcome::from(error.expect("the delivery fails"));
+    assert!(matches!(outcome, Outcome::Throttled(_, pause) if pause == Duration::from_secs(90)));
+}
+
+/// Sends an email to two recipients. `replies` are those to each of them and to the message, if it is expected.
+async fn outcome_of_replies(replies: &[&str]) -> Outcome {
+    let request = |port| {
+        let mut request = smtp(SmtpSecurity::None)(port);
+        let email = request.email.as_mut().expect("an email channel");
+        email.to = vec!["one@a.example".into(), "two@a.example".into()];
+        request
+    };
+    let replies = Vec::from_iter(replies.iter().map(|code| format!("{code} text\r\n")));
+
+    let mut script = vec![
+        ("", "220 hi\r\n"),
+        ("EHLO", "250-hi\r\n250 AUTH PLAIN\r\n"),
+        ("AUTH", "235 ok\r\n"),
+        ("MAIL FROM", "250 ok\r\n"),
+        ("RCPT TO:<one@", &replies[0]),
+        ("RCPT TO:<two@", &replies[1]),
+    ];
+    if let Some(reply) = replies.get(2) {
+        script.extend([("DATA\r\n", "354 go\r\n"), ("\r\n.\r\n", reply)]);
+    }
+    script.push(("QUIT", "221 bye\r\n"));
+
+    let (error, _) = exchange(request, &script).await;
+    error.map_or(Outcome::Delivered, Outcome::from)
+}
+
+#[tokio::test]
+async fn replies_mean_what_smtp_defines() {
+    for (replies, expected) in [
+        (&["550", "250", "250"][..], "partial []"),
+        (&["250", "452", "250"], r#"partial ["two@a.example"]"#),
+        (&["552", "250", "250"], r#"partial ["one@a.example"]"#),
+        (&["550", "550"], "rejected"),
+        (&["550", "450"], "retried"),
+        (&["250", "530"], "retried"),
+        (&["250", "250", "554"], "rejected"),
+        (&["250", "250", "451"], "retried"),
+    ] {
+        let found = match outcome_of_replies(replies).await {
+            Outcome::Partial { deferred, .. } => format!("partial {deferred:?}"),
+            Outcome::Rejected(_) => "rejected".to_owned(),
+            Outcome::Unavailable(_) => "retried".to_owned(),
+            other => format!("{other:?}"),
+        };
+        assert_eq!(found, expected, "{replies:?}");
+    }
 }

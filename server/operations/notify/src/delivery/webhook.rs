@@ -1,14 +1,16 @@
 //! HTTP delivery: generic JSON, Slack and ntfy.
 
+use std::time::Duration;
+
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use hyper::Request;
-use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
+use hyper::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, RETRY_AFTER, USER_AGENT};
 use kvorum_admin_api::notifications::ChannelKind;
 
-use super::DeliveryError;
 use super::message::Message;
 use super::reason::{self, Credentials};
+use super::{DeliveryError, chat};
 use crate::channels::{Target, parse_url};
 
 /// ntfy turns a longer message into an attachment.
@@ -38,10 +40,18 @@ pub(super) async fn exchange(mut request: Request<String>) -> Result<(), Deliver
         _ if status.is_success() => Ok(()),
         _ if status.is_redirection() => Err(DeliveryError::Redirect(status)),
         _ => {
-            let reason = reason::read(response, &credentials).await;
-            Err(DeliveryError::Status { status, reason })
+            let retry_after = response.headers().get(RETRY_AFTER).and_then(parse_seconds);
+            Err(DeliveryError::Status {
+                status,
+                reason: reason::read(response, &credentials).await,
+                retry_after,
+            })
         }
     }
+}
+
+fn parse_seconds(value: &HeaderValue) -> Option<Duration> {
+    Duration::try_from_secs_f64(value.to_str().ok()?.parse().ok()?).ok()
 }
 
 fn request(
@@ -56,7 +66,7 @@ fn request(
 
     let json = match target.channel.kind {
         ChannelKind::Ntfy => return ntfy_request(request, message),
-        ChannelKind::Slack => message.slack_json(),
+        ChannelKind::Slack => chat::json(message),
         ChannelKind::Webhook | ChannelKind::Email => message.json(),
     };
     request
@@ -74,13 +84,13 @@ fn ntfy_request(
         _ => ("default", "white_check_mark"),
     };
 
+    // ntfy decodes whatever looks like an encoded word.
     let mut title = message.title();
-    if !title.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+    if title.contains("=?") || !title.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
         title = format!("=?UTF-8?B?{}?=", STANDARD.encode(&title));
     }
 
-    let mut text = message.text();
-    text.truncate(text.floor_char_boundary(NTFY_BYTES_MAX));
+    let text = message.fit(NTFY_BYTES_MAX, Message::text);
     request
         .header(CONTENT_TYPE, "text/plain; charset=utf-8")
         .header("Title", title)

@@ -143,6 +143,7 @@ impl Cluster {
             last_certificates: Some("nightly".into()),
             events: Vec::new(),
             has_channels: true,
+            failing_channels: Vec::new(),
             dismissed: self.dismissed.clone(),
         });
 
