@@ -3,34 +3,86 @@
 //! Parsers of `.env` files follow the shell instead: they expand a `$` in a password, and end it at a `#`.
 
 use std::collections::BTreeMap;
-use std::iter::Peekable;
 use std::str::Chars;
 
 const BLANKS: [char; 3] = [' ', '\t', '\r'];
+const COMMENT_MARKS: [char; 2] = ['#', ';'];
+const BYTE_ORDER_MARK: char = '\u{feff}';
 
-/// Returns the last value of each variable. Like systemd, this skips comments and all lines that are no assignment.
-pub(super) fn parse(text: &str) -> BTreeMap<String, String> {
-    let mut variables = BTreeMap::new();
-    let mut chars = text.chars().peekable();
-    while chars.peek().is_some() {
-        while chars.next_if(|next| BLANKS.contains(next)).is_some() {}
-        let is_comment = matches!(chars.peek(), Some('#' | ';'));
+const NOT_UTF8: &str = "systemd reads only UTF-8; save the file in that encoding";
+const OPEN_QUOTE: &str = "a quote is not closed, so the value would include the rest of the file";
 
-        let mut name = String::new();
-        while let Some(next) = chars.next_if(|next| *next != '\n' && (is_comment || *next != '=')) {
-            name.push(next);
-        }
-        if chars.next() != Some('=') {
-            continue;
-        }
+/// What systemd makes of a file.
+#[derive(Debug, Default)]
+pub(super) struct EnvironmentFile {
+    /// The last value of each variable.
+    pub(super) variables: BTreeMap<String, String>,
+    /// The lines that do not set what their author meant. No text quotes its line, which may have a secret.
+    pub(super) problems: Vec<String>,
+}
 
-        let name = name.trim_end_matches(BLANKS);
-        let value = read_value(&mut chars);
-        if is_valid_name(name) {
-            variables.insert(name.to_owned(), value);
-        }
+/// Parses a file. It is not decoded like the other files of settings: what systemd skips must not work for the commands alone.
+pub(super) fn parse(bytes: &[u8]) -> EnvironmentFile {
+    let mut file = EnvironmentFile::default();
+    if bytes.contains(&0) {
+        file.problems.push(NOT_UTF8.to_owned());
+        return file;
     }
-    variables
+
+    let text = String::from_utf8_lossy(bytes);
+    let mut line = 1;
+    let mut chars = text.chars();
+    while !chars.as_str().is_empty() {
+        let start = chars.as_str();
+        match read_statement(&mut chars) {
+            Ok(assignment) => file.variables.extend(assignment),
+            Err(problem) => file.problems.push(format!("line {line}: {problem}")),
+        }
+
+        let length = start.len() - chars.as_str().len();
+        line += start[..length].matches('\n').count();
+    }
+    file
+}
+
+/// Reads an assignment, or `None` for a comment or a blank line.
+fn read_statement(chars: &mut Chars<'_>) -> Result<Option<(String, String)>, &'static str> {
+    while next_if(chars, |next| BLANKS.contains(&next)).is_some() {}
+    let is_comment = chars.as_str().starts_with(COMMENT_MARKS);
+
+    let mut name = String::new();
+    while let Some(next) = next_if(chars, |next| next != '\n' && (is_comment || next != '=')) {
+        name.push(next);
+    }
+    let name = name.trim_end_matches(BLANKS);
+    let value = match chars.next() {
+        Some('=') => Some(read_value(chars)?),
+        _ => None,
+    };
+
+    let visible = name.trim_start_matches(BYTE_ORDER_MARK);
+    if visible.starts_with(COMMENT_MARKS) || (visible.is_empty() && value.is_none()) {
+        return Ok(None);
+    }
+    match value {
+        _ if name.starts_with(BYTE_ORDER_MARK) => Err(
+            "systemd ignores a line that starts with a byte order mark; save the file as UTF-8 without one",
+        ),
+        _ if name.starts_with("export ") => {
+            Err("systemd ignores a line with `export`; write only NAME=VALUE")
+        }
+        Some(value) if value.contains(char::REPLACEMENT_CHARACTER) => Err(NOT_UTF8),
+        Some(value) if is_valid_name(name) => Ok(Some((name.to_owned(), value))),
+        _ => Err(
+            "systemd ignores this line; write NAME=VALUE, with only letters, digits and underscores in the name",
+        ),
+    }
+}
+
+/// Takes the next character if it meets a condition.
+fn next_if(chars: &mut Chars<'_>, condition: impl Fn(char) -> bool) -> Option<char> {
+    chars.clone().next().filter(|next| condition(*next))?;
+    chars.next()
 }
 
 fn is_valid_name(name: &str) -> bool {
@@ -41,13 +93,14 @@ fn is_valid_name(name: &str) -> bool {
 }
 
 /// Reads a value, and the end of its line. Quotes count only before the first unquoted character.
-fn read_value(chars: &mut Peekable<Chars<'_>>) -> String {
+fn read_value(chars: &mut Chars<'_>) -> Result<String, &'static str> {
     let mut value = String::new();
-    while let Some(next) = chars.next_if(|next| BLANKS.contains(next) || matches!(next, '\'' | '"'))
-    {
+    while let Some(next) = next_if(chars, |next| {
+        BLANKS.contains(&next) || matches!(next, '\'' | '"')
+    }) {
         match next {
-            '\'' => value.extend(chars.by_ref().take_while(|next| *next != '\'')),
-            '"' => read_double_quoted(chars, &mut value),
+            '\'' => read_single_quoted(chars, &mut value).ok_or(OPEN_QUOTE)?,
+            '"' => read_double_quoted(chars, &mut value).ok_or(OPEN_QUOTE)?,
             _ => {}
         }
     }
@@ -64,20 +117,30 @@ fn read_value(chars: &mut Peekable<Chars<'_>>) -> String {
         }
     }
     value.truncate(length_without_blanks);
-    value
+    Ok(value)
 }
 
-fn read_double_quoted(chars: &mut Peekable<Chars<'_>>, value: &mut String) {
-    while let Some(next) = chars.next().filter(|next| *next != '"') {
-        if next != '\\' {
-            value.push(next);
-            continue;
+/// Returns `None` if the file ends before the closing quote.
+fn read_single_quoted(chars: &mut Chars<'_>, value: &mut String) -> Option<()> {
+    loop {
+        match chars.next()? {
+            '\'' => return Some(()),
+            next => value.push(next),
         }
+    }
+}
 
-        match chars.next() {
-            Some(escaped @ ('"' | '\\' | '`' | '$')) => value.push(escaped),
-            Some('\n') | None => {}
-            Some(other) => value.extend(['\\', other]),
+/// Returns `None` if the file ends before the closing quote.
+fn read_double_quoted(chars: &mut Chars<'_>, value: &mut String) -> Option<()> {
+    loop {
+        match chars.next()? {
+            '"' => return Some(()),
+            '\\' => match chars.next()? {
+                escaped @ ('"' | '\\' | '`' | '$') => value.push(escaped),
+                '\n' => {}
+                other => value.extend(['\\', other]),
+            },
+            next => value.push(next),
         }
     }
 }
@@ -101,10 +164,47 @@ mod tests {
             ("export A=a\n#A=a", None),
         ] {
             assert_eq!(
-                parse(text).get("A").map(String::as_str),
+                parse(text.as_bytes())
+                    .variables
+                    .get("A")
+                    .map(String::as_str),
                 expected,
                 "{text:?}"
             );
         }
+    }
+
+    #[test]
+    fn reports_each_line_without_effect_and_quotes_none() {
+        for (text, problem) in [
+            (
+                &b"A='a\nb'\nexport B=hunter2\n"[..],
+                "line 3: systemd ignores a line with `export`",
+            ),
+            (
+                b"\xef\xbb\xbfB=hunter2\nA=a",
+                "line 1: systemd ignores a line that starts with a byte",
+            ),
+            (b"A=a\n\nB: hunter2\n", "line 3: systemd ignores this line"),
+            (b"[default]\nA=a\n", "line 1: systemd ignores this line"),
+            (b"B-1=hunter2", "line 1: systemd ignores this line"),
+            (b"B=\"hunter2\nA=a\n", "line 1: a quote is not closed"),
+            (b"B='hunter2\nA=a\n", "line 1: a quote is not closed"),
+            (b"B=hunter2\xe4\n", "line 1: systemd reads only UTF-8"),
+            (b"\xff\xfeB\0=\0", "systemd reads only UTF-8"),
+        ] {
+            let file = parse(text);
+            let [found] = &file.problems[..] else {
+                panic!("{file:?}");
+            };
+            assert!(
+                found.starts_with(problem) && !found.contains("hunter2"),
+                "{found}"
+            );
+            assert!(!file.variables.contains_key("B"), "{file:?}");
+        }
+
+        let harmless = parse(b"\xef\xbb\xbf# Z\xfcrich\r\n \r\n; a=b\nA=a\r\n");
+        assert_eq!((harmless.problems.len(), harmless.variables.len()), (0, 1));
     }
 }

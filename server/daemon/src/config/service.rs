@@ -4,13 +4,15 @@ use std::ffi::OsString;
 use std::fs;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use kvorum_admin::DeclaredApplication;
 use kvorum_settings::{CONFIG, DATA_DIR, DATA_DIR_DEFAULT};
 
+use super::declared;
+use super::environment_file::{self, EnvironmentFile};
 use super::parser::ConfigParser;
 use super::sources::{self, Collected};
-use super::{declared, environment_file};
 use crate::data_dir::etcd::member_data_dir;
 
 /// Configuration file that the unit passes to kvorum.
@@ -19,38 +21,61 @@ pub const CONFIG_FILE: &str = "/etc/kvorum/kvorum.toml";
 pub const ENVIRONMENT_FILE: &str = "/etc/kvorum/kvorum.env";
 
 /// Returns the variables in [`ENVIRONMENT_FILE`]; none if it does not exist, or if this user may not read it.
+///
+/// # Errors
+/// Returns an error if the service would not get a variable as it was meant.
 pub fn environment() -> io::Result<Vec<(OsString, OsString)>> {
-    let text = match fs::read(ENVIRONMENT_FILE) {
-        Ok(bytes) => String::from_utf8_lossy(&bytes).into_owned(),
+    let file = read_environment_file()?;
+    match describe_problems(&file) {
+        Some(problems) => Err(io::Error::new(ErrorKind::InvalidData, problems)),
+        None => Ok(variables(file).collect()),
+    }
+}
+
+fn read_environment_file() -> io::Result<EnvironmentFile> {
+    match fs::read(ENVIRONMENT_FILE) {
+        Ok(bytes) => Ok(environment_file::parse(&bytes)),
         Err(error)
             if matches!(
                 error.kind(),
                 ErrorKind::NotFound | ErrorKind::PermissionDenied
             ) =>
         {
-            return Ok(Vec::new());
+            Ok(EnvironmentFile::default())
         }
         Err(error) => {
             let text = format!("failed to read {ENVIRONMENT_FILE}: {error}");
-            return Err(io::Error::new(error.kind(), text));
+            Err(io::Error::new(error.kind(), text))
         }
-    };
+    }
+}
 
-    let variables = environment_file::parse(&text).into_iter();
-    Ok(variables
-        .map(|(name, value)| (name.into(), value.into()))
-        .collect())
+fn describe_problems(file: &EnvironmentFile) -> Option<String> {
+    let problems = file.problems.iter();
+    let lines = Vec::from_iter(problems.map(|problem| format!("{ENVIRONMENT_FILE}: {problem}")));
+    (!lines.is_empty()).then(|| lines.join("\n"))
+}
+
+fn variables(file: EnvironmentFile) -> impl Iterator<Item = (OsString, OsString)> {
+    let variables = file.variables.into_iter();
+    variables.map(|(name, value)| (name.into(), value.into()))
 }
 
 /// Returns the service's data directory, as far as this user can read its files.
 ///
-/// Errors in those files are ignored: a member keeps running after a failed reload, and commands must still reach it.
+/// Errors in those files are not fatal: a member keeps running after a failed reload, and commands must still reach it.
 pub fn data_dir() -> PathBuf {
-    let config = (CONFIG.variable().into(), CONFIG_FILE.into());
-    let variables = environment().unwrap_or_default();
+    static WARNING: Once = Once::new();
 
+    // The member cannot report these lines, because only root may read the file.
+    let file = read_environment_file().unwrap_or_default();
+    if let Some(problems) = describe_problems(&file) {
+        WARNING.call_once(|| eprintln!("warning: {problems}"));
+    }
+
+    let config = (CONFIG.variable().into(), CONFIG_FILE.into());
     let mut values = Collected::default();
-    values.add_environment(variables.into_iter().chain([config]));
+    values.add_environment(variables(file).chain([config]));
     match values.get(DATA_DIR) {
         Some(dir) => member_data_dir(Path::new(dir)),
         None => DATA_DIR_DEFAULT.into(),
