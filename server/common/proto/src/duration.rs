@@ -9,6 +9,8 @@ pub enum DurationError {
     Invalid,
     #[error("must not be negative")]
     Negative,
+    #[error("must have no spaces or commas, as in 1.5s or 1h30m")]
+    Separator,
     /// Holds the number that has no unit.
     #[error("a unit is missing: write {0}ms or {0}s")]
     MissingUnit(String),
@@ -27,6 +29,9 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     if text.starts_with('-') {
         return Err(DurationError::Negative);
     }
+    if text.contains(|c: char| c.is_whitespace() || c == ',') {
+        return Err(DurationError::Separator);
+    }
 
     let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
     let mut total_ns: i64 = 0;
@@ -34,6 +39,10 @@ pub fn parse_duration(text: &str) -> Result<Duration, DurationError> {
     loop {
         let (number, tail) = rest.split_at(rest.find(|c| !is_numeric(c)).unwrap_or(rest.len()));
         let (unit, tail) = tail.split_at(tail.find(is_numeric).unwrap_or(tail.len()));
+        // The advice for a bare number would be wrong for `1h30`.
+        if unit.is_empty() && number != text {
+            return Err(DurationError::Invalid);
+        }
         total_ns = total_ns
             .checked_add(component_ns(number, unit)?)
             .ok_or(DurationError::OutOfRange)?;
@@ -110,7 +119,10 @@ mod tests {
             (".s", DurationError::Invalid),
             ("1.2.3s", DurationError::Invalid),
             ("-1m", DurationError::Negative),
-            ("1m2", DurationError::MissingUnit("2".to_owned())),
+            ("2", DurationError::MissingUnit("2".to_owned())),
+            ("1h30", DurationError::Invalid),
+            ("1h 30m", DurationError::Separator),
+            ("1,5h", DurationError::Separator),
             ("5d", DurationError::UnknownUnit("d".to_owned())),
             ("2562047h47m16.854775808s", DurationError::OutOfRange),
             ("99999999999999999999ns", DurationError::OutOfRange),

@@ -36,11 +36,15 @@ pub(crate) fn parse_time(text: &str) -> Result<Timestamp, ParseTimeError> {
 
 /// Parses a time, or a duration before now.
 pub(crate) fn parse_past(text: &str) -> Result<Timestamp> {
-    if let Ok(age) = days(text) {
-        return Ok((Timestamp::now() - age).max(Timestamp::EPOCH));
-    }
+    let has_unit = text.starts_with(|first: char| first.is_ascii_digit())
+        && text.ends_with(char::is_alphabetic)
+        && !text.contains(['-', ':', '/']);
 
-    parse_time(text).map_err(past_error)
+    match days(text) {
+        Ok(age) => Ok((Timestamp::now() - age).max(Timestamp::EPOCH)),
+        Err(error) if has_unit => Err(error.into()),
+        Err(_) => parse_time(text).map_err(past_error),
+    }
 }
 
 /// Returns the error for a text that is not a duration. It has no context, because clap does not print causes.
@@ -49,7 +53,9 @@ fn past_error(error: ParseTimeError) -> anyhow::Error {
         ParseTimeError::InvalidFormat => {
             anyhow!("expected a duration such as 12h, or a time such as \"2026-12-01 14:05\"")
         }
-        ParseTimeError::Nonexistent | ParseTimeError::Ambiguous(..) => error.into(),
+        ParseTimeError::OutOfRange
+        | ParseTimeError::Nonexistent
+        | ParseTimeError::Ambiguous(..) => error.into(),
     }
 }
 
@@ -64,8 +70,16 @@ mod tests {
             assert_eq!(past_error(error.clone()).to_string(), error.to_string());
         }
 
-        let error = parse_past("yesterday").expect_err("not a time");
-        assert!(error.to_string().contains("a duration such as 12h"));
+        for (text, reason) in [
+            ("yesterday", "a duration such as 12h"),
+            ("01-12-26", "2026-12-01"),
+            ("2026-31-12", "no such date"),
+            ("2w", "unknown unit \"w\""),
+            ("1.5d", "write hours instead"),
+        ] {
+            let error = parse_past(text).expect_err(text);
+            assert!(error.to_string().contains(reason), "{text}: {error}");
+        }
     }
 
     #[test]

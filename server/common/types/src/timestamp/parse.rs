@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use chrono::{NaiveDate, NaiveTime};
+use chrono::NaiveDate;
 
 use super::Timestamp;
 
@@ -14,6 +14,9 @@ pub enum ParseTimeError {
     /// The text is not a time.
     #[error("expected a time such as 2026-12-01 14:05, followed by Z for UTC")]
     InvalidFormat,
+    /// The text has the form of a time, but a field is too large or zero.
+    #[error("no such date or time; the order is year, month and day, as in 2026-12-31 23:59")]
+    OutOfRange,
     /// The time was skipped when daylight saving time began.
     #[error("this time does not exist in the local time zone")]
     Nonexistent,
@@ -26,10 +29,10 @@ pub enum ParseTimeError {
 
 impl Timestamp {
     /// Parses a time such as `2026-12-01 14:05`. The time of day, its seconds and their fraction are optional, and `T` may
-    /// replace the space. The time is local unless it ends in `Z` or in an offset such as `+02:00`. `local_offset_s` returns
+    /// replace the space. The time is local unless it ends in `Z`, `UTC` or an offset such as `+02:00`. `local_offset_s` returns
     /// the seconds by which the local time zone is ahead of UTC at a given time.
     pub fn parse(text: &str, local_offset_s: impl Fn(Self) -> i64) -> Result<Self, ParseTimeError> {
-        let (as_utc, offset_s) = parse_fields(text.trim()).ok_or(ParseTimeError::InvalidFormat)?;
+        let (as_utc, offset_s) = parse_fields(&text.trim().to_ascii_uppercase())?;
         let with_offset = |offset_s: i64| Self(as_utc.0 - offset_s * 1000);
         if let Some(offset_s) = offset_s {
             return Ok(with_offset(offset_s));
@@ -54,33 +57,45 @@ impl Timestamp {
 }
 
 /// Returns the time that a text would be in UTC, and its offset in seconds if it has one.
-fn parse_fields(text: &str) -> Option<(Timestamp, Option<i64>)> {
+fn parse_fields(text: &str) -> Result<(Timestamp, Option<i64>), ParseTimeError> {
+    use ParseTimeError::{InvalidFormat, OutOfRange};
+
     let (date, rest) = text.split_once([' ', 'T']).unwrap_or((text, "0:0"));
-    let (time, zone) = rest.split_at(rest.find(['Z', '+', '-']).unwrap_or(rest.len()));
+    let (time, zone) = rest.split_at(rest.find(['Z', 'U', '+', '-']).unwrap_or(rest.len()));
 
-    let [year, month, day] = numbers(date, '-')?[..] else {
-        return None;
-    };
-    let date = NaiveDate::from_ymd_opt(year.try_into().ok()?, month, day)?;
-    let as_utc = date.and_time(parse_time_of_day(time.trim())?).and_utc();
-
+    let (year, month, day) = parse_date(date).ok_or(InvalidFormat)?;
+    let [hour, minute, second, milli] = parse_time_of_day(time.trim()).ok_or(InvalidFormat)?;
     let offset_s = match zone {
         "" => None,
-        zone => Some(parse_offset(zone)?),
+        "UTC" => Some(0),
+        zone => Some(parse_offset(zone).ok_or(InvalidFormat)?),
     };
-    Some((Timestamp(as_utc.timestamp_millis()), offset_s))
+
+    let as_utc = NaiveDate::from_ymd_opt(year, month, day)
+        .and_then(|date| date.and_hms_milli_opt(hour, minute, second, milli))
+        .ok_or(OutOfRange)?;
+    Ok((Timestamp(as_utc.and_utc().timestamp_millis()), offset_s))
 }
 
-fn parse_time_of_day(text: &str) -> Option<NaiveTime> {
-    let (whole, fraction) = text.split_once('.').unwrap_or((text, ""));
+/// Returns the year, month and day. The year must have four digits, because the order of `01-12-26` is unknown.
+fn parse_date(text: &str) -> Option<(i32, u32, u32)> {
+    let [year, month, day] = numbers(text, '-')?[..] else {
+        return None;
+    };
+    (text.find('-') == Some(4)).then_some((year.try_into().ok()?, month, day))
+}
+
+/// Returns the hour, minute, second and millisecond.
+fn parse_time_of_day(text: &str) -> Option<[u32; 4]> {
+    let (whole, fraction) = text.split_once(['.', ',']).unwrap_or((text, ""));
     if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     let milli = format!("{fraction:0<3.3}").parse().ok()?;
 
     match numbers(whole, ':')?[..] {
-        [hour, minute] if fraction.is_empty() => NaiveTime::from_hms_opt(hour, minute, 0),
-        [hour, minute, second] => NaiveTime::from_hms_milli_opt(hour, minute, second, milli),
+        [hour, minute] if fraction.is_empty() => Some([hour, minute, 0, 0]),
+        [hour, minute, second] => Some([hour, minute, second, milli]),
         _ => None,
     }
 }
@@ -137,6 +152,9 @@ mod tests {
             "2026-12-01 15:05",
             " 2026-12-01T15:05:00 ",
             "2026-12-01 14:05Z",
+            "2026-12-01t14:05z",
+            "2026-12-01  14:05:00 UTC",
+            "2026-12-01T15:05:00,000000000+01:00",
             "2026-12-01T14:05:00.000Z",
             "2026-12-01 16:05+02:00",
             "2026-12-01 16:05:00 +0200",
@@ -160,15 +178,18 @@ mod tests {
             "",
             "yesterday",
             "14:05",
-            "2026-13-01",
-            "2026-02-30",
-            "2026-12-01 25:00",
+            "01-12-26",
+            "26-12-01 14:05",
+            "01-12-2026",
             "2026-12-01 14",
             "2026-12-01 14:05+2",
             "2026-12-01 14:05Z+01",
             "2026-12-01 14:05:00.é",
         ] {
             assert_eq!(berlin(text), Err(ParseTimeError::InvalidFormat), "{text}");
+        }
+        for text in ["2026-13-01", "2026-02-30", "2026-12-01 25:00"] {
+            assert_eq!(berlin(text), Err(ParseTimeError::OutOfRange), "{text}");
         }
     }
 

@@ -69,7 +69,9 @@ pub fn validate(definition: &SettingDefinition, text: &str) -> Result<(), Invali
             choice(text, words)?;
         }
         SettingKind::Integer(min, max) => {
-            let number = text.parse().map_err(|_| "must be an integer")?;
+            let number = text
+                .parse()
+                .map_err(|_| format!("must be an integer from {min} to {max}"))?;
             check_bounds(number, min, max, |bound| bound.to_string())?;
         }
         SettingKind::Bytes(min, max) => check_bounds(bytes(text)?, min, max, show_bytes)?,
@@ -127,8 +129,13 @@ pub fn days(text: &str) -> Result<Duration, InvalidValue> {
     }
 
     parse_duration(text).map_err(|error| match error {
-        DurationError::MissingUnit(number) => {
+        DurationError::MissingUnit(number) if !number.contains('.') => {
             format!("a unit is missing: write {number}d or {number}h").into()
+        }
+        DurationError::MissingUnit(number) => format!("a unit is missing: write {number}h").into(),
+        DurationError::UnknownUnit(unit) if unit == "d" => {
+            "days must be a whole number without other units: write hours instead, such as 36h"
+                .into()
         }
         DurationError::UnknownUnit(unit) => {
             format!("unknown unit {unit:?}: use ms, s, m, h or d").into()
@@ -200,8 +207,13 @@ fn split(text: &str) -> Result<(u64, &str), InvalidValue> {
     if text.starts_with('-') {
         return Err("must not be negative".into());
     }
-    if number.is_empty() || unit.starts_with('.') {
-        return Err("must be an integer".into());
+    if text.contains(char::is_whitespace) {
+        return Err("must have no spaces, as in 512MiB".into());
+    }
+    if number.is_empty() || unit.contains(|c: char| !c.is_alphabetic()) {
+        return Err(
+            "must be an integer without separators, and at most one unit, as in 1536MiB".into(),
+        );
     }
 
     let number = number.parse().map_err(|_| "number out of range")?;
