@@ -190,7 +190,7 @@ fn backup_keys_and_s3_credentials_are_not_quoted() {
             "",
             "invalid key",
         ),
-        ("backup setup --recovery-key wide.key", "", "recovery key"),
+        ("backup setup --recovery-key wide.key", "", "invalid key"),
         (
             "backup setup --recovery-key SECRET",
             &recovery_key,

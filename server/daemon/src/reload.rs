@@ -10,7 +10,7 @@ use kvorum_admin_api::SettingReport;
 use kvorum_member::SettingsHandle;
 use kvorum_peer::PeerTls;
 use kvorum_pki::recovery_key::BackupKey;
-use kvorum_pki::{CertificateChain, ReloadableTls, Validity};
+use kvorum_pki::{CertificateChain, ReloadableTls, Validity, text_file};
 use kvorum_settings::{self as catalog, LOG_LEVEL};
 use kvorum_trust::CertificateManager;
 use kvorum_v3rpc::ListenerTls;
@@ -153,7 +153,7 @@ impl<'a> LiveSettings<'a> {
             return;
         };
 
-        let in_file = std::fs::read_to_string(path).unwrap_or_default();
+        let in_file = text_file::read_to_string(path).unwrap_or_default();
         let is_outdated = in_file.parse::<BackupKey>().ok() != active.parse().ok();
         let problem = "it is outdated, so empty hosts would overlook the backups; replace it on all hosts with the file from \
                        `kvorum backup setup --recovery-key FILE --backup-key-file NEW`";
@@ -221,7 +221,7 @@ impl<'a> LiveSettings<'a> {
 fn required_certificate(settings: &HostSettings) -> Option<Validity> {
     let is_required = settings.listen.clients.iter().all(|client| !client.plain);
     let files = settings.tls_files.as_ref().filter(|_| is_required)?;
-    let chain = CertificateChain::from_pem(&std::fs::read(&files.cert).ok()?).ok()?;
+    let chain = CertificateChain::from_pem(&text_file::read(&files.cert).ok()?).ok()?;
     Some(chain.validity)
 }
 

@@ -3,6 +3,7 @@
 pub(crate) mod background_client;
 pub(crate) mod certificates;
 pub(crate) mod compare;
+pub(crate) mod encodings;
 pub(crate) mod faketime;
 pub(crate) mod files;
 pub(crate) mod name_server;

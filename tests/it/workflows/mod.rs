@@ -10,6 +10,7 @@ mod instances;
 mod recovery;
 mod rolling_upgrade;
 mod safeguards;
+mod saved_files;
 mod sudo;
 mod support_bundle;
 mod total_loss;

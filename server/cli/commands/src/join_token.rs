@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
 use kvorum_admin_api::{CreateJoinTokenRequest, endpoints};
-use kvorum_pki::JoinToken;
+use kvorum_pki::{JoinToken, text_file};
 use kvorum_types::shell_quote;
 use zeroize::Zeroizing;
 
@@ -45,10 +45,9 @@ pub(crate) fn read_token(arg: &str) -> Result<JoinToken> {
         ));
     }
 
-    let mut text = Zeroizing::new(String::new());
-    std::io::stdin()
-        .take(TOKEN_BYTES_MAX)
-        .read_to_string(&mut text)
+    let text = text_file::read_from(std::io::stdin().take(TOKEN_BYTES_MAX))
+        .and_then(text_file::into_string)
+        .map(Zeroizing::new)
         .context("failed to read the token from standard input")?;
     Ok(JoinToken::parse(text.trim())?)
 }

@@ -7,7 +7,7 @@
 //! URI. Only the verified public key of a signing request is used.
 //!
 //! The crate accesses neither the replicated state nor the network, except in [`acme`]. The current time is a
-//! parameter, and only [`safe_path`], [`secret_files`], [`redact`] and [`local_socket`] access files.
+//! parameter, and only [`safe_path`], [`secret_files`], [`text_file`], [`redact`] and [`local_socket`] access files.
 
 pub mod acme;
 pub mod age_keys;
@@ -18,6 +18,7 @@ pub mod redact;
 pub mod safe_path;
 pub mod seal;
 pub mod secret_files;
+pub mod text_file;
 pub mod tls;
 
 mod ca;

@@ -8,7 +8,7 @@
 
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
-use std::io::{self, ErrorKind, Read as _};
+use std::io::{self, ErrorKind};
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
@@ -16,10 +16,10 @@ use std::path::Path;
 use rustix::fs::{AtFlags, CWD, FileType, Mode, OFlags, PROC_SUPER_MAGIC};
 use rustix::io::Errno;
 
+use crate::text_file;
+
 /// The kernel's limit on the links in one path (`path_resolution(7)`).
 const LINKS_MAX: u32 = 40;
-/// Largest file that [`read`] accepts. Bundles of public root certificates have a few hundred KiB.
-const FILE_BYTES_MAX: u64 = 16 << 20;
 const LOOKUP: OFlags = OFlags::PATH.union(OFlags::CLOEXEC);
 
 /// Returns a descriptor that identifies a file or directory (`O_PATH`).
@@ -38,33 +38,23 @@ pub fn open(path: &Path, flags: OFlags) -> io::Result<File> {
     open_at(CWD, path, flags, &mut 0).map(File::from)
 }
 
-/// Reads a file that the user has named, which may be a pipe.
+/// Like [`text_file::read`], for a file that the user has named, which may be a pipe.
 pub fn read_any(path: &Path) -> io::Result<Vec<u8>> {
-    let mut bytes = Vec::new();
-    let file = open(path, OFlags::RDONLY)?;
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    text_file::read_from(open(path, OFlags::RDONLY)?)
 }
 
-/// Reads a regular file of limited size, without blocking on a pipe.
+/// Like [`text_file::read`], for a regular file. It does not block on a pipe.
 pub fn read(path: &Path) -> io::Result<Vec<u8>> {
     let file = open(path, OFlags::RDONLY | OFlags::NONBLOCK)?;
-    let metadata = file.metadata()?;
-    if !metadata.is_file() {
+    if !file.metadata()?.is_file() {
         return Err(io::Error::other("not a regular file"));
     }
-    if metadata.len() > FILE_BYTES_MAX {
-        return Err(ErrorKind::FileTooLarge.into());
-    }
-
-    let mut bytes = Vec::new();
-    file.take(FILE_BYTES_MAX).read_to_end(&mut bytes)?;
-    Ok(bytes)
+    text_file::read_from(file)
 }
 
-/// Reads a regular text file of limited size.
+/// Like [`read`], for a file that must be text.
 pub fn read_to_string(path: &Path) -> io::Result<String> {
-    String::from_utf8(read(path)?).map_err(|error| io::Error::new(ErrorKind::InvalidData, error))
+    text_file::into_string(read(path)?)
 }
 
 /// Creates a file that only its owner can access. Fails if the name exists, even as a link.

@@ -1,6 +1,5 @@
 //! `members`, `arbiters` and `bootstrap-secret-file`, and this host's own entry in the list.
 
-use std::fs;
 use std::net::IpAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -8,8 +7,8 @@ use std::sync::Arc;
 
 use kvorum_core::formation::{DeclaredHost, HostList};
 use kvorum_peer::FormationOptions;
-use kvorum_pki::redact;
 use kvorum_pki::tls::BootstrapSecret;
+use kvorum_pki::{redact, text_file};
 use kvorum_settings::{self as catalog, ARBITERS, BOOTSTRAP_SECRET_FILE, MEMBERS};
 use kvorum_storage::data_dir::IDENTITY;
 use zeroize::Zeroizing;
@@ -170,7 +169,7 @@ fn read_bootstrap_secret(parser: &mut ConfigParser, has_member: bool) -> Option<
 
 /// Reads a file that holds one secret, without the line break at its end.
 pub(super) fn read_secret(path: &Path) -> Result<Zeroizing<String>, InvalidValue> {
-    let text = fs::read_to_string(path)
+    let text = text_file::read_to_string(path)
         .map_err(|error| format!("failed to read {}: {error}", redact::secret_path(path)))?;
     let mut text = Zeroizing::new(text);
     let length = text.trim_end_matches(['\r', '\n']).len();

@@ -2,10 +2,11 @@
 //! an error.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
+use kvorum_pki::text_file;
 use kvorum_settings::{self as catalog, CONFIG, SettingDefinition, VARIABLE_PREFIX, host_settings};
 use toml::de::{DeTable, DeValue};
 
@@ -134,7 +135,7 @@ impl Collected {
     }
 
     fn add_variable(&mut self, variable: String, value: OsString) {
-        if !variable.starts_with(VARIABLE_PREFIX) || is_unrelated_variable(&variable) {
+        if !variable.starts_with(VARIABLE_PREFIX) || is_unrelated_variable(&variable, &value) {
             return;
         }
         let Ok(value) = value.into_string() else {
@@ -168,7 +169,7 @@ impl Collected {
     }
 
     fn add_file(&mut self, path: &Path, source: &ConfigSource) {
-        let text = match std::fs::read_to_string(path) {
+        let text = match text_file::read_to_string(path) {
             Ok(text) => text,
             Err(error) => {
                 let path = path.to_string_lossy();
@@ -247,16 +248,35 @@ pub const CLIENT_VARIABLES: [&str; 7] = [
     "KVORUM_PASSWORD",
 ];
 
-/// Returns `true` for `KVORUM_…` variables that are not settings: those of the commands, those that Kubernetes injects for a
-/// Service named `kvorum`, and those used by tests.
-fn is_unrelated_variable(variable: &str) -> bool {
-    let name = variable.trim_start_matches(VARIABLE_PREFIX);
+/// Returns `true` for `KVORUM_…` variables that are not settings: those of the commands, of Kubernetes, and of tests.
+fn is_unrelated_variable(variable: &str, value: &OsStr) -> bool {
     CLIENT_VARIABLES.contains(&variable)
         || variable == SHOW_LINK_VARIABLE
-        || name.starts_with("TEST_")
-        || name == "PORT"
-        || name.starts_with("PORT_")
-        || name.starts_with("SERVICE_")
+        || variable.starts_with("KVORUM_TEST_")
+        || is_service_link(variable, &value.to_string_lossy())
+}
+
+/// Returns `true` for a variable that Kubernetes gives every pod for each Service of its namespace. It starts with the name of
+/// the Service, such as `kvorum-console`, so only the rest can identify it.
+fn is_service_link(variable: &str, value: &str) -> bool {
+    const PROTOCOLS: [&str; 3] = ["TCP", "UDP", "SCTP"];
+    let is_protocol = |word: &str| PROTOCOLS.contains(&&*word.to_ascii_uppercase());
+
+    match Vec::from_iter(variable.split('_'))[..] {
+        [.., "SERVICE", "HOST" | "PORT"] => true,
+        [.., "PORT", number, protocol]
+        | [.., "PORT", number, protocol, "PROTO" | "PORT" | "ADDR"]
+            if number.parse::<u16>().is_ok() && is_protocol(protocol) =>
+        {
+            true
+        }
+        // The name of a port follows.
+        _ if variable.contains("_SERVICE_PORT_") => true,
+        [.., "PORT"] => value
+            .split_once("://")
+            .is_some_and(|(scheme, _)| is_protocol(scheme)),
+        _ => false,
+    }
 }
 
 /// Suggests the known name closest to a mistyped one; empty if none is close enough.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kvorum_admin_api::health::{CheckName, CheckSeverity};
 use kvorum_member::MemberHandle;
 use kvorum_pki::acme::{ACME_TLS_ALPN_NAME, AcmeManager, AcmeResolver, AcmeStatus};
-use kvorum_pki::{PkiError, ReloadableTls, tls};
+use kvorum_pki::{PkiError, ReloadableTls, text_file, tls};
 use kvorum_telemetry::Condition;
 use kvorum_trust::{CertificateManager, ClientCertAuthenticator};
 use kvorum_types::Timestamp;
@@ -171,7 +171,7 @@ fn describe_failing_renewal(status: &AcmeStatus, now: Timestamp) -> Option<Strin
 
 /// Returns the subject alternative names in an already validated certificate file.
 fn names_in(path: &Path) -> Vec<String> {
-    let names = std::fs::read(path)
+    let names = text_file::read(path)
         .map_err(InvalidValue::new)
         .and_then(|pem| crate::config::names_in(&pem));
     names.unwrap_or_else(|error| {

@@ -3,6 +3,7 @@
 use anyhow::{Context as _, Result, anyhow, bail};
 use kvorum_backup::StoppedEtcd;
 use kvorum_core::membership::PeerUrl;
+use kvorum_pki::text_file;
 
 use crate::config::HostSettings;
 use crate::config::certificates::tls::unsupported_root;
@@ -56,7 +57,8 @@ fn check_client_ca(settings: &HostSettings) -> Result<()> {
         return Ok(());
     };
 
-    let pem = std::fs::read(path).with_context(|| format!("failed to read {}", path.display()))?;
+    let pem =
+        text_file::read(path).with_context(|| format!("failed to read {}", path.display()))?;
     match unsupported_root(&pem) {
         Some(reason) => bail!("{}: {reason}", path.display()),
         None => Ok(()),

@@ -11,7 +11,7 @@ use kvorum_admin_api::settings::{SettingChanges, UpdateConfigRequest};
 use kvorum_admin_api::{Empty, endpoints};
 use kvorum_host::durable;
 use kvorum_pki::recovery_key::RecoveryKey;
-use kvorum_pki::{redact, safe_path};
+use kvorum_pki::{redact, safe_path, text_file};
 use kvorum_settings::{BACKUP_KEY, BACKUP_MEMBER, BACKUP_TARGET};
 
 use crate::client::{AdminClient, EndpointArgs};
@@ -52,8 +52,8 @@ pub(crate) struct SetupArgs {
 /// Reads a recovery key file.
 pub(crate) fn read_recovery_key(path: &Path) -> Result<RecoveryKey> {
     let context = || format!("failed to read the recovery key in {}", path.display());
-    let text = safe_path::read_any(path).with_context(context)?;
-    String::from_utf8_lossy(&text).parse().with_context(context)
+    let text = safe_path::read_any(path).and_then(text_file::into_string);
+    text.with_context(context)?.parse().with_context(context)
 }
 
 fn write_new(path: &Path, text: &str) -> Result<()> {

@@ -1,11 +1,12 @@
 //! Connection details of a workstation, from the environment and from `client.toml`.
 
 use std::ffi::OsString;
+use std::io;
 use std::path::{Path, PathBuf};
-use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_daemon::config::CLIENT_VARIABLES;
+use kvorum_pki::text_file;
 
 /// Variable with the path of the file.
 const FILE_VARIABLE: &str = "KVORUM_CLIENT_CONFIG";
@@ -37,7 +38,7 @@ impl Profile {
 
         let mut profile = Self::default();
         if let Some(path) = explicit.as_ref().or(default.as_ref()) {
-            let read = match fs::read_to_string(path) {
+            let read = match text_file::read_to_string(path) {
                 // `sudo -u` may keep a home directory that this user cannot enter.
                 Err(_) if explicit.is_none() && !path.exists() => Ok(()),
                 text => profile.merge_file(text, path.parent().unwrap_or(path)),
@@ -98,6 +99,8 @@ impl Profile {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use kvorum_tests::process::TestDir;
 
     use super::*;

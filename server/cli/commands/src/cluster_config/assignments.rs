@@ -1,12 +1,11 @@
 //! Parses the arguments of `kvorum config set`.
 
-use std::fs::File;
-use std::io::{self, Read};
+use std::io;
 use std::path::Path;
 
 use anyhow::{Context as _, Result, bail};
 use kvorum_admin_api::settings::SettingChanges;
-use kvorum_pki::redact;
+use kvorum_pki::{redact, text_file};
 use kvorum_settings::{self as catalog, VALUE_BYTES_MAX};
 
 /// Returns the changes in `NAME=VALUE` or `NAME VALUE` arguments and in `NAME=FILE` arguments.
@@ -50,15 +49,10 @@ pub(super) fn parse(assignments: &[String], files: &[String]) -> Result<SettingC
 
 /// Reads a file or standard input, without the final line break.
 fn read_value(path: &str) -> Result<String> {
-    let source: Box<dyn Read> = match path {
-        "-" => Box::new(io::stdin()),
-        path => Box::new(File::open(path)?),
-    };
-
-    let mut text = String::new();
-    source
-        .take(VALUE_BYTES_MAX as u64 + 1)
-        .read_to_string(&mut text)?;
+    let text = text_file::into_string(match path {
+        "-" => text_file::read_from(io::stdin())?,
+        path => text_file::read(path)?,
+    })?;
     if text.len() > VALUE_BYTES_MAX {
         bail!("the value is longer than {} KiB", VALUE_BYTES_MAX / 1024);
     }

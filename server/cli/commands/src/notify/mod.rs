@@ -9,7 +9,7 @@ use kvorum_admin_api::notifications::{
     SaveChannelRequest, SavedChannel, SmtpSecurity,
 };
 use kvorum_admin_api::{Empty, Endpoint, Secret, endpoints, format};
-use kvorum_pki::redact;
+use kvorum_pki::{redact, text_file};
 
 use crate::client::EndpointArgs;
 use crate::output::report::{JsonFlag, table};
@@ -191,7 +191,7 @@ impl AddArgs {
 }
 
 fn read_secret(path: &Path) -> Result<Secret> {
-    let text = std::fs::read_to_string(path)
+    let text = text_file::read_to_string(path)
         .with_context(|| format!("failed to read the secret in {}", redact::secret_path(path)))?;
     Ok(Secret(text.trim_end_matches(['\r', '\n']).to_owned()))
 }

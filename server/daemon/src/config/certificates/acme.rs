@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use kvorum_pki::acme::{self, AcmeOptions, RETRY_DELAY};
+use kvorum_pki::text_file;
 use kvorum_settings as catalog;
 use kvorum_storage::data_dir::ACME;
 
@@ -89,7 +90,7 @@ fn contact(text: &str) -> Result<String, InvalidValue> {
 
 /// Reads the roots for HTTPS connections to the ACME directory.
 fn read_ca(path: &str) -> Result<Vec<u8>, InvalidValue> {
-    let pem = std::fs::read(path).map_err(InvalidValue::new)?;
+    let pem = text_file::read(path).map_err(InvalidValue::new)?;
     kvorum_pki::certificates_from_pem(&pem).map_err(InvalidValue::new)?;
     Ok(pem)
 }

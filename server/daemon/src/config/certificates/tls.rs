@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use kvorum_admin_api::Timestamp;
 use kvorum_peer::PeerTls;
+use kvorum_pki::text_file;
 use kvorum_pki::tls::{CertificateFileError, CertificateFiles, TlsPolicy, TrustedCa};
 use kvorum_settings as catalog;
 use rustls::ServerConfig;
@@ -214,7 +215,7 @@ fn read_files(
 }
 
 fn read(parser: &mut ConfigParser, key: &'static str) -> Option<Vec<u8>> {
-    parser.read(key, |path| std::fs::read(path).map_err(InvalidValue::new))
+    parser.read(key, |path| text_file::read(path).map_err(InvalidValue::new))
 }
 
 /// Records an error for the setting whose file is invalid.

@@ -19,6 +19,7 @@ pub use command_line::{EtcdCommand, EtcdFlags, etcd_args, parse};
 pub use flags::{Effect, EtcdFlag, FLAGS};
 
 use self::flags::ValueFormat;
+use kvorum_pki::text_file;
 use kvorum_settings as catalog;
 
 use super::error::{ConfigError, InvalidValue, quote_value};
@@ -327,7 +328,7 @@ impl Translation {
     }
 
     fn add_file(&mut self, path: PathBuf) {
-        let text = std::fs::read_to_string(&path).map_err(InvalidValue::new);
+        let text = text_file::read_to_string(&path).map_err(InvalidValue::new);
         let mut values = match text.and_then(|text| file::read(&text)) {
             Ok(values) => values,
             Err(reason) => {

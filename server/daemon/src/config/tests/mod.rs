@@ -211,6 +211,11 @@ const BAD_VALUES: &[(&str, &str, &str)] = &[
     ("quota-backend-bytes", "-1", "must not be negative"),
     ("quota-backend-bytes", "1GB", "unknown unit \"GB\": use KiB"),
     ("quota-backend-bytes", "1.5GiB", "must be an integer"),
+    ("quota-backend-bytes", "1,500MiB", "must be an integer"),
+    ("quota-backend-bytes", "2 GiB", "must have no spaces"),
+    ("member-cert-ttl", "1.5d", "write hours instead"),
+    ("member-cert-ttl", "1d12h", "write hours instead"),
+    ("member-cert-ttl", "30 d", "must have no spaces"),
     ("quota-backend-bytes", "5", "must be from 16KiB to 1024TiB"),
     (
         "quota-backend-bytes",
@@ -363,8 +368,20 @@ fn rejects_unknown_variables_except_kubernetes() {
         ("KVORUM_SERVICE_HOST", "10.0.0.1"),
         ("KVORUM_PORT", "tcp://10.0.0.1:2379"),
         ("KVORUM_PORT_2379_TCP_ADDR", "10.0.0.1"),
+        ("KVORUM_CONSOLE_SERVICE_HOST", "10.0.0.2"),
+        ("KVORUM_CONSOLE_SERVICE_PORT", "2382"),
+        ("KVORUM_CONSOLE_SERVICE_PORT_WEB_UI", "2382"),
+        ("KVORUM_CONSOLE_PORT", "tcp://10.0.0.2:2382"),
+        ("KVORUM_0_LB_PORT_53_UDP", "udp://10.0.0.3:53"),
+        ("KVORUM_0_LB_PORT_53_UDP_PORT", "53"),
+        ("KVORUM_0_LB_PORT_53_UDP_PROTO", "udp"),
     ];
     parse(&[], &kubernetes).expect("valid settings");
+
+    for typed in ["KVORUM_PORT", "KVORUM_CONSOLE_PORT"] {
+        let lines = problems(parse(&[], &[(typed, "2382")]));
+        assert!(lines[0].starts_with("unknown variable"), "{lines:?}");
+    }
 }
 
 #[test]

@@ -1,7 +1,6 @@
 //! Searches outside the data directory for evidence that this site has had a cluster. If it has, creating a new cluster
 //! would present an empty store to clients that expect their data.
 
-use std::fs;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::time::Duration;
@@ -9,6 +8,7 @@ use std::time::Duration;
 use anyhow::Result;
 use kvorum_backup::{BackupTarget, find_backups};
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_pki::text_file;
 use tracing::warn;
 
 use crate::config::HostSettings;
@@ -53,7 +53,7 @@ async fn backups(settings: &HostSettings, target: String) -> Result<Option<Backu
     // An invalid key is reported later, by the running member.
     let key_file = settings.backup.key_file.as_ref();
     let key: Option<BackupKey> =
-        key_file.and_then(|path| fs::read_to_string(path).ok()?.parse().ok());
+        key_file.and_then(|path| text_file::read_to_string(path).ok()?.parse().ok());
 
     let target = tokio::task::spawn_blocking(move || BackupTarget::open(&target)).await??;
     Ok(find_backups(&target, key.as_ref(), None).await?)

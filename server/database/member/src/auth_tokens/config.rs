@@ -1,10 +1,11 @@
 //! Parser for `--auth-token`: `simple`, or `jwt,sign-method=RS256,pub-key=FILE,priv-key=FILE,ttl=10m`.
 
 use std::io;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use jsonwebtoken::{Algorithm, AlgorithmFamily};
+use kvorum_pki::text_file;
 use kvorum_proto::parse_duration;
 
 use super::TokenProvider;
@@ -90,8 +91,8 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
         None => JWT_TTL,
         Some(text) => parse_ttl(text).ok_or_else(|| TokenConfigError::Ttl(text.to_owned()))?,
     };
-    let public = read(public)?;
-    let private = read(private)?;
+    let public = read(public, algorithm)?;
+    let private = read(private, algorithm)?;
 
     Ok(Jwt::new(
         algorithm,
@@ -101,11 +102,15 @@ fn jwt<'a>(parts: impl Iterator<Item = &'a str>) -> Result<Jwt, TokenConfigError
     )?)
 }
 
-fn read(file: Option<&str>) -> Result<Option<Vec<u8>>, TokenConfigError> {
+fn read(file: Option<&str>, algorithm: Algorithm) -> Result<Option<Vec<u8>>, TokenConfigError> {
     let Some(file) = file else {
         return Ok(None);
     };
-    let read = std::fs::read(Path::new(file));
+    let read = match algorithm.family() {
+        // etcd signs with the exact bytes of such a file, and members of both kinds must accept each other's tokens.
+        AlgorithmFamily::Hmac => std::fs::read(file),
+        _ => text_file::read(file),
+    };
     read.map(Some).map_err(|error| TokenConfigError::File {
         file: file.to_owned(),
         error,
@@ -119,6 +124,8 @@ fn parse_ttl(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use std::path::Path;
+
     use super::*;
 
     #[test]

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use http_body_util::BodyExt as _;
 use hyper::header::CONTENT_TYPE;
 use kvorum_net::RequestError;
+use kvorum_pki::text_file;
 use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
@@ -84,7 +85,7 @@ impl S3Connector {
             )?);
         };
 
-        let pem = std::fs::read(&path).map_err(|error| error.to_string());
+        let pem = text_file::read(&path).map_err(|error| error.to_string());
         let config = pem
             .and_then(|pem| kvorum_net::tls_config(Some(&pem)).map_err(|error| error.to_string()));
         Ok(config.map_err(|reason| S3ConnectError::CaFile { path, reason })?)

@@ -10,6 +10,7 @@ use kvorum_core::MemberId;
 use kvorum_member::MemberHandle;
 use kvorum_member::settings::{SettingsView, values};
 use kvorum_pki::recovery_key::BackupKey;
+use kvorum_pki::text_file;
 use kvorum_settings::{
     BACKUP_INTERVAL, BACKUP_KEY, BACKUP_KEY_FILE, BACKUP_MEMBER, BACKUP_RETENTION,
     BACKUP_S3_ACCESS_KEY, BACKUP_S3_CA, BACKUP_S3_ENDPOINT, BACKUP_S3_REGION, BACKUP_S3_SECRET_KEY,
@@ -133,7 +134,7 @@ pub(super) fn backup_key(
     let unusable = |error: &dyn std::fmt::Display| {
         invalid(BACKUP_KEY_FILE, format!("{}: {error}", path.display()))
     };
-    let text = std::fs::read_to_string(path).map_err(|error| unusable(&error))?;
+    let text = text_file::read_to_string(path).map_err(|error| unusable(&error))?;
     text.parse().map(Some).map_err(|error| unusable(&error))
 }
 
