@@ -148,7 +148,7 @@ fn directory_leaves_hidden_keys_alone_and_rejects_what_is_not_a_file() {
         r#"{"key":"L2YvYQ==","value":"MQ==","lease":5}"#,
     );
     assert!(rejection("keys import leased --prefix /f/ --prune --yes").contains("no keys"));
-    symlink("new", dir.path().join("in/link")).expect("links");
+    symlink("../leased", dir.path().join("in/link")).expect("links");
     assert!(rejection(deploy).contains("is a link"));
 
     run(&member, "keys export /f/ --out-dir out").expect("exports");

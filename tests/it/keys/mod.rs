@@ -3,3 +3,4 @@
 mod doubts;
 mod files;
 mod model;
+mod sources;

@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 
 use crate::line::{FileLine, JsonLine, ParsedLine, is_blank};
 use crate::syntax::Syntax;
-use crate::{FileError, map, yaml};
+use crate::{FileError, map, other_tools, yaml};
 
 /// What a command appends to an export that has failed. It is valid YAML, so it also survives other tools.
 pub const FAILED_EXPORT: &str = "\nINCOMPLETE: the export failed here\n";
@@ -57,6 +57,7 @@ impl Import {
     /// Returns the first problem. The member checks more, such as the prefix and the size of each key.
     pub fn read(file: &[u8]) -> Result<Self, FileError> {
         let text = crate::text(file)?;
+        other_tools::check(text)?;
         check_complete(text)?;
 
         let comments = text
@@ -69,25 +70,44 @@ impl Import {
         })
     }
 
+    /// Checks the start of a large file, so that a wrong one, such as a disk image or a log, need not be read to its end.
+    ///
+    /// # Errors
+    /// Returns a problem that no continuation of the file would solve.
+    pub fn check_start(start: &str) -> Result<(), FileError> {
+        let start = crate::text(start.as_bytes())?;
+        other_tools::check(start)?;
+
+        // A part of a line may look like something else than the whole line.
+        let lines = start.rsplit_once('\n').map_or(start, |(lines, _)| lines);
+        let is_entry = |line: &[u8]| is_blank(line) || FileLine::parse(line).is_some();
+        let is_export = lines.lines().map(str::as_bytes).all(is_entry);
+        if is_export || is_json_lines(lines) || other_tools::is_range_response(start) {
+            return Ok(());
+        }
+        map::check_start(lines)
+    }
+
     fn from_text(text: &str) -> Result<Self, FileError> {
-        if let Ok(RangeResponse { header, kvs }) = serde_json::from_str(text)
-            && (header.is_some() || kvs.is_some())
-        {
-            let pairs = kvs.into_iter().flatten().filter_map(JsonLine::decode);
-            return Ok(Self::unconverted(text, pairs));
+        match serde_json::from_str(text) {
+            Ok(RangeResponse { header, kvs }) if header.is_some() || kvs.is_some() => {
+                let pairs = kvs.into_iter().flatten().filter_map(JsonLine::decode);
+                return Ok(Self::unconverted(text, pairs));
+            }
+            Err(error) if other_tools::is_range_response(text) => {
+                return Err(other_tools::invalid_response(&error));
+            }
+            _ => {}
         }
 
         let lines = (1..)
             .zip(text.lines())
             .filter(|(_, line)| !is_blank(line.as_bytes()));
-        let is_json_lines = lines.clone().next().is_some_and(|(_, first)| {
-            first.trim_start().starts_with('{') && serde_json::from_str::<JsonLine>(first).is_ok()
-        });
         let parsed = lines
             .map(|(number, line)| Ok((number, FileLine::parse(line.as_bytes()).ok_or(number)?)));
         match parsed.collect() {
             Ok(lines) => Self::from_lines(text, lines),
-            Err(number) if is_json_lines => Err(FileError::new(number, UNENCODED)),
+            Err(number) if is_json_lines(text) => Err(FileError::new(number, UNENCODED)),
             Err(_) => Self::from_map(text),
         }
     }
@@ -180,6 +200,13 @@ impl Import {
         }
         Ok(import)
     }
+}
+
+fn is_json_lines(text: &str) -> bool {
+    let first = text.lines().find(|line| !is_blank(line.as_bytes()));
+    first.is_some_and(|first| {
+        first.trim_start().starts_with('{') && serde_json::from_str::<JsonLine>(first).is_ok()
+    })
 }
 
 fn check_complete(text: &str) -> Result<(), FileError> {

@@ -7,6 +7,7 @@
 mod import;
 pub mod line;
 mod map;
+mod other_tools;
 pub mod syntax;
 #[cfg(test)]
 mod tests;

@@ -1,12 +1,13 @@
 //! Reads a flat map in YAML or JSON. Scalars are taken as written, so `0755`, `1.10` and `no` keep their spelling.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
-use std::fmt;
+use std::{fmt, iter};
 
 use kvorum_admin_api::base64;
-use saphyr_parser::{Event, Parser, Tag};
+use saphyr_parser::{Event, Parser, ScanError, Span, Tag};
 use serde::Deserializer as _;
-use serde::de::{MapAccess, Visitor};
+use serde::de::{IgnoredAny, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 use crate::FileError;
@@ -27,8 +28,28 @@ pub(crate) fn read(text: &str) -> Result<Vec<Scalar>, FileError> {
     let mut json = serde_json::Deserializer::from_str(text);
     match json.deserialize_map(RawEntries) {
         Ok(parts) if json.end().is_ok() => read_json(text, &parts),
-        _ => read_yaml(text),
+        _ => read_yaml(Parser::new_from_str(text)),
     }
+}
+
+/// Like [`read`] for the start of a file, without the errors that its missing rest may cause.
+pub(crate) fn check_start(start: &str) -> Result<(), FileError> {
+    // What is a syntax error in YAML may be valid in JSON, so only the structure of JSON is checked.
+    let is_json = start.trim_start().starts_with('{')
+        && serde_json::from_str::<IgnoredAny>(start).is_err_and(|error| error.is_eof());
+
+    let has_seen_end = Cell::new(false);
+    let end = iter::from_fn(|| {
+        has_seen_end.set(true);
+        None
+    });
+    let events = Parser::new_from_iter(start.chars().chain(end)).take_while(|event| match event {
+        Err(_) => !is_json && !has_seen_end.get(),
+        // A part of base64 is not base64.
+        Ok((Event::Scalar(.., Some(_)), _)) => !has_seen_end.get(),
+        Ok(_) => true,
+    });
+    read_yaml(events).map(drop)
 }
 
 struct RawEntries;
@@ -73,14 +94,16 @@ fn read_json(text: &str, parts: &[&RawValue]) -> Result<Vec<Scalar>, FileError> 
     Ok(scalars)
 }
 
-fn read_yaml(text: &str) -> Result<Vec<Scalar>, FileError> {
+fn read_yaml<'a>(
+    events: impl Iterator<Item = Result<(Event<'a>, Span), ScanError>>,
+) -> Result<Vec<Scalar>, FileError> {
     let mut scalars: Vec<Scalar> = Vec::new();
     // Position in `scalars` by the ID of an anchor.
     let mut anchors = BTreeMap::new();
     let mut is_in_map = false;
     let mut alias_bytes = 0;
 
-    for event in Parser::new_from_str(text) {
+    for event in events {
         let (event, span) = event?;
         let line = span.start.line();
         let invalid = |problem| FileError::new(line, problem);

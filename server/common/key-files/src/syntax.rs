@@ -7,6 +7,9 @@ use serde::de::IgnoredAny;
 
 use crate::FileError;
 
+/// Deepest nesting of YAML that is checked. Common parsers have such a limit too.
+const NESTING_MAX: usize = 128;
+
 /// The language that a value is expected to be in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Syntax {
@@ -105,6 +108,10 @@ fn has_yaml_collection(text: &str) -> Result<bool, FileError> {
             Event::SequenceStart(..) => open.push(None),
             Event::MappingEnd | Event::SequenceEnd => drop(open.pop()),
             _ => {}
+        }
+        if open.len() > NESTING_MAX {
+            let problem = format!("it is nested more than {NESTING_MAX} levels deep");
+            return Err(FileError::new(span.start.line(), problem));
         }
         has_collection |= !open.is_empty();
     }

@@ -44,6 +44,12 @@ fn any_keys_survive_each_format_and_no_part_of_an_export_imports() {
         ] {
             assert_eq!(imported(file), keys, "{file:?}");
 
+            // A short start without a line break is not checked by the commands.
+            let start = &file[..file.floor_char_boundary(random.usize(..=file.len()))];
+            if start.contains('\n') {
+                assert_eq!(Import::check_start(start), Ok(()), "{start:?}");
+            }
+
             let failed = [
                 &file.as_bytes()[..random.usize(..=file.len())],
                 FAILED_EXPORT.as_bytes(),
@@ -84,6 +90,22 @@ fn rejects_doubtful_files_with_their_line() {
         ("a: 1\n---\nb: 2\n", 3, "one map"),
         ("---\n# kvorum export\na: 1\n", 3, "cut off"),
         ("- a\n", 1, "one map"),
+        (
+            r#"[ {"key": "a", "flags": 0, "value": "MQ=="} ]"#,
+            1,
+            "consul kv export",
+        ),
+        (
+            r#"[{"LockIndex":0,"Key":"a","Value":"MQ=="}]"#,
+            1,
+            "Consul's HTTP API",
+        ),
+        (
+            r#"{"header":{"revision":"2"},"kvs":[{"key":"YQ=="}]}"#,
+            1,
+            "JSON gateway",
+        ),
+        ("{\"header\":{}}\n{\"header\":{}}\n", 2, "several outputs"),
         ("a: !vault x\n", 1, "tag"),
         ("a: 1\n\0b: 2\n", 2, "not text"),
         (r#"{"key":"/app/log","value":"info"}"#, 1, "base64"),
@@ -103,6 +125,45 @@ fn rejects_doubtful_files_with_their_line() {
 }
 
 #[test]
+fn start_of_a_wrong_file_is_rejected() {
+    for (start, repeated, problem) in [
+        ("", "\0", "not text"),
+        ("", "id,name,price\n", "one map"),
+        ("", "INSERT INTO t VALUES (1);\n", "one map"),
+        ("[", "1,", "one map"),
+        ("", "- ", "one map"),
+        ("items:\n", "- a: 1\n", "nested"),
+        ("{\"items\": [\n", "{\"a\": 1},\n", "nested"),
+        ("", "{\"level\": \"info\"}\n", "line "),
+        ("[", r#"{"key":"a","flags":0,"value":""},"#, "consul"),
+    ] {
+        let start = start.to_owned() + &repeated.repeat(1000);
+        let error = Import::check_start(&start).expect_err(repeated);
+        assert!(error.to_string().contains(problem), "{repeated}: {error}");
+    }
+}
+
+#[test]
+fn start_of_a_valid_file_is_accepted() {
+    for (start, repeated) in [
+        ("{", r#""a": "\ud83d\ude00", "#),
+        ("{\n", "  \"a\": \"b\",\n"),
+        ("{\"key\":\"YQ==\",\"value\":\"", "AAAA"),
+        (
+            "{\"header\":{\"revision\":2},\"kvs\":[",
+            r#"{"key":"YQ=="},"#,
+        ),
+        ("'a': '", "b"),
+        ("a: !!binary A", "AAAA"),
+        ("a: \"\n", "  b\\r\\n\\\n"),
+        ("", "# comment\n"),
+    ] {
+        let start = start.to_owned() + &repeated.repeat(1000);
+        assert_eq!(Import::check_start(&start), Ok(()), "{repeated}");
+    }
+}
+
+#[test]
 fn syntax_follows_the_name_or_a_structured_value() {
     assert_eq!(Syntax::of_name(b"/a/b.YML"), Some(Syntax::Yaml));
     assert_eq!(Syntax::of_name(b"/a.json/b"), None);
@@ -115,6 +176,7 @@ fn syntax_follows_the_name_or_a_structured_value() {
     assert_eq!(line(Syntax::Json, "{\n\"a\": }"), Err(2));
     assert_eq!(line(Syntax::Yaml, "a:\n  b: 1\n c: 2\n"), Err(3));
     assert_eq!(line(Syntax::Yaml, "a: {a: a}\nb: [a, a]\na: 2\n"), Err(3));
+    assert_eq!(line(Syntax::Yaml, &"- ".repeat(200)), Err(1));
     assert_eq!(line(Syntax::Yaml, "a: 1\n---\nb: !Ref c\n"), Ok(()));
 }
 

@@ -1,9 +1,9 @@
 //! `kvorum keys import`.
 
 use std::ffi::OsString;
-use std::io::{self, IsTerminal as _, Read as _};
+use std::io::{self, IsTerminal as _};
 use std::os::unix::ffi::OsStrExt as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context as _, Result, ensure};
 use bytes::Bytes;
@@ -12,13 +12,11 @@ use kvorum_admin_api::changes::common_folder;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
 use kvorum_key_files::Import;
-use kvorum_pki::safe_path;
-use rustix::fs::OFlags;
 
 use super::plan::{
     PlanArgs, check_ended, check_skipped, show_progress, undo_advice, warn_of_omissions,
 };
-use super::{directory, unified_diff};
+use super::{directory, import_file, unified_diff};
 use crate::backup::POLL_INTERVAL;
 use crate::client::{AdminClient, EndpointArgs};
 use crate::output::escape::escape_for_terminal;
@@ -143,24 +141,8 @@ impl ImportArgs {
             return Ok(Import::new(files));
         }
 
-        let mut input = Vec::new();
-        if self.file.as_os_str() == "-" {
-            io::stdin().read_to_end(&mut input)?;
-        } else {
-            // The preview and the errors quote the file, so a link in a pull request could print any file of the host.
-            if !is_descriptor(&self.file) {
-                directory::reject_links(&self.file)?;
-            }
-            safe_path::open(&self.file, OFlags::RDONLY)?.read_to_end(&mut input)?;
-        }
-        Ok(Import::read(&input)?)
+        import_file::read(&self.file)
     }
-}
-
-/// Returns `true` for the links with which a shell passes an open file, as in `<(command)`.
-fn is_descriptor(path: &Path) -> bool {
-    let is_in = |dir: &str| path.parent() == Some(Path::new(dir));
-    path == Path::new("/dev/stdin") || is_in("/dev/fd") || is_in("/proc/self/fd")
 }
 
 fn summary(outcome: &str, change: &BulkChange) -> String {

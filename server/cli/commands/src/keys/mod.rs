@@ -7,6 +7,7 @@ mod directory;
 mod export;
 mod history;
 mod import;
+mod import_file;
 mod list;
 mod plan;
 mod revision_at;

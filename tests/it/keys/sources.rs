@@ -1,0 +1,157 @@
+//! Imports of files as users have them: mounted by Kubernetes, written by other tools, or not meant for kvorum at all.
+
+use std::fs;
+use std::io::Write as _;
+use std::os::unix::fs::symlink;
+use std::process::{Command, Stdio};
+
+use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+use kvorum_tests::skip::program_or_skip;
+
+use super::doubts::{names, run};
+use crate::support::encodings::as_saved_on_windows;
+
+#[test]
+fn follows_only_links_that_stay_in_the_directory() {
+    let dir = TestDir::new("import-links");
+    let member = Member::plain(&dir).started();
+    let volume = dir.path().join("volume");
+    let link = |target: &str, name: &str| symlink(target, volume.join(name)).expect("links");
+
+    // The layout of a ConfigMap whose second item has a path.
+    for (name, value) in [
+        ("..2027_01_01.1/keys.yaml", "/mode: safe"),
+        ("..2027_01_01.1/conf/site", "on"),
+        (".git/config", "token: hunter2"),
+        ("../outside", "token: hunter2"),
+    ] {
+        let path = volume.join(name);
+        fs::create_dir_all(path.parent().expect("a parent")).expect("creates");
+        fs::write(path, value).expect("writes");
+    }
+    link("..2027_01_01.1", "..data");
+    link("..data/keys.yaml", "keys.yaml");
+    link("..data/conf", "conf");
+
+    for source in [
+        "volume/keys.yaml",
+        "volume --prefix /a/",
+        "volume/..data --prefix /b/",
+        "volume/conf --prefix /c/",
+    ] {
+        run(&member, &format!("keys import {source}")).expect(source);
+    }
+    assert_eq!(
+        names(&member),
+        "/a/conf/site /a/keys.yaml /b/conf/site /b/keys.yaml /c/site /mode"
+    );
+
+    for target in [
+        "../outside",
+        ".git/config",
+        "..data/../.git",
+        "missing",
+        ".",
+    ] {
+        link(target, "planted");
+        for source in ["volume --prefix /d/", "volume/planted --prefix /d/"] {
+            let error = run(&member, &format!("keys import {source} --dry-run")).expect_err(target);
+            assert!(
+                error.contains("is a link") && !error.contains("hunter2"),
+                "{error}"
+            );
+        }
+        fs::remove_file(volume.join("planted")).expect("removes");
+    }
+}
+
+#[test]
+fn decodes_a_map_but_stores_a_file_exactly() {
+    let dir = TestDir::new("import-encodings");
+    let member = Member::plain(&dir).started();
+    // It is longer than the start that is checked first.
+    let value = "ä😀".repeat(20_000);
+    member.run_ok(&["put", "/big", &value]);
+    member.run_ok(&["put", "/lines", "a\nb\n"]);
+    let export = member.run_ok(&["keys", "export"]);
+
+    fs::create_dir(dir.path().join("in")).expect("creates");
+    for (number, saved) in as_saved_on_windows(&export).iter().enumerate() {
+        fs::write(dir.path().join("in/map"), saved).expect("writes");
+        let result = run(&member, "keys import in/map").expect("imports");
+        assert!(result.contains("0 new, 0 changed, 2 unchanged"), "{result}");
+
+        run(&member, &format!("keys import in --prefix /{number}/")).expect("imports");
+        let stored = member.run_cli(&["get", &format!("/{number}/map"), "--print-value-only"]);
+        assert_eq!(stored.stdout.strip_suffix(b"\n"), Some(&saved[..]));
+    }
+}
+
+#[test]
+fn exports_of_other_tools_import_after_the_printed_conversion() {
+    if program_or_skip("jq").is_none() {
+        return;
+    }
+    let dir = TestDir::new("import-other-tools");
+    let member = Member::plain(&dir).started();
+
+    for (file, tool) in [
+        (
+            r#"[{"key": "/a", "flags": 0, "value": "MQ=="}]"#,
+            "consul kv export",
+        ),
+        (
+            r#"[{"LockIndex":0,"Key":"/b/","Flags":0,"Value":null},{"Key":"/b/c","Value":"MQ=="}]"#,
+            "Consul's HTTP API",
+        ),
+        (
+            r#"{"header":{"revision":"2"},"kvs":[{"key":"L2Q=","value":"MQ=="},{"key":"L2U=","lease":"7"}]}"#,
+            "JSON gateway",
+        ),
+        (
+            r#"{"header":{"revision":2},"kvs":[{"key":"L2Y=","value":"MQ=="}]} {"header":{"revision":2}}"#,
+            "several outputs",
+        ),
+    ] {
+        fs::write(dir.path().join("file"), file).expect("writes");
+        let error = run(&member, "keys import file").expect_err(file);
+        assert!(error.contains(tool), "{error}");
+
+        let conversion = error.split('`').find(|part| part.starts_with("jq "));
+        let script = format!("{} file > converted", conversion.expect("it is printed"));
+        let mut shell = Command::new("sh");
+        succeeded(&output(shell.args(["-c", &script]).current_dir(dir.path()))).expect(&script);
+        run(&member, "keys import converted").expect(file);
+    }
+    assert_eq!(names(&member), "/a /b/ /b/c /d /f");
+}
+
+#[test]
+fn rejects_endless_file() {
+    let member = Member::plain(&TestDir::new("import-endless"));
+
+    for (start, repeated, problem, mib_max) in [
+        ("", "\0", "not text", 1),
+        ("", "17,till,2.50\n", "one map", 1),
+        ("{\"items\": [", "{},", "nested", 1),
+        ("/a: ", "b", "line 1 is longer", 34),
+    ] {
+        let mut command = member.cli(&["keys", "import", "-"]);
+        command.stdin(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("it starts");
+
+        let mut input = child.stdin.take().expect("it is piped");
+        let mib = repeated.repeat((1 << 20) / repeated.len());
+        input.write_all(start.as_bytes()).expect("it reads");
+        let is_closed = (0..mib_max).any(|_| input.write_all(mib.as_bytes()).is_err());
+        drop(input);
+
+        let error = text(&child.wait_with_output().expect("it ends"));
+        assert!(
+            is_closed && error.contains(problem),
+            "{repeated:?}: {error}"
+        );
+    }
+}
