@@ -214,9 +214,10 @@ impl RequestRate {
         }
     }
 
-    pub(super) fn per_s(mut self, now_ms: i64) -> f64 {
+    /// `uptime_ms` is the longest of all members. No request was counted before, and since then another member would have got it.
+    pub(super) fn per_s(mut self, now_ms: i64, uptime_ms: i64) -> f64 {
         self.advance(now_ms);
         let span_ms = RATE_INTERVAL_MS + (now_ms - self.start_ms).max(0);
-        (self.previous + self.current) as f64 * 1000.0 / span_ms as f64
+        (self.previous + self.current) as f64 * 1000.0 / span_ms.min(uptime_ms).max(1000) as f64
     }
 }

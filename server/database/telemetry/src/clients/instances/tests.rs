@@ -38,6 +38,17 @@ fn list(table: &mut Table, now_ms: i64) -> Vec<Instance> {
     merge(&[table.report(now_ms)], &|_, _| None, now_ms)
 }
 
+#[test]
+fn request_rate_covers_only_the_time_since_the_start() {
+    let mut table = Table::default();
+    for now_ms in (0..5000).step_by(100) {
+        let row = table.row(id("till", 1), now_ms);
+        row.record.lock().count_request(now_ms);
+    }
+
+    assert_eq!(list(&mut table, 5000)[0].requests_per_s.round() as u64, 10);
+}
+
 /// Compares the verdict from three members' samples with the rule, applied to the complete history.
 #[test]
 fn verdict_follows_the_rule_however_attempts_are_spread() {

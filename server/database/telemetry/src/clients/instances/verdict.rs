@@ -38,7 +38,12 @@ pub fn merge(
     dismissals: Dismissals<'_>,
     now_unix_ms: i64,
 ) -> Vec<Instance> {
-    let judge = |(id, views): (_, Vec<_>)| judge(id, &views, dismissals, now_unix_ms);
+    let uptime_ms = reports
+        .iter()
+        .map(|report| report.now_ms)
+        .max()
+        .unwrap_or(0);
+    let judge = |(id, views): (_, Vec<_>)| judge(id, &views, dismissals, now_unix_ms, uptime_ms);
     let by_id = views_by_id(reports, now_unix_ms);
     by_id.into_iter().map(judge).collect()
 }
@@ -164,6 +169,7 @@ fn judge(
     views: &[MemberView<'_>],
     dismissals: Dismissals<'_>,
     now_ms: i64,
+    uptime_ms: i64,
 ) -> Instance {
     let rejected = Vec::from_iter(
         KINDS
@@ -196,7 +202,7 @@ fn judge(
         _ => InstanceState::Connected,
     };
 
-    let rate = |view: &MemberView<'_>| view.record.requests.per_s(view.now_ms);
+    let rate = |view: &MemberView<'_>| view.record.requests.per_s(view.now_ms, uptime_ms);
     let last_error = last_error(views, failure.map(|failure| failure.kind));
     Instance {
         user: id.user.clone(),
