@@ -126,3 +126,86 @@ async fn lists_slow_watcher_first_and_cancels_it() {
     let is_canceled = |line: &String| line.contains("watch canceled") && line.ends_with(r#""ok""#);
     assert!(audit.iter().any(is_canceled), "{audit:?}");
 }
+
+/// Waits until the instances that watch `app/` have these addresses and states for its latest change.
+async fn wait_for_deliveries(browser: &mut Browser, expected: &[&str]) -> Value {
+    until_async(async || {
+        let range = browser.get("/admin/v1/watches/deliveries").body["ranges"][0].clone();
+        let describe = |instance: &Value| {
+            let has_latest =
+                instance["delivered_revision"].as_i64() >= range["latest"]["revision"].as_i64();
+            let state = match (instance["gone_ms"].is_null(), has_latest) {
+                (true, true) => "delivered",
+                (true, false) => "behind",
+                (false, true) => "gone after it",
+                (false, false) => "gone before it",
+            };
+            format!(
+                "{} {state}",
+                instance["address"].as_str().unwrap_or_default()
+            )
+        };
+
+        let found = Vec::from_iter(
+            range["instances"]
+                .as_array()
+                .into_iter()
+                .flatten()
+                .map(describe),
+        );
+        if found == expected {
+            Ok(range)
+        } else {
+            Err(format!("{found:?}"))
+        }
+    })
+    .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn reports_to_which_instances_the_latest_change_was_delivered() {
+    let dir = TestDir::new("console-deliveries");
+    let server = member_with_login(&dir).started();
+    let mut browser = Browser::new(&server);
+    let setup = json!({"code": setup_code(&server), "password": PASSWORD});
+    assert_eq!(browser.post("/admin/v1/setup", &setup).status, 200);
+
+    let mut reader = watch(&server, "127.0.0.2:0").await;
+    let leaving = watch(&server, "127.0.0.3:0").await;
+    let writer = server.rpc().await;
+    writer.call(put("app/a", "1")).await.expect("written");
+    next(&mut reader).await;
+    wait_for_deliveries(
+        &mut browser,
+        &["127.0.0.2 delivered", "127.0.0.3 delivered"],
+    )
+    .await;
+
+    // A write to another key is no change of the folder.
+    drop(leaving);
+    let after = ["127.0.0.2 delivered", "127.0.0.3 gone after it"];
+    wait_for_deliveries(&mut browser, &after).await;
+    writer.call(put("other", "1")).await.expect("written");
+    let range = wait_for_deliveries(&mut browser, &after).await;
+    assert_eq!(range["latest"]["revision"], 2);
+
+    let _stalled = watch(&server, "127.0.0.4:0").await;
+    let value = "x".repeat(VALUE_BYTES);
+    for _ in 0..PUTS {
+        writer.call(put("app/a", &value)).await.expect("written");
+        next(&mut reader).await;
+    }
+    let mut expected = [
+        "127.0.0.2 delivered",
+        "127.0.0.3 gone before it",
+        "127.0.0.4 behind",
+    ];
+    wait_for_deliveries(&mut browser, &expected).await;
+
+    let _returned = watch(&server, "127.0.0.3:0").await;
+    expected[1] = "127.0.0.3 delivered";
+    let range = wait_for_deliveries(&mut browser, &expected).await;
+    assert!(
+        range["instances"][1]["start_revision"].as_i64() > range["latest"]["revision"].as_i64()
+    );
+}

@@ -1,29 +1,50 @@
 //! Routes that list and cancel the watches of all clients.
 
 use kvorum_admin::{Actor, Admin, queries};
+use kvorum_admin_api::deliveries::Deliveries;
 use kvorum_admin_api::{CancelWatchRequest, Empty, ErrorCode, MemberReport, WatchReport};
+use kvorum_keys::inspect::Inspector;
 use kvorum_member::AdminError;
 use kvorum_proto::AuditOperation;
 
 use crate::call::Call;
 
-/// Returns the watches of all members. They reveal key names, so this requires read access to all keys.
+/// Returns the watches of all members.
 pub(crate) async fn list(
-    Call {
-        console, caller, ..
-    }: Call,
+    call: Call,
     _: Empty,
 ) -> Result<Vec<MemberReport<WatchReport>>, AdminError> {
-    let allowed = console.store.check_read_all(caller.auth_info());
+    check_access(&call)?;
+    Ok(call.console.admin.queries.query_all(queries::Watches).await)
+}
+
+/// Returns the instances that watch each range, with its latest change.
+pub(crate) async fn deliveries(call: Call, _: Empty) -> Result<Deliveries, AdminError> {
+    check_access(&call)?;
+    let admin = &call.console.admin;
+
+    // A change after the members' reports would seem undelivered.
+    let revision = admin.member.store().look_up(|index| index.current());
+    let reports = admin.queries.query_all(queries::WatchDeliveries).await;
+
+    let merge = Inspector::new(&admin.member).run(move |inspector| {
+        let mut deliveries = queries::deliveries::merge(&reports);
+        inspector.add_latest_changes(&mut deliveries.ranges, revision)?;
+        Ok(deliveries)
+    });
+    Ok(merge.await?)
+}
+
+/// Watches reveal key names, so they require read access to all keys.
+fn check_access(call: &Call) -> Result<(), AdminError> {
+    let allowed = call.console.store.check_read_all(call.caller.auth_info());
     allowed.map_err(|error| match error.code {
         ErrorCode::Forbidden => AdminError::new(
             ErrorCode::Forbidden,
             "listing watches requires read access to all keys; open Keys > Changes to follow your own keys",
         ),
         _ => error,
-    })?;
-    let reports = console.admin.queries.query_all(queries::Watches).await;
-    Ok(reports)
+    })
 }
 
 pub(crate) async fn cancel(

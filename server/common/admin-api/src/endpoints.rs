@@ -11,6 +11,7 @@ use crate::backups::{
     BackupViewStatus, NewRecoveryKey, OpenBackupRequest,
 };
 use crate::changes::{ChangeCheck, ChangeDetail, ChangeList};
+use crate::deliveries::Deliveries;
 use crate::endpoint::{Download, Endpoint, Events, Input, Route, endpoints};
 use crate::events::EventList;
 use crate::health::{DismissAdviceRequest, HealthCheck};
@@ -289,6 +290,8 @@ endpoints! {
     ListLocks: Get "/locks" (Empty) -> LockReport;
     /// Watches of all clients
     ListWatches: Get "/watches" (Empty) -> Vec<MemberReport<WatchReport>>, compressed;
+    /// The instances that watch each key or range, and how far its changes were delivered to them
+    ListDeliveries: Get "/watches/deliveries" (Empty) -> Deliveries, compressed;
     /// Cancels a watch
     CancelWatch: Post "/watches/cancel" (CancelWatchRequest) -> Empty;
 

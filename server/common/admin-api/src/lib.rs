@@ -17,6 +17,7 @@ pub mod base64;
 mod bulk;
 mod byte_string;
 mod ca;
+pub mod deliveries;
 mod endpoint;
 pub mod endpoints;
 mod error;

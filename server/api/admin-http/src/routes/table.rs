@@ -169,6 +169,7 @@ pub(crate) static RULES: LazyLock<Vec<RouteRule>> = LazyLock::new(|| vec![
     with_body(RevokeLease, User, leases::revoke),
     with_query(ListLocks, SignedIn, leases::locks),
     with_query(ListWatches, SignedIn, watches::list),
+    with_query(ListDeliveries, SignedIn, watches::deliveries),
     with_body(CancelWatch, Root, watches::cancel),
 
     // Users and applications

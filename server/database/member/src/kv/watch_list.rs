@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
+use std::time::Instant;
 
 use kvorum_core::watch::{WatcherKey, WatcherLag, WatcherStatus};
 use kvorum_telemetry::ClientOrigin;
 
 use crate::handle::MemberHandle;
+use crate::state::watch_service::lost_watches::LostWatch;
 
 /// Maximum number of clients in a list.
 const CLIENTS_MAX: usize = 1000;
@@ -152,6 +154,16 @@ impl MemberHandle {
         list.clients.sort_by_key(|client| Reverse(rank(client)));
         list.clients.truncate(CLIENTS_MAX);
         list
+    }
+
+    /// Returns the watches that have ended within the last day although their clients have not canceled them.
+    #[must_use]
+    pub fn lost_watches(&self) -> Vec<LostWatch> {
+        let mut watches = Vec::new();
+        for service in self.shared.io_threads.watch_services().iter() {
+            watches.extend(service.lock().lost.recent(Instant::now()).cloned());
+        }
+        watches
     }
 
     /// Cancels a watch and notifies its client. Returns the watch's last state, or `None` if it no longer exists.

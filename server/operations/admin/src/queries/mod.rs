@@ -2,6 +2,7 @@
 //! quorum.
 
 pub mod backups;
+pub mod deliveries;
 pub(crate) mod disk;
 mod query;
 pub(crate) mod recovery;
@@ -10,6 +11,7 @@ pub(crate) mod watches;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use kvorum_admin_api::deliveries::Deliveries;
 use kvorum_admin_api::settings::MemberConfig;
 use kvorum_admin_api::{
     BackupReport, DiskReport, HistoryPoint, LeaderChange, LeaseRenewal, LeaseReport, LogPage,
@@ -62,6 +64,8 @@ queries! {
         pub Instances -> InstanceReport;
         /// Watches of the member's clients.
         pub Watches -> WatchReport;
+        /// How far the events of those watches were delivered, and the watches that were lost.
+        pub WatchDeliveries -> Deliveries;
         pub Process -> MemberProcess;
         /// Effective settings.
         pub Settings -> Vec<SettingReport>;
@@ -203,6 +207,7 @@ async fn serve_locally(
             PrefixUsage::reply(usage.await.map_err(|error| error.to_string())?)
         }
         MemberQuery::Watches => Watches::reply(watches::report(handle)),
+        MemberQuery::WatchDeliveries => WatchDeliveries::reply(deliveries::report(handle)),
         MemberQuery::CancelWatch(CancelWatch { id }) => {
             CancelWatch::reply(watches::cancel(handle, &id))
         }

@@ -5,6 +5,7 @@
 pub mod changes;
 mod compaction_plans;
 pub mod key_search;
+mod latest_changes;
 mod lease_report;
 mod lock_report;
 pub mod prefix_listing;

@@ -283,7 +283,7 @@ impl WatchHub {
 
         let stream = watcher.stream;
         let id = watcher.id;
-        self.remove(watcher_key);
+        self.lose(watcher_key, None);
         let response = ControlResponse {
             revision,
             id,
@@ -324,7 +324,7 @@ impl WatchHub {
         (stream, id): (StreamId, WatchId),
         compacted: i64,
     ) {
-        self.remove(watcher_key);
+        self.lose(watcher_key, None);
         let response = ControlResponse {
             id,
             canceled: true,

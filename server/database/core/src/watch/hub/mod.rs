@@ -1,6 +1,7 @@
 //! Watch hub: all watchers of one I/O thread.
 
 mod catch_up;
+mod lost;
 mod publish;
 mod status;
 mod transfers;
@@ -111,6 +112,8 @@ pub struct WatchHub {
     lag_marks: [i64; 2],
     /// Streams with new responses since the last call to `take_ready_streams`.
     ready_streams: BTreeSet<StreamId>,
+    /// Watchers that were lost since the last call to `take_lost`.
+    lost: Vec<WatcherStatus>,
     /// Pending progress requests. Each is answered once the hub has reached the revision.
     pub(super) progress_requests: BTreeMap<StreamId, i64>,
 }
@@ -205,14 +208,6 @@ impl WatchHub {
     #[must_use]
     pub fn is_congested(&self, stream: StreamId) -> bool {
         (self.streams.get(&stream)).is_some_and(StreamBuffer::is_congested)
-    }
-
-    fn remove_watchers(&mut self, stream: StreamId) {
-        if let Some(s) = self.streams.get(&stream) {
-            for key in s.watchers.values().copied().collect::<Vec<_>>() {
-                self.remove(key);
-            }
-        }
     }
 
     /// Closes a stream and cancels all its watchers.

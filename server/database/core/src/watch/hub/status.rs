@@ -33,6 +33,8 @@ pub struct WatcherStatus {
     pub created_ms: u64,
     /// Number of events queued for its client so far.
     pub events: u64,
+    /// Main revision up to which all events have left the member.
+    pub sent_revision: i64,
     /// How far the client is behind the latest revision.
     pub lag: WatcherLag,
     /// True if the client has not read the revision marked by the second-to-last `tick_lag`.
@@ -135,12 +137,17 @@ impl WatchHub {
             reason: reason.to_owned(),
             ..ControlResponse::default()
         };
-        self.remove(key);
+        self.lose(key, None);
         self.push_control_response(last.stream, &response);
         Some(last)
     }
 
-    fn watcher_status(&self, key: WatcherKey, w: &Watcher, lag: WatcherLag) -> WatcherStatus {
+    pub(super) fn watcher_status(
+        &self,
+        key: WatcherKey,
+        w: &Watcher,
+        lag: WatcherLag,
+    ) -> WatcherStatus {
         WatcherStatus {
             key,
             stream: w.stream,
@@ -149,12 +156,13 @@ impl WatchHub {
             first_revision: w.first_revision,
             created_ms: w.created_ms,
             events: w.events,
+            sent_revision: self.revision.saturating_sub_unsigned(lag.revisions),
             lag,
             is_lagging: self.is_lagging(lag),
         }
     }
 
-    fn lag(&self, w: &Watcher, unread: Option<&UnreadEvents>) -> WatcherLag {
+    pub(super) fn lag(&self, w: &Watcher, unread: Option<&UnreadEvents>) -> WatcherLag {
         let end = self.revision + 1;
         let queued = if w.synced { end } else { w.next_revision };
         let next = unread.map_or(queued, |unread| unread.first.min(queued));

@@ -1,15 +1,18 @@
 //! Watch hub of an I/O thread, fed by the dispatch task of its handle.
 
+pub(crate) mod lost_watches;
 mod recent_watches;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Instant;
 
 use kvorum_core::auth::AuthInfo;
 use kvorum_core::backend::BackendError;
 use kvorum_core::watch::{EventBatch, HistoryReader, StreamId, WatchHub, WatchResponseHeader};
 use kvorum_telemetry::ClientOrigin;
+use lost_watches::LostWatches;
 use parking_lot::{Mutex, MutexGuard};
 use recent_watches::RecentWatches;
 use tokio::sync::Notify;
@@ -31,15 +34,25 @@ struct OpenStream {
 pub(crate) struct HubWithStreams {
     pub(crate) hub: WatchHub,
     pub(crate) recent: RecentWatches,
+    pub(crate) lost: LostWatches,
     open: BTreeMap<StreamId, OpenStream>,
 }
 
 impl HubWithStreams {
+    /// Call this after each change of the hub.
     pub(crate) fn wake(&mut self) {
+        self.record_lost();
         for id in self.hub.take_ready_streams() {
             if let Some(stream) = self.open.get(&id) {
                 stream.wake.notify_one();
             }
+        }
+    }
+
+    fn record_lost(&mut self) {
+        for status in self.hub.take_lost() {
+            let client = self.client(status.stream);
+            self.lost.record(&client, status, Instant::now());
         }
     }
 
@@ -77,6 +90,7 @@ impl HubWithStreams {
 
     pub(crate) fn close(&mut self, id: StreamId) {
         self.hub.close_stream(id);
+        self.record_lost();
         self.open.remove(&id);
     }
 }
@@ -101,6 +115,7 @@ impl WatchService {
         let streams = Mutex::new(HubWithStreams {
             hub: WatchHub::new(header),
             recent: RecentWatches::default(),
+            lost: LostWatches::default(),
             open: BTreeMap::new(),
         });
         Self {
