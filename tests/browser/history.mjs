@@ -89,6 +89,9 @@ export async function checkHistory(browser, base, out) {
     await row.getByText("root, 10.0.0.7:51234").waitFor();
     await page.goto(`${base}/storage/disks`);
     await page.getByRole("region", { name: "Disk usage by member" }).getByRole("meter").first().waitFor();
+    const verdict = page.getByRole("region", { name: "Verdict" });
+    await verdict.getByRole("heading").waitFor();
+    expect(!(await verdict.innerText()).includes("will be full"), "a new cluster has a forecast");
   });
 
   await check("shares the cursor across charts", async () => {

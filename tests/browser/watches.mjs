@@ -4,6 +4,7 @@ import { chooseFromMenu } from "./browser.mjs";
 import { check, expect } from "./checks.mjs";
 
 const LIST = "**/admin/v1/watches";
+const DELIVERIES = "**/admin/v1/watches/deliveries";
 /** Number of watches to open and close, above the page's threshold for high churn. */
 const LOOP = 35;
 const IDENTICAL = 200;
@@ -109,6 +110,7 @@ export async function checkWatches(browser, base, capture) {
       age_ms: 3_600_000 + Date.now() - started,
       ...changes,
     });
+    await page.route(DELIVERIES, (route) => route.fulfill({ json: { ranges: [], is_complete: false } }));
     await page.route(LIST, (route) => {
       const watches = [
         watch("1-0-1", 0, "billing/", "billing0", lag),
@@ -142,6 +144,7 @@ export async function checkWatches(browser, base, capture) {
     await button("billing").waitFor({ state: "detached" });
     await button("kube-apiserver").waitFor();
     await page.unroute(LIST);
+    await page.unroute(DELIVERIES);
     return notes.join("; ");
   });
 
@@ -170,6 +173,30 @@ export async function checkWatches(browser, base, capture) {
     } finally {
       for (const watch of watches) watch.close();
     }
+  });
+
+  await check("shows to whom a change was delivered, and who is gone", async () => {
+    const watch = await client.watch("tills/", "tills0");
+    await client.put("tills/price", "1");
+    await watch.until(toBase64("tills/price"));
+    const row = rows.filter({ has: button("tills/*") });
+    await row.getByText("1 instance", { exact: true }).waitFor();
+
+    watch.close();
+    await row.waitFor({ state: "detached" });
+    await client.put("tills/price", "2");
+    await row.getByText("0 of 1 instance, 1 gone").waitFor();
+    await button("tills/*").click();
+    await rows.filter({ hasText: "127.0.0.1" }).getByText(/^Not delivered: gone for/).waitFor();
+    const notes = [await capture("watches-gone"), await narrow("watches-gone")];
+
+    await row.getByRole("link", { name: /^Revision / }).click();
+    await page.getByRole("region", { name: "Delivered to" }).getByText(/^Not delivered: gone for/).waitFor();
+    notes.push(await capture("changes-gone"));
+
+    // Later checks expect no row.
+    (await client.watch("tills/", "tills0")).close();
+    return notes.join("; ");
   });
 
   await check("shows the changes to a prefix live, with diffs", async () => {

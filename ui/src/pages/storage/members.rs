@@ -1,30 +1,35 @@
-//! One row for each member's disk: what uses its space, how fast it is, and how much is written to it.
+//! The verdict on the disks, and one row for each: what uses its space, how fast it is, and how much is written to it.
 
 use kvorum_admin_api::Latency;
 use kvorum_admin_api::health::{OfflineCause, Severity};
-use kvorum_admin_api::{DiskReport, MemberId, MemberReport, MemberStatus, endpoints, format};
+use kvorum_admin_api::{
+    DiskReport, HistoryResponse, MemberId, MemberReport, MemberStatus, Series, endpoints, format,
+};
 use kvorum_ui_logic::charts::lines::Members;
 use kvorum_ui_logic::charts::lines::member_name;
+use kvorum_ui_logic::components::status::Status;
+use kvorum_ui_logic::pages::storage::disk_verdict::{self, DAY_S, Verdict, written_per_day};
 use leptos::prelude::*;
 
 use crate::api;
 use crate::charts::history::HistoryContext;
 use crate::components::PressureNotice;
-use crate::components::{PolledView, UsageBar};
+use crate::components::{PolledView, UsageBar, status_text};
 use crate::last_response::{self, PolledValue, use_polled_value};
 use crate::live_context::use_live;
 use crate::polling::poll_while_mounted;
 
 const REFRESH_MS: u32 = 10_000;
-const DAY_S: f64 = 86_400.0;
-/// Shortest range from which a day is extrapolated. In a shorter one, a single flush would dominate.
-const DAILY_SPAN_MIN_MS: u64 = 600_000;
+/// The growth and the writes of a day change slowly.
+const DAY_REFRESH_MS: u32 = 60_000;
 
 /// The members' reports about their disks.
 #[derive(Clone, Copy)]
 pub(super) struct Disks {
     pub(super) state: PolledValue<Vec<MemberReport<DiskReport>>>,
     refresh: RwSignal<u32>,
+    /// Metrics of the last day.
+    day: PolledValue<HistoryResponse>,
 }
 
 impl Disks {
@@ -35,13 +40,28 @@ impl Disks {
         let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
             api::get(endpoints::ListDisks)
         });
-        Self { state, refresh }
+
+        let refresh_day = RwSignal::new(0);
+        poll_while_mounted(refresh_day, DAY_REFRESH_MS);
+        let day = use_polled_value(Memo::new(|_| ()), refresh_day, |()| {
+            api::metrics_history(&[Series::Disk, Series::Space], DAY_S, None, 0)
+        });
+        Self {
+            state,
+            refresh,
+            day,
+        }
     }
 }
 
 #[component]
 pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
-    let Disks { state, refresh } = disks;
+    let Disks {
+        state,
+        refresh,
+        day,
+    } = disks;
+    let day = last_response::response(day);
     let status = last_response::status(state);
     let response = last_response::response(state);
 
@@ -57,17 +77,34 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
         )
     });
 
+    let history: HistoryContext = expect_context();
+    let verdict = Memo::new(move |_| {
+        let (response, range, day) = (response.get()?, history.latest.get()?, day.get()?);
+        let selected = history.member.get();
+        let selected = response
+            .iter()
+            .find(|member| Some(member_name(member)) == selected);
+
+        let disks = disk_verdict::Disks {
+            members: &selected.map_or_else(|| response.iter().collect(), |member| vec![member]),
+            stalled: &stalled.get(),
+            range: &range.response,
+            day: &day,
+        };
+        Some(disks.verdict())
+    });
+
     let disks = move || {
-        let (response, stalled) = (response.get(), stalled.get());
+        let (response, stalled, day) = (response.get(), stalled.get(), day.get());
         let members = response.iter().flat_map(|members| members.iter());
         members
-            .filter_map(|member| disk(member, &stalled))
+            .filter_map(|member| disk(member, &stalled, day.as_deref()))
             .collect_view()
     };
 
     view! {
         <PolledView status refresh lines=5>
-            {move || response.get().map(|members| members.iter().filter_map(shortage).collect_view())}
+            {move || verdict.get().map(verdict_view)}
             <PressureNotice/>
             <section class="card listing disks" aria-label="Disk usage by member">
                 <table>
@@ -80,7 +117,7 @@ pub(super) fn MemberDisks(disks: Disks) -> impl IntoView {
                             <th scope="col" class="number">"Free"</th>
                             <th scope="col" class="number wide-only">"Size"</th>
                             <th scope="col" class="number wide-only">"Fsync p99"</th>
-                            <th scope="col" class="number wide-only" title="Extrapolated from the selected time range, which must cover at least 10 minutes">"Written per day"</th>
+                            <th scope="col" class="number wide-only" title="At the rate of the last 24 hours">"Written per day"</th>
                         </tr>
                     </thead>
                     <tbody>{disks}</tbody>
@@ -105,20 +142,31 @@ fn usage(disk: &DiskReport) -> [u64; 2] {
     [own, disk.disk_used_bytes.saturating_sub(own)]
 }
 
-fn shortage(member: &MemberReport<DiskReport>) -> Option<AnyView> {
-    let disk = member.report()?;
-    let level = severity(disk)?.word();
-    let [own, others] = usage(disk).map(format::bytes);
-    let headline = format!(
-        "{} has {} left.",
-        member_name(member),
-        format::bytes(disk.disk_free_bytes)
-    );
-    let cause = format!(" Other files use {others} of its disk, and kvorum {own}.");
-    Some(view! { <p class="callout" data-level=level><b>{headline}</b>{cause}</p> }.into_any())
+fn verdict_view(
+    Verdict {
+        headline,
+        speed,
+        space,
+        writes,
+    }: Verdict,
+) -> AnyView {
+    let finding = |(name, status): (&'static str, Status)| view! { <dt>{name}</dt><dd>{status_text(status, "")}</dd> };
+    let findings = [("Speed", speed), ("Space", space), ("Written", writes)];
+
+    view! {
+        <section class="card disk-verdict" aria-label="Verdict">
+            <h2>{status_text(headline, "")}</h2>
+            <dl>{findings.into_iter().map(finding).collect_view()}</dl>
+        </section>
+    }
+    .into_any()
 }
 
-fn disk(member: &MemberReport<DiskReport>, stalled: &[MemberId]) -> Option<AnyView> {
+fn disk(
+    member: &MemberReport<DiskReport>,
+    stalled: &[MemberId],
+    day: Option<&HistoryResponse>,
+) -> Option<AnyView> {
     let (disk, name) = (member.report()?, member_name(member));
     let [own, others] = usage(disk);
     // As in `df`, the blocks that are reserved for root are neither used nor free.
@@ -150,14 +198,9 @@ fn disk(member: &MemberReport<DiskReport>, stalled: &[MemberId]) -> Option<AnyVi
     } else {
         fsync
     };
-    let is_long = latest
-        .as_ref()
-        .is_some_and(|latest| latest.time().span_ms >= DAILY_SPAN_MIN_MS);
-    let written = recorded.filter(|_| is_long).and_then(|own| {
-        own.max("", "", &|point| Some(point.written_bytes_per_s))
-            .mean()
-    });
-    let daily = written.map(|per_s| format::bytes((per_s * DAY_S) as u64));
+    let daily = day
+        .and_then(|day| written_per_day(day, member.member_id))
+        .map(format::bytes);
     let cell = |text: Option<String>| view! { <td class="number wide-only">{text.unwrap_or_else(|| "–".to_owned())}</td> };
 
     let row = view! {

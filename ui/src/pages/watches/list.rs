@@ -28,20 +28,24 @@ pub(super) fn WatchList() -> impl IntoView {
     let confirm = ConfirmContext::provide();
 
     let refresh = RwSignal::new(0);
-    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| {
-        api::get(endpoints::ListWatches)
+    let state = use_polled_value(Memo::new(|_| ()), refresh, |()| async {
+        let watches = api::get(endpoints::ListWatches).await?;
+        Ok((watches, api::get(endpoints::ListDeliveries).await?))
     });
     poll_while_mounted(refresh, REFRESH_MS);
     let status = last_response::status(state);
     let response = last_response::response(state);
     let cluster = Memo::new(move |before: Option<&ClusterWatches>| {
-        let reports = response.get().unwrap_or_default();
+        let response = response.get().unwrap_or_default();
+        let (reports, deliveries) = &*response;
         let polled_ms = status.get_untracked().requested_ms.unwrap_or_default();
-        ClusterWatches::merge(
-            &reports,
+        let mut cluster = ClusterWatches::merge(
+            reports,
             polled_ms,
             before.unwrap_or(&ClusterWatches::default()),
-        )
+        );
+        cluster.deliveries.clone_from(deliveries);
+        cluster
     });
 
     let query = use_query();
@@ -58,8 +62,13 @@ pub(super) fn WatchList() -> impl IntoView {
 
     let missing = Memo::new(move |_| cluster.with(|cluster| cluster.missing.clone()));
     let total = Memo::new(move |_| cluster.with(|cluster| cluster.total));
-    let has_watches =
-        Memo::new(move |_| cluster.with(|cluster| cluster.total > 0 || !cluster.churn.is_empty()));
+    let has_watches = Memo::new(move |_| {
+        cluster.with(|cluster| {
+            cluster.total > 0
+                || !cluster.churn.is_empty()
+                || !groups::rows(cluster, Grouping::ByKey, "").is_empty()
+        })
+    });
     let empty = move || {
         let title = if missing.with(Vec::is_empty) {
             "No active watches"
@@ -76,7 +85,7 @@ pub(super) fn WatchList() -> impl IntoView {
     };
 
     view! {
-        <PageHeader help="What clients are watching, and whether events are waiting to be sent to them."><SpanTabs/></PageHeader>
+        <PageHeader help="Who watches which keys, and whether the latest change was delivered to them."><SpanTabs/></PageHeader>
         <PolledView status refresh lines=6>
             <MissingMembers missing/>
             <Tiles cluster/>

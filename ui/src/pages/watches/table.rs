@@ -1,18 +1,21 @@
 //! Table of watches, whose rows expand into the clients' connections.
 
 use kvorum_admin_api::ByteString;
+use kvorum_admin_api::deliveries::LatestChange;
 use kvorum_admin_api::format;
 use kvorum_ui_logic::changes_url::ChangesUrl;
 use kvorum_ui_logic::charts::plot::TimeRange;
 use kvorum_ui_logic::components::dialogs::confirm::Confirmation;
 use kvorum_ui_logic::pages::watches::cluster::WatchLine;
+use kvorum_ui_logic::pages::watches::delivery::DELIVERED_HELP;
 use kvorum_ui_logic::pages::watches::groups::{Grouping, Row};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
 use crate::api;
 use crate::auth::use_auth;
-use crate::components::{ConfirmContext, Menu, scaled_sparkline};
+use crate::components::{ConfirmContext, Menu, scaled_sparkline, status_text};
+use crate::time_zone;
 
 /// Number of rows, and of parts of a row, that are shown. The filter finds the others.
 const ROWS_MAX: usize = 100;
@@ -69,9 +72,10 @@ pub(super) fn WatchTable(
                     <tr>
                         <th scope="col">{heading("Watched", "Client")}</th>
                         <th scope="col" class="wide-only">{heading("Clients", "Watched")}</th>
-                        <th scope="col" class="number">"Watchers"</th>
-                        <th scope="col" class="number wide-only">"Changes per second"</th>
-                        <th scope="col">"State"</th>
+                        <th scope="col" class="number wide-only">"Watchers"</th>
+                        <th scope="col" class="latest">"Latest change"</th>
+                        <th scope="col" title=DELIVERED_HELP>{heading("Delivered to", "State")}</th>
+                        <th scope="col" class="number wide-only">"Changes/s"</th>
                         <th scope="col"><span class="sr-only">"Actions"</span></th>
                     </tr>
                 </thead>
@@ -130,13 +134,20 @@ fn Group(row: Memo<Row>, peak: Memo<f64>) -> impl IntoView {
 
 /// Renders all cells of a row but the first.
 fn cells(row: Memo<Row>, peak: Memo<f64>) -> AnyView {
-    let problem = Memo::new(move |_| row.with(|row| row.problem.clone()));
-    let state = move || match problem.get() {
-        Some(problem) => {
-            view! { <span class="badge" data-level="warning">{problem}</span> }.into_any()
+    let state = Memo::new(move |_| row.with(|row| (row.delivery.clone(), row.problem.clone())));
+    let state = move || match state.get() {
+        (None, None) => {
+            view! { <span class="muted" title=NO_BACKLOG_HELP>"no backlog"</span> }.into_any()
         }
-        None => view! { <span class="muted" title=NO_BACKLOG_HELP>"no backlog"</span> }.into_any(),
+        (delivery, problem) => {
+            let delivery = delivery.map(|status| status_text(status, DELIVERED_HELP));
+            let problem = problem
+                .map(|problem| view! { <span class="badge" data-level="warning">{problem}</span> });
+            (delivery, problem).into_any()
+        }
     };
+    let latest = Memo::new(move |_| row.with(|row| row.latest.clone()));
+    let latest = move || latest.get().map(latest_change);
     let rate = move || {
         row.with(|row| {
             row.rates
@@ -148,12 +159,21 @@ fn cells(row: Memo<Row>, peak: Memo<f64>) -> AnyView {
 
     view! {
         <td class="wide-only detail">{move || row.with(|row| row.detail.clone())}</td>
-        <td class="number">{move || format::count(row.with(|row| row.watches))}</td>
+        <td class="number wide-only">{move || format::count(row.with(|row| row.watches))}</td>
+        <td class="latest">{latest}{move || row.with(|row| row.position.clone())}</td>
+        <td class="state">{state}</td>
         <td class="number wide-only"><span class="rate">{move || row.with(|row| trend(&row.rates, peak.get()))}<span>{rate}</span></span></td>
-        <td>{state}</td>
         <td class="row-actions">{actions(row)}</td>
     }
     .into_any()
+}
+
+fn latest_change((change, href): (LatestChange, String)) -> AnyView {
+    let author = change.author.map(|author| format!(" by {author}"));
+    let time = change
+        .unix_ms
+        .map(|unix_ms| format!(", {}", time_zone::short(unix_ms)));
+    view! { <a href=href>{format!("Revision {}", format::signed(change.revision))}</a>{author}{time} }.into_any()
 }
 
 /// Draws the values of the polls since the page was opened.

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kvorum_admin_api::deliveries::Deliveries;
 use kvorum_admin_api::{
     ByteString, ClientOrigin, MemberId, MemberReport, WatchReport, WatchSummary, format,
 };
@@ -32,6 +33,7 @@ pub struct ClusterWatches {
     pub churn: BTreeMap<ClientOrigin, u64>,
     /// Name of each member that did not respond, with the reason.
     pub missing: Vec<(String, String)>,
+    pub deliveries: Deliveries,
 }
 
 /// Like watches of one client, and the member that serves them.
@@ -155,7 +157,7 @@ fn push(trend: &mut Vec<f64>, value: f64) {
 }
 
 /// Formats a watch's key range. A prefix ends with `*`, and the folder of several single keys with an ellipsis.
-fn describe_range(watch: &WatchSummary) -> String {
+pub(super) fn describe_range(watch: &WatchSummary) -> String {
     let text = |part: &ByteString| {
         let more = if watch.is_range_truncated { "…" } else { "" };
         bytes::escaped(&part.bytes()) + more

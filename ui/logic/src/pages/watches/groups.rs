@@ -3,9 +3,14 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use kvorum_admin_api::deliveries::{Deliveries, LatestChange, WatchedRange, WatchingInstance};
 use kvorum_admin_api::format;
 
 use super::cluster::{ClusterWatches, WatchLine};
+use super::delivery;
+use crate::changes_url::ChangesUrl;
+use crate::components::status::Status;
+use crate::text::bytes;
 use crate::text::client_name::describe_client;
 
 /// Number of identical watches from one address that suggests a leak.
@@ -39,6 +44,19 @@ pub struct Row {
     pub parts: Vec<Self>,
     /// The watches of a part.
     pub line: Option<WatchLine>,
+    /// The latest change of a watched range, with the URL of the range's changes.
+    pub latest: Option<(LatestChange, String)>,
+    /// For an instance, how far events were delivered, and through which member.
+    pub position: String,
+    /// To whom the latest change was delivered.
+    pub delivery: Option<Status>,
+}
+
+impl Row {
+    fn needs_attention(&self) -> bool {
+        let delivery = self.delivery.as_ref();
+        self.problem.is_some() || delivery.is_some_and(|status| status.level == "warning")
+    }
 }
 
 /// Groups the watches that match `filter`. Rows with a problem come first, then the largest.
@@ -73,9 +91,122 @@ pub fn rows(cluster: &ClusterWatches, grouping: Grouping, filter: &str) -> Vec<R
 
     let group = |(name, lines): (String, Vec<&WatchLine>)| group(cluster, grouping, name, &lines);
     let mut rows: Vec<_> = groups.into_iter().map(group).collect();
+    if grouping == Grouping::ByKey {
+        for range in &cluster.deliveries.ranges {
+            add_delivery(&mut rows, range, &cluster.deliveries, &is_match);
+        }
+    }
+
     // The sort is stable, so ties stay in name order, and rows do not move between polls.
-    rows.sort_by_key(|row| Reverse((row.problem.is_some(), row.watches)));
+    rows.sort_by_key(|row| Reverse((row.needs_attention(), row.watches)));
     rows
+}
+
+/// Replaces the parts of a range's row with its instances. Adds the row if all of them are gone and have missed a change.
+fn add_delivery(
+    rows: &mut Vec<Row>,
+    range: &WatchedRange,
+    all: &Deliveries,
+    is_match: &dyn Fn(&str) -> bool,
+) {
+    let Some(latest) = &range.latest else {
+        return;
+    };
+    let name = delivery::range_name(range);
+    let mut instances = delivery::instances(range, latest.revision);
+    instances.retain(|(instance, _)| {
+        [
+            &name,
+            &instance.user,
+            &instance.address,
+            &instance.member_name,
+        ]
+        .iter()
+        .any(|text| is_match(text))
+    });
+
+    // The table folds many single keys into one row, and combines the addresses that a filter may name.
+    let is_wanted = instances
+        .iter()
+        .any(|(instance, _)| match instance.gone_ms {
+            Some(_) => instance.delivered_revision < latest.revision,
+            None => range.range_end.is_some(),
+        });
+    if is_wanted && !rows.iter().any(|row| row.name == name) {
+        rows.push(Row {
+            id: name.clone(),
+            name: name.clone(),
+            detail: list(
+                instances
+                    .iter()
+                    .map(|(instance, _)| client_name(instance))
+                    .collect(),
+            ),
+            watches: instances.iter().map(|(instance, _)| instance.watches).sum(),
+            ..Row::default()
+        });
+    }
+    let Some(row) = rows.iter_mut().find(|row| row.name == name) else {
+        return;
+    };
+
+    if !instances.is_empty() {
+        let watches = std::mem::take(&mut row.parts);
+        row.parts = instances
+            .into_iter()
+            .map(|(instance, status)| instance_part(instance, status, &watches))
+            .collect();
+    }
+    // The status already counts the instances that are behind.
+    if range.instances.iter().any(|instance| {
+        instance.is_lagging
+            && instance.gone_ms.is_none()
+            && instance.delivered_revision < latest.revision
+    }) {
+        row.problem = None;
+    }
+
+    let key = range.key.bytes();
+    let prefix = if key == [0] { &[][..] } else { &key };
+    row.latest = Some((latest.clone(), ChangesUrl::under(prefix).href()));
+    row.delivery = Some(delivery::summary(range, latest.revision, all.is_complete));
+}
+
+/// `watches` are the parts for the open watches of the range, through which one can be canceled.
+fn instance_part(instance: &WatchingInstance, status: Status, watches: &[Row]) -> Row {
+    let own = watches.iter().find(|part| {
+        part.line.as_ref().is_some_and(|WatchLine { watch, .. }| {
+            watch.addresses == 1
+                && (&watch.client.user, &watch.client.address)
+                    == (&instance.user, &instance.address)
+        })
+    });
+
+    Row {
+        id: format!("{}\n{}", instance.user, instance.address),
+        name: instance.address.clone(),
+        detail: bytes::escaped(instance.user.as_bytes()),
+        watches: instance.watches,
+        position: format!(
+            "up to revision {} · via {}",
+            format::signed(instance.delivered_revision),
+            instance.member_name
+        ),
+        problem: own
+            .filter(|_| !instance.is_lagging)
+            .and_then(|part| part.problem.clone()),
+        delivery: Some(status),
+        ..own.cloned().unwrap_or_default()
+    }
+}
+
+fn client_name(instance: &WatchingInstance) -> String {
+    let name = if instance.user.is_empty() {
+        &instance.address
+    } else {
+        &instance.user
+    };
+    bytes::escaped(name.as_bytes())
 }
 
 fn group(cluster: &ClusterWatches, grouping: Grouping, name: String, lines: &[&WatchLine]) -> Row {
@@ -121,7 +252,7 @@ fn group(cluster: &ClusterWatches, grouping: Grouping, name: String, lines: &[&W
         rates: combined_rates(lines),
         problem,
         parts,
-        line: None,
+        ..Row::default()
     }
 }
 
@@ -153,8 +284,8 @@ fn part(cluster: &ClusterWatches, grouping: Grouping, line: &WatchLine) -> Row {
         watches: watch.watches,
         rates: line.rates.clone(),
         problem,
-        parts: Vec::new(),
         line: Some(line.clone()),
+        ..Row::default()
     }
 }
 
@@ -206,6 +337,7 @@ mod tests {
     use kvorum_admin_api::WatchSummary;
 
     use super::super::cluster::tests::{report, watch};
+    use super::super::delivery::tests::range;
     use super::*;
 
     fn cluster() -> ClusterWatches {
@@ -252,6 +384,40 @@ mod tests {
                 "/orders/* | billing, shop | 201 | [5.0] | identical watches; possibly a leak",
                 "/flags/* | shop | 1 | [1.0] | 1 behind by 40 revisions",
             ]
+        );
+    }
+
+    #[test]
+    fn range_lists_its_instances_even_if_all_are_gone() {
+        let mut cluster = cluster();
+        cluster.deliveries.is_complete = true;
+        cluster.deliveries.ranges = vec![
+            range("/config/", &[(1, 9, true)]),
+            range("/flags/", &[(1, 10, false), (1, 5, false)]),
+            range("/unchanged/", &[(1, 10, true)]),
+        ];
+
+        let describe = |row: &Row| {
+            (
+                row.name.clone(),
+                row.delivery.clone().map(|status| status.text),
+            )
+        };
+        let text = |name: &str, status: &str| (name.to_owned(), Some(status.to_owned()));
+        let all = rows(&cluster, Grouping::ByKey, "");
+        assert_eq!(
+            Vec::from_iter(all[1..].iter().map(describe)),
+            [
+                text("/flags/*", "1 of 2 instances, 1 behind"),
+                text("/config/*", "0 of 1 instance, 1 gone")
+            ]
+        );
+
+        let filtered = rows(&cluster, Grouping::ByKey, "10.0.0.1");
+        let parts = filtered.iter().flat_map(|row| &row.parts);
+        assert_eq!(
+            Vec::from_iter(parts.map(describe)),
+            [text("10.0.0.1", "Not delivered: behind")]
         );
     }
 

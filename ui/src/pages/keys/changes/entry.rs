@@ -10,6 +10,7 @@ use kvorum_ui_logic::pages::keys::changes::{history_href, parent, title};
 use kvorum_ui_logic::text::bytes;
 use leptos::prelude::*;
 
+use super::delivery::deliveries;
 use crate::auth::use_auth;
 use crate::components::{ErrorView, Icon, Skeleton};
 use crate::pages::keys::past::Past;
@@ -73,6 +74,7 @@ fn content(url: Memo<ChangesUrl>, detail: &ChangeDetail) -> AnyView {
         </header>
         <div class="diffs">
             {note.map(|note| view! { <p class="callout">{sentence(&note)}</p> })}
+            {deliveries(detail)}
             {sections}
             {(unlisted > 0).then(|| view! {
                 <p class="empty-text">{format::plural(unlisted, "more key is", "more keys are")}" not shown."</p>

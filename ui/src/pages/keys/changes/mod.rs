@@ -1,5 +1,6 @@
 //! Changes page: who changed what under a folder, with the diffs of one entry, and the way to roll it back.
 
+mod delivery;
 mod entry;
 mod list;
 mod toolbar;
