@@ -11,9 +11,10 @@ const VISIBLE_SPACE: char = '␣';
 
 /// Number of bytes that are shown of a value, or of each side of a difference.
 const EXCERPT_BYTES: usize = 36;
-/// Number of equal bytes that are shown before a difference: of its word, and of the line before that word.
-const WORD_BYTES: usize = 20;
-const CONTEXT_BYTES: usize = 28;
+/// Number of equal bytes that are shown before a difference in a long value.
+const LEAD_BYTES: usize = 20;
+/// Maximum length of a field's name.
+const NAME_BYTES_MAX: usize = 40;
 
 /// Formats bytes unambiguously on one line. Escapes what is not UTF-8, what is invisible, backslashes, and a Greek or
 /// Cyrillic letter beside a Latin one. A space at either end or beside another one becomes `␣`.
@@ -102,45 +103,42 @@ pub(super) fn difference_from(first_line: u64, before: &[u8], after: &[u8], arro
         return SAME_VALUE.to_owned();
     }
 
-    // Widen what differs to whole words.
+    let line_feeds = |part: &[u8]| part.iter().filter(|byte| **byte == b'\n').count() as u64;
     let (prefix, suffix) = common_ends(before, after);
-    let ends_word = |byte: &u8| b" \n\",={}[]".contains(byte);
-    let start = start_after(before, prefix, WORD_BYTES, |byte| {
-        ends_word(byte) || *byte == b':'
-    });
+    let (name, value_start) = field_at(before, prefix);
+
+    // Both sides show the same part of their value: all of the field, or of a short line that is not a field.
+    let is_short_line = |value: &[u8]| value.len() <= EXCERPT_BYTES && !value.contains(&b'\n');
+    let is_whole = name.is_none() && is_short_line(before) && is_short_line(after);
+    let field_ends: &[u8] = if name.is_some() { b"\n\",}]" } else { b"\n" };
     let tail = &before[before.len() - suffix..];
-    let unchanged = suffix - tail.iter().position(ends_word).unwrap_or(suffix);
+    let field_end = tail.iter().position(|byte| field_ends.contains(byte));
+    let unchanged = suffix - field_end.unwrap_or(suffix);
+
+    let longest_end = before.len().max(after.len()) - unchanged;
+    let start = if longest_end - value_start <= EXCERPT_BYTES {
+        value_start
+    } else {
+        value_start.max(char_start(before, prefix.saturating_sub(LEAD_BYTES)))
+    };
     let changed = [before, after].map(|value| &value[start..value.len() - unchanged]);
 
     // If both sides continue in another field or line, they would repeat all that lies between two changes.
     let first_fields = changed.map(|part| first_field(part, prefix - start));
     let ([old, new], more) = match first_fields {
-        [Some(old), Some(new)] if old != new => ([old, new].map(excerpt), ", …"),
+        [Some(old), Some(new)] if old != new && !is_whole => ([old, new].map(excerpt), ", …"),
         _ => (changed.map(excerpt), ""),
     };
 
-    let line = first_line
-        + before[..start]
-            .iter()
-            .filter(|byte| **byte == b'\n')
-            .count() as u64;
-    let mut text = if line > 1 {
-        format!("line {line}: ")
-    } else {
-        String::new()
+    let mut text = match first_line + line_feeds(&before[..start]) {
+        1 => String::new(),
+        line => format!("line {line}: "),
     };
-
-    // What precedes them in the line or field usually has its name.
-    let context =
-        &before[start_after(before, start, CONTEXT_BYTES, |byte| b"\n,{".contains(byte))..start];
-    if context.len() >= CONTEXT_BYTES {
-        text.push('…');
+    if let Some(name) = name {
+        let _ = write!(text, "{}: ", escaped(name).replace('"', ""));
     }
-    let name = escaped(context.trim_ascii()).replace('"', "");
-    let is_separate = !name.is_empty()
-        && (context.ends_with(b" ") || context.contains(&b'"') && name.ends_with(':'));
-    let space = if is_separate { " " } else { "" };
-    let _ = write!(text, "{name}{space}{old} {arrow} {new}");
+    let cut = if start > value_start { "…" } else { "" };
+    let _ = write!(text, "{cut}{old} {arrow} {cut}{new}");
 
     // Many letters look like one of another script.
     let first = |value: &[u8]| value[prefix..].utf8_chunks().next()?.valid().chars().next();
@@ -163,16 +161,32 @@ fn first_field(part: &[u8], from: usize) -> Option<&[u8]> {
     Some(&part[..from + length])
 }
 
-/// Returns the position after the last separator before `end`, or else about `distance` bytes before it.
-fn start_after(
-    value: &[u8],
-    end: usize,
-    distance: usize,
-    is_separator: impl Fn(&u8) -> bool,
-) -> usize {
-    let earliest = char_start(value, end.saturating_sub(distance));
-    let separator = value[earliest..end].iter().rposition(is_separator);
-    earliest + separator.map_or(0, |position| position + 1)
+/// Returns the name of the JSON or YAML field at `position`, and the start of its value. Outside a field, that is the
+/// start of the line, after its indentation.
+fn field_at(value: &[u8], position: usize) -> (Option<&[u8]>, usize) {
+    let start_after = |separators: &[u8]| {
+        let separator = value[..position]
+            .iter()
+            .rposition(|byte| separators.contains(byte));
+        separator.map_or(0, |separator| separator + 1)
+    };
+    let skip = |from: usize, skipped: &[u8]| {
+        let rest = value[from..position].iter();
+        from + rest.take_while(|byte| skipped.contains(byte)).count()
+    };
+
+    // A colon inside a word, as in a URL, ends no name.
+    let field = skip(start_after(b"\n,{"), b" \t");
+    let ends_name = |pair: &[u8]| pair == b": " || pair == b"\":";
+    let name_end = value[field..position].windows(2).position(ends_name);
+    match (name_end, start_after(b"\n")) {
+        (Some(length @ 1..=NAME_BYTES_MAX), _) => {
+            let name = &value[field..field + length];
+            (Some(name), skip(field + length + 2, b" \""))
+        }
+        (_, 0) => (None, 0),
+        (_, line) => (None, skip(line, b" \t")),
+    }
 }
 
 /// Returns the number of equal bytes at the start of two values, in whole characters, and at the end of the rest.
@@ -289,6 +303,34 @@ mod tests {
                 "a: 30 → 45, …",
             ),
             ("a: 1\nb: 1\n", "a: 10\nb: 2\n", "a: 1 → 10, …"),
+            (
+                "https://a/v1",
+                "https://a/v2",
+                "https://a/v1 → https://a/v2",
+            ),
+            ("db:5432", "db:5433", "db:5432 → db:5433"),
+            ("10:30 UTC", "10:45 UTC", "10:30 UTC → 10:45 UTC"),
+            ("a,b,c", "a,x,c", "a,b,c → a,x,c"),
+            (
+                "A=1\nPORT=80\n",
+                "A=1\nPORT=81\n",
+                "line 2: PORT=80 → PORT=81",
+            ),
+            (
+                r#"{"url": "https://a/v1", "b": 1}"#,
+                r#"{"url": "https://a/v2", "b": 1}"#,
+                "url: https://a/v1 → https://a/v2",
+            ),
+            (
+                "say: good day all",
+                "say: good night all",
+                "say: good day all → good night all",
+            ),
+            (
+                "https://shop.example.com/checkout/api/v1",
+                "https://shop.example.com/checkout/api/v2",
+                "…e.com/checkout/api/v1 → …e.com/checkout/api/v2",
+            ),
             ("a,b", "a\nb", "a,b → a\\nb"),
             ("o", "\u{43e}", "o → \u{43e} (U+006F, U+043E)"),
         ] {
