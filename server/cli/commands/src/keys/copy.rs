@@ -76,9 +76,13 @@ impl CopyArgs {
             "nothing was written: all keys have a lease, or are left out"
         );
         self.plan.confirm("Write these keys?", "written")?;
+        let is_rename = matches!(request.source, KeySource::Rename(_));
+        let unmoved = plan.describe_unmoved(&[]).filter(|_| is_rename);
+
         let change = apply(&client, request, &plan)?;
-        self.plan
-            .json
-            .render(&change, |change| format!("Done: {}.\n", counts(change)))
+        self.plan.json.render(&change, |change| match &unmoved {
+            Some(unmoved) => format!("Partly renamed: {}. {unmoved}\n", counts(change)),
+            None => format!("Done: {}.\n", counts(change)),
+        })
     }
 }

@@ -342,6 +342,26 @@ impl KeyPlan {
             .collect()
     }
 
+    /// Says how many keys a rename leaves behind, and why, if `deselected` are left out. `None` if it moves all of them.
+    #[must_use]
+    pub fn describe_unmoved(&self, deselected: &[ByteString]) -> Option<String> {
+        let left_out = self.select(&[]).keys - self.select(deselected).keys;
+        let all = [
+            (self.leased, "because of a lease"),
+            (self.keep, "because the new name exists"),
+            (self.excluded + left_out, "left out"),
+        ];
+        let total: u64 = all.iter().map(|(keys, _)| keys).sum();
+        let reasons: Vec<_> = all
+            .iter()
+            .filter(|(keys, _)| *keys > 0)
+            .map(|(keys, reason)| format!("{} {reason}", format::count(*keys)))
+            .collect();
+
+        let keys = format::plural(total, "key keeps its", "keys keep their");
+        (total > 0).then(|| format!("{keys} old name: {}.", reasons.join(", ")))
+    }
+
     /// Counts the keys that need no decision, such as `249 unchanged, 2 with a lease left alone`. Empty for none.
     #[must_use]
     pub fn describe_untouched(&self) -> String {

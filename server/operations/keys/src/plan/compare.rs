@@ -202,7 +202,11 @@ impl<'a> Comparison<'a> {
 
     async fn compare(&self, wanted: Wanted) -> Result<Compared, AdminError> {
         let current = self.reader.get(&wanted.key, self.revision).await?;
-        if wanted.is_leased || current.as_ref().is_some_and(|current| current.lease != 0) {
+        if wanted.is_leased {
+            let origin = wanted.origin.map(|(origin, _)| origin);
+            return Ok(Compared::Leased(origin.unwrap_or(wanted.key)));
+        }
+        if current.as_ref().is_some_and(|current| current.lease != 0) {
             return Ok(Compared::Leased(wanted.key));
         }
 
