@@ -4,8 +4,8 @@
 use kvorum_admin::{Actor, Admin, queries};
 use kvorum_admin_api::queries::LeasesQuery;
 use kvorum_admin_api::{
-    ByteString, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal, LeaseReport,
-    LockReport, MemberReport, MemberResponse, format,
+    ByteString, ClientOrigin, Empty, ErrorCode, GrantLeaseRequest, LeaseId, LeaseRef, LeaseRenewal,
+    LeaseReport, LockReport, MemberReport, MemberResponse, format,
 };
 use kvorum_keys::inspect::Inspector;
 use kvorum_keys::store::CountedWrite;
@@ -96,24 +96,32 @@ async fn report(
     let mut report = query_leader(&console.admin, auth_info, ids).await?;
     let ids = report.leases.iter().map(|lease| lease.id.0).collect();
 
-    // Renewals and cluster-wide totals reveal other clients, so they require read access to all keys.
-    let renewals = match console.store.check_read_all(auth_info.clone()) {
-        Ok(()) => {
-            console
-                .admin
-                .queries
-                .query_all(queries::LeaseRenewals { ids })
-                .await
-        }
-        Err(_) => {
-            let visible = || report.leases.iter();
-            report.overdue = visible().filter(|lease| lease.is_overdue).count() as u64;
-            report.keys = visible().map(|lease| lease.key_count).sum();
-            Vec::new()
-        }
-    };
-    add_renewals(&mut report, renewals);
+    let renewals = console
+        .admin
+        .queries
+        .query_all(queries::LeaseRenewals { ids });
+    add_renewals(&mut report, renewals.await);
+
+    if console.store.check_read_all(auth_info.clone()).is_err() {
+        hide_other_clients(&mut report, auth_info.user_name());
+    }
     Ok(report)
+}
+
+/// Removes what reveals the clients of other users: who renews a lease, and the totals of the leases that are not listed.
+fn hide_other_clients(report: &mut LeaseReport, user: Option<&str>) {
+    let visible = || report.leases.iter();
+    report.overdue = visible().filter(|lease| lease.is_overdue).count() as u64;
+    report.keys = visible().map(|lease| lease.key_count).sum();
+
+    let renewals = report
+        .leases
+        .iter_mut()
+        .filter_map(|lease| lease.renewal.as_mut());
+    for renewal in renewals.filter(|renewal| Some(&*renewal.client.user) != user) {
+        renewal.client = ClientOrigin::default();
+        renewal.is_client_hidden = true;
+    }
 }
 
 /// Adds each lease's latest renewal across all members. Sorts overdue leases first and the rest by ID, so that rows do

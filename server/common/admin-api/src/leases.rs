@@ -50,6 +50,9 @@ pub struct LeaseSummary {
 pub struct LeaseRenewal {
     /// Client that renewed it.
     pub client: ClientOrigin,
+    /// True if `client` is empty, because it is another user's and this user may not read all keys.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_client_hidden: bool,
     /// Name of the member that the client was connected to.
     pub member_name: String,
     /// Time since the renewal, in milliseconds.

@@ -94,6 +94,11 @@ async fn lists_leases_with_renewals_overdue_first() {
         locks.locks[0].queue[1].lease, None,
         "it has a key that bob may not read"
     );
+
+    let holder = locks.locks[0].queue[0].lease.as_ref();
+    let renewal = holder.and_then(|lease| lease.renewal.as_ref());
+    let renewal = renewal.expect("bob sees that the lease is renewed");
+    assert!(renewal.is_client_hidden && renewal.client.user.is_empty());
 }
 
 #[tokio::test]

@@ -36,6 +36,7 @@ impl Inspector {
                     user: client.user,
                     user_agent: client.user_agent,
                 },
+                is_client_hidden: false,
                 member_name: self.handle.identity().name.clone(),
                 age_ms: now_ms.saturating_sub(renewal.at_ms),
             }

@@ -68,7 +68,11 @@ pub fn client(lease: &LeaseSummary) -> Cell {
     let Some(renewal) = &lease.renewal else {
         return Cell::Text("–".to_owned(), "no renewal recorded".to_owned());
     };
-    let (name, rest) = describe_client(&renewal.client);
+    let (name, rest) = if renewal.is_client_hidden {
+        ("another user's client".to_owned(), String::new())
+    } else {
+        describe_client(&renewal.client)
+    };
     let age = format::duration(renewal.age_ms);
     let at = format!("via {}, {age} ago", renewal.member_name);
     let parts = [rest, at].into_iter().filter(|part| !part.is_empty());
@@ -77,7 +81,10 @@ pub fn client(lease: &LeaseSummary) -> Cell {
 
 /// Returns the name of the client that last renewed the lease, if known.
 pub(super) fn client_name(lease: &LeaseSummary) -> Option<String> {
-    let renewal = lease.renewal.as_ref();
+    let renewal = lease
+        .renewal
+        .as_ref()
+        .filter(|renewal| !renewal.is_client_hidden);
     renewal.map(|renewal| describe_client(&renewal.client).0)
 }
 
@@ -187,12 +194,25 @@ mod tests {
                 user: "billing".into(),
                 user_agent: String::new(),
             },
+            is_client_hidden: false,
             member_name: "a".into(),
             age_ms: 48_000,
         });
         assert_eq!(
             client(&overdue),
             text("billing", "10.0.0.7 · via a, 48 s ago")
+        );
+
+        let hidden = LeaseSummary {
+            renewal: overdue.renewal.clone().map(|renewal| LeaseRenewal {
+                is_client_hidden: true,
+                ..renewal
+            }),
+            ..overdue.clone()
+        };
+        assert_eq!(
+            client(&hidden),
+            text("another user's client", "via a, 48 s ago")
         );
 
         let links = vec![("a/b".into(), "/keys?key=a/b".into())];
