@@ -85,6 +85,7 @@ mod tests {
             user: "ada".into(),
             is_root: true,
             readable: Vec::new(),
+            readable_ranges: Vec::new(),
             has_password: true,
             expires_unix_ms: 0,
         };

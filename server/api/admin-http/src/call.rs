@@ -6,6 +6,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::http::HeaderMap;
 use kvorum_keys::bulk::Requester;
+use kvorum_keys::store::KeyStore;
 use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::kvorumpb::AuditEvent;
 
@@ -20,6 +21,20 @@ pub(crate) struct Call {
     pub(crate) headers: HeaderMap,
     /// The file of an upload.
     pub(crate) body: Body,
+}
+
+/// Returns the store from which a request reads the keys under `prefix`, given its parameter `only_readable`.
+pub(crate) fn store_for(
+    console: &ConsoleState,
+    caller: &ConsoleCaller,
+    prefix: &[u8],
+    only_readable: bool,
+) -> Result<KeyStore, AdminError> {
+    if only_readable {
+        console.store.only_readable(caller.auth_info(), prefix)
+    } else {
+        Ok(console.store.clone())
+    }
 }
 
 /// Returns the caller as the author of a bulk operation, which ends with the caller's session.

@@ -49,6 +49,7 @@ fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionS
         },
         ConsoleCaller::SignedIn(user) => {
             let known = users.user(&user.session.user);
+            let ranges = |access| granted_ranges(&users, known.filter(|_| !user.is_root), access);
             SessionState::SignedIn {
                 user: user.session.user.clone(),
                 is_root: user.is_root,
@@ -58,11 +59,8 @@ fn state(gate: &Gate, caller: &ConsoleCaller, peer: &ConnectionInfo) -> SessionS
                 } else {
                     readable_prefixes(&users, known)
                 },
-                writable: if user.is_root {
-                    Vec::new()
-                } else {
-                    writable_ranges(&users, known)
-                },
+                readable_ranges: ranges(Type::Read),
+                writable: ranges(Type::Write),
                 expires_unix_ms: user.session.expires().unix_ms(),
             }
         }
@@ -74,7 +72,7 @@ fn covers_all_keys(permission: &Permission) -> bool {
     permission.key[..] == [0] && permission.range_end[..] == [0]
 }
 
-/// Returns the prefixes and single keys that a user may read. Other ranges cannot be listed, so they are omitted.
+/// Returns the prefixes and single keys that a user may read. Other ranges are omitted.
 fn readable_prefixes(users: &AuthStore, user: Option<&User>) -> Vec<ByteString> {
     let roles = user.into_iter().flat_map(|user| &user.roles);
     let permissions = roles.filter_map(|role| users.permissions(role).ok());
@@ -95,19 +93,19 @@ fn readable_prefixes(users: &AuthStore, user: Option<&User>) -> Vec<ByteString> 
     prefixes.collect()
 }
 
-/// Returns the ranges that a user may write.
-fn writable_ranges(users: &AuthStore, user: Option<&User>) -> Vec<KeyRange> {
+/// Returns the ranges that a user may read, or write.
+fn granted_ranges(users: &AuthStore, user: Option<&User>, access: Type) -> Vec<KeyRange> {
     let roles = user.into_iter().flat_map(|user| &user.roles);
     let permissions = roles.filter_map(|role| users.permissions(role).ok());
-    let writable = permissions
+    let granted = permissions
         .flatten()
-        .filter(|permission| permission.perm_type() != Type::Read);
+        .filter(|permission| [access, Type::Readwrite].contains(&permission.perm_type()));
     let range = |permission: Permission| KeyRange {
         key: ByteString::new(&permission.key),
         range_end: (!permission.range_end.is_empty())
             .then(|| ByteString::new(&permission.range_end)),
     };
-    writable.map(range).collect()
+    granted.map(range).collect()
 }
 
 /// Returns the response that sets the cookie and describes the session.

@@ -54,6 +54,9 @@ pub enum SessionState {
         has_password: bool,
         /// Prefixes and keys that the user may read; an empty prefix means all keys. Empty for the root role.
         readable: Vec<ByteString>,
+        /// Ranges that the user may read. Empty for the root role.
+        #[serde(default)]
+        readable_ranges: Vec<KeyRange>,
         /// Ranges that the user may write. Empty for the root role.
         writable: Vec<KeyRange>,
         /// Absolute expiry time of the session, in Unix milliseconds.

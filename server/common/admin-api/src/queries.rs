@@ -224,6 +224,9 @@ pub struct KeysQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Leaves out the keys that the user may not read. By default, the whole prefix must be readable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_readable: bool,
     /// Delimiter that groups keys into folders, such as `/`. By default, keys are not grouped.
     pub delimiter: Option<String>,
     /// Start of the page: `next_cursor` from the previous page, or any key as base64.
@@ -250,6 +253,9 @@ pub struct ExportQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Leaves out the keys that the user may not read. By default, the whole prefix must be readable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_readable: bool,
     /// Revision to read at; 0 for the latest.
     #[cfg_attr(feature = "openapi", param(minimum = 0))]
     pub revision: Option<i64>,
@@ -292,6 +298,9 @@ pub struct ChangesQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Leaves out the keys that the user may not read. By default, the whole prefix must be readable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_readable: bool,
     /// Selects the changes of one user, or `local`, `anonymous`, `lease expired` or `imported`.
     pub author: Option<String>,
     /// Selects the changes before this revision: `next` from the previous page.
@@ -312,6 +321,9 @@ pub struct ChangeQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Leaves out the keys that the user may not read. By default, the whole prefix must be readable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_readable: bool,
     /// `last_revision` of the entry.
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub revision: i64,
@@ -327,6 +339,9 @@ pub struct ChangeCheckQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Leaves out the keys that the user may not read. By default, the whole prefix must be readable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_readable: bool,
     /// Revision that the client has seen.
     #[cfg_attr(feature = "openapi", param(minimum = 1))]
     pub after: i64,
@@ -370,6 +385,9 @@ pub struct SearchQuery {
     /// `prefix` as base64.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub prefix64: Option<String>,
+    /// Leaves out the keys that the user may not read. By default, the whole prefix must be readable.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub only_readable: bool,
     /// `next_cursor` from the previous page.
     #[cfg_attr(feature = "openapi", param(format = Byte))]
     pub cursor: Option<String>,

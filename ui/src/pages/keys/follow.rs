@@ -70,6 +70,7 @@ async fn check(keys: &Watched, after: i64) -> Option<i64> {
     let query = ChangeCheckQuery {
         prefix: None,
         prefix64: Some(base64::encode_url(&keys.prefix)),
+        only_readable: true,
         after,
         shallow: keys.is_shallow,
     };

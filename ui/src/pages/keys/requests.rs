@@ -25,6 +25,7 @@ pub(super) async fn search(
         values: page.in_values,
         prefix: None,
         prefix64: Some(base64::encode_url(&page.prefix)),
+        only_readable: true,
         cursor,
         revision: revision.or(page.revision),
     };

@@ -1,4 +1,4 @@
-//! Routes that list who changed what under a prefix. Each requires read access to the whole prefix.
+//! Routes that list who changed what under a prefix.
 
 use kvorum_admin_api::changes::{ChangeCheck, ChangeDetail, ChangeList};
 use kvorum_admin_api::queries::{ChangeCheckQuery, ChangeQuery, ChangesQuery};
@@ -7,7 +7,7 @@ use kvorum_keys::values::masking::key_mask;
 use kvorum_keys::values::views;
 use kvorum_member::AdminError;
 
-use crate::call::Call;
+use crate::call::{Call, store_for};
 use crate::web::query::Validate as _;
 
 pub(crate) async fn list(
@@ -16,16 +16,16 @@ pub(crate) async fn list(
     }: Call,
     query: ChangesQuery,
 ) -> Result<ChangeList, AdminError> {
+    let only_readable = query.only_readable;
     let request = query.validate()?;
+    let store = store_for(&console, &caller, &request.prefix, only_readable)?;
     let range = KeyInterval::prefix(&request.prefix);
 
     let mask = key_mask(&console.member);
 
-    let list = console
-        .store
-        .inspect(caller.auth_info(), &range, move |inspector| {
-            inspector.list_changes(&request, &mask)
-        });
+    let list = store.inspect(caller.auth_info(), &range, move |inspector| {
+        inspector.list_changes(&request, &mask)
+    });
     list.await
 }
 
@@ -35,8 +35,10 @@ pub(crate) async fn entry(
     }: Call,
     query: ChangeQuery,
 ) -> Result<ChangeDetail, AdminError> {
+    let only_readable = query.only_readable;
     let (prefix, revision) = query.validate()?;
-    views::change(&console.store, caller.auth_info(), prefix, revision).await
+    let store = store_for(&console, &caller, &prefix, only_readable)?;
+    views::change(&store, caller.auth_info(), prefix, revision).await
 }
 
 pub(crate) async fn check(
@@ -46,13 +48,13 @@ pub(crate) async fn check(
     query: ChangeCheckQuery,
 ) -> Result<ChangeCheck, AdminError> {
     let is_shallow = query.shallow;
+    let only_readable = query.only_readable;
     let (prefix, after) = query.validate()?;
+    let store = store_for(&console, &caller, &prefix, only_readable)?;
     let range = KeyInterval::prefix(&prefix);
 
-    let check = console
-        .store
-        .inspect(caller.auth_info(), &range, move |inspector| {
-            inspector.check_changes(&prefix, after, is_shallow)
-        });
+    let check = store.inspect(caller.auth_info(), &range, move |inspector| {
+        inspector.check_changes(&prefix, after, is_shallow)
+    });
     check.await
 }

@@ -15,13 +15,13 @@ use kvorum_admin_api::queries::{ExportQuery, FileFormat};
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
 use kvorum_key_files::line::{ExportMarks, FileLine};
 use kvorum_key_files::yaml;
-use kvorum_keys::store::{ListedKey, listed_keys};
+use kvorum_keys::store::{KeyStore, ListedKey, listed_keys};
 use kvorum_keys::text::quote;
 use kvorum_keys::values::masking::{key_mask, record_disclosure};
 use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 
-use crate::call::Call;
+use crate::call::{Call, store_for};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
@@ -34,6 +34,7 @@ const PAGE_KEYS: usize = 1000;
 /// Export in progress.
 struct Export {
     console: Arc<ConsoleState>,
+    store: KeyStore,
     caller: ConsoleCaller,
     peer: ConnectionInfo,
     request: PrefixListingRequest,
@@ -57,8 +58,10 @@ pub(crate) async fn export(
     query: ExportQuery,
 ) -> Result<Response, AdminError> {
     let is_multiline = query.multiline && matches!(query.format, Some(FileFormat::Yaml));
+    let only_readable = query.only_readable;
     let (request, format) = query.validate()?;
     let mut export = Export {
+        store: store_for(&console, &caller, &request.prefix, only_readable)?,
         request: PrefixListingRequest {
             delimiter: Vec::new(),
             limit: PAGE_KEYS,
@@ -101,11 +104,7 @@ impl Export {
     /// Fetches the next page. All pages are read at the revision of the first.
     async fn list(&mut self) -> Result<(), AdminError> {
         let auth_info = self.caller.auth_info();
-        let page = self
-            .console
-            .store
-            .list(auth_info, self.request.clone())
-            .await?;
+        let page = self.store.list(auth_info, self.request.clone()).await?;
         self.request.revision = page.revision;
         self.pending = listed_keys(page.entries).collect();
         self.is_last_page = page.next.is_none();
@@ -161,7 +160,7 @@ impl Export {
                 is_last: self.pending.is_empty(),
             };
 
-            let store = &self.console.store;
+            let store = &self.store;
             let auth_info = self.caller.auth_info();
             let line = FileLine {
                 key: kv.pair.key.to_vec(),

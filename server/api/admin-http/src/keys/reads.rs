@@ -13,7 +13,7 @@ use kvorum_member::{AdminError, ConnectionInfo};
 use kvorum_proto::AuditOperation;
 use kvorum_proto::mvccpb::KeyValue;
 
-use crate::call::Call;
+use crate::call::{Call, store_for};
 use crate::login::ConsoleCaller;
 use crate::state::ConsoleState;
 use crate::web::query::Validate as _;
@@ -24,11 +24,11 @@ pub(crate) async fn keys(
     }: Call,
     query: KeysQuery,
 ) -> Result<KeyListing, AdminError> {
+    let only_readable = query.only_readable;
     let request = query.validate()?;
-    let page = console
-        .store
-        .list(caller.auth_info(), request.clone())
-        .await?;
+    let store = store_for(&console, &caller, &request.prefix, only_readable)?;
+
+    let page = store.list(caller.auth_info(), request.clone()).await?;
     let mut listing = views::listing(&request.prefix, page, &key_mask(&console.member));
     views::add_stamps(&console.store, &mut listing.keys).await?;
     Ok(listing)

@@ -9,7 +9,7 @@ use kvorum_keys::values::masking::key_mask;
 use kvorum_keys::values::views;
 use kvorum_member::AdminError;
 
-use crate::call::Call;
+use crate::call::{Call, store_for};
 use crate::web::query::Validate as _;
 
 pub(crate) async fn search(
@@ -18,10 +18,12 @@ pub(crate) async fn search(
     }: Call,
     query: SearchQuery,
 ) -> Result<KeySearchPage, AdminError> {
-    let store = &console.store;
+    let only_readable = query.only_readable;
+    let mut request = query.validate()?;
+    let store = &store_for(&console, &caller, &request.prefix, only_readable)?;
+
     let auth_info = caller.auth_info();
     let mask = key_mask(&console.member);
-    let mut request = query.validate()?;
     request.mask = mask.clone();
     let mut total = None;
     if request.from.is_empty() {
@@ -44,9 +46,11 @@ pub(crate) async fn outline(
     }: Call,
     query: KeysQuery,
 ) -> Result<KeyOutline, AdminError> {
-    let store = &console.store;
-    let auth_info = caller.auth_info();
+    let only_readable = query.only_readable;
     let request = query.validate()?;
+    let store = &store_for(&console, &caller, &request.prefix, only_readable)?;
+
+    let auth_info = caller.auth_info();
     let summary = store
         .summarize(
             auth_info.clone(),

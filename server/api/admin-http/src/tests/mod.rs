@@ -20,6 +20,7 @@ mod manual;
 mod masking;
 mod members;
 mod memory;
+mod only_readable;
 mod plans;
 mod process_reports;
 mod settings;

@@ -293,9 +293,9 @@ impl RollbackArgs {
 /// Requests the entry that ends at a revision.
 fn entry(client: &AdminClient, prefix: &[u8], revision: i64) -> Result<ChangeDetail> {
     let query = ChangeQuery {
-        prefix: None,
         prefix64: Some(base64::encode_url(prefix)),
         revision,
+        ..ChangeQuery::default()
     };
     Ok(client.call(endpoints::GetChange, &query)?)
 }

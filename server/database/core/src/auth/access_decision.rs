@@ -3,9 +3,9 @@
 
 use kvorum_proto::authpb::{Permission, permission::Type};
 
-use super::interval_set::OwnedInterval;
 use super::store::{AuthStore, ROOT_ROLE};
 use crate::mvcc::interval::Interval;
+use crate::mvcc::interval_set::OwnedInterval;
 
 /// Kind of access to keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,12 +3,12 @@
 use std::ops::Bound::{Included, Unbounded};
 
 use super::auth_info::AuthInfo;
-use super::interval_set::IntervalSet;
 use super::required_permissions::RequiredPermission;
 use super::store::{AuthStore, UserPermissions};
 use crate::error::Error;
 use crate::lease::{LeaseKeys, Lessor};
 use crate::mvcc::interval::Interval;
+use crate::mvcc::interval_set::IntervalSet;
 use crate::types::LeaseId;
 
 impl AuthStore {

@@ -8,7 +8,6 @@ mod access_decision;
 mod apply;
 mod auth_info;
 mod authorize;
-mod interval_set;
 pub mod required_permissions;
 mod store;
 mod writers;

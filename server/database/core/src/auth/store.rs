@@ -9,10 +9,10 @@ use kvorum_proto::authpb::{Permission, Role, User, permission::Type};
 use prost::Message;
 
 use super::auth_info::AuthInfo;
-use super::interval_set::IntervalSet;
 use crate::backend::MetadataWrite;
 use crate::error::Error;
 use crate::mvcc::interval::Interval;
+use crate::mvcc::interval_set::IntervalSet;
 
 /// User that cannot be deleted while authentication is enabled.
 pub const ROOT_USER: &str = "root";
@@ -99,6 +99,12 @@ pub(super) fn name_to_string(name: &[u8]) -> String {
 }
 
 impl AuthStore {
+    /// Returns the keys that a user's roles grant read access to. The root role grants none by name.
+    #[must_use]
+    pub fn readable_keys(&self, user: &str) -> Option<&IntervalSet> {
+        Some(&self.user_permissions(user)?.read)
+    }
+
     /// Returns `true` if authentication is enabled.
     #[must_use]
     pub fn is_enabled(&self) -> bool {

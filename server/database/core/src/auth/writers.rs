@@ -1,8 +1,8 @@
 //! Which users share the store, and which keys count as theirs.
 
-use super::interval_set::IntervalSet;
 use super::store::{AuthStore, UserPermissions, name_to_string};
 use crate::mvcc::interval::Interval;
+use crate::mvcc::interval_set::IntervalSet;
 
 /// User without the root role who may write some keys.
 #[derive(Clone, Debug, PartialEq, Eq)]

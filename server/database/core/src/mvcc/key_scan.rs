@@ -8,6 +8,7 @@ use std::ops::Bound;
 use kvorum_proto::prefix_range_end;
 
 use super::interval::KeyBounds;
+use super::interval_set::IntervalSet;
 use super::range::PAGE_KEYS;
 use super::store::MvccStore;
 use crate::error::Error;
@@ -48,6 +49,7 @@ pub struct KeyScan {
     revision: i64,
     current: i64,
     end: Option<Vec<u8>>,
+    scope: IntervalSet,
     /// Start of the next page; `None` after the last key.
     from: Option<Vec<u8>>,
 }
@@ -68,8 +70,15 @@ impl KeyScan {
             revision: readable_revision(store, revision)?,
             current: store.current(),
             end: prefix_range_end(prefix),
+            scope: IntervalSet::all(),
             from: Some(prefix.max(from).to_vec()),
         })
+    }
+
+    /// Skips the keys outside `scope`.
+    #[must_use]
+    pub fn within(self, scope: IntervalSet) -> Self {
+        Self { scope, ..self }
     }
 
     /// Returns the revision of the scan.
@@ -105,9 +114,14 @@ impl KeyScan {
 
         let mut budget = PAGE_KEYS;
         while let Some(from) = self.from.take() {
-            let Some(bounds) = bounds(&from, self.end.as_deref()) else {
+            let Some((start, end)) = self.scope.parts(&from, self.end.as_deref()).next() else {
                 break;
             };
+            let Some(bounds) = bounds(start, end) else {
+                break;
+            };
+
+            self.from = end.map(<[u8]>::to_vec);
             for (key, index) in store.index.range(bounds) {
                 if budget == 0 {
                     self.from = Some(key.to_vec());

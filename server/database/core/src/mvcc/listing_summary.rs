@@ -1,6 +1,7 @@
 //! Summary of a prefix listing: the number of entries, and evenly spaced entries (*marks*) from which a client can
 //! reach any position with a short skip.
 
+use super::interval_set::IntervalSet;
 use super::key_scan::{KeyScan, LiveKey, PAGE_KEY_BYTES, ScanStep, cursor_between};
 use super::prefix_listing::common_prefix_len;
 use super::store::MvccStore;
@@ -70,6 +71,13 @@ impl SummaryScan {
             group: None,
             summary,
         })
+    }
+
+    /// Leaves out the keys outside `scope`.
+    #[must_use]
+    pub fn within(self, scope: IntervalSet) -> Self {
+        let scan = self.scan.within(scope);
+        Self { scan, ..self }
     }
 
     /// Visits up to `PAGE_KEYS` keys. Returns `true` if more remain.

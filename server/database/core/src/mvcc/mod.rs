@@ -12,6 +12,7 @@ pub mod hash;
 pub(crate) mod history_usage;
 pub mod index_builder;
 pub mod interval;
+pub mod interval_set;
 mod key_changes;
 mod key_counts;
 pub mod key_index;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::display::fold_case;
-use kvorum_core::auth::{AuthInfo, required_permissions};
+use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::key_scan::{KeyScan, PAGE_KEY_BYTES, ScanStep, cursor_between};
 use kvorum_core::mvcc::listing_summary::{ListingSummary, SummaryScan};
 use kvorum_core::{Error, Revision};
@@ -83,7 +83,7 @@ impl Inspector {
         request: &KeySearchRequest,
     ) -> Result<KeySearchResult, Error> {
         let end = prefix_range_end(&request.prefix);
-        let required = || required_permissions::prefix_listing(&request.prefix, end.as_deref());
+        let required = || self.required(&request.prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
         let result = self.search_page(request)?;
         self.handle.finish_read(caller, permit, required)?;
@@ -93,7 +93,8 @@ impl Inspector {
     fn search_page(&self, request: &KeySearchRequest) -> Result<KeySearchResult, Error> {
         let deadline = Instant::now() + PAGE_TIME_LIMIT;
         let KeySearchRequest { prefix, from, .. } = request;
-        let mut scan = KeyScan::new(&*self.store().index()?, prefix, from, request.revision)?;
+        let mut scan = KeyScan::new(&*self.store().index()?, prefix, from, request.revision)?
+            .within(self.scope.clone());
         let mut finder = TextFinder::new(&request.text);
         let mut result = KeySearchResult {
             revision: scan.revision(),
@@ -159,10 +160,11 @@ impl Inspector {
         revision: i64,
     ) -> Result<ListingSummary, Error> {
         let end = prefix_range_end(prefix);
-        let required = || required_permissions::prefix_listing(prefix, end.as_deref());
+        let required = || self.required(prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
         self.store().reserve_memory().await?;
-        let mut summary = SummaryScan::new(&*self.store().index()?, prefix, delimiter, revision)?;
+        let mut summary = SummaryScan::new(&*self.store().index()?, prefix, delimiter, revision)?
+            .within(self.scope.clone());
         while summary.page(&*self.store().index()?)? {
             tokio::task::yield_now().await;
         }

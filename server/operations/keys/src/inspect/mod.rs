@@ -13,6 +13,8 @@ mod prefix_usage;
 mod revision_times;
 pub mod stamps;
 
+use kvorum_core::auth::{RequiredPermission, required_permissions};
+use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_member::{Error, MemberHandle, StoreReader, request_memory};
 
 pub use revision_times::RevisionAtTime;
@@ -21,6 +23,8 @@ pub use revision_times::RevisionAtTime;
 #[derive(Clone, Debug)]
 pub struct Inspector {
     handle: MemberHandle,
+    /// The keys that listings, searches and changes have.
+    scope: IntervalSet,
 }
 
 impl Inspector {
@@ -28,7 +32,25 @@ impl Inspector {
     pub fn new(member: &MemberHandle) -> Self {
         Self {
             handle: member.clone(),
+            scope: IntervalSet::all(),
         }
+    }
+
+    /// Leaves the keys outside `scope` out of listings, searches and changes, and requires no permission for them.
+    pub(crate) fn within(self, scope: IntervalSet) -> Self {
+        Self { scope, ..self }
+    }
+
+    /// Returns the permissions that are required to report on the keys in `[from, end)`.
+    pub(crate) fn required<'a>(
+        &'a self,
+        from: &'a [u8],
+        end: Option<&'a [u8]>,
+    ) -> Vec<RequiredPermission<'a>> {
+        let parts = self.scope.parts(from, end);
+        parts
+            .flat_map(|(from, end)| required_permissions::prefix_listing(from, end))
+            .collect()
     }
 
     /// Builds a report on the blocking pool, with the memory of the current request.

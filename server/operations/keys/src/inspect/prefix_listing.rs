@@ -1,7 +1,7 @@
 //! Paginated key listing with common prefixes. Values are read only for the requested page, and truncated.
 
 use bytes::Bytes;
-use kvorum_core::auth::{AuthInfo, required_permissions};
+use kvorum_core::auth::AuthInfo;
 use kvorum_core::mvcc::prefix_listing::{PrefixEntry, PrefixListingRequest, PrefixScan};
 use kvorum_core::{Error, Revision};
 use kvorum_member::REPLY_FREE_BYTES;
@@ -59,12 +59,12 @@ impl Inspector {
     ) -> Result<KeyListing, Error> {
         let prefix = request.prefix.clone();
         let end = prefix_range_end(&request.prefix);
-        let required = || required_permissions::prefix_listing(&prefix, end.as_deref());
+        let required = || self.required(&prefix, end.as_deref());
         let permit = self.handle.begin_read(caller, required)?;
         let store = self.store();
 
         store.reserve_memory().await?;
-        let mut scan = PrefixScan::new(&*store.index()?, request)?;
+        let mut scan = PrefixScan::new(&*store.index()?, request)?.within(self.scope.clone());
         while scan.page(&*store.index()?)? {
             store.reserve_memory().await?;
             tokio::task::yield_now().await;

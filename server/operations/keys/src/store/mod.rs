@@ -12,9 +12,10 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use kvorum_admin_api::plan::TxnSize;
-use kvorum_admin_api::{ErrorCode, KeyMask};
+use kvorum_admin_api::{ErrorCode, KeyMask, format};
 use kvorum_core::auth::{AccessDecision, KeyAccess};
 use kvorum_core::mvcc::Interval;
+use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_core::mvcc::key_scan::{KeyScan, LiveKey, ScanStep, readable_revision};
 use kvorum_core::mvcc::listing_summary::ListingSummary;
 use kvorum_core::mvcc::prefix_listing::PrefixListingRequest;
@@ -133,6 +134,8 @@ pub struct KeyStore {
     time_search: Arc<tokio::sync::Mutex<()>>,
     requests: Arc<RequestCounters>,
     traffic: TrafficRecorder,
+    /// Set by [`Self::only_readable`].
+    scope: Option<Arc<IntervalSet>>,
 }
 
 impl KeyStore {
@@ -145,8 +148,47 @@ impl KeyStore {
             time_search: Arc::default(),
             requests: member.telemetry().history().new_request_counters(),
             traffic: member.telemetry().traffic().new_recorder(),
+            scope: None,
             member,
         }
+    }
+
+    /// Returns a store whose listings, searches and changes under `prefix` leave out the keys that the user may not read,
+    /// instead of failing. Fails if the user may read no key there.
+    pub fn only_readable(&self, auth_info: AuthInfo, prefix: &[u8]) -> Result<Self, AdminError> {
+        let auth_info = self.current(auth_info);
+        let range = KeyInterval::prefix(prefix);
+        if self.check_read(&auth_info, &range).is_ok() {
+            return Ok(self.clone());
+        }
+        self.check_any_access(&auth_info, KeyAccess::Read, &range)?;
+
+        let users = self.member.auth().store();
+        let readable = auth_info
+            .user_name()
+            .and_then(|user| users.readable_keys(user));
+        Ok(Self {
+            scope: Some(Arc::new(readable.ok_or(Error::PermissionDenied)?.clone())),
+            ..self.clone()
+        })
+    }
+
+    fn inspector(&self) -> Inspector {
+        let scope = self.scope.as_deref().cloned();
+        Inspector::new(&self.member).within(scope.unwrap_or_else(IntervalSet::all))
+    }
+
+    /// Checks that the user may still read the keys of `range` that this store reports on.
+    fn check_scope(&self, auth_info: AuthInfo, range: &KeyInterval) -> Result<(), AdminError> {
+        let auth_info = self.current(auth_info);
+        if self.scope.is_none() {
+            return self.check_read(&auth_info, range);
+        }
+
+        let inspector = self.inspector();
+        Ok(self
+            .member
+            .authorize(&auth_info, &inspector.required(b"", None))?)
     }
 
     /// Returns the backups that are open on this member.
@@ -248,11 +290,11 @@ impl KeyStore {
         range: &KeyInterval,
         report: impl FnOnce(&Inspector) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, AdminError> {
-        self.check_read(&self.current(auth_info.clone()), range)?;
-        let report = Inspector::new(&self.member).run(report).await?;
+        self.check_scope(auth_info.clone(), range)?;
+        let report = self.inspector().run(report).await?;
 
         // The report may include changes from after a revocation.
-        self.check_read(&self.current(auth_info), range)?;
+        self.check_scope(auth_info, range)?;
         Ok(report)
     }
 
@@ -297,7 +339,7 @@ impl KeyStore {
         request: PrefixListingRequest,
     ) -> Result<KeyListing, AdminError> {
         let auth_info = self.current(auth_info);
-        let inspector = Inspector::new(&self.member);
+        let inspector = self.inspector();
         Ok(inspector
             .list_prefix(&auth_info, request, HEAD_BYTES)
             .await?)
@@ -312,7 +354,7 @@ impl KeyStore {
         revision: i64,
     ) -> Result<ListingSummary, AdminError> {
         let auth_info = self.current(auth_info);
-        let inspector = Inspector::new(&self.member);
+        let inspector = self.inspector();
         Ok(inspector
             .summarize_prefix(&auth_info, prefix, delimiter, revision)
             .await?)
@@ -325,7 +367,7 @@ impl KeyStore {
         request: KeySearchRequest,
     ) -> Result<KeySearchResult, AdminError> {
         let auth_info = self.current(auth_info);
-        let inspector = Inspector::new(&self.member);
+        let inspector = self.inspector();
         let page = inspector.run(move |inspector| inspector.search_keys(&auth_info, &request));
         Ok(page.await?)
     }
@@ -540,6 +582,14 @@ impl KeyStore {
             has_failed: response.is_err(),
         };
         self.count_write(actor, &write);
+
+        if matches!(response, Err(Error::RequestTooLarge)) {
+            return Err(AdminError::too_large(format!(
+                "the write ({}) is too large: the limit is {} (max-request-bytes)",
+                format::bytes(bytes as u64),
+                format::bytes(self.member.request_bytes_max() as u64)
+            )));
+        }
 
         let response = response?;
         if response.succeeded {

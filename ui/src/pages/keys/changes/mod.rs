@@ -233,6 +233,7 @@ fn use_selection(
         let query = ChangeQuery {
             prefix: None,
             prefix64: Some(base64::encode_url(&prefix)),
+            only_readable: true,
             revision,
         };
         api::call(endpoints::GetChange, &query).await.map(Some)

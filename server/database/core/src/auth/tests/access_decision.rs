@@ -2,10 +2,10 @@
 
 use kvorum_proto::authpb::permission::Type;
 
-use super::super::interval_set::IntervalSet;
 use super::super::{AccessDecision, KeyAccess};
 use super::{RequiredPermission, Tables};
 use crate::mvcc::interval::Interval;
+use crate::mvcc::interval_set::IntervalSet;
 
 /// Formats a decision as its verdict and the permissions that it lists.
 fn format_decision(decision: Option<AccessDecision<'_>>) -> String {

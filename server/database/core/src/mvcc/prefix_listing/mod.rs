@@ -7,6 +7,7 @@
 
 use kvorum_proto::prefix_range_end;
 
+use super::interval_set::IntervalSet;
 use super::key_scan::{PAGE_KEY_BYTES, bounds, cursor_between, readable_revision};
 use super::range::PAGE_KEYS;
 use super::store::MvccStore;
@@ -71,6 +72,7 @@ pub struct PrefixListingPage {
 #[derive(Debug)]
 pub struct PrefixScan {
     request: PrefixListingRequest,
+    scope: IntervalSet,
     page: PrefixListingPage,
     /// Key from which the scan continues; `None` once the page has all its entries.
     scan_from: Option<Vec<u8>>,
@@ -119,8 +121,15 @@ impl PrefixScan {
             deleted_keys: 0,
             key_bytes: 0,
             uncounted: vec![Uncounted::new(None, &request.prefix)],
+            scope: IntervalSet::all(),
             request,
         })
+    }
+
+    /// Neither lists nor counts the keys outside `scope`.
+    #[must_use]
+    pub fn within(self, scope: IntervalSet) -> Self {
+        Self { scope, ..self }
     }
 
     /// Visits about `PAGE_KEYS` keys. Returns `true` if more remain.
@@ -149,8 +158,11 @@ impl PrefixScan {
     /// Collects entries from `from` on, until keys can be skipped or `lock_budget` is used up. Returns the key from which
     /// to continue.
     fn scan(&mut self, store: &MvccStore, from: &[u8], lock_budget: &mut usize) -> Option<Vec<u8>> {
-        let end = prefix_range_end(&self.request.prefix);
-        for (key, index) in store.index.range(bounds(from, end.as_deref())?) {
+        let prefix_end = prefix_range_end(&self.request.prefix);
+        let (start, end) = self.scope.parts(from, prefix_end.as_deref()).next()?;
+        let (start, end) = (start.to_vec(), end.map(<[u8]>::to_vec));
+
+        for (key, index) in store.index.range(bounds(&start, end.as_deref())?) {
             if *lock_budget == 0 {
                 return Some(key.to_vec());
             }
@@ -186,7 +198,7 @@ impl PrefixScan {
             }
         }
 
-        None
+        end.filter(|end| Some(end) != prefix_end.as_ref())
     }
 
     /// Adds the entry of a live key, which is its common prefix if it has one.
@@ -214,7 +226,11 @@ impl PrefixScan {
 
     /// Counts a range, and keeps its rest for later if that takes too long.
     fn count(&mut self, store: &MvccStore, range: Uncounted) {
-        let Some(bounds) = bounds(&range.from, range.end.as_deref()) else {
+        let Some((start, part_end)) = self.scope.parts(&range.from, range.end.as_deref()).next()
+        else {
+            return;
+        };
+        let Some(bounds) = bounds(start, part_end) else {
             return;
         };
         let end = Revision::first_of(self.page.revision + 1);
@@ -227,8 +243,9 @@ impl PrefixScan {
         };
         *count += counted.live as u64;
 
-        if let Some(rest) = counted.rest {
-            let from = rest.to_vec();
+        let next_part = part_end.filter(|_| part_end != range.end.as_deref());
+        let rest = counted.rest.map(|rest| rest.to_vec());
+        if let Some(from) = rest.or_else(|| next_part.map(<[u8]>::to_vec)) {
             self.uncounted.push(Uncounted { from, ..range });
         }
     }

@@ -7,6 +7,7 @@ use kvorum_test_support::{Rng, scaled, seeded_rng};
 
 use super::*;
 use crate::backend::{BackendError, Record, RecordReader};
+use crate::mvcc::interval::Interval;
 use crate::mvcc::listing_summary::{ListingSummary, MARKS_MAX, SummaryScan};
 
 /// State store that is never read, as a listing only needs the index.
@@ -405,4 +406,58 @@ fn ignores_concurrent_writes() {
         (page.entries.len(), page.count, page.revision),
         (2_500, 2_500, 2)
     );
+}
+
+#[test]
+fn scoped_listing_equals_listing_of_only_those_keys() {
+    let mut rng = seeded_rng();
+    let word = |rng: &mut Rng, length: std::ops::Range<usize>| {
+        Vec::from_iter((0..rng.usize(length)).map(|_| b"a/\0\xff"[rng.usize(..4)]))
+    };
+    let visible = |store: &MvccStore, request: &PrefixListingRequest, scope: &IntervalSet| {
+        let scan = PrefixScan::new(store, request.clone()).expect("is readable");
+        let mut scan = scan.within(scope.clone());
+        while scan.page(store).expect("nothing is compacted") {}
+
+        let summary = SummaryScan::new(store, &request.prefix, &request.delimiter, 0);
+        let mut summary = summary.expect("is readable").within(scope.clone());
+        while summary.page(store).expect("nothing is compacted") {}
+
+        let (page, summary) = (scan.finish(), summary.finish());
+        let entries = page.entries.into_iter().map(|entry| match entry {
+            PrefixEntry::CommonPrefix { prefix, count } => (prefix, count),
+            PrefixEntry::Key { key, .. } => (key, 0),
+        });
+        (
+            Vec::from_iter(entries),
+            page.count,
+            page.next,
+            summary.marks,
+        )
+    };
+
+    for _ in 0..300 {
+        let ends = [(); 3].map(|()| (word(&mut rng, 1..4), word(&mut rng, 0..3)));
+        let intervals = ends.each_ref().map(|(key, end)| Interval::new(key, end));
+
+        let (mut whole, mut part) = (empty(), empty());
+        for _ in 0..40 {
+            let key = word(&mut rng, 1..5);
+            put(&mut whole, &key);
+            if intervals.iter().any(|interval| interval.contains(&key)) {
+                put(&mut part, &key);
+            }
+        }
+
+        let request = listing_request(
+            &word(&mut rng, 0..2),
+            &b"/"[rng.usize(..2)..],
+            rng.usize(1..20),
+        );
+        assert_eq!(
+            visible(&whole, &request, &IntervalSet::union(intervals)),
+            visible(&part, &request, &IntervalSet::all()),
+            "{intervals:?} {request:?}"
+        );
+    }
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use kvorum_admin_api::KeyMask;
 use kvorum_admin_api::changes::{ChangeDetail, OutsideWrites, RevisionRange};
 use kvorum_core::mvcc::encoding::key_of;
+use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_core::{Error, Revision};
 
 use super::busy::BusyKey;
@@ -74,8 +75,13 @@ impl Inspector {
             return Ok(None);
         }
 
-        let (outside, is_scanned) =
-            find_outside(prefix, &revisions, Examiner::new(self, mask), may_read)?;
+        let (outside, is_scanned) = find_outside(
+            prefix,
+            &self.scope,
+            &revisions,
+            Examiner::new(self, mask),
+            may_read,
+        )?;
         let summary = entry.summary(!is_complete || !is_scanned);
         if self.history_bounds().1 >= summary.first_revision {
             return Err(Error::Compacted);
@@ -132,16 +138,18 @@ fn collect(
     Ok((changes, true))
 }
 
-/// Returns what these transactions wrote outside `prefix`, and `false` if the budget did not suffice.
+/// Returns what these transactions wrote outside `prefix` or `scope`, and `false` if the budget did not suffice.
 fn find_outside(
     prefix: &[u8],
+    scope: &IntervalSet,
     revisions: &BTreeSet<i64>,
     mut examiner: Examiner<'_>,
     may_read: impl Fn(&[u8]) -> bool,
 ) -> Result<(Option<OutsideWrites>, bool), Error> {
     let mut outside: Option<OutsideWrites> = None;
+    let has_outside = !prefix.is_empty() || *scope != IntervalSet::all();
 
-    for main in revisions.iter().filter(|_| !prefix.is_empty()) {
+    for main in revisions.iter().filter(|_| has_outside) {
         let mut next = Revision::first_of(*main);
         while let Some(record) = examiner.read(next)? {
             next.sub += 1;
@@ -150,7 +158,7 @@ fn find_outside(
             }
 
             let key = key_of(&record.kv);
-            if key.starts_with(prefix) {
+            if key.starts_with(prefix) && scope.contains(key) {
                 continue;
             }
             let OutsideWrites {

@@ -7,6 +7,7 @@
 use std::collections::{BinaryHeap, HashSet};
 
 use kvorum_core::mvcc::encoding::key_of;
+use kvorum_core::mvcc::interval_set::IntervalSet;
 use kvorum_core::{Error, Revision};
 use kvorum_member::{StoreReader, request_memory};
 
@@ -42,6 +43,7 @@ enum Order {
 pub(super) struct Walk<'a> {
     store: StoreReader<'a>,
     prefix: &'a [u8],
+    scope: &'a IntervalSet,
     /// The walk ends before this revision.
     floor: i64,
     order: Order,
@@ -65,6 +67,7 @@ impl<'a> Walk<'a> {
         Ok(Self {
             store: inspector.store(),
             prefix,
+            scope: &inspector.scope,
             floor,
             order: merged.map_or_else(records, Order::Merged),
             latest: None,
@@ -107,7 +110,8 @@ impl<'a> Walk<'a> {
                 let key = record
                     .as_ref()
                     .map(|record| key_of(&record.kv))
-                    .filter(|key| key.starts_with(self.prefix) && !ignored.contains(*key));
+                    .filter(|key| key.starts_with(self.prefix) && !ignored.contains(*key))
+                    .filter(|key| self.scope.contains(key));
                 key.map(|key| Change {
                     revision,
                     key: key.to_vec(),
@@ -145,7 +149,9 @@ fn merge(
     while let Some(from) = next {
         let visit = |key: &[u8], revision: Option<i64>| {
             keys += 1;
-            if let Some(revision) = revision.filter(|revision| *revision > floor) {
+            if let Some(revision) = revision.filter(|revision| *revision > floor)
+                && inspector.scope.contains(key)
+            {
                 bytes += size_of::<Change>() + key.len();
                 let key = (bytes <= bytes_max).then(|| key.to_vec());
                 changes.extend(key.map(|key| Change { revision, key }));

@@ -1,17 +1,17 @@
-//! Set of keys that a user may read or write: the union of the intervals granted by all roles.
+//! Set of keys, such as the union of the intervals that a user's roles grant.
 
-use crate::mvcc::interval::Interval;
+use super::interval::Interval;
 
 /// Half-open interval `[begin, end)`; unbounded if `end` is `None`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct OwnedInterval {
-    pub(super) begin: Box<[u8]>,
-    pub(super) end: Option<Box<[u8]>>,
+pub(crate) struct OwnedInterval {
+    pub(crate) begin: Box<[u8]>,
+    pub(crate) end: Option<Box<[u8]>>,
 }
 
 impl OwnedInterval {
     /// Returns `None` for an empty interval.
-    pub(super) fn from_interval(interval: Interval<'_>) -> Option<Self> {
+    pub(crate) fn from_interval(interval: Interval<'_>) -> Option<Self> {
         let (begin, end) = match interval {
             Interval::Key(key) => {
                 let mut after = key.to_vec();
@@ -33,7 +33,7 @@ impl OwnedInterval {
     }
 
     /// Returns `true` if the intervals have a key in common.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         let ends_after = |a: &Self, b: &Self| a.end.as_deref().is_none_or(|end| &*b.begin < end);
         ends_after(self, other) && ends_after(other, self)
     }
@@ -41,11 +41,42 @@ impl OwnedInterval {
 
 /// Set of keys as sorted intervals that neither overlap nor touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct IntervalSet(Vec<OwnedInterval>);
+pub struct IntervalSet(Vec<OwnedInterval>);
 
 impl IntervalSet {
+    /// Returns the set of all keys.
+    #[must_use]
+    pub fn all() -> Self {
+        Self::union([Interval::FromKey(&[])])
+    }
+
+    /// Returns the parts of `[from, end)` that are in the set, in order, each as its first key and its end.
+    pub fn parts<'a>(
+        &'a self,
+        from: &'a [u8],
+        end: Option<&'a [u8]>,
+    ) -> impl Iterator<Item = (&'a [u8], Option<&'a [u8]>)> {
+        let is_before =
+            |interval: &OwnedInterval| interval.end.as_deref().is_some_and(|last| last <= from);
+        let clip = move |interval: &'a OwnedInterval| {
+            let ends = interval.end.as_deref().into_iter().chain(end);
+            (from.max(&*interval.begin), ends.min())
+        };
+
+        self.0[self.0.partition_point(is_before)..]
+            .iter()
+            .map(clip)
+            .take_while(|(begin, end)| end.is_none_or(|end| *begin < end))
+    }
+
+    /// Returns `true` if the set has this key.
+    #[must_use]
+    pub fn contains(&self, key: &[u8]) -> bool {
+        self.containing(key).is_some()
+    }
+
     /// Builds the union of intervals.
-    pub(super) fn union<'a>(intervals: impl IntoIterator<Item = Interval<'a>>) -> Self {
+    pub fn union<'a>(intervals: impl IntoIterator<Item = Interval<'a>>) -> Self {
         let mut intervals: Vec<OwnedInterval> = intervals
             .into_iter()
             .filter_map(OwnedInterval::from_interval)
@@ -73,16 +104,16 @@ impl IntervalSet {
         Self(merged)
     }
 
-    pub(super) fn intervals(&self) -> &[OwnedInterval] {
+    pub(crate) fn intervals(&self) -> &[OwnedInterval] {
         &self.0
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
     }
 
     /// Returns `true` if the sets have a key in common.
-    pub(super) fn overlaps(&self, other: &Self) -> bool {
+    pub(crate) fn overlaps(&self, other: &Self) -> bool {
         // Of two intervals that overlap, one contains the first key of the other.
         let starts_in = |first: &Self, second: &Self| {
             let mut intervals = first.0.iter();
@@ -92,7 +123,7 @@ impl IntervalSet {
     }
 
     /// Returns `true` if the set covers the whole interval. An empty interval is covered if its first key is.
-    pub(super) fn covers(&self, interval: Interval<'_>) -> bool {
+    pub(crate) fn covers(&self, interval: Interval<'_>) -> bool {
         let (Interval::Key(begin) | Interval::FromKey(begin) | Interval::Range(begin, _)) =
             interval;
         let Some(found) = self.containing(begin) else {
@@ -111,7 +142,7 @@ impl IntervalSet {
     /// at or after its argument.
     ///
     /// Skips from interval to interval, so the number of keys does not matter.
-    pub(super) fn covers_sorted<'k>(&self, first_from: impl Fn(&[u8]) -> Option<&'k [u8]>) -> bool {
+    pub(crate) fn covers_sorted<'k>(&self, first_from: impl Fn(&[u8]) -> Option<&'k [u8]>) -> bool {
         let mut unchecked: Option<&[u8]> = Some(&[]);
         while let Some(key) = unchecked.and_then(&first_from) {
             match self.containing(key) {
