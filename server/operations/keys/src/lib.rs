@@ -12,7 +12,7 @@
 //!
 //! 1. Success means that the keys are as requested, except leased ones. Nothing outside the request is touched.
 //! 2. Doubt is an error before the first write, which says what to do instead.
-//! 3. Different bytes never look equal. Masked values stay masked, and confirm no guess.
+//! 3. Different bytes never look equal. Masked values stay masked, and confirm no guess without an audit event.
 //! 4. Every change in the history can be found from the list of changes.
 
 pub mod bulk;

@@ -93,7 +93,7 @@ async fn masked_values_are_disclosed_only_with_an_audit_event() {
 }
 
 #[tokio::test]
-async fn masked_values_cannot_be_guessed_or_written_back() {
+async fn masked_values_cannot_be_guessed_unaudited_or_written_back() {
     let console = TestConsole::before_setup().await;
     let mut browser = with_secrets(&console).await;
 
@@ -103,7 +103,10 @@ async fn masked_values_cannot_be_guessed_or_written_back() {
 
     let guess = json!({"key": base64::encode(SECRET.as_bytes()), "value": base64::encode(VALUE)});
     let compared: BulkChange = browser.post("/admin/v1/keys/import", guess).await.json();
-    assert_eq!((compared.unchanged, compared.replaced), (0, 1));
+    assert_eq!((compared.unchanged, compared.replaced), (1, 0));
+    let log = console.audit_log();
+    let event = log.first().expect("the comparison is audited");
+    assert_eq!((&*event.actor, &*event.operation), ("ada", "file compared"));
 
     let read: KeyDetail = browser
         .get(&format!("/admin/v1/key?key={SECRET}"))

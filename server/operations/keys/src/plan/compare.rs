@@ -200,7 +200,7 @@ impl<'a> Comparison<'a> {
         self.exclusions.cover(name) || is_origin_covered
     }
 
-    async fn compare(&self, wanted: Wanted) -> Result<Compared, AdminError> {
+    async fn compare(&mut self, wanted: Wanted) -> Result<Compared, AdminError> {
         let current = self.reader.get(&wanted.key, self.revision).await?;
         if wanted.is_leased {
             let origin = wanted.origin.map(|(origin, _)| origin);
@@ -223,11 +223,19 @@ impl<'a> Comparison<'a> {
             }
         );
 
-        // The user can choose one of two versions, so their equality would confirm a guess of a masked value. And a rename
-        // has to delete the old key even if the new one has its value.
-        let is_same_version =
-            wanted.version == current.as_ref().map(|current| current.mod_revision);
-        let may_be_unchanged = (!is_masked || is_same_version) && !is_rename;
+        // Equality would confirm a guess of a masked value. A deployment needs it nevertheless, so the comparison with a
+        // file is audited. The user may read the value, or `current` would have failed.
+        let is_comparable = match (&mut self.source, &current) {
+            (Source::File(file), Some(_)) if is_masked => {
+                file.audit_masked_comparison(&self.reader.store.member)
+                    .await?;
+                true
+            }
+            (_, Some(current)) if is_masked => wanted.version == Some(current.mod_revision),
+            _ => true,
+        };
+        // A rename has to delete the old key even if the new one has its value.
+        let may_be_unchanged = is_comparable && !is_rename;
 
         let action = match &current {
             None => PlanAction::Create,

@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use kvorum_key_files::line::{FileLine, JsonLine, LINE_BYTES_MAX, ParsedLine, is_blank};
-use kvorum_member::{AdminError, request_memory};
+use kvorum_member::{AdminError, MemberHandle, request_memory};
+use kvorum_proto::AuditOperation;
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
@@ -13,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::upload::Upload;
 use crate::bulk::BulkPermit;
 use crate::text::quote;
+use crate::values::masking::record_disclosure;
 
 /// Size limit of etcdctl's output, in bytes. It is one JSON object, which is kept in memory.
 const RESPONSE_BYTES_MAX: usize = 32 << 20;
@@ -59,6 +61,7 @@ pub(super) struct KeyFile<'a> {
     has_unleased_keys: bool,
     /// Number of exports whose first key has been read, but not their last one.
     open_exports: i64,
+    is_audited: bool,
 }
 
 impl<'a> KeyFile<'a> {
@@ -81,7 +84,23 @@ impl<'a> KeyFile<'a> {
             has_values: false,
             has_unleased_keys: false,
             open_exports: 0,
+            is_audited: false,
         }
+    }
+
+    /// Records, once, that the file is compared with masked values. After an error, they must not be compared.
+    pub(super) async fn audit_masked_comparison(
+        &mut self,
+        member: &MemberHandle,
+    ) -> Result<(), AdminError> {
+        if !self.is_audited {
+            let (prefix, revision) = (quote(&self.prefix), self.permit.status().revision);
+            let detail = format!("with masked values under prefix {prefix} at revision {revision}");
+            let actor = self.permit.actor();
+            record_disclosure(member, actor, AuditOperation::FileCompared, detail).await?;
+            self.is_audited = true;
+        }
+        Ok(())
     }
 
     /// Returns `true` if a key was read.
