@@ -72,6 +72,16 @@ pub enum Outcome {
 /// Parses the process's command line as that of kvorum, etcd, etcdctl or etcdutl, and runs it unless it starts a member.
 #[must_use]
 pub fn run() -> Outcome {
+    kvorum_ctl::exit_on_signal_as_pid_1();
+    let outcome = parse_and_run();
+
+    if matches!(outcome, Outcome::Serve { .. }) {
+        kvorum_ctl::leave_signals_to_handlers();
+    }
+    outcome
+}
+
+fn parse_and_run() -> Outcome {
     // First, because etcdctl has commands with the same names.
     if let Some(exit) = etcdutl::run(std::env::args_os(), cli::exit_with) {
         return Outcome::Exit(exit.into());

@@ -14,35 +14,15 @@ use rustix::process::{
     Pid, Signal, WaitOptions, getpid, getppid, kill_process, set_child_subreaper,
     set_parent_process_death_signal, wait, waitpid,
 };
-use tokio::signal::unix::{self, SignalKind, signal};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::failure::{ERROR, Failure};
+use crate::signals::Signals;
 
 /// First argument of the guard.
 const GUARD: &str = "--internal-lock-guard";
 /// First argument of the process that becomes the command.
 const EXEC: &str = "--internal-lock-exec";
-
-/// SIGINT and SIGTERM, which no longer end this process.
-pub(crate) struct Signals([unix::Signal; 2]);
-
-impl Signals {
-    pub(crate) fn listen() -> io::Result<Self> {
-        Ok(Self([
-            signal(SignalKind::interrupt())?,
-            signal(SignalKind::terminate())?,
-        ]))
-    }
-
-    /// Waits for either signal.
-    pub(crate) async fn next(&mut self) {
-        let [interrupt, terminate] = &mut self.0;
-        tokio::select! {
-            _ = interrupt.recv() => {}
-            _ = terminate.recv() => {}
-        }
-    }
-}
 
 /// Runs a command, and returns its exit code as a shell does. Dropping the future kills the command and its descendants.
 pub(crate) async fn run(command: &[OsString], variables: [(&str, &OsStr); 2]) -> io::Result<u8> {

@@ -16,6 +16,7 @@ mod flags;
 mod guard;
 mod output;
 mod session;
+mod signals;
 mod tips;
 mod unary;
 
@@ -50,6 +51,7 @@ pub use output::table::format_table;
 pub use session::{
     Client, Credentials, EndpointOptions, ExplainFailure, FindEndpoints, credentials,
 };
+pub use signals::{Signals, exit_on_signal_as_pid_1, leave_signals_to_handlers};
 pub use stderr::{print_to_stderr, without_secrets};
 pub use tips::with_tip;
 pub use unary::{RpcResult, call};

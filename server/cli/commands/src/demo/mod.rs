@@ -20,6 +20,7 @@ use cluster::Cluster;
 use kvorum_admin_api::health::{CheckName, DismissAdviceRequest};
 use kvorum_admin_api::{ChangeMemberRequest, MemberRole, Secret, UserChange, endpoints};
 use kvorum_core::auth::{ROOT_ROLE, ROOT_USER};
+use kvorum_ctl::Signals;
 use kvorum_daemon::welcome;
 use kvorum_types::shell_quote;
 use site::Service;
@@ -63,16 +64,13 @@ impl DemoArgs {
 
 async fn run_until_signal(published_port: Option<u16>) -> Result<()> {
     // Register the handlers before there is anything to clean up.
-    let listen = |kind| signal(kind).context("failed to register a signal handler");
-    let mut interrupt = listen(SignalKind::interrupt())?;
-    let mut terminate = listen(SignalKind::terminate())?;
-    let mut hangup = listen(SignalKind::hangup())?;
+    let mut stop = Signals::listen().context("failed to register a signal handler")?;
+    let mut hangup = signal(SignalKind::hangup()).context("failed to register a signal handler")?;
 
     let mut cluster = Cluster::create()?;
     let result = tokio::select! {
         biased;
-        _ = interrupt.recv() => Ok(()),
-        _ = terminate.recv() => Ok(()),
+        () = stop.next() => Ok(()),
         _ = hangup.recv() => Ok(()),
         result = serve(&mut cluster, published_port) => result,
     };

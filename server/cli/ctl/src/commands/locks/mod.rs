@@ -21,8 +21,8 @@ use crate::commands::leases::keep_renewing;
 use crate::commands::watch::requiring_leader;
 use crate::failure::Failure;
 use crate::guard;
-use crate::guard::Signals;
 use crate::session::{Link, Session};
+use crate::signals::Signals;
 
 /// TTL of an election's lease, in seconds.
 const ELECTION_TTL: i64 = 60;
