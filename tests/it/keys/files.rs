@@ -10,7 +10,7 @@ use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kvorum_test_support::{hostile_text, scaled, seeded_rng};
-use kvorum_tests::cli::{output, succeeded, text};
+use kvorum_tests::cli::{Host, output, succeeded, text};
 use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::skip::{NOT_INSTALLED, skip};
@@ -18,7 +18,7 @@ use kvorum_tests::tls::Files;
 
 use super::doubts::{names, run};
 
-fn write(dir: &TestDir, name: impl AsRef<Path>, value: impl AsRef<[u8]>) {
+pub(super) fn write(dir: &TestDir, name: impl AsRef<Path>, value: impl AsRef<[u8]>) {
     let path = dir.path().join(name);
     fs::create_dir_all(path.parent().expect("a parent")).expect("creates");
     fs::write(path, value).expect("writes");
@@ -229,9 +229,17 @@ fn pipeline_deploys_with_the_certificate_of_an_application() {
 }
 
 /// Returns the command that an import or a rollback has printed, without the program's name.
-fn printed_undo(output: &str) -> String {
+pub(super) fn printed_undo(output: &str) -> String {
     let (_, command) = output.trim_end().rsplit_once("  kvorum ").expect(output);
     format!("{command} --yes")
+}
+
+/// Runs the result of [`printed_undo`] in a shell whose directory and variables lead to no cluster.
+pub(super) fn run_as_printed(arguments: &str) -> Result<String, String> {
+    let mut shell = Host::LOCAL.command("sh");
+    shell.arg("-c").arg(format!(r#""$0" {arguments}"#));
+    shell.arg(kvorum_bin()).current_dir("/");
+    succeeded(&output(shell.env("KVORUM_DATA_DIR", "/nonexistent")))
 }
 
 #[test]
@@ -254,12 +262,12 @@ fn printed_command_undoes_only_its_own_import() {
             .run_ok(&["keys", "changes", "/shop/"])
             .contains("--undo")
     );
-    assert!(run(&member, &undo_first).is_err_and(|error| error.contains("changed since")));
+    assert!(run_as_printed(&undo_first).is_err_and(|error| error.contains("changed since")));
 
-    let redo = printed_undo(&run(&member, &undo_second).expect("undoes"));
+    let redo = printed_undo(&run_as_printed(&undo_second).expect("undoes"));
     assert_eq!(value("/shop/discount"), "10\n");
     member.run_ok(&["put", "/shop/orders/2", "paid"]);
-    run(&member, &redo).expect("undoes the rollback");
+    run_as_printed(&redo).expect("undoes the rollback");
     assert_eq!(value("/shop/discount"), "90\n");
     assert_eq!(
         names(&member),
@@ -293,11 +301,8 @@ fn undo_of_a_large_import_keeps_what_its_user_wrote_in_between() {
         (undo, application.join().expect("writes"))
     });
 
-    let undone = run(
-        &member,
-        &printed_undo(&undo.expect("the writes interleave")),
-    )
-    .expect("undoes");
+    let undone =
+        run_as_printed(&printed_undo(&undo.expect("the writes interleave"))).expect("undoes");
     assert!(undone.contains(" 100 deleted"), "{undone}");
     assert_eq!(names(&member).matches("/orders/").count(), orders);
 }

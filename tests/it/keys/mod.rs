@@ -2,5 +2,6 @@
 
 mod doubts;
 mod files;
+mod jobs;
 mod model;
 mod sources;

@@ -204,7 +204,7 @@ impl Command {
             Self::Cert(command) => report(command.run()),
             Self::Ca(command) => report(command.run()),
             Self::Snapshot(command) => report(command.run()),
-            Self::Keys(command) => report(command.run()),
+            Self::Keys(command) => exit_code(command.run()),
             Self::Backup(command) => report(command.run()),
             Self::Restore(args) => report(args.run()),
             Self::Migrate(command) => report(command.run()),
@@ -238,14 +238,17 @@ pub(crate) fn print(text: &str) -> ProcessExit {
 
 /// Prints a command's output or error and returns the exit code.
 fn report(result: Result<String>) -> ProcessExit {
+    exit_code(result.map(|output| print_output(&output)))
+}
+
+/// Prints the result of a command that has succeeded.
+fn print_output(output: &str) -> ProcessExit {
     // Any text can come from a member, which must not control an administrator's terminal.
-    exit_code(result.map(|output| {
-        if io::stdout().is_terminal() {
-            print(&escape_lines(&output))
-        } else {
-            print(&output)
-        }
-    }))
+    if io::stdout().is_terminal() {
+        print(&escape_lines(output))
+    } else {
+        print(output)
+    }
 }
 
 /// Prints the error, if any, and returns the exit code.

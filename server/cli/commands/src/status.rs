@@ -63,6 +63,8 @@ impl StatusArgs {
         };
         let split = self.find_split()?;
 
+        let flags = self.cluster.advice_flags()?;
+        let describe = |report: &StatusReport| flags.add_to_advice(&describe(report));
         print(&self.json.render(&report, describe)?);
 
         if let Some(split) = split {

@@ -16,7 +16,11 @@ use crate::web::query::Validate as _;
 
 pub(crate) async fn preview(call: Call, request: PlanRequest) -> Result<KeyPlan, AdminError> {
     let requester = requester(&call.console.gate, call.caller, call.peer)?;
-    plan::preview(&call.console.store, &requester, &request).await
+    let plan = plan::preview(&call.console.store, &requester, &request).await?;
+    Ok(KeyPlan {
+        cluster_name: call.console.admin.overview().identity.cluster_name,
+        ..plan
+    })
 }
 
 pub(crate) async fn apply(
@@ -42,7 +46,10 @@ pub(crate) async fn import(
     let upload = Upload::new(call.body.into_data_stream().map_err(io::Error::other), size);
 
     run_to_completion(async move {
-        let change = plan::import(&call.console.store, requester, request, upload).await?;
+        let mut change = plan::import(&call.console.store, requester, request, upload).await?;
+        if let Some(plan) = &mut change.plan {
+            plan.cluster_name = call.console.admin.overview().identity.cluster_name;
+        }
         Ok(Some(change))
     })
     .await

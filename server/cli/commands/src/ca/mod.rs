@@ -95,9 +95,10 @@ impl CaCommand {
     pub(crate) fn run(self) -> Result<String> {
         match self {
             Self::Status { json, cluster } => {
-                json.render(&ca_status(&cluster.client()?)?, |status| {
-                    format_status(status)
-                        + &rotation_status::format_status(status.rotation.as_ref())
+                let client = cluster.client()?;
+                json.render(&ca_status(&client)?, |status| {
+                    let rotation = rotation_status::format_status(status.rotation.as_ref());
+                    format_status(status) + &client.flags.add_to_advice(&rotation)
                 })
             }
             Self::Rotate(args) => rotate(&args),
@@ -175,7 +176,10 @@ fn rotate(args: &RotateArgs) -> Result<String> {
 
     // The rotation has started, so a failure of this request does not make the command one.
     Ok(match ca_status(&client) {
-        Ok(status) => rotation_status::format_status(status.rotation.as_ref()),
+        Ok(status) => {
+            let rotation = rotation_status::format_status(status.rotation.as_ref());
+            client.flags.add_to_advice(&rotation)
+        }
         Err(error) => format!("request accepted; failed to get the progress: {error}\n"),
     })
 }

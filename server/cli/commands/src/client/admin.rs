@@ -25,6 +25,7 @@ use tokio::time::timeout;
 use tonic::Code;
 
 use super::local_member;
+use super::printed_command::ConnectionFlags;
 use crate::output::escape::escape_for_terminal;
 
 /// Failed request. The message includes the recommended action.
@@ -96,6 +97,8 @@ pub(crate) struct AdminClient {
     token: Mutex<Option<String>>,
     /// True until a response from a member without a leader has been warned of.
     warns_if_stale: AtomicBool,
+    /// Flags for the commands that advice about this cluster names.
+    pub(crate) flags: ConnectionFlags,
 }
 
 impl AdminClient {
@@ -110,7 +113,12 @@ impl AdminClient {
             credentials,
             token: Mutex::default(),
             warns_if_stale: AtomicBool::new(false),
+            flags: ConnectionFlags::default(),
         }
+    }
+
+    pub(super) fn with_flags(self, flags: ConnectionFlags) -> Self {
+        Self { flags, ..self }
     }
 
     /// Makes the client warn once if a member without a leader responds. For commands that print replicated data.
@@ -312,7 +320,7 @@ impl AdminClient {
                 } else {
                     ""
                 };
-                let message = lines.join("\n");
+                let message = self.flags.add_to_advice(&lines.join("\n"));
                 let message = format!("{prefix}{}", message.trim_start_matches(prefix));
                 Err(ClientError::Rejected { code, message })
             }

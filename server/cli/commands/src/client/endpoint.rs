@@ -13,6 +13,7 @@ use kvorum_storage::data_dir::PKI;
 
 use super::admin::AdminClient;
 use super::local_member::{DEFAULT_ENDPOINT, DIAL_TIMEOUT, LocalMemberFiles, saved_addresses};
+use super::printed_command::ConnectionFlags;
 use super::profile::Profile;
 use crate::member_dir_parser;
 
@@ -101,13 +102,41 @@ impl EndpointArgs {
     /// Returns a client of the admin API.
     pub(crate) fn client(&self) -> Result<AdminClient> {
         if !self.is_local()? {
-            return Ok(AdminClient::new(None, self.resolve()?, self.credentials()?));
+            let client = AdminClient::new(None, self.resolve()?, self.credentials()?);
+            return Ok(client.with_flags(self.advice_flags()?));
         }
 
         // While the local member is down, its certificate still reaches the others. Errors concern only that fallback.
         let mut others = self.resolve().unwrap_or_default();
         others.retain(|endpoint| endpoint.cert.is_some());
-        Ok(AdminClient::new(Some(self.data_dir()), others, None))
+        let client = AdminClient::new(Some(self.data_dir()), others, None);
+        Ok(client.with_flags(self.advice_flags()?))
+    }
+
+    /// Returns the flags that select this cluster and user in any shell.
+    pub(crate) fn connection_flags(&self) -> Result<ConnectionFlags> {
+        if self.is_local()? {
+            return Ok(ConnectionFlags::local(&self.data_dir()));
+        }
+
+        let user = self.credentials()?.map(|(name, _)| name);
+        Ok(ConnectionFlags::remote(&self.resolve()?, user.as_deref()))
+    }
+
+    /// Like [`Self::connection_flags`], but empty if nothing has selected a cluster, which keeps advice short.
+    pub(crate) fn advice_flags(&self) -> Result<ConnectionFlags> {
+        if self.is_local()? && self.data_dir.is_none() && !is_set(DATA_DIR_VARIABLE) {
+            return Ok(ConnectionFlags::default());
+        }
+        self.connection_flags()
+    }
+
+    /// Returns where the command finds its cluster: a data directory, or URLs.
+    pub(crate) fn location(&self) -> Result<String> {
+        if self.is_local()? {
+            return Ok(self.data_dir().display().to_string());
+        }
+        Ok(Vec::from_iter(self.resolve()?.iter().map(Endpoint::url)).join(", "))
     }
 }
 

@@ -6,6 +6,7 @@ mod admin;
 mod ca_status;
 mod endpoint;
 mod local_member;
+mod printed_command;
 mod profile;
 
 pub(crate) use admin::{AdminClient, ClientError, warn_if_stale};
@@ -13,3 +14,4 @@ pub(crate) use ca_status::ca_status;
 pub(crate) use endpoint::{
     EndpointArgs, find_endpoints, local_data_dir, rename_user_flag, split_list,
 };
+pub(crate) use printed_command::ConnectionFlags;

@@ -40,8 +40,9 @@ impl DeletePrefixArgs {
         let listing = client.call(endpoints::ListKeys, &query)?;
         let keys = format::plural(listing.count, "key", "keys");
         self.yes.ask(&format!(
-            "Delete {keys} with the prefix {}?",
-            escaped(prefix)
+            "Delete {keys} with the prefix {} from the cluster at {}?",
+            escaped(prefix),
+            self.cluster.location()?
         ))?;
 
         let request = BulkChangeRequest {

@@ -11,6 +11,7 @@ use clap::Args;
 use kvorum_admin_api::changes::common_folder;
 use kvorum_admin_api::queries::{BulkChangeQuery, ImportQuery};
 use kvorum_admin_api::{BulkChange, BulkChangeState, base64, endpoints, format};
+use kvorum_daemon::exit::ProcessExit;
 use kvorum_key_files::Import;
 
 use super::plan::{
@@ -35,6 +36,9 @@ pub(crate) struct ImportArgs {
     /// Make the prefix equal to the file: also overwrite, and delete the keys that the file lacks. Asks for confirmation
     #[arg(long, requires = "prefix")]
     prune: bool,
+    /// With --dry-run, exit with 1 if any key would change, and with 0 if none would. An error has another code
+    #[arg(long, requires = "dry_run")]
+    exit_code: bool,
     #[command(flatten)]
     plan: PlanArgs,
     #[command(flatten)]
@@ -42,7 +46,7 @@ pub(crate) struct ImportArgs {
 }
 
 impl ImportArgs {
-    pub(crate) fn run(self) -> Result<String> {
+    pub(crate) fn run(self) -> Result<ProcessExit> {
         let mut import = self
             .read()
             .with_context(|| format!("nothing was imported from {}", self.file.display()))?;
@@ -78,10 +82,14 @@ impl ImportArgs {
         }
         let (total, overwritten) = (compared.written(), compared.replaced);
         if self.plan.dry_run {
-            return self
-                .plan
-                .json
-                .render(&compared, |change| summary("Would import", change));
+            let describe = |change: &BulkChange| summary("Would import", change);
+            crate::print_output(&self.plan.json.render(&compared, describe)?);
+
+            return Ok(if self.exit_code && total > 0 {
+                ProcessExit::CheckFailed
+            } else {
+                ProcessExit::Success
+            });
         }
 
         ensure!(
@@ -105,9 +113,11 @@ impl ImportArgs {
             .context("the import is not complete; it can be repeated")?;
         check_skipped(&change, compared.skipped)?;
 
-        self.plan.json.render(&change, |change| {
-            summary("Imported", change) + &undo_advice(self.scope(&import), change)
-        })
+        let flags = self.cluster.connection_flags()?;
+        let output = self.plan.json.render(&change, |change| {
+            summary("Imported", change) + &undo_advice(&flags, self.scope(&import), change)
+        })?;
+        Ok(crate::print_output(&output))
     }
 
     /// Returns a prefix of all imported keys. It is narrow, because the user may not be allowed to read other keys.

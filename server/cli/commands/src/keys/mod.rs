@@ -17,6 +17,7 @@ mod unified_diff;
 use anyhow::Result;
 use clap::Subcommand;
 use kvorum_admin_api::plan::KeySource;
+use kvorum_daemon::exit::ProcessExit;
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum KeysCommand {
@@ -43,18 +44,19 @@ pub(crate) enum KeysCommand {
 }
 
 impl KeysCommand {
-    pub(crate) fn run(self) -> Result<String> {
-        match self {
+    pub(crate) fn run(self) -> Result<ProcessExit> {
+        let output = match self {
             Self::Changes(args) => args.run(),
             Self::Copy(args) => args.run(KeySource::Copy),
             Self::DeletePrefix(args) => args.run(),
             Self::Export(args) => args.run(),
             Self::History(args) => args.run(),
-            Self::Import(args) => args.run(),
+            Self::Import(args) => return args.run(),
             Self::List(args) => args.run(),
             Self::Rename(args) => args.run(KeySource::Rename),
             Self::Rollback(args) => args.run(),
             Self::RevisionAt(args) => args.run(),
-        }
+        };
+        Ok(crate::print_output(&output?))
     }
 }

@@ -13,7 +13,7 @@ use kvorum_admin_api::queries::BulkChangeQuery;
 use kvorum_admin_api::{BulkChange, BulkChangeState, ByteString, endpoints, format};
 
 use crate::backup::POLL_INTERVAL;
-use crate::client::AdminClient;
+use crate::client::{AdminClient, ConnectionFlags};
 use crate::output::escape::{escape_for_terminal, shell_key};
 use crate::output::progress::{Progress, Unit};
 use crate::output::report::{JsonFlag, table};
@@ -103,6 +103,9 @@ fn describe(plan: &KeyPlan) -> Result<String> {
             "Kubernetes manages some of these keys. Writing them bypasses its validation."
         )?;
     }
+    if !plan.cluster_name.is_empty() {
+        writeln!(text, "Cluster: {}", escape_for_terminal(&plan.cluster_name))?;
+    }
     Ok(text)
 }
 
@@ -151,17 +154,18 @@ pub(super) fn warn_of_omissions(plan: &KeyPlan) {
 ///
 /// The command lists the revisions of the operation's own transactions. It therefore touches no excluded key, and
 /// nothing that other clients or other operations have written, even under the same user.
-pub(super) fn undo_advice(prefix: &[u8], change: &BulkChange) -> String {
+pub(super) fn undo_advice(flags: &ConnectionFlags, prefix: &[u8], change: &BulkChange) -> String {
     if change.written_revisions.is_empty() {
         return String::new();
     }
 
     let revisions = Vec::from_iter(change.written_revisions.iter().map(ToString::to_string));
-    format!(
-        "To roll this back:\n  kvorum keys rollback --prefix {} --undo {}\n",
+    let command = flags.command(&format!(
+        "keys rollback --prefix {} --undo {}",
         shell_key(prefix),
         revisions.join(",")
-    )
+    ));
+    format!("To roll this back:\n  {command}\n")
 }
 
 /// Applies the plan that `request` returned, and waits until the member has written all of it.

@@ -159,8 +159,9 @@ impl RollbackArgs {
         (report.created, report.overwritten) = (change.created, change.replaced);
         report.deleted = change.deleted;
 
+        let flags = self.point.cluster.connection_flags()?;
         self.plan.json.render(&report, |_| {
-            let advice = undo_advice(self.key.as_bytes(), &change);
+            let advice = undo_advice(&flags, self.key.as_bytes(), &change);
             format!("Rolled back: {}.\n{advice}", counts(&change))
         })
     }

@@ -66,7 +66,9 @@ impl LockoutArgs {
         let rejected = self.rejected(&review, &ca_status(client)?.certificates)?;
 
         if self.confirm.as_ref() != Some(&review.code) {
+            let cluster = client.get(endpoints::GetOverview)?.identity.cluster_name;
             print(&describe_review(&review, &rejected)?);
+            print(&format!("Cluster: {}\n", escape_for_terminal(&cluster)));
             if self.confirm.is_some() || !confirm("Keep what is listed, and replace all keys?")? {
                 let changed = if self.confirm.is_some() {
                     "the cluster has changed since that review; "
@@ -82,7 +84,13 @@ impl LockoutArgs {
         }
 
         let report = client.call(endpoints::LockOut, &review.confirm(&rejected))?;
-        describe_report(&review, &rejected, &report)
+        let text = describe_report(&review, &rejected, &report)?;
+        let done = format!("member remove {} --compromised --done", review.member_id);
+        Ok(format!(
+            "{}`kvorum status` warns until you run: {}\n",
+            client.flags.add_to_advice(&text),
+            client.flags.command(&done)
+        ))
     }
 
     /// Returns the IDs of the items that lose their access.
@@ -182,9 +190,5 @@ fn describe_report(
     for (number, task) in (1..).zip(new_files.iter().chain(&report.tasks)) {
         writeln!(text, "{number}. {}", escape_for_terminal(task))?;
     }
-    writeln!(
-        text,
-        "`kvorum status` warns until you run: kvorum member remove {id} --compromised --done"
-    )?;
     Ok(text)
 }

@@ -312,14 +312,17 @@ fn remove(target: &Target, yes: YesFlag) -> Result<String> {
     let id = target.change(endpoints::RemoveMember)?;
 
     let mut text = format!("member {id} is removed permanently and stops automatically\n");
+    let flags = target.cluster.advice_flags()?;
     if backup_member == Some(id) {
-        text += "warning: it took the backups, so they have stopped. Join a member with the same name, or run:\n  \
-                 kvorum config set backup-member=NAME\n";
+        text += &format!(
+            "warning: it took the backups, so they have stopped. Join a member with the same name, or run:\n  {}\n",
+            flags.command("config set backup-member=NAME")
+        );
     }
     if ca.cluster_ca.is_some() {
         text += &format!(
-            "Its disk still holds the key of the cluster CA. Wipe it, or if it is out of your control, run:\n  \
-             kvorum member remove {id} --compromised\n"
+            "Its disk still holds the key of the cluster CA. Wipe it, or if it is out of your control, run:\n  {}\n",
+            flags.command(&format!("member remove {id} --compromised"))
         );
     }
     if overview.identity.is_declared {

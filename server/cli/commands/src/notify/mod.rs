@@ -111,9 +111,9 @@ impl NotifyCommand {
                         "channel {name} exists as requested; nothing changed\n"
                     ));
                 }
-                Ok(format!(
-                    "channel {name} is saved; test it with `kvorum notify test {name:?}`\n"
-                ))
+                let flags = args.cluster.advice_flags()?;
+                let test = flags.command(&format!("notify test {name:?}"));
+                Ok(format!("channel {name} is saved; test it with `{test}`\n"))
             }
             Self::Remove(args) => args
                 .send(endpoints::RemoveChannel)

@@ -37,6 +37,14 @@ impl Endpoint {
         }
     }
 
+    /// Returns the address as a URL, without a user and password.
+    #[must_use]
+    pub fn url(&self) -> String {
+        let (use_tls, authority) = self.authority();
+        let scheme = if use_tls { "https" } else { "http" };
+        format!("{scheme}://{authority}")
+    }
+
     /// Returns whether the address uses TLS, and its `host:port`. As in Go, an empty host is this host.
     pub(crate) fn authority(&self) -> (bool, String) {
         let address = self.address.trim_end_matches('/');

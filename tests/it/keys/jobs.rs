@@ -1,0 +1,102 @@
+//! What a job without a terminal relies on: the exit code of a dry run, and the commands that an import prints.
+
+use std::fs;
+
+use kvorum_tests::cli::{Host, output, succeeded};
+use kvorum_tests::member::Member;
+use kvorum_tests::process::TestDir;
+
+use super::doubts::{names, run};
+use super::files::{printed_undo, run_as_printed, write};
+
+#[test]
+fn printed_rollback_acts_on_the_cluster_of_its_import_in_any_shell() {
+    let dir = TestDir::new("keys-printed-cluster");
+    let member = Member::with_ca(&dir, "a").started();
+    member.wait_for_ca();
+    member.run_ok(&["config", "set", "cluster-name=staging"]);
+    member.issue(&dir.path().join("ci"), "ci", &["--prefix=/f/"]);
+    write(&dir, "config/a", "1");
+
+    let import = [
+        "keys",
+        "import",
+        "config",
+        "--prefix=/f/",
+        "--prune",
+        "--yes",
+    ];
+    let mut by_variables = Host::LOCAL.kvorum(&import);
+    let url = member.url().replace("://", "://ci:hush@");
+    by_variables.env("KVORUM_ENDPOINTS", url).envs([
+        ("KVORUM_CACERT", "ci/ca.crt"),
+        ("KVORUM_CERT", "ci/ci.crt"),
+        ("KVORUM_KEY", "ci/ci.key"),
+    ]);
+
+    for mut command in [by_variables, member.cli(&import)] {
+        let imported = succeeded(&output(command.current_dir(dir.path()))).expect("imports");
+        assert!(imported.contains("Cluster: staging\n"), "{imported}");
+        assert!(!imported.contains("hush"), "{imported}");
+
+        let undone = run_as_printed(&printed_undo(&imported)).expect("rolls back");
+        assert!(undone.contains("Cluster: staging\n"), "{undone}");
+        assert_eq!(names(&member), "");
+    }
+}
+
+#[test]
+fn printed_rollback_has_the_user_but_no_password() {
+    let dir = TestDir::new("keys-printed-password");
+    let member = Member::plain(&dir).started();
+    for line in ["user add ada:hush", "user grant-role ada root"] {
+        run(&member, line).expect(line);
+    }
+    member.enable_auth();
+    write(&dir, "file", "/f/a: '1'");
+
+    let url = member.url();
+    let import = [
+        "keys",
+        "import",
+        "file",
+        "--user=ada:hush",
+        "--endpoints",
+        &url,
+    ];
+    let imported = output(Host::LOCAL.kvorum(&import).current_dir(dir.path()));
+
+    let imported = succeeded(&imported).expect("imports");
+    let flags = format!(" --endpoints {url} --user=ada\n");
+    assert!(imported.ends_with(&flags), "{imported}");
+}
+
+#[test]
+fn exit_code_tells_drift_from_none_and_from_an_error_also_for_masked_keys() {
+    let dir = TestDir::new("keys-drift");
+    let member = Member::plain(&dir).started();
+    member.run_ok(&["config", "set", r#"masked-prefixes=["/f/"]"#]);
+    let drift = || {
+        let line = "keys import config --prefix /f/ --prune --dry-run --exit-code";
+        let mut command = member.cli(&Vec::from_iter(line.split(' ')));
+        output(command.current_dir(dir.path())).status.code()
+    };
+    let deploy = || run(&member, "keys import config --prefix /f/ --overwrite").expect("imports");
+
+    write(&dir, "config/password", "hush");
+    assert_eq!(drift(), Some(1));
+    deploy();
+    assert_eq!(drift(), Some(0));
+    assert!(deploy().contains("0 changed, 1 unchanged"));
+
+    let events = member.run_ok(&["events"]);
+    assert!(events.contains("with masked values"), "{events}");
+
+    for line in ["put /f/extra 1", "del /f/extra", "put /f/password other"] {
+        run(&member, line).expect(line);
+        assert_eq!(drift(), Some(i32::from(line.starts_with("put"))), "{line}");
+    }
+
+    fs::remove_dir_all(dir.path().join("config")).expect("removes");
+    assert_eq!(drift(), Some(7));
+}
