@@ -13,13 +13,14 @@ const CALLS: [&str; 6] = [
     "fdatasync(&",
 ];
 
-const ALLOWED_FILES: [&str; 5] = [
+const ALLOWED_FILES: [&str; 6] = [
     "server/common/host/src/durable.rs",
     // The log and the state store, on which the simulator cuts the power.
     "server/database/storage/src/disk/real.rs",
     // These work on descriptors, so that root follows no planted link.
     "server/common/pki/src/safe_path.rs",
     "server/common/pki/src/secret_files/mod.rs",
+    "server/cli/commands/src/keys/export/follow/folder.rs",
     // Measures the latency of a sync on a file that it then removes.
     "server/cli/commands/src/doctor/host.rs",
 ];

@@ -1,6 +1,7 @@
 //! The commands `kvorum keys`, with what they print and their exit status.
 
 mod doubts;
+mod exporter;
 mod files;
 mod jobs;
 mod model;

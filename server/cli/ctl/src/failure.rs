@@ -25,7 +25,7 @@ pub struct Failure {
     /// Message printed after `Error: `; empty if the error has already been reported.
     pub text: String,
     /// True if another attempt, perhaps on another member, may succeed. A write may have been executed nevertheless.
-    pub(crate) is_transient: bool,
+    pub is_transient: bool,
 }
 
 impl Failure {

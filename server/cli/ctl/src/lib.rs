@@ -12,6 +12,7 @@ mod client;
 mod cobra;
 mod commands;
 mod failure;
+mod feed;
 mod flags;
 mod guard;
 mod output;
@@ -46,6 +47,7 @@ pub use commands::endpoints::print_status;
 pub use commands::maintenance::SnapshotExtension;
 pub use commands::snapshot::{check_output_file, save_snapshot};
 pub use failure::Failure;
+pub use feed::{Feed, FeedUpdate, follow_prefix};
 pub use output::go_text::format_bytes;
 pub use output::table::format_table;
 pub use session::{

@@ -1,9 +1,12 @@
 //! Standard error of all commands. It often ends up in a pipeline's log, so it shows no secrets.
 
+use std::io::Write as _;
+
 use clap::error::{ContextKind, ContextValue, Error, ErrorKind};
 use kvorum_pki::redact;
 
-/// Replaces the standard macro, which would print secrets, and would panic if standard error is a closed pipe.
+/// Replaces the standard macro, which would print secrets, and would panic if standard error is a closed pipe or a
+/// file on a full disk.
 #[macro_export]
 macro_rules! eprintln {
     ($($argument:tt)*) => {
@@ -13,7 +16,8 @@ macro_rules! eprintln {
 
 /// Prints a line for [`eprintln`](crate::eprintln).
 pub fn print_to_stderr(line: &str) {
-    anstream::eprintln!("{}", redact::message(line));
+    // There is no other place to report this error.
+    let _ = writeln!(anstream::stderr(), "{}", redact::message(line));
 }
 
 /// Removes the arguments that may be secrets from a usage error.

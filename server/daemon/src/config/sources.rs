@@ -252,6 +252,8 @@ pub const CLIENT_VARIABLES: [&str; 7] = [
 fn is_unrelated_variable(variable: &str, value: &OsStr) -> bool {
     CLIENT_VARIABLES.contains(&variable)
         || variable == SHOW_LINK_VARIABLE
+        // Set for the commands of a file exporter.
+        || variable == "KVORUM_DIR"
         || variable.starts_with("KVORUM_TEST_")
         || is_service_link(variable, &value.to_string_lossy())
 }

@@ -20,6 +20,7 @@ const EXAMPLES: &[&str] = &[
     "kvorum admin renew ada",
     "kvorum admin login-link",
     "kvorum keys export /shop/ > shop.yaml",
+    "kvorum keys export /shop/ --out-dir /etc/shop --follow",
     "kvorum keys import shop.yaml --dry-run",
     "kvorum keys history /shop/price",
     "kvorum keys changes /shop/ --since 1h",

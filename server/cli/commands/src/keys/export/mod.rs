@@ -1,11 +1,14 @@
 //! `kvorum keys export`. The member sends JSON Lines, which this converts while it arrives.
 
+mod follow;
 mod new_directory;
+mod selection;
 
+use std::ffi::OsString;
 use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use clap::Args;
 use kvorum_admin_api::queries::ExportQuery;
 use kvorum_admin_api::{endpoints, format};
@@ -14,7 +17,9 @@ use kvorum_key_files::{FAILED_EXPORT, yaml};
 
 use crate::client::EndpointArgs;
 use crate::output::progress::Progress;
+use follow::FollowArgs;
 use new_directory::NewDirectory;
+use selection::Selection;
 
 #[derive(Debug, Args)]
 pub(crate) struct ExportArgs {
@@ -29,26 +34,37 @@ pub(crate) struct ExportArgs {
     /// Create this directory, with one file for each key of the folder PREFIX
     #[arg(long, value_name = "DIR", conflicts_with = "json")]
     out_dir: Option<PathBuf>,
+    /// Write no file for this key or folder; may be repeated
+    #[arg(
+        long,
+        value_name = "KEY",
+        requires = "out_dir",
+        conflicts_with = "json"
+    )]
+    exclude: Vec<OsString>,
+    #[command(flatten)]
+    follow: FollowArgs,
     #[command(flatten)]
     cluster: EndpointArgs,
 }
 
 impl ExportArgs {
     pub(crate) fn run(self) -> Result<String> {
-        match &self.out_dir {
-            Some(dir) => self.write_directory(dir).context("nothing was exported"),
-            None => self.print().map(|()| String::new()),
+        let Some(dir) = &self.out_dir else {
+            return self.print().map(|()| String::new());
+        };
+
+        let selection = Selection::new(self.prefix.as_deref().unwrap_or_default(), &self.exclude)?;
+        if self.follow.follow {
+            self.follow.run(&selection, dir, &self.cluster)?;
+            return Ok(String::new());
         }
+        self.write_directory(&selection, dir)
+            .context("nothing was exported")
     }
 
-    fn write_directory(&self, dir: &Path) -> Result<String> {
-        let prefix = self.prefix.as_deref().unwrap_or_default();
-        ensure!(
-            prefix.ends_with('/'),
-            "a directory needs a folder with its final slash, such as /shop/"
-        );
-
-        let mut directory = NewDirectory::create(dir, prefix.as_bytes())?;
+    fn write_directory(&self, selection: &Selection, dir: &Path) -> Result<String> {
+        let mut directory = NewDirectory::create(dir, selection)?;
         self.download(|parsed| directory.add(&parsed.line))?;
         let files = format::plural(directory.finish()?, "key", "keys");
         Ok(format!("Exported {files} to {}\n", dir.display()))

@@ -9,19 +9,20 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, ensure};
 use kvorum_admin_api::display::escaped;
-use kvorum_key_files::is_hidden;
 use kvorum_key_files::line::FileLine;
+
+use super::selection::{Selection, invalid_name, omission};
 
 /// A directory that gets its name only once it is complete. Otherwise, it is deleted on drop.
 pub(super) struct NewDirectory<'a> {
     target: &'a Path,
     partial: PathBuf,
-    prefix: &'a [u8],
+    selection: &'a Selection,
     files: u64,
 }
 
 impl<'a> NewDirectory<'a> {
-    pub(super) fn create(target: &'a Path, prefix: &'a [u8]) -> Result<Self> {
+    pub(super) fn create(target: &'a Path, selection: &'a Selection) -> Result<Self> {
         ensure!(
             target.symlink_metadata().is_err(),
             "{} already exists; choose a new directory",
@@ -37,7 +38,7 @@ impl<'a> NewDirectory<'a> {
         Ok(Self {
             target,
             partial,
-            prefix,
+            selection,
             files: 0,
         })
     }
@@ -45,10 +46,10 @@ impl<'a> NewDirectory<'a> {
     /// Writes the file of a key, or names the key if an import would leave it alone.
     pub(super) fn add(&mut self, line: &FileLine) -> io::Result<()> {
         let key = escaped(&line.key);
-        let path = line.key.strip_prefix(self.prefix).unwrap_or_default();
-        // This also covers `..`.
-        if is_hidden(path) || line.lease != 0 {
-            let reason = if line.lease == 0 { "hidden" } else { "leased" };
+        let Some(path) = self.selection.name(&line.key) else {
+            return Ok(());
+        };
+        if let Some(reason) = omission(path, line.lease) {
             eprintln!("omitted ({reason}): {key}");
             return Ok(());
         }
@@ -62,9 +63,8 @@ impl<'a> NewDirectory<'a> {
     }
 
     fn write(&self, path: &[u8], value: &[u8]) -> io::Result<()> {
-        // This also covers an absolute path.
-        if path.split(|byte| *byte == b'/').any(<[u8]>::is_empty) {
-            return Err(io::Error::other("a part of its name is empty"));
+        if let Some(reason) = invalid_name(path) {
+            return Err(io::Error::other(reason));
         }
 
         let path = self.partial.join(OsStr::from_bytes(path));
