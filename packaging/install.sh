@@ -25,7 +25,7 @@ case "${1:-}" in
     cd "$(dirname "$0")"
     install -D -m 755 kvorum "$binary"
     install -D -m 644 kvorum.service "$unit"
-    install -m 644 -t "${unit%/*}" kvorum-cert-renew@.service kvorum-cert-renew@.timer
+    install -m 644 -t "${unit%/*}" kvorum-cert-renew@.service kvorum-cert-renew@.timer kvorum-export@.service
     install -D -m 644 kvorum.sysusers "$sysusers"
     install -D -m 644 -t "$man" man/*.1
     install -D -m 644 -t "$doc" alerts.yaml grafana.json kvorum.toml
@@ -46,10 +46,11 @@ case "${1:-}" in
 --uninstall)
     [ -n "$root" ] || sh "$(dirname "$0")/kvorum-list-remains"
     if [ -d /run/systemd/system ] && [ -e "$unit" ]; then
-        systemctl stop kvorum 'kvorum-cert-renew@*.timer'
-        systemctl disable kvorum kvorum-cert-renew@.timer
+        systemctl stop kvorum 'kvorum-cert-renew@*.timer' 'kvorum-export@*.service'
+        systemctl disable kvorum kvorum-cert-renew@.timer kvorum-export@.service
     fi
-    rm -f "$binary" "$unit" "${unit%/*}"/kvorum-cert-renew@.* "$sysusers" "$man"/kvorum*.1 "$completion"
+    rm -f "$binary" "$unit" "${unit%/*}"/kvorum-cert-renew@.* "${unit%/*}"/kvorum-export@.service
+    rm -f "$sysusers" "$man"/kvorum*.1 "$completion"
     rm -rf "$doc" "$licenses"
     reload
     echo 'kvorum is removed.'

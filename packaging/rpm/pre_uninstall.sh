@@ -2,7 +2,7 @@
 if [ "$1" = 0 ]; then
     /usr/libexec/kvorum-list-remains
     if [ -d /run/systemd/system ]; then
-        systemctl stop kvorum 'kvorum-cert-renew@*.timer'
+        systemctl stop kvorum 'kvorum-cert-renew@*.timer' 'kvorum-export@*.service'
     fi
-    systemctl --no-reload disable kvorum kvorum-cert-renew@.timer
+    systemctl --no-reload disable kvorum kvorum-cert-renew@.timer kvorum-export@.service
 fi

@@ -30,12 +30,13 @@ const CARGO_DEB: (&str, &str) = ("cargo-deb", "3.8.0");
 const CARGO_GENERATE_RPM: (&str, &str) = ("cargo-generate-rpm", "0.21.1");
 const CARGO_CYCLONEDX: (&str, &str) = ("cargo-cyclonedx", "0.5.9");
 /// Files from `packaging/` that go into the tarball next to the binary.
-const FILES: [&str; 9] = [
+const FILES: [&str; 10] = [
     "alerts.yaml",
     "grafana.json",
     "install.sh",
     "kvorum-cert-renew@.service",
     "kvorum-cert-renew@.timer",
+    "kvorum-export@.service",
     "kvorum-list-remains",
     "kvorum.service",
     "kvorum.sysusers",
