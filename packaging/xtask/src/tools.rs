@@ -37,6 +37,7 @@ pub(crate) const SLOW_TEST_TOOLS: &[Tool] = &[
     Tool::debian("javac", "default-jdk-headless"),
     Tool::conda_forge("kube-apiserver", "kubernetes-server"),
     Tool::conda_forge("minio", "minio-server"),
+    Tool::debian("mkfs.btrfs", "btrfs-progs"),
     Tool::debian("mvn", "maven"),
     Tool::debian("nginx", "nginx-light").probed_with(&["-v"]),
     Tool::conda_forge("prometheus", "prometheus"),

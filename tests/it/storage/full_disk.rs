@@ -12,7 +12,7 @@ use kvorum_tests::member::Member;
 use kvorum_tests::process::{TestDir, kvorum_bin};
 use kvorum_tests::requests::incompressible;
 use kvorum_tests::rpc::Rpc;
-use kvorum_tests::skip::{NOT_PERMITTED, can_unshare_or_skip, skip};
+use kvorum_tests::skip::{NOT_PERMITTED, can_unshare_or_skip, program_or_skip, skip};
 use kvorum_tests::until::{until, until_async};
 use rustix::process::Signal;
 use tonic::{Code, Status};
@@ -33,13 +33,16 @@ fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> 
         return None;
     }
 
+    let source = format!("-t tmpfs -o size={size} tmpfs");
+    Some(start_on_mount(member, "-rm", &source))
+}
+
+/// Like [`start_on_small_disk`], with the options of `unshare` and the first arguments of `mount`.
+fn start_on_mount(member: Member, namespaces: &str, source: &str) -> (Member, PathBuf) {
     let mount = member.dir().path().join("disk");
     fs::create_dir_all(&mount).expect("a directory");
-    let script = format!(
-        "mount -t tmpfs -o size={size} tmpfs '{}' && exec \"$@\"",
-        mount.display()
-    );
-    let args = ["unshare", "-rm", "sh", "-c", &script, "sh"];
+    let script = format!("mount {source} '{}' && exec \"$@\"", mount.display());
+    let args = ["unshare", namespaces, "sh", "-c", &script, "sh"];
 
     let member = member
         .flag(LARGE_QUOTA)
@@ -51,7 +54,7 @@ fn start_on_small_disk(member: Member, size: &str) -> Option<(Member, PathBuf)> 
         member.process().pid(),
         mount.display()
     ));
-    Some((member, outside))
+    (member, outside)
 }
 
 /// Uses up all free space with a filler file.
@@ -96,6 +99,46 @@ async fn write_until_rejected(rpc: &Rpc, mut number: usize) -> (usize, Status) {
     })
     .await;
     (number, status)
+}
+
+#[tokio::test]
+#[ignore = "slow tier"]
+async fn full_btrfs_serves_deletes_and_reads() {
+    let Some(mkfs) = program_or_skip("mkfs.btrfs") else {
+        return;
+    };
+    if !can_unshare_or_skip("loop devices", "-m") {
+        return;
+    }
+
+    let dir = TestDir::new("full-btrfs");
+    let image = dir.path().join("image");
+    let created = File::create(&image).and_then(|file| file.set_len(512 << 20));
+    created.expect("an image");
+    let formatted = Command::new(mkfs).arg(&image).output().expect("it runs");
+    assert!(formatted.status.success(), "{formatted:?}");
+
+    let source = format!("-o loop '{}'", image.display());
+    let (member, disk) = start_on_mount(Member::plain(&dir), "-m", &source);
+    let rpc = member.rpc().await;
+    for number in 0..=10 {
+        let request = put(&format!("k/{number}"), "open");
+        rpc.call(request).await.expect("there is space");
+    }
+
+    // Btrfs gives reserved space back with each sync.
+    for round in 0..4 {
+        let filler = fill(&disk);
+        rustix::fs::syncfs(File::open(&filler).expect("the filler")).expect("it is synced");
+        fs::rename(&filler, disk.join(format!("other-{round}"))).expect("it is renamed");
+    }
+
+    for number in 0..10 {
+        let request = delete(&format!("k/{number}"));
+        rpc.call(request).await.expect("the log has space");
+    }
+    let kept = rpc.call(get("k/10")).await.expect("reads continue");
+    assert_eq!(kept.kvs[0].value, "open");
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Checks of the host and the running cluster.
 
+use std::fs::File;
 use std::io::{self, ErrorKind, Write as _};
 use std::path::Path;
 use std::process::Command;
@@ -10,6 +11,7 @@ use kvorum_admin_api::health::{CheckSeverity, Severity, needing_attention};
 use kvorum_admin_api::{BackupReport, StatusReport, endpoints};
 use kvorum_daemon::config::HostSettings;
 use kvorum_pki::safe_path;
+use kvorum_storage::disk::is_btrfs;
 
 use super::encryption;
 use super::finding::{Finding, Verdict, advise, skip};
@@ -82,11 +84,15 @@ fn disk(data_dir: &Path) -> Verdict {
         "median fsync latency is {:.1} ms",
         median.as_secs_f64() * 1000.0
     );
-    if median <= WRITE_LATENCY_MAX {
-        Ok(summary)
-    } else {
-        bail!("{summary}, which delays every write; use a dedicated SSD")
+    if median > WRITE_LATENCY_MAX {
+        bail!("{summary}, which delays every write; use a dedicated SSD");
     }
+    if File::open(data_dir).is_ok_and(|dir| is_btrfs(&dir)) {
+        return advise(format!(
+            "{summary}, but Btrfs writes many times as much to the device for each fsync; prefer ext4 or XFS"
+        ));
+    }
+    Ok(summary)
 }
 
 fn median_write(path: &Path) -> io::Result<Duration> {

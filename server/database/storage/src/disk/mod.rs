@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 pub use mem::{FlippedBit, MemDisk};
-pub use real::RealDisk;
+pub use real::{RealDisk, is_btrfs};
 
 /// Whether [`Disk::open`] opens an existing file or creates a new one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +137,11 @@ pub trait DiskFile: Send + Sync + Debug {
 
     /// Returns `true` if the file is known to be another one than the file that is now at `path`.
     fn differs_from(&self, _path: &Path) -> bool {
+        false
+    }
+
+    /// Returns `true` if overwriting a block needs free space, which is not so for a file that this [`Disk`] has created.
+    fn is_copy_on_write(&self) -> bool {
         false
     }
 

@@ -7,13 +7,16 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use kvorum_host::durable;
-use rustix::fs::OFlags;
+use rustix::fs::{IFlags, OFlags};
 
 use super::{Disk, DiskFile, OpenMode, SyncMethod};
 use crate::aligned_buffer::{AlignedBuffer, BLOCK};
 
 /// Mode of all files: accessible only to their owner.
 const FILE_MODE: u32 = 0o600;
+
+/// `f_type` of Btrfs in statfs(2).
+const BTRFS_SUPER_MAGIC: rustix::fs::FsWord = 0x9123_683e;
 
 /// rustix 1.1 defines `OFlags::DSYNC` as `O_SYNC`, which also commits the file system's journal with every write.
 const DSYNC: OFlags = OFlags::from_bits_retain(libc::O_DSYNC.cast_unsigned());
@@ -27,6 +30,12 @@ pub struct RealDisk {
 
 #[derive(Debug)]
 struct RealFile(File);
+
+/// Returns `true` if a file or a directory is on Btrfs.
+#[must_use]
+pub fn is_btrfs(file: &File) -> bool {
+    rustix::fs::fstatfs(file).is_ok_and(|found| found.f_type == BTRFS_SUPER_MAGIC)
+}
 
 impl RealDisk {
     /// Creates a handle to `dir`, which must exist.
@@ -77,7 +86,15 @@ impl Disk for RealDisk {
         options.read(true).write(true).mode(FILE_MODE);
         options.custom_flags(OFlags::NOFOLLOW.bits().cast_signed());
         options.create_new(mode == OpenMode::New);
-        Ok(Arc::new(RealFile(options.open(self.path(name))?)))
+        let file = RealFile(options.open(self.path(name))?);
+
+        // A full disk could otherwise reject a write into space that the file has. Only an empty file takes the flag.
+        if mode == OpenMode::New && file.is_copy_on_write() {
+            let flags = rustix::fs::ioctl_getflags(&file.0)?;
+            let flags = flags.difference(IFlags::COMPRESSED).union(IFlags::NOCOW);
+            rustix::fs::ioctl_setflags(&file.0, flags)?;
+        }
+        Ok(Arc::new(file))
     }
 
     fn open_log(&self, name: &str) -> io::Result<(Arc<dyn DiskFile>, SyncMethod)> {
@@ -147,6 +164,11 @@ impl DiskFile for RealFile {
             return false;
         };
         (open.dev(), open.ino()) != (named.dev(), named.ino())
+    }
+
+    fn is_copy_on_write(&self) -> bool {
+        let is_copied = |flags: IFlags| !flags.contains(IFlags::NOCOW);
+        is_btrfs(&self.0) && rustix::fs::ioctl_getflags(&self.0).is_ok_and(is_copied)
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -148,13 +148,13 @@ impl SegmentRecycler {
         self.create_segment(&mut pool, bytes)
     }
 
-    /// Removes spare files whose size differs from that of new segments. Returns `true` if there were any.
+    /// Removes spare files that cannot become a segment. Returns `true` if there were any.
     fn remove_unusable_spares(&self, pool: &mut SegmentPool) -> Result<bool, StorageError> {
         let disk = &self.0.disk;
         let count = pool.spares.len();
         for position in (0..count).rev() {
             let name = spare_name(pool.spares[position]);
-            if self.file_bytes(&name)? != pool.segment_bytes {
+            if !self.is_reusable(&name, pool)? {
                 disk.remove(&name)
                     .map_err(|e| StorageError::io(disk.path(&name), "remove", e))?;
                 pool.spares.remove(position);
@@ -188,7 +188,7 @@ impl SegmentRecycler {
         let name = super::segment::name(file_id);
         let io_error = |op, e| StorageError::io(disk.path(&name), op, e);
         let spare_bytes = pool.spares.len() as u64 * pool.segment_bytes.max(SEGMENT_BYTES_MIN);
-        if spare_bytes < SPARE_BYTES && self.file_bytes(&name)? == pool.segment_bytes {
+        if spare_bytes < SPARE_BYTES && self.is_reusable(&name, pool)? {
             disk.rename(&name, &spare_name(file_id))
                 .map_err(|e| io_error("rename", e))?;
             pool.spares.push_back(file_id);
@@ -200,12 +200,12 @@ impl SegmentRecycler {
             .map_err(|e| io_error("sync the directory of", e))
     }
 
-    fn file_bytes(&self, name: &str) -> Result<u64, StorageError> {
+    /// Returns `true` if a file has the size of new segments, and can be overwritten on a full disk.
+    fn is_reusable(&self, name: &str, pool: &SegmentPool) -> Result<bool, StorageError> {
         let disk = &self.0.disk;
-        let len = disk
-            .open(name, OpenMode::Existing)
-            .and_then(|file| file.len());
-        len.map_err(|e| StorageError::io(disk.path(name), "open", e))
+        let io_error = |e| StorageError::io(disk.path(name), "open", e);
+        let file = disk.open(name, OpenMode::Existing).map_err(io_error)?;
+        Ok(file.len().map_err(io_error)? == pool.segment_bytes && !file.is_copy_on_write())
     }
 
     /// Creates a segment. The file gets its final name only after its header and blocks are synced.
