@@ -1,12 +1,17 @@
 //! Encodes responses as JSON the way Go encodes etcd's messages: `.proto` field names, no zero values, numeric enums.
+//!
+//! It writes straight from the wire format, because a tree of a large response takes several times its memory.
 
+use std::io::{self, Write};
+use std::mem::replace;
 use std::sync::LazyLock;
 
-use base64::Engine as _;
+use base64::display::Base64Display;
 use base64::engine::general_purpose::STANDARD;
 use kvorum_proto::descriptor::FILE_DESCRIPTOR_SET;
 use prost::Name;
-use prost_reflect::{DescriptorPool, DynamicMessage, FieldDescriptor, ReflectMessage as _, Value};
+use prost::encoding::{WireType, decode_key, decode_varint};
+use prost_reflect::{DescriptorPool, FieldDescriptor, Kind, MessageDescriptor};
 
 static MESSAGES: LazyLock<Option<DescriptorPool>> =
     LazyLock::new(|| DescriptorPool::decode(FILE_DESCRIPTOR_SET).ok());
@@ -47,14 +52,19 @@ const CLIENT_TYPES: [(&str, Names); 6] = [
 
 /// Formats a response as JSON.
 pub(crate) fn format_message<M: Name>(message: &M) -> String {
+    let mut json = Vec::new();
+    write_message(&mut json, message).expect("a vector has space");
+    String::from_utf8_lossy(&json).into_owned()
+}
+
+/// Writes a response as JSON.
+pub(crate) fn write_message<M: Name>(out: &mut impl Write, message: &M) -> io::Result<()> {
     let descriptor = MESSAGES
         .as_ref()
         .and_then(|pool| pool.get_message_by_name(&M::full_name()));
-    // Decoding cannot fail: the message and the descriptor come from the same `.proto` files.
-    let decoded = descriptor.map(|d| DynamicMessage::decode(d, message.encode_to_vec().as_slice()));
-    match decoded {
-        Some(Ok(message)) => object(&message),
-        _ => "null".to_owned(),
+    match descriptor {
+        Some(descriptor) => write_object(out, &descriptor, &message.encode_to_vec()),
+        None => out.write_all(b"null"),
     }
 }
 
@@ -74,44 +84,85 @@ pub(crate) fn format_string(text: &str) -> String {
     quoted
 }
 
-fn object(message: &DynamicMessage) -> String {
-    let descriptor = message.descriptor();
-    let client_type = CLIENT_TYPES.iter().find(|own| own.0 == descriptor.name());
-    let mut fields = Vec::new();
-    if let Some((name, names)) = client_type {
-        if name.starts_with("Lease")
-            && let Some(header) = message.get_field_by_name("header")
-            && let Value::Message(header) = header.as_ref()
-        {
-            fields = set_fields(header);
-        }
-        for (field, name) in *names {
-            if let Some(field) = descriptor.get_field_by_name(field) {
-                let value = format_value(&message.get_field(&field), &field);
-                fields.push(format!("\"{name}\":{value}"));
-            }
-        }
-    } else {
-        fields = set_fields(message);
-    }
-
-    format!("{{{}}}", fields.join(","))
+/// Value of a field on the wire. It has one of the two, and the default stands for a field that is not set.
+#[derive(Clone, Copy, Default)]
+struct WireValue<'a> {
+    number: u64,
+    bytes: &'a [u8],
 }
 
-/// Formats all fields that have a value, in the order of the `.proto` file.
-fn set_fields(message: &DynamicMessage) -> Vec<String> {
-    let descriptor = message.descriptor();
-    let fields = descriptor.fields().filter(|field| message.has_field(field));
-    let format = |field: FieldDescriptor| {
-        let value = format_value(&message.get_field(&field), &field);
-        let pair = format!("\"{}\":{value}", field.name());
-        match field.containing_oneof() {
-            // Go represents a oneof as a field whose object contains the selected variant.
-            Some(group) => format!("\"{}\":{{{pair}}}", capitalize(group.name())),
-            None => pair,
-        }
+/// Returns the values of a field in an encoded message. etcd's responses have no fixed-width numbers, packed lists or maps.
+fn values<'a>(
+    mut message: &'a [u8],
+    field: &FieldDescriptor,
+) -> impl Iterator<Item = WireValue<'a>> + use<'a> {
+    let next_field = move || {
+        // Decoding past the end would build an error, which takes longer than the rest.
+        message.first()?;
+        let (tag, wire_type) = decode_key(&mut message).ok()?;
+        let number = decode_varint(&mut message).ok()?;
+        let bytes = match wire_type {
+            WireType::LengthDelimited => message.split_off(..usize::try_from(number).ok()?)?,
+            _ => &[],
+        };
+        Some((tag, WireValue { number, bytes }))
     };
-    fields.map(format).collect()
+
+    let wanted = field.number();
+    std::iter::from_fn(next_field).filter_map(move |(tag, value)| (tag == wanted).then_some(value))
+}
+
+fn write_object(
+    out: &mut impl Write,
+    descriptor: &MessageDescriptor,
+    message: &[u8],
+) -> io::Result<()> {
+    out.write_all(b"{")?;
+    let mut separator = "";
+    let Some((name, names)) = CLIENT_TYPES.iter().find(|own| own.0 == descriptor.name()) else {
+        write_set_fields(out, descriptor, message, &mut separator)?;
+        return out.write_all(b"}");
+    };
+
+    if name.starts_with("Lease")
+        && let Some(field) = descriptor.get_field_by_name("header")
+        && let Kind::Message(descriptor) = field.kind()
+        && let Some(header) = values(message, &field).next()
+    {
+        write_set_fields(out, &descriptor, header.bytes, &mut separator)?;
+    }
+    for (field, name) in *names {
+        if let Some(field) = descriptor.get_field_by_name(field) {
+            write!(out, "{}\"{name}\":", replace(&mut separator, ","))?;
+            write_field(out, &field, message)?;
+        }
+    }
+    out.write_all(b"}")
+}
+
+/// Writes all fields that have a value, in the order of the `.proto` file.
+fn write_set_fields(
+    out: &mut impl Write,
+    descriptor: &MessageDescriptor,
+    message: &[u8],
+    separator: &mut &str,
+) -> io::Result<()> {
+    let is_set = |field: &FieldDescriptor| values(message, field).next().is_some();
+    for field in descriptor.fields().filter(is_set) {
+        out.write_all(replace(separator, ",").as_bytes())?;
+
+        // Go represents a oneof as a field whose object contains the selected variant.
+        let group = field.containing_oneof();
+        if let Some(group) = &group {
+            write!(out, "\"{}\":{{", capitalize(group.name()))?;
+        }
+        write!(out, "\"{}\":", field.name())?;
+        write_field(out, &field, message)?;
+        if group.is_some() {
+            out.write_all(b"}")?;
+        }
+    }
+    Ok(())
 }
 
 fn capitalize(name: &str) -> String {
@@ -119,26 +170,36 @@ fn capitalize(name: &str) -> String {
     first.to_uppercase() + rest
 }
 
-fn format_value(value: &Value, field: &FieldDescriptor) -> String {
-    match value {
-        Value::Bool(value) => value.to_string(),
-        Value::I32(value) | Value::EnumNumber(value) => value.to_string(),
-        Value::I64(value) => value.to_string(),
-        Value::U32(value) => value.to_string(),
-        Value::U64(value) => value.to_string(),
-        Value::F32(value) => value.to_string(),
-        Value::F64(value) => value.to_string(),
-        Value::String(value) => format_string(value),
-        Value::Bytes(value) => format!("\"{}\"", STANDARD.encode(value)),
-        Value::Message(message) => object(message),
-        // Go's client passes only this list through unchanged, so it is nil when empty.
-        Value::List(values) if values.is_empty() && field.name() == "keys" => "null".to_owned(),
-        Value::List(values) => {
-            let values = values.iter().map(|value| format_value(value, field));
-            format!("[{}]", values.collect::<Vec<_>>().join(","))
-        }
-        // etcd's responses contain no maps.
-        Value::Map(_) => "null".to_owned(),
+fn write_field(out: &mut impl Write, field: &FieldDescriptor, message: &[u8]) -> io::Result<()> {
+    let kind = field.kind();
+    let mut values = values(message, field).peekable();
+    if !field.is_list() {
+        return write_value(out, &kind, values.next().unwrap_or_default());
+    }
+
+    // Go's client passes only this list through unchanged, so it is nil when empty.
+    if values.peek().is_none() && field.name() == "keys" {
+        return out.write_all(b"null");
+    }
+
+    out.write_all(b"[")?;
+    let mut separator = "";
+    for value in values {
+        out.write_all(replace(&mut separator, ",").as_bytes())?;
+        write_value(out, &kind, value)?;
+    }
+    out.write_all(b"]")
+}
+
+fn write_value(out: &mut impl Write, kind: &Kind, value: WireValue<'_>) -> io::Result<()> {
+    let WireValue { number, bytes } = value;
+    match kind {
+        Kind::Message(descriptor) => write_object(out, descriptor, bytes),
+        Kind::String => out.write_all(format_string(&String::from_utf8_lossy(bytes)).as_bytes()),
+        Kind::Bytes => write!(out, "\"{}\"", Base64Display::new(bytes, &STANDARD)),
+        Kind::Bool => write!(out, "{}", number != 0),
+        Kind::Uint32 | Kind::Uint64 => write!(out, "{number}"),
+        _ => write!(out, "{}", number.cast_signed()),
     }
 }
 

@@ -1,7 +1,7 @@
 //! Prints responses in the `--write-out` formats.
 
 use std::fmt::Display;
-use std::io::{self, Write as _};
+use std::io::{self, BufWriter, Write as _};
 
 use kvorum_proto::etcdserverpb::ResponseHeader;
 use kvorum_proto::mvccpb::KeyValue;
@@ -57,7 +57,7 @@ impl Printer {
     ) -> Result<(), Failure> {
         match self.format {
             Format::Simple => print(simple().into()),
-            Format::Json => print(json::format_message(message) + "\n"),
+            Format::Json => print_json(message),
             Format::Protobuf => print(message.encode_to_vec()),
             Format::Table => Err(self.unsupported()),
             Format::Fields => match fields(self.fields()) {
@@ -112,6 +112,13 @@ impl Printer {
 pub(crate) fn print(text: impl AsRef<[u8]>) -> Result<(), Failure> {
     let mut out = io::stdout().lock();
     out.write_all(text.as_ref())?;
+    Ok(out.flush()?)
+}
+
+fn print_json(message: &impl Name) -> Result<(), Failure> {
+    let mut out = BufWriter::with_capacity(1 << 16, io::stdout().lock());
+    json::write_message(&mut out, message)?;
+    out.write_all(b"\n")?;
     Ok(out.flush()?)
 }
 
