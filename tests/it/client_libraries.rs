@@ -49,12 +49,12 @@ fn go_with_jwts() {
 /// Builds the script for the official Go client. Returns `None` after reporting a skip.
 pub(crate) fn go_client() -> Option<PathBuf> {
     let program = repo_path("target/tools/go-client/go-client");
-    build_go(Path::new("."), &program)?;
+    build_go(&[Path::new(".")], &program)?;
     Some(program)
 }
 
 /// Builds a package or a file with the modules of the Go client's script. Returns `None` after reporting a skip.
-pub(crate) fn build_go(source: &Path, program: &Path) -> Option<()> {
+pub(crate) fn build_go(sources: &[&Path], program: &Path) -> Option<()> {
     // Go is recent enough for the client if it has built etcd.
     reference::etcd()?;
     let mut go = Command::new(program_or_skip("go")?);
@@ -66,7 +66,8 @@ pub(crate) fn build_go(source: &Path, program: &Path) -> Option<()> {
     go.env("CGO_ENABLED", "0");
     go.current_dir(clients("go"))
         .args(["build", "-buildvcs=false", "-o"])
-        .args([program, source]);
+        .arg(program)
+        .args(sources);
 
     let (success, printed) = output(allow_downloads(&mut go));
     assert!(success, "go build: {printed}");

@@ -236,6 +236,66 @@ fn page_commands_succeed() {
     }
 }
 
+/// Saves the files of a recipe in `dir`, and builds its Go programs. Returns `None` after reporting a skip.
+fn build_recipe(dir: &Path, text: &str) -> Option<()> {
+    save_files(dir, &read_page("recipes/setup.md"));
+    let home = save_files(dir, text);
+
+    for (name, _) in files_of(text) {
+        if let Some(program) = name.strip_suffix(".go") {
+            let sources = [&*home.join(name), &home.join("connect.go")];
+            build_go(&sources, &home.join(program))?;
+        }
+    }
+    Some(())
+}
+
+fn read_page(page: &str) -> String {
+    fs::read_to_string(manual_dir().join(page)).expect("the page exists")
+}
+
+/// Freezes each member in turn, because the test cannot know through which one the holder renews its lease. A frozen member
+/// closes no connection, like one that has lost power.
+const LOCK_FAILOVER: &str = r#"
+```sh
+members=()
+for n in 1 2 3; do
+    flags=(--data-dir m$n --name m$n --advertise 127.0.0.$n)
+    [[ $n = 1 ]] || $(kvorum token create --data-dir m1) "${flags[@]}"
+    kvorum "${flags[@]}" --listen-metrics-urls http://127.0.0.$n:2381 --listen-console-url none &
+    members+=($!)
+    wait_ready http://127.0.0.$n:2381/readyz
+done
+kvorum app add shop --prefix /shop/ --out-dir . --data-dir m1
+retry kvorum member can-restart --data-dir m1
+
+endpoints=https://127.0.0.1:2379,https://127.0.0.2:2379,https://127.0.0.3:2379
+ETCDCTL_ENDPOINTS=$endpoints ./lock first &
+holder=$!
+wait_output 'first holds the lock'
+ETCDCTL_ENDPOINTS=$endpoints ./lock second &
+
+for member in "${members[@]}"; do
+    kill -STOP $member
+    sleep 32 # Longer than the TTL.
+    kill -CONT $member
+    kill -0 $holder
+    if grep 'second holds the lock' ~/../output; then exit 1; fi
+    retry kvorum member can-restart --data-dir m1
+done
+```
+"#;
+
+#[test]
+#[ignore = "slow tier"]
+fn lock_recipe_keeps_its_lock_when_a_member_fails() {
+    let dir = TestDir::new("manual-lock");
+    let page = "recipes/lock.md";
+    if host_can_run_pages() && build_recipe(dir.path(), &read_page(page)).is_some() {
+        assert_page_succeeds(dir.path(), page, LOCK_FAILOVER, &reference::search_path());
+    }
+}
+
 /// Runs the recipes to their end. The pages have no network, so their Go programs are built beforehand.
 #[test]
 #[ignore = "slow tier"]
@@ -256,13 +316,8 @@ fn recipe_programs_succeed() {
 
     for (page, text) in recipes {
         let dir = TestDir::new("manual-recipe");
-        let home = save_files(dir.path(), &text);
-        for (name, _) in files_of(&text) {
-            if let Some(program) = name.strip_suffix(".go")
-                && build_go(&home.join(name), &home.join(program)).is_none()
-            {
-                return;
-            }
+        if build_recipe(dir.path(), &text).is_none() {
+            return;
         }
 
         fs::write(dir.path().join("slow-tier"), "").expect("the test directory is writable");

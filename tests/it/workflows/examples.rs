@@ -61,7 +61,7 @@ fn build_examples(dir: &Path, host: &Host) -> Vec<(&'static str, Command)> {
     let mut commands = Vec::new();
 
     let program = dir.join("example");
-    if build_go(&dir.join("main.go"), &program).is_some() {
+    if build_go(&[&dir.join("main.go")], &program).is_some() {
         commands.push(("Go", host.command(&program)));
     }
     if let Some(python) = python_with("python") {
