@@ -1,13 +1,14 @@
 //! Sockets: outgoing connections, and what all listeners share.
 //!
 //! [`connect`] opens every outgoing connection. [`stream_socket`] accepts TCP and Unix connections alike, and
-//! [`UnauthenticatedConnections`] limits those that have not proven an identity yet. [`send`] is the HTTP client of backups
-//! and notifications.
+//! [`UnauthenticatedConnections`] limits those that have not proven an identity yet. [`Client`] is the HTTP client of
+//! backups and notifications.
 //!
 //! The client behaves like curl: it honors `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY`, and trusts the
-//! host's CA bundle. Requests are rare, so each one gets its own connection.
+//! host's CA bundle.
 
 mod dial;
+mod pool;
 mod progress;
 mod request;
 pub mod stream_socket;
@@ -15,7 +16,7 @@ mod tls;
 mod unauthenticated;
 
 pub use dial::{connect, connect_to_any, first_success, resolve, resolve_blocking};
-pub use request::{RequestError, send};
+pub use request::{Client, RequestError, send};
 pub use tls::{RootsError, tls_config};
 pub use unauthenticated::{
     ConnectionSlot, UnauthenticatedConnections, address_prefix, select_victim,

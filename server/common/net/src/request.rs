@@ -1,4 +1,4 @@
-//! One request on a new connection, directly or through a proxy.
+//! HTTP requests, directly or through a proxy.
 
 use std::error::Error;
 use std::io;
@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use hyper::body::{Body, Incoming};
-use hyper::client::conn::http1;
+use hyper::client::conn::http1::{self, SendRequest};
 use hyper::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
 use hyper::http::uri::PathAndQuery;
 use hyper::{Request, Response, StatusCode, Uri};
@@ -20,9 +20,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
 
+use crate::pool::Pool;
 use crate::progress::ProgressTimeout;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Outside a cloud, nothing responds at the address of the metadata service.
+const LINK_LOCAL_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time without a byte in either direction after which a request fails. It includes the time in which a slow link
 /// drains the buffers of the kernel and of proxies, which is invisible here.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -51,27 +54,92 @@ pub enum RequestError {
     Http(#[from] hyper::Error),
 }
 
-/// Sends a request to its absolute URL. There is no time limit as long as the transfer makes progress.
+/// Sends one request on a connection of its own.
 ///
 /// # Errors
-/// Fails unless the server sends response headers. Redirects are not followed.
+/// See [`Client::send`].
 pub async fn send<B>(
-    mut request: Request<B>,
+    request: Request<B>,
     tls: &Arc<ClientConfig>,
 ) -> Result<Response<Incoming>, RequestError>
 where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
+    Client::new(tls.clone()).send(request).await
+}
+
+/// HTTP client that keeps its connections open for later requests.
+#[derive(Debug)]
+pub struct Client<B> {
+    tls: Arc<ClientConfig>,
+    pool: Pool<B>,
+}
+
+impl<B> Client<B>
+where
+    B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
+{
+    /// Creates a client that verifies servers with `tls`.
+    #[must_use]
+    pub fn new(tls: Arc<ClientConfig>) -> Self {
+        Self {
+            tls,
+            pool: Pool::new(),
+        }
+    }
+
+    /// Sends a request to its absolute URL. There is no time limit as long as the transfer makes progress.
+    ///
+    /// # Errors
+    /// Fails unless the server sends response headers. Redirects are not followed. A server may close an idle connection
+    /// just as it is used again, so repeat a request that has failed with [`RequestError::Http`].
+    pub async fn send(&self, mut request: Request<B>) -> Result<Response<Incoming>, RequestError> {
+        let uri = request.uri().clone();
+        let proxy = proxy_for(&uri)?;
+        address(&mut request, proxy.as_ref())?;
+
+        let origin = format!("{}://{}", uri.scheme_str().unwrap_or("http"), server(&uri));
+        let (response, sender) = match self.pool.take(&origin) {
+            Some(mut sender) => {
+                // What has closed this connection has probably closed the others too.
+                let response = sender.send_request(request).await;
+                (response.inspect_err(|_| self.pool.clear())?, sender)
+            }
+            None => self.connect_and_send(&uri, proxy, request).await?,
+        };
+
+        self.pool.add(origin, sender);
+        Ok(response)
+    }
+
+    async fn connect_and_send(
+        &self,
+        uri: &Uri,
+        proxy: Option<Intercept>,
+        request: Request<B>,
+    ) -> Result<(Response<Incoming>, SendRequest<B>), RequestError> {
+        let socket = connect(proxy.as_ref().map_or(uri, Intercept::uri)).await?;
+        match proxy {
+            _ if !is_tls(uri) => exchange(socket, request).await,
+            Some(proxy) => {
+                let tunnel = open_tunnel(socket, &proxy, uri).await?;
+                exchange(start_tls(tunnel, uri, &self.tls).await?, request).await
+            }
+            None => exchange(start_tls(socket, uri, &self.tls).await?, request).await,
+        }
+    }
+}
+
+/// Gives a request with an absolute URL the target and the headers that its first hop expects.
+fn address<B>(request: &mut Request<B>, proxy: Option<&Intercept>) -> Result<(), RequestError> {
     let uri = request.uri().clone();
     let authority = uri.authority().ok_or(RequestError::InvalidUrl)?.as_str();
     let authority = HeaderValue::from_str(authority).map_err(|_| RequestError::InvalidUrl)?;
     request.headers_mut().entry(HOST).or_insert(authority);
 
-    let proxy = proxy_for(&uri)?;
-    let is_tls = uri.scheme_str() == Some("https");
-    match &proxy {
+    match proxy {
         // Many proxies allow tunnels to port 443 only, so a plain request goes to the proxy with its whole URL.
-        Some(proxy) if !is_tls => authorize(&mut request, proxy),
+        Some(proxy) if !is_tls(&uri) => authorize(request, proxy),
         _ => {
             let path = uri.path_and_query().map_or("/", PathAndQuery::as_str);
             let path = if path.starts_with('/') {
@@ -82,24 +150,22 @@ where
             *request.uri_mut() = path.parse().map_err(|_| RequestError::InvalidUrl)?;
         }
     }
+    Ok(())
+}
 
-    let socket = connect(proxy.as_ref().map_or(&uri, Intercept::uri)).await?;
-    match proxy {
-        _ if !is_tls => exchange(socket, request).await,
-        Some(proxy) => {
-            let tunnel = open_tunnel(socket, &proxy, &uri).await?;
-            exchange(start_tls(tunnel, &uri, tls).await?, request).await
-        }
-        None => exchange(start_tls(socket, &uri, tls).await?, request).await,
-    }
+fn is_tls(uri: &Uri) -> bool {
+    uri.scheme_str() == Some("https")
+}
+
+/// Returns `true` for the address of a cloud's metadata service, which issues this host's credentials.
+fn is_link_local(uri: &Uri) -> bool {
+    host(uri)
+        .parse()
+        .is_ok_and(|ip: std::net::Ipv4Addr| ip.is_link_local())
 }
 
 fn proxy_for(uri: &Uri) -> Result<Option<Intercept>, RequestError> {
-    // Only this host reaches its cloud's metadata service, which issues its credentials.
-    if host(uri)
-        .parse()
-        .is_ok_and(|ip: std::net::Ipv4Addr| ip.is_link_local())
-    {
+    if is_link_local(uri) {
         return Ok(None);
     }
 
@@ -124,11 +190,7 @@ fn host(uri: &Uri) -> &str {
 
 /// Returns `HOST:PORT`.
 fn server(uri: &Uri) -> String {
-    let default = if uri.scheme_str() == Some("https") {
-        443
-    } else {
-        80
-    };
+    let default = if is_tls(uri) { 443 } else { 80 };
     format!(
         "{}:{}",
         uri.host().unwrap_or_default(),
@@ -138,7 +200,13 @@ fn server(uri: &Uri) -> String {
 
 async fn connect(uri: &Uri) -> Result<ProgressTimeout<TcpStream>, RequestError> {
     let server = server(uri);
-    let connected = timeout(CONNECT_TIMEOUT, crate::dial::connect(&server)).await;
+    let limit = if is_link_local(uri) {
+        LINK_LOCAL_CONNECT_TIMEOUT
+    } else {
+        CONNECT_TIMEOUT
+    };
+
+    let connected = timeout(limit, crate::dial::connect(&server)).await;
     match connected.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
         Ok(socket) => Ok(ProgressTimeout::new(socket, IDLE_TIMEOUT)),
         Err(source) => Err(RequestError::Connect { server, source }),
@@ -161,7 +229,7 @@ async fn open_tunnel(
         .map_err(|_| RequestError::InvalidUrl)?;
     authorize(&mut request, proxy);
 
-    let response = exchange(socket, request).await?;
+    let (response, _) = exchange(socket, request).await?;
     if !response.status().is_success() {
         return Err(RequestError::ProxyRejected {
             proxy: self::server(proxy.uri()),
@@ -188,7 +256,7 @@ async fn start_tls<S: Socket>(
 async fn exchange<B>(
     socket: impl Socket,
     request: Request<B>,
-) -> Result<Response<Incoming>, RequestError>
+) -> Result<(Response<Incoming>, SendRequest<B>), RequestError>
 where
     B: Body<Data: Send, Error: Into<Box<dyn Error + Send + Sync>>> + Send + 'static,
 {
@@ -204,12 +272,12 @@ where
     tokio::select! {
         response = &mut response => {
             tokio::spawn(connection);
-            Ok(response?)
+            Ok((response?, sender))
         }
         // The request receives the connection's error.
         _ = &mut connection => {
             drop(connection);
-            Ok(response.await?)
+            Ok((response.await?, sender))
         }
     }
 }
